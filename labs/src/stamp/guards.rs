@@ -10,7 +10,6 @@ use super::leaks::{self, Secrets};
 use super::tree::{self, Files};
 use super::{Open, Stamper, handout};
 use crate::manifest::Part;
-use crate::report::text::{say, tame};
 use crate::syntax::Place;
 use crate::{added_tests, config};
 
@@ -43,7 +42,7 @@ impl Stamper {
             } else {
                 continue;
             };
-            say(format!("Left out {}, because {why}.", tame(&file.display().to_string())));
+            anstream::println!("Left out {}, because {why}.", leaks::printable(&file.display().to_string()));
             self.settings.leave_out.push(file.display().to_string());
         }
         Ok(self)

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 
 use super::tree::{Content, Files};
-use crate::report::text::tame;
 
 /// A function with fewer trigrams is recognised only beside its name, because given code and hints may resemble it.
 const DISTINCTIVE_TRIGRAMS: usize = 30;
@@ -92,7 +91,7 @@ impl Secrets {
     /// A file holds a secret, or is an archive that cannot be searched.
     pub fn check(&mut self, folder: &Path, files: &Files) -> Result<()> {
         let leak = |(file, content): (&PathBuf, &Content)| {
-            Some(tame(&format!("  {} {}", folder.join(file).display(), self.find_in(&content.bytes)?)))
+            Some(printable(&format!("  {} {}", folder.join(file).display(), self.find_in(&content.bytes)?)))
         };
         let leaks = Vec::from_iter(files.iter().filter_map(leak).take(LEAKS_SHOWN));
         ensure!(
@@ -141,6 +140,11 @@ impl Secrets {
             .find(is_copied)
             .map(|(secret, _)| format!("holds {}", secret.description))
     }
+}
+
+/// Replaces the control characters in `text`, so that a file's name cannot steer the terminal.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(char::is_control, "?")
 }
 
 /// The name and the contents of a file in an archive.
