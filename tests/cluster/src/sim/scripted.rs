@@ -16,6 +16,7 @@ use verdict::{EventKind, Knobs, Layers, Plan, RegionKnobs};
 use super::World;
 use super::scenarios::checks::settled::describe;
 use super::world::event::Event;
+use super::world::scheduler::Scheduler;
 use super::world::scheduler_core::Core;
 use super::world::story::LoggedEvent;
 use crate::check::history::{Answer, Call, DataKey, Outcome, Range};
@@ -197,7 +198,7 @@ impl Cluster<'_> {
         let is_done = |leader: &PeerStatus| leader.region.peers.iter().any(|peer| peer.store_id == store);
         assert!(!is_done(&self.wait_for_leader(key)), "the region of {key:?} already has a peer on n{store}");
         self.administer(key, &format!("add a peer on n{store}"), is_done, |scheduler, _| {
-            let peer = Peer::voter(scheduler.alloc_id(), store);
+            let peer = Peer::voter(scheduler.call(Core::alloc_id), store);
             Some(AdminCommand::ChangePeer(ChangePeer { change_type: ConfChangeType::AddNode, peer }))
         });
     }
@@ -218,7 +219,9 @@ impl Cluster<'_> {
         let is_done = |leader: &PeerStatus| leader.region.start_key == key;
         assert!(!is_done(&self.wait_for_leader(key)), "a region already starts at {key:?}: use another key");
         self.administer(key, "split", is_done, |scheduler, region| {
-            scheduler.alloc_split_ids(region, vec![bytes(key)], false).map(AdminCommand::Split)
+            scheduler
+                .call(|core| core.alloc_split_ids(region, vec![bytes(key)], false))
+                .map(AdminCommand::Split)
         });
     }
 
@@ -229,12 +232,11 @@ impl Cluster<'_> {
         key: &str,
         what: &str,
         is_done: impl Fn(&PeerStatus) -> bool,
-        command: impl Fn(&mut Core, &Region) -> Option<AdminCommand>,
+        command: impl Fn(&mut Scheduler, &Region) -> Option<AdminCommand>,
     ) {
         let send = |world: &mut World<'_>, leader: &PeerStatus| {
-            let mut admin = None;
             let scheduler = world.scheduler.as_mut().expect("`knobs` asks for a scheduler");
-            scheduler.call(|core| admin = command(core, &leader.region));
+            let admin = command(scheduler, &leader.region);
             admin.map_or(Ok(()), |admin| world.send_admin_to_leader(&leader.region, leader.peer, admin))
         };
         self.request_until(
