@@ -1,7 +1,7 @@
 //! The tests that an instructor adds to the course.
 //!
 //! Each is a scenario in a file of [`FOLDER`], and has a `[[test]]` table in `course.toml`. Student trees have
-//! the tables of hidden tests, but not their files. Before a build, [`write_index`] lists the tests that the
+//! the tables of hidden tests, but not their files. Before a build, `write_index` lists the tests that the
 //! tree has in a Rust file, which the suite's worker includes.
 
 use std::collections::BTreeSet;
