@@ -265,7 +265,7 @@ const EVERY_ERROR: Promise = Promise::new(
 );
 
 /// Tests that a prewrite goes on to check its other keys after each kind of failure.
-pub(crate) fn prewrite_reports_every_failed_key() -> Check {
+pub fn prewrite_reports_every_failed_key() -> Check {
     let rows = [
         lock("a", 3, Kind::Put, "theirs"),
         write("b", 9, 7, Kind::Put, "theirs"),
