@@ -190,7 +190,7 @@ impl Apply {
     /// # Errors
     /// - The errors of [`split_region`]. Nothing changes in that case. All replicas have the same region at
     ///   this index, so they all reject the entry.
-    /// - Errors of the storage engine, including those of `may_be_born`. They stop the store.
+    /// - Errors of the storage engine. They stop the store.
     pub fn exec_split(&mut self, ctx: &mut ApplyContext, split: &Split) -> Result<AdminResponse> {
         let parts = split_region(self.region(), split)?;
         let mut born = Vec::new();

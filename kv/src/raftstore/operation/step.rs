@@ -87,7 +87,7 @@ impl Peer {
     /// - This peer starts to destroy itself if the message proves that it has been removed or replaced. A
     ///   message that may be outdated must not have that effect.
     /// - If a removed sender requests a vote, this peer replies that the sender has been removed. Its other
-    ///   messages get no reply.
+    ///   messages need no reply.
     fn concerns_me(&mut self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerMessage { to, epoch, content, .. } = message;
         let own_epoch = self.region().region_epoch.unwrap_or_default();

@@ -47,7 +47,7 @@ pub static EXACT: &[Test] = &[
     long(PART, "splits_apply_in_every_role", 2, SPLIT, "consecutive splits take effect in every role, with a lagging apply FSM, and with hibernation", modes::splits_apply_in_every_role),
     long(PART, "split_creates_only_missing_peers", 2, SPLIT, "a split skips exactly the new regions that have a tombstone or a newer peer, and frees their ranges", skipped_parts::split_creates_only_missing_peers),
     exact(PART, "removed_peer_is_told", 2, STRANGERS, "a removed peer that asks for a vote gets a tombstone message", stale_peers::removed_peer_is_told),
-    exact(PART, "late_echoes_are_dropped", 1, STRANGERS, "a removed peer's messages, other than vote requests, are dropped without a reply", stale_peers::late_echoes_are_dropped),
+    exact(PART, "late_echoes_are_dropped", 1, STRANGERS, "a removed peer's late responses and heartbeats do not reach Raft", stale_peers::late_echoes_are_dropped),
     exact(PART, "old_news_ends_nobody", 2, STRANGERS, "a tombstone message destroys a peer only if the message's conf_ver is higher than the peer's", stale_peers::old_news_ends_nobody),
     exact(PART, "later_peer_takes_the_place", 2, STRANGERS, "a message for a higher peer id destroys the current peer, and a message for a lower id is ignored", stale_peers::later_peer_takes_the_place),
     exact(PART, "late_words_revive_nobody", 1, STRANGERS, "a delayed message does not recreate a destroyed peer", stale_peers::late_words_revive_nobody),

@@ -195,7 +195,7 @@ pub fn memory_agrees_with_the_disk() -> Check {
 /// > Raft can read the new entries back without a disk read.
 const FROM_MEMORY: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
-    "entries that have just been written are read from memory",
+    "by convention, entries that have just been written are read from memory",
     "a leader would read each entry from its disk once for every follower",
 );
 

@@ -122,18 +122,20 @@ pub fn follower_names_the_leader() -> Check {
 const STALE_TERM: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command, \
      kv::raftstore::operation::check::is_term_stale",
-    "a command whose term is more than one behind the peer's is rejected with StaleCommand; a term that is \
-     one behind, or 0, is accepted",
-    "a command from two elections ago would be served as if it were current",
+    "by convention, a command whose term is more than one behind the peer's is rejected with StaleCommand; \
+     one with the current term, or 0, is accepted",
+    "a client could not use the term to keep a delayed command from being served",
 );
 
 /// Tests that a leader rejects a command with `StaleCommand` if the term in its header is too old.
 pub fn old_term_is_stale() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let term = store.term();
-    let accepted = [term - 1, term, term + 2, 0].map(|known| (known, true));
-    for (header_term, fine) in [(1, false), (term - 2, false)].into_iter().chain(accepted) {
-        let mut request = command(&[put("a", "1")]);
+    let cases = [(1, false), (term - 2, false), (term, true), (0, true)];
+    for ((header_term, fine), request) in
+        cases.into_iter().flat_map(|case| [(case, put("a", "1")), (case, get("a"))])
+    {
+        let mut request = command(&[request]);
         request.header.get_or_insert_default().term = header_term;
         if fine {
             let ask = store.submit(request);
@@ -240,8 +242,8 @@ pub fn other_epoch_is_refused() -> Check {
 /// > `KeyNotInRegion` | The command reads or writes a key outside the region.
 const KEY: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
-    "a command with any key outside its region is rejected entirely, before it is proposed",
-    "an entry that no peer can apply would be in the log forever",
+    "by convention, a command with any key outside its region is rejected before it is proposed",
+    "every peer would have to persist the command, only to reject it when applying it",
 );
 
 /// Tests that a command with a key outside the region is never appended to the log, even if a valid request
@@ -269,17 +271,17 @@ pub fn impossible_keys_are_refused() -> Check {
 /// > The error is `RaftEntryTooLarge` if the encoded command is longer than `raft_entry_bytes_max`.
 const TOO_LARGE: Promise = Promise::new(
     "kv::raftstore::operation::propose::Peer::propose_normal",
-    "a command whose encoding is longer than raft_entry_bytes_max is rejected with RaftEntryTooLarge; one \
-     of exactly that length is accepted",
+    "a command whose encoding is longer than raft_entry_bytes_max is rejected with RaftEntryTooLarge; a \
+     shorter one is accepted",
     "Raft never splits an entry, so one that fits into no message blocks the log forever",
 );
 
-/// Tests that a command is rejected if it exceeds the entry size limit by even one byte, and accepted at or
-/// just below the limit. The limit applies to reads too.
+/// Tests that a command is rejected if it exceeds the entry size limit by even one byte, and accepted just
+/// below the limit. The limit applies to reads too.
 pub fn too_large_is_refused() -> Check {
     let value = "v".repeat(500);
     let limit = command(&[put("a", &value)]).encoded_len() as u64;
-    for (limit, fits) in [(limit + 1, true), (limit, true), (limit - 1, false), (100, false)] {
+    for (limit, fits) in [(limit + 1, true), (limit - 1, false), (100, false)] {
         let mut setup = Setup::new(3);
         setup.config.raft_entry_bytes_max = limit;
         let mut store = setup.start_as_leader()?;

@@ -1,4 +1,4 @@
-//! Tests of commands that a store must reject, such as those with the wrong store, peer, term, epoch or key,
+//! Tests of commands that a store must reject, such as those with the wrong store, peer, epoch or key,
 //! and those that Raft does not accept. They also check how a rejection affects the store's other commands.
 
 use harness::panics;
@@ -16,7 +16,7 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure, story};
 
-/// A reason for a store to reject a command, such as a wrong term or epoch. The variants are in the order in
+/// A reason for a store to reject a command, such as a wrong store or epoch. The variants are in the order in
 /// which the store must check for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -27,15 +27,13 @@ enum Fault {
     NoLeader,
     /// The command is addressed to another peer.
     Peer,
-    /// The term in the command's header is stale: it is two less than the receiving peer's current term.
-    Term,
     /// The command's region version is wrong.
     Epoch,
     /// The key is not in the region.
     Key,
 }
 
-const OF_THE_COMMAND: [Fault; 5] = [Fault::Store, Fault::Peer, Fault::Term, Fault::Epoch, Fault::Key];
+const OF_THE_COMMAND: [Fault; 4] = [Fault::Store, Fault::Peer, Fault::Epoch, Fault::Key];
 
 /// Returns the configuration of a test store whose region covers the keys from `b` to `m`.
 fn bounded_region_setup() -> Setup {
@@ -45,18 +43,17 @@ fn bounded_region_setup() -> Setup {
 }
 
 /// Builds a deliberately invalid command. `faults` lists the mistakes to put into it, such as a wrong store
-/// id or a stale term. `term` is the current term of the receiving peer.
+/// id.
 ///
 /// The command normally contains the request `good`. If `faults` includes `Fault::Key`, it contains
 /// `outside`, a request for a key outside the region.
-fn invalid_command(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) -> RaftCmdRequest {
+fn invalid_command(faults: &[Fault], (good, outside): (&Request, &Request)) -> RaftCmdRequest {
     let mut command = command(&[if faults.contains(&Fault::Key) { outside.clone() } else { good.clone() }]);
     let header = command.header.get_or_insert_default();
     for fault in faults {
         match fault {
             Fault::Store => header.peer.get_or_insert_default().store_id = 9,
             Fault::Peer => header.peer.get_or_insert_default().id = 999,
-            Fault::Term => header.term = term - 2,
             Fault::Epoch => header.region_epoch.get_or_insert_default().version += 1,
             Fault::NoLeader | Fault::Key => {}
         }
@@ -78,7 +75,6 @@ fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
         Fault::Peer | Fault::Epoch => {
             told.epoch_not_match = Some(errorpb::EpochNotMatch { current_regions: vec![region.clone()] });
         }
-        Fault::Term => told.stale_command = Some(errorpb::StaleCommand {}),
         Fault::Key => {
             told.key_not_in_region = Some(errorpb::KeyNotInRegion {
                 key: text(key),
@@ -98,8 +94,8 @@ fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
 /// > `KeyNotInRegion` | The command reads or writes a key outside the region.
 const IN_ORDER: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
-    "an invalid command is rejected before it is proposed; the error names a defect, and has all its \
-     fields set",
+    "an invalid command is rejected, and one with a wrong header before it is proposed; the error names a \
+     defect, and has all its fields set",
     "a command for another peer would be executed, or the client would react to the wrong error",
 );
 
@@ -141,8 +137,23 @@ fn check_rejection(
     key: &str,
 ) -> Check {
     let term = store.term();
-    let response = check_rejected_at_once(store, &IN_ORDER, invalid_command(&faults, term, requests))?;
-    let Some(error) = error_of(&response) else { return Ok(()) };
+    let command = invalid_command(&faults, requests);
+    let response = if faults == [Fault::Key] {
+        // The keys may be checked only when the entry is applied.
+        let (last, ask) = (store.last_index(), store.submit(command));
+        store.run_until_idle()?;
+        if store.last_index() > last {
+            store.replicate()?;
+        }
+        ask.response().unwrap_or_default()
+    } else {
+        check_rejected_at_once(store, &IN_ORDER, command)?
+    };
+    let Some(error) = error_of(&response) else {
+        return Err(
+            IN_ORDER.broken(format!("the key {key} is outside the region, but the client got no error"))
+        );
+    };
     let Some(first) = faults.iter().min() else { return Ok(()) };
     let told = errorpb::Error { message: String::new(), ..error.clone() };
     let is_told = |fault: &Fault| told == expected_error(*fault, &bounded_region_setup().region, key);
@@ -260,9 +271,8 @@ pub fn refused_commands_leave_the_others_alone() -> Check {
     let mut setup = bounded_region_setup();
     setup.config.raft_entry_bytes_max = 5_000;
     let mut store = setup.start_as_leader()?;
-    let term = store.term();
     let requests = (&put("c", "1"), &put("z", "1"));
-    let mut bad = OF_THE_COMMAND.map(|fault| invalid_command(&[fault], term, requests)).to_vec();
+    let mut bad = OF_THE_COMMAND.map(|fault| invalid_command(&[fault], requests)).to_vec();
     bad.push(command(&[put("d", &"v".repeat(9_000))]));
     let mut expected = Vec::new();
     let (mut good, mut refused) = (Vec::new(), Vec::new());

@@ -60,7 +60,7 @@ pub fn vote_of_a_new_peer_is_saved() -> Check {
 /// > the Raft state, which is the term, the vote, the commit index and the last index
 const COMMIT: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state, 2b-store.md#save",
-    "the hard state is written even if only the commit index changed",
+    "by convention, the hard state is written even if only the commit index changed",
     "a restarted peer would not know what is committed before a leader tells it again",
 );
 

@@ -177,12 +177,10 @@ pub fn snapshots_are_made_in_turn() -> Check {
     Ok(())
 }
 
-/// > Returns the generated snapshot, if one is ready and still usable (`is_of_use`).
-///
-/// > The log must still have the entries after it. Its membership must also be current
+/// > A finished snapshot is usable only if the log still has the entries after it, and if its `conf_ver`,
+/// > which counts the membership changes, is current.
 const OF_USE: Promise = Promise::new(
-    "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot, \
-     kv::raftstore::peer_storage::snapshot::PeerStorage::is_of_use",
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot, 2c-store.md#generate",
     "a snapshot is returned to Raft only if the log continues right after it and its conf_ver is current",
     "a follower would install a stale snapshot, and then need entries that are compacted, or find that it is \
      not among the snapshot's members",

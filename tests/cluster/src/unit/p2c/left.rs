@@ -167,7 +167,8 @@ const STOPPED: Promise = Promise::new(
 /// > Each write batch deletes at most `ENTRIES_PER_BATCH` entries, and kvdb is synced at most once.
 const BATCHED: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
-    "the log GC worker syncs kvdb once for all its tasks, and deletes a long log in several batches",
+    "by convention, the log GC worker syncs kvdb once for all its tasks, and deletes a long log in several \
+     batches",
     "log GC would delay the store's other writes",
 );
 
@@ -199,7 +200,7 @@ fn syncs_are_shared() -> Check {
     let syncs =
         disks.power.disk_ops().iter().filter(|disk_op| matches!(disk_op, DiskOp::Synced(Db::Kv))).count();
     ensure!(
-        BATCHED,
+        if syncs == 0 { STOPPED } else { BATCHED },
         (1..4).contains(&syncs),
         "the log GC worker ran the tasks of 20 regions together; it should sync kvdb 1 to 3 times, but \
          synced it {syncs} times"
@@ -296,7 +297,7 @@ const SIZE: Promise = Promise::new(
      kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
      kv::raftstore::operation::ready::Peer::apply_committed",
     "the leader tracks the approximate size of its log, also across compactions, and compacts by size \
-     exactly when it exceeds `raft_log_gc_bytes_limit`",
+     when it exceeds `raft_log_gc_bytes_limit`",
     "the disk would fill, or the log would be compacted so often that every paused follower needs a snapshot",
 );
 

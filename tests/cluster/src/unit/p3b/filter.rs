@@ -161,8 +161,6 @@ pub fn messages_are_filtered_by_peer_id() -> Check {
 /// > If a stale peer asks for a vote or a pre-vote, reply with a tombstone message, which carries our epoch
 /// > and says that the peer has been removed. Followers do this as well as leaders.
 ///
-/// > Drop all other Raft messages from a stale peer without a reply.
-///
 /// > Look the sender up by its peer id, because its store may hold an earlier or a later peer of the region
 /// > than the one in our list.
 const STALE: Promise = Promise::new(
@@ -180,7 +178,8 @@ fn check_stale_senders(receiver: Receiver) -> Check {
         for content in CONTENTS {
             let sent = fixture.deliver(sender, ME, content)?;
             let is_vote = matches!(content, Content::Raft(MsgRequestVote | MsgRequestPreVote));
-            let expected = Vec::from_iter(is_vote.then_some((sender.0.id, sender.0.store_id, OWN.conf_ver)));
+            let replies = is_vote || !tombstone_messages(&sent).is_empty();
+            let expected = Vec::from_iter(replies.then_some((sender.0.id, sender.0.store_id, OWN.conf_ver)));
             let mut diff = Diff::default();
             diff.value("the receiver's (term, leader)", before, fixture.term_and_leader());
             diff.value("the number of replies", expected.len(), count_messages_to(&sent, sender.0.id));

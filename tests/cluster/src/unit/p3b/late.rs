@@ -89,7 +89,7 @@ pub(super) fn split_finds_existing_peer() -> Check {
     unreadable_region_state_stops_the_store()
 }
 
-/// > Errors of the storage engine, including those of `may_be_born`. They stop the store.
+/// > Errors of the storage engine. They stop the store.
 const UNREADABLE: Promise = Promise::new(
     "kv::raftstore::operation::split::Apply::exec_split",
     "a store stops if it cannot read the new region's earlier state; an engine error must not be treated \

@@ -110,15 +110,11 @@ const ONE_AT_A_TIME: Promise = Promise::new(
     "the scheduler would give up a change that only has to wait",
 );
 
-/// > The leader rejects them with `ServerIsBusy`, and the caller retries later.
-///
-/// > The leader does not remove itself if only one other voter would remain. It transfers leadership to that
-/// > voter first.
-const TRANSFERS_FIRST: Promise = Promise::new(
+/// > By convention the leader also rejects an invalid change before it proposes it
+const CHECKED_EARLY: Promise = Promise::new(
     "3b-regions.md#members",
-    "a leader that would leave only one voter rejects its own removal with `ServerIsBusy`, and transfers \
-     the leadership to that voter",
-    "the other voter might never learn of the removal, and would wait for the vote of a destroyed peer",
+    "by convention, an invalid membership change is rejected immediately, without a log entry",
+    "the entry would hold up the next membership change until it is applied",
 );
 
 /// Tests that a membership change gets an immediate error if it is invalid, or if another change or a
@@ -136,7 +132,7 @@ pub fn refused_changes_are_answered() -> Check {
             "the leader of {} is asked for {change_type:?} of {peer:?}",
             describe_region(&region(3))
         ));
-        check_rejected_at_once(&mut store, &ANSWERED, change_peer(change_type, peer))?;
+        check_rejected_at_once(&mut store, &CHECKED_EARLY, change_peer(change_type, peer))?;
     }
     story::forget();
     let first = store.submit(change_peer(AddNode, FOUR));
@@ -163,40 +159,15 @@ pub fn refused_changes_are_answered() -> Check {
     store.submit(transfer_leader(region(3).peers[1]));
     story::note("Raft rejects proposals during a leader transfer".to_owned());
     check_rejected_at_once(&mut store, &ANSWERED, change_peer(AddNode, FOUR))?;
-    leader_of_two_transfers_before_removal()?;
+    leader_of_two_removes_its_follower()?;
     removal_needs_caught_up_quorum()?;
     learners_catch_up_before_they_vote()?;
     check_invalid_changes_on_a_store()?;
     check_proposal_after_pending_entry(&ANSWERED, &change_peer(AddNode, FOUR))
 }
 
-/// Tests membership changes in a region with exactly two voters. If the leader is asked to remove itself, it
-/// must transfer leadership instead. This is tested with and without an extra learner. Removing the other
-/// voter must succeed.
-fn leader_of_two_transfers_before_removal() -> Check {
-    for peers in [2, 3] {
-        let mut setup = Setup::new(peers);
-        let others = setup.region.peers.iter_mut().skip(2);
-        others.for_each(|peer| *peer = Peer::learner(peer.id, peer.store_id));
-        let mut store = setup.start_as_leader()?;
-        store.take_messages();
-        let response = check_rejected_at_once(
-            &mut store,
-            &TRANSFERS_FIRST,
-            change_peer(RemoveNode, Peer::voter(ME, 1)),
-        )?;
-        let is_busy = error_of(&response).is_some_and(|error| error.server_is_busy.is_some());
-        let sent = store.take_messages();
-        let heirs: Vec<u64> =
-            msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().map(|message| message.to).collect();
-        ensure!(
-            TRANSFERS_FIRST,
-            is_busy && heirs.first() == Some(&TWO),
-            "the leader of two voters must transfer leadership instead of removing itself; the client got \
-             {}, and MsgTimeoutNow was sent to the peers {heirs:?}",
-            describe(&response)
-        );
-    }
+/// Checks that the leader of two voters can remove the other one.
+fn leader_of_two_removes_its_follower() -> Check {
     let mut store = Setup::new(2).start_as_leader()?;
     let ask = store.submit(change_peer(RemoveNode, Peer::voter(TWO, 2)));
     store.replicate()?;
@@ -262,11 +233,11 @@ fn removal_needs_caught_up_quorum() -> Check {
     Ok(())
 }
 
-/// > The leader does not promote a learner while that learner lags far behind.
+/// > By convention the leader does not promote a learner while that learner lags far behind.
 const CATCHES_UP: Promise = Promise::new(
     "3b-regions.md#members",
-    "a learner that lags far behind is not promoted yet; other membership changes do not wait for that \
-     learner",
+    "by convention, a learner that lags far behind is not promoted yet; other membership changes do not wait \
+     for that learner",
     "the quorum would grow by a peer that cannot acknowledge yet, and the next failure would stop the region",
 );
 

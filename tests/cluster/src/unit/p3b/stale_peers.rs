@@ -102,16 +102,13 @@ fn followers_send_tombstones() -> Check {
 
 /// > A sender is a stale peer if its epoch is older than ours and it is not in our list of peers. None of its
 /// > messages may reach Raft.
-///
-/// > Drop all other Raft messages from a stale peer without a reply.
 const ECHO: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "messages from a removed peer, other than vote requests, are dropped without a response",
+    "a message from a removed peer does not reach Raft, and gets no response except a tombstone message",
     "a late response would make a leader step down, or would count towards a majority",
 );
 
-/// Tests that a removed peer's responses and heartbeats are dropped without a reply, even if they have a
-/// higher term. Only its vote requests get a reply.
+/// Tests that a removed peer's responses and heartbeats are dropped, even if they have a higher term.
 pub fn late_echoes_are_dropped() -> Check {
     let mut store = leader_after_removing_peer()?;
     let term = store.term();
@@ -128,8 +125,8 @@ pub fn late_echoes_are_dropped() -> Check {
         story::note(format!("the removed peer {THREE} sends {}", msg::describe(&message)));
         store.deliver_envelope(store.envelope(message));
         store.run_until_idle()?;
-        let sent = store.take_envelopes();
-        let to_three = sent.iter().filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == THREE)).count();
+        let sent = store.take_envelopes().into_iter().filter(|sent| !sent.is_tombstone);
+        let to_three = sent.filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == THREE)).count();
         ensure!(ECHO, to_three == 0, "the leader sent {to_three} messages to the removed peer");
         let is_led = store.role() == Some(Role::Leader) && store.term() == term;
         ensure!(ECHO, is_led, "the leader of term {term} is now {:?} in term {}", store.role(), store.term());

@@ -56,21 +56,45 @@ const GOES: Promise = Promise::new(
     "the region would be left without a leader permanently",
 );
 
-/// Tests that a region's current leader can be removed repeatedly, until one peer is left.
+/// > The remaining voters must be able to elect a leader, even if the last messages of the removed peer are
+/// > lost.
+const SURVIVES: Promise = Promise::new(
+    "3b-regions.md#members",
+    "after the leader's removal, the remaining voters elect a leader, even if its last messages are lost",
+    "a voter that has not learned of the removal would wait forever for the vote of a destroyed peer",
+);
+
+/// Tests that a region's current leader can be removed repeatedly, until one voter is left. The test is repeated
+/// on a network that loses the last messages of each removed peer, without and with a learner.
 pub fn leaders_can_be_removed() -> Check {
-    let mut stores = Stores::start(3)?;
+    remove_leaders(Stores::start(3)?, &GOES)?;
+    for has_learner in [false, true] {
+        let mut stores = Stores::start(3)?;
+        if has_learner {
+            stores.request_ok(&GOES, REGION, &change_peer(AddLearnerNode, Peer::learner(104, 4)))?;
+        }
+        stores.drops_last_messages = true;
+        remove_leaders(stores, &SURVIVES)?;
+    }
+    Ok(())
+}
+
+/// Removes the leader of three voters, and then that of two. A region without a leader violates `promise`.
+fn remove_leaders(mut stores: Stores, promise: &Promise) -> Check {
     for left in [2, 1] {
         let leader = stores.leader(REGION)?;
         let leaving = region(3).peers[leader as usize - 1];
         stores.request_ok(&GOES, REGION, &change_peer(RemoveNode, leaving))?;
         let what = format!("the removed leader, peer {}, to be destroyed", leaving.id);
         stores.tick_until(&GOES, &what, |stores| is_destroyed_on(stores, leader))?;
+        let what = format!("a new leader, after the leader of {} voters was removed", left + 1);
+        stores.tick_until(promise, &what, |stores| stores.leader_of(REGION).is_some())?;
         stores.request_ok(&GOES, REGION, &command(&[put("a", &left.to_string())]))?;
         let now = stores.region(REGION)?;
         ensure!(
             GOES,
-            now.peers.len() == left,
-            "{left} peers should be left, but the region is {}",
+            now.peers.iter().filter(|peer| !peer.is_learner()).count() == left,
+            "{left} voters should be left, but the region is {}",
             describe_region(&now)
         );
     }
@@ -140,13 +164,19 @@ pub fn later_peer_comes_to_the_same_store() -> Check {
 
 /// > The log entry contains the split keys and all of these ids, so every replica computes the same result.
 ///
-/// > The new peer on the old leader's store campaigns immediately, so that the new region does not wait for
-/// > an election timeout. Each store also reports the split in a `RegionSplit` event.
+/// > Each store also reports the split in a `RegionSplit` event.
 const LED: Promise = Promise::new(
     "3b-regions.md#split",
-    "every store creates the new region with the same peers and reports the split, and the store that \
-     leads the old region immediately leads the new one",
-    "half of the keys would be unavailable for an election timeout, or forever",
+    "every store creates the new region with the same peers and reports the split, and the new region \
+     elects a leader",
+    "half of the keys would be unavailable forever",
+);
+
+/// > By convention the new peer on the old leader's store campaigns immediately
+const CAMPAIGNS: Promise = Promise::new(
+    "3b-regions.md#split",
+    "by convention, the store that leads the old region immediately leads the new one",
+    "half of the keys would be unavailable for an election timeout",
 );
 
 /// Tests that a region created by a split is the same on all three stores, and has a leader after far less
@@ -158,8 +188,9 @@ pub fn split_region_is_led_at_once() -> Check {
     stores.request_ok(&LED, REGION, &split(&[("m", NEW)], 3, false))?;
     stores.run_ticks(5)?;
     let led = stores.leader_of(NEW);
+    stores.tick_until(&LED, "the new region to elect a leader", |stores| stores.leader_of(NEW).is_some())?;
     ensure!(
-        LED,
+        CAMPAIGNS,
         led == Some(leader),
         "store {leader} leads region {REGION} and should also lead region {NEW}, but its leader is {led:?}"
     );

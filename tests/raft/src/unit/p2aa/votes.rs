@@ -94,7 +94,7 @@ pub fn one_vote_per_term() -> Check {
 /// > Every request gets a response, whether the vote is granted or not.
 const REFUSAL_TOLD: Promise = Promise::new(
     "§5.2, figure 2, 2a-election.md#votes",
-    "every vote request gets a response, which either grants or rejects it",
+    "by convention, every vote request gets a response, which either grants or rejects it",
     "a candidate that cannot win would wait for its whole timeout",
 );
 
@@ -117,8 +117,8 @@ pub fn refused_candidate_is_told() -> Check {
 /// > Repeating a vote for the same candidate in the same term is always safe.
 const SAME_AGAIN: Promise = Promise::new(
     "§5.2, figure 2, 2a-election.md#votes",
-    "a candidate that repeats its request in the same term is granted the vote again (in the Raft paper: \
-     votedFor is null or candidateId)",
+    "by convention, a candidate that repeats its request in the same term is granted the vote again (in the \
+     Raft paper: votedFor is null or candidateId)",
     "if the first response was lost, the vote would be lost with it",
 );
 

@@ -104,7 +104,7 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;
     peer.receive(msg::vote(2, 1, 8, at(9, 1)))?;
     let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-    let refused = sent.iter().any(|answer| answer.reject && answer.term == 8);
+    let refused = sent.iter().all(|answer| answer.reject && answer.term == 8);
     let all = msg::describe_all(&sent);
     ensure!(
         REFUSED_TERM,

@@ -289,8 +289,8 @@ const STALE: Promise = Promise::new(
 /// > 0.
 const IMPOSSIBLE: Promise = Promise::new(
     "raft::raw_node::RawNode::step",
-    "step() returns an error for a message that no correct peer can have sent: one addressed to another \
-     peer, one from the receiver itself, or one with term 0",
+    "by convention, step() returns an error for a message that no correct peer can have sent: one addressed \
+     to another peer, one from the receiver itself, or one with term 0",
     "a peer with another peer's disk or with corrupted memory would go unnoticed",
 );
 

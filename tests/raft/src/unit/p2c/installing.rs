@@ -366,7 +366,7 @@ pub fn snapshot_counts_as_log() -> Check {
         let granted: Vec<bool> = sent.iter().map(|answer| !answer.reject).collect();
         ensure!(
             RESTARTS,
-            granted == [false, true],
+            sent.iter().filter(|answer| !answer.reject).map(|answer| answer.term).eq([term + 2]),
             "candidates with logs up to 9@3 and 10@3 (index@term) requested votes; responses: {}",
             msg::describe_votes(&granted)
         );

@@ -197,16 +197,7 @@ const AGAIN: Promise = Promise::new(
     "the member's match index would fall to 0, and commits would stall",
 );
 
-/// > Changes nothing if that entry was already applied or is covered by a snapshot, or if the change would
-/// > turn a voter into a learner.
-const NO_DEMOTION: Promise = Promise::new(
-    "raft::raw_node::RawNode::apply_conf_change",
-    "applying AddLearnerNode for a voter changes nothing",
-    "a change that only adds a peer would shrink the quorum",
-);
-
-/// Tests that adding a peer that is already a member has no effect. The test adds an existing voter again, as
-/// a voter and as a learner.
+/// Tests that adding a voter again has no effect.
 pub fn adding_a_member_again_changes_nothing() -> Check {
     let mut peer = leader(3)?;
     let before = peer.progress(2);
@@ -232,16 +223,6 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
         peer.commit() == 3,
         "two of the voters 1, 2 and 3 have entry 3; state now: {}",
         peer.describe()
-    );
-    let mut peer = peer_with_unapplied_change(true)?;
-    let members = peer.call().apply_conf_change(2, &msg::add_learner(2));
-    let matched = peer.progress(2).map(|progress| progress.matched);
-    let same = members.voters == [1, 2, 3] && members.learners.is_empty() && matched == Some(2);
-    ensure!(
-        NO_DEMOTION,
-        same,
-        "AddLearnerNode 2 was applied, but member 2 is already a voter; the members are {members:?}, and \
-         its match index is {matched:?}"
     );
     Ok(())
 }

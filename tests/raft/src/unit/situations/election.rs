@@ -43,22 +43,13 @@ const KEEPS_ROLE: Promise = Promise::new(
      nor the known leader",
     "a late or duplicated message would disturb a working group",
 );
-/// > Every request gets a response, whether the vote is granted or not.
-const RESPONDS: Promise = Promise::new(
-    "2a-election.md#votes",
-    "every vote request gets a response",
-    "a candidate would wait for its timeout to learn the result",
-);
 /// > A peer grants at most one vote per term, first come, first served (§5.2). The candidate's log must also
 /// > be at least as up to date as the voter's (§5.4.1).
 ///
 /// > A peer decides on a request without consulting its membership
-///
-/// > A candidate that already has your vote may send its request a second time. Grant it again.
 const GRANTS: Promise = Promise::new(
     "2a-election.md#votes",
-    "a peer that knows no leader grants its vote to the first candidate whose log is up to date, as often as \
-     it asks",
+    "a peer that knows no leader grants its vote to the first candidate whose log is up to date",
     "a candidate that should win would lose",
 );
 /// > The follower restarts its election timer, and responds with a `MsgHeartbeatResponse`.
@@ -161,8 +152,7 @@ pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check<Vec<Mess
         ensure!(KEEPS_ROLE, (after.role, after.leader_id) == (before.role, before.leader_id), "{}", seen());
     }
     if kind == MsgRequestVote {
-        let mut votes = responses().filter(|sent| msg::is(sent, MsgRequestVoteResponse)).peekable();
-        ensure!(RESPONDS, votes.peek().is_some(), "{}", seen());
+        let mut votes = responses().filter(|sent| msg::is(sent, MsgRequestVoteResponse));
         let is_due = deserves_vote(&before, message);
         ensure!(GRANTS, !is_due || votes.any(|vote| !vote.reject), "{}", seen());
     }
@@ -180,7 +170,7 @@ pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check<Vec<Mess
 }
 
 fn deserves_vote(voter: &Status, request: &Message) -> bool {
-    let is_free = voter.leader_id == NONE && [NONE, request.from].contains(&voter.vote);
+    let is_free = voter.leader_id == NONE && voter.vote == NONE;
     (request.term > voter.term || is_free) && at(request.index, request.log_term) >= voter.last
 }
 

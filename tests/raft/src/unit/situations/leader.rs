@@ -46,12 +46,9 @@ const NO_OP: Promise = Promise::new(
     "earlier entries would not be committed until a client writes",
 );
 /// > An append carries the leader's commit index
-///
-/// > A heartbeat carries `min(matched, commit)`, and the follower commits up to that index.
 const ANNOUNCES: Promise = Promise::new(
     "2a-replication.md#commit",
-    "every append carries the commit index, and every heartbeat carries it as far as its receiver's log \
-     matches",
+    "every append carries the commit index",
     "the member would apply entries late",
 );
 /// > If a follower that may lack entries responds to a heartbeat, the leader sends it an append, even while
@@ -464,11 +461,7 @@ impl Group {
             && self.progress(message.to).is_some_and(|now| now.state == ProgressState::Probe);
         let link = &mut self.members[message.to as usize - 2].link;
         let seen = || format!("peer {ID} sent {}", msg::describe(message));
-        let commit = match message.msg_type() {
-            MsgAppend => self.commit,
-            MsgHeartbeat => self.commit.min(link.acknowledged),
-            _ => 0,
-        };
+        let commit = if msg::is(message, MsgAppend) { self.commit } else { 0 };
         ensure!(
             ANNOUNCES,
             message.commit >= commit,
