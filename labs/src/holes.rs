@@ -19,9 +19,9 @@ pub fn mark(part: &str) -> String {
     format!("<!-- generated: holes {part} -->")
 }
 
-/// Completes `page` if it has the [`mark`] of `part`. Each task becomes one section that ends with its
-/// command, and each of its subsections lists its functions before its questions. If the part has no tasks,
-/// or the page does not have their sections in order, the mark becomes a [`table`].
+/// Completes `page` if it has the [`mark`] of `part`, which becomes a list of the tasks. Each task becomes one
+/// section that starts with its functions and ends with its command. If the part has no tasks, or the page
+/// does not have their sections in order, the mark becomes a [`table`].
 ///
 /// # Errors
 /// Those of [`table`].
@@ -34,34 +34,54 @@ pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<S
     if anchors.is_empty() || !sections.clone().take(anchors.len()).map(anchor).eq(anchors) {
         return Ok(format!("{before}{}{after}", table(root, crates, part)?.trim_end()));
     }
-    let mut text = format!("{before}Work in order.{rest}");
+    let mut text = format!("{before}{}{rest}", overview(crates, part, &tasks)?);
     for (number, task) in tasks.numbered() {
-        let _ = write!(text, "\n## Task {number}: {}\n", task.title);
+        let table = table_of(root, crates, part, holes_of(part, task))?;
+        let _ = write!(text, "\n## Task {number}: {}\n\n{table}", task.title);
         for section in sections.by_ref().take(task.sections.len()) {
             let handout = format!("{}#{}", part.handout, anchor(section));
-            let mut functions = String::new();
-            for hole in holes_of(part, task).filter(|hole| hole.handout == handout) {
-                let (link, summary) = describe(root, crates, hole)?;
-                let _ = writeln!(functions, "| {link} | {summary} |");
-            }
-            if !functions.is_empty() {
-                functions.insert_str(0, "\n| you write | purpose |\n|---|---|\n");
-            }
-            if let Some(names) = task.candidates.get(&anchor(section)) {
-                let _ = write!(functions, "\nAlso involved: `{}`.\n", names.join("`, `"));
-            }
-            text += &subsection(section, &functions);
+            let own = tasks.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
+            let others = task.candidates.get(&anchor(section)).into_iter().flatten().map(String::as_str);
+            text += &subsection(section, &Vec::from_iter(own.chain(others)));
         }
-        let is_elsewhere =
-            |hole: &&Hole| !task.sections.iter().any(|own| hole.handout.ends_with(&format!("#{own}")));
-        let mut others = holes_of(part, task).filter(is_elsewhere).peekable();
-        if others.peek().is_some() {
-            let _ =
-                write!(text, "\nFrom other sections, write:\n\n{}", table_of(root, crates, part, others)?);
-        }
-        let _ = write!(text, "\n**Run** `{}`.\n", tasks::command(part, number));
+        let later = task.later.as_ref().map_or(String::new(), |later| format!(" {later}"));
+        let _ = write!(text, "\n**Run** `{}`.{later}\n", tasks::command(part, number));
     }
     Ok(sections.fold(text, |text, section| text + "\n## " + section))
+}
+
+/// Returns a table of the `tasks`, with their files and the size of the reference solution in `crates`.
+fn overview(crates: &Crates, part: &Part, tasks: &Tasks) -> Result<String> {
+    let mut text = String::from(
+        "For each task, read its sections, write its functions in the order of its table, and run its tests.\n\n\
+         | task | files | lines in our solution |\n|---|---|--:|",
+    );
+    for (number, task) in tasks.numbered() {
+        let (mut files, mut code) = (Vec::new(), String::new());
+        for hole in holes_of(part, task) {
+            let file = crates.locate(&hole.path)?.file;
+            let link =
+                format!("[`{}`](../../{})", file.file_name().unwrap_or_default().display(), file.display());
+            if !files.contains(&link) {
+                files.push(link);
+            }
+            code += crates.body(&hole.path)?.trim_matches(['{', '}']);
+        }
+        // Students also write the equivalent of the helpers that their tree lacks.
+        for helper in &part.drops {
+            if code.contains(&format!("{}(", helper.path.rsplit("::").next().unwrap_or_default())) {
+                code += &crates.body(&helper.path)?;
+            }
+        }
+        let lines = code.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//"));
+        let (title, files, lines) = (&task.title, files.join(", "), lines.count().next_multiple_of(5));
+        let _ = write!(
+            text,
+            "\n| [{number}: {title}](#task-{number}-{}) | {files} | about {lines} |",
+            anchor(title)
+        );
+    }
+    Ok(text)
 }
 
 /// Returns the anchor of `section`, whose first line is its title.
@@ -69,12 +89,17 @@ fn anchor(section: &str) -> String {
     section.lines().next().unwrap_or_default().to_lowercase().replace(' ', "-")
 }
 
-/// Returns `section` one level deeper, with the text `functions` before the questions and hints at its end.
-fn subsection(section: &str, functions: &str) -> String {
+/// Returns `section` one level deeper, with the names of its `functions` before its questions and hints.
+fn subsection(section: &str, functions: &[&str]) -> String {
     let mut text = format!("\n### {}", section.replace("\n###", "\n####"));
     let last = text.rfind("\n###").unwrap_or_default();
     let at = text[last..].find("\n\n<details>").map_or(text.len(), |at| last + at + 1);
-    text.insert_str(at, functions);
+    if !functions.is_empty() {
+        text.insert_str(
+            at,
+            &format!("\nIf a report cites this section, look at `{}`.\n", functions.join("`, `")),
+        );
+    }
     text
 }
 
@@ -167,9 +192,10 @@ mod tests {
                 let command = tasks::command(part, number);
                 let section = sections.next().unwrap_or_default();
                 assert!(
-                    section.ends_with(&format!("`{command}`.\n")),
+                    section.lines().last().is_some_and(|line| line.contains(&command)),
                     "{command}: sections are out of order"
                 );
+                assert!(page.contains(&format!("](#task-{number}-")), "{command}: not in the overview");
                 for name in &task.functions {
                     assert!(section.contains(&format!("| [`{name}`]")), "{command}: no section has {name}");
                 }

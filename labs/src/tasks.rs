@@ -1,4 +1,4 @@
-//! The numbered tasks into which `labs/tasks.toml` divides the larger parts. `TEST=task2` runs the tests of a
+//! The numbered tasks into which `labs/tasks.toml` divides the parts. `TEST=task2` runs the tests of a
 //! part's second task.
 
 use std::collections::BTreeMap;
@@ -17,14 +17,13 @@ pub struct Task {
     pub(crate) title: String,
     /// The anchors of the chapter's consecutive sections that explain the task.
     pub(crate) sections: Vec<String>,
-    /// The [short names](Hole::name) of the functions.
+    /// The [short names](Hole::name) of the functions, each after those that it needs.
     pub(crate) functions: Vec<String>,
     /// The names of the tests. The last task of a part lists none, and has all the remaining ones.
     #[serde(default)]
     tests: Vec<String>,
-    /// Further values of `TEST` that select this task, because earlier releases had more tasks.
-    #[serde(default)]
-    aliases: Vec<String>,
+    /// A sentence for the chapter that says what only later tests check about these functions.
+    pub(crate) later: Option<String>,
     /// For a section, the functions of other sections whose bugs can also violate its requirements.
     #[serde(default)]
     pub(crate) candidates: BTreeMap<String, Vec<String>>,
@@ -69,10 +68,15 @@ impl Tasks {
 
     /// Returns the number of the task that this `value` of `TEST` selects.
     pub(crate) fn selected_by(&self, value: &str) -> Option<usize> {
-        let is_selected = |(number, task): &(usize, &Task)| {
-            filter(*number) == value || task.aliases.iter().any(|alias| alias == value)
-        };
-        self.numbered().find(is_selected).map(|(number, _)| number)
+        (1..=self.0.len()).find(|number| filter(*number) == value)
+    }
+
+    /// Returns the functions of `part` in the order in which its chapter lists them.
+    pub fn holes<'a>(&self, part: &'a Part) -> Vec<&'a Hole> {
+        let names = self.0.iter().flat_map(|task| &task.functions);
+        let mut holes = Vec::from_iter(&part.holes);
+        holes.sort_by_key(|hole| names.clone().position(|name| name == hole.name()));
+        holes
     }
 
     /// Returns the number of the task in which students write `hole`.
@@ -109,8 +113,9 @@ mod tests {
 
     #[test]
     fn the_released_values_of_test_select_a_task() {
-        for (part, count) in [("2aa", 4), ("2ab", 4), ("2ac", 2), ("2b", 4), ("2c-raft", 2), ("2c-store", 3)]
-        {
+        let second = [("2aa", 4), ("2ab", 4), ("2ac", 2), ("2b", 4), ("2c-raft", 2), ("2c-store", 3)];
+        let later = [("3a", 1), ("3b", 3), ("3c", 2), ("4a", 2), ("4b", 3), ("4c", 4)];
+        for (part, count) in second.into_iter().chain(later) {
             let tasks = Tasks::listed(part).unwrap();
             assert!((1..=count).all(|number| tasks.selected_by(&filter(number)).is_some()), "{part}");
             assert_eq!(tasks.selected_by("task9"), None);
@@ -128,6 +133,7 @@ mod tests {
                 .numbered()
                 .find(|(_, other)| other.title == *title)
                 .unwrap_or_else(|| panic!("the tasks of {} must list each of its functions once", part.id));
+            assert!(task.functions.len() <= 5, "`{title}` is too long for one sitting: split it");
             for (section, names) in &task.candidates {
                 let is_hole = |name: &String| {
                     course.parts.iter().flat_map(|part| &part.holes).any(|hole| hole.name() == name)

@@ -249,7 +249,8 @@ fn select_tests(part: &Part, runner: &Runner<'_>) -> Result<(usize, Vec<TestInfo
     ensure!(!all.is_empty(), "the suite has no tests for part {}", part.id);
     let all = options.config.select_tests(part, all)?;
     let exact = options.test.as_ref().is_some_and(|name| all.iter().any(|info| is_named(info, name)));
-    let tasks = Tasks::of(part)?;
+    // The name of a task selects the same tests at both levels.
+    let tasks = Tasks::listed(&part.id)?;
     let is_wanted = |info: &&TestInfo| options.wants(info, exact, &tasks);
     let mut wanted: Vec<TestInfo> = all.iter().filter(is_wanted).cloned().collect();
     wanted.sort_by_key(|info| info.kind != TestKind::Unit || !options.topics.contains(&info.handout));
