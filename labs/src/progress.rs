@@ -7,10 +7,12 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::config::{self, CourseConfig};
+use crate::grade::untouched::is_untouched;
 use crate::grade::{Graded, Status, TestResult, hash_student_sources};
 use crate::manifest::{Course, Part};
 use crate::report::text::{count, say};
 use crate::submission::Note;
+use crate::syntax::Crates;
 use crate::tasks::{self, Tasks};
 
 /// The file that stores the last result of each part. It is only a cache: if it cannot be read, the parts
@@ -32,6 +34,9 @@ struct LastResult {
     /// The last result of each task that has run, by its number.
     #[serde(default)]
     tasks: BTreeMap<usize, TaskResult>,
+    /// The number of tasks that the part had then. If an update changes it, `tasks` no longer applies.
+    #[serde(default)]
+    task_count: usize,
 }
 
 /// The result of running all tests of one task.
@@ -65,7 +70,15 @@ impl LastResult {
 fn load(root: &Path) -> BTreeMap<String, LastResult> {
     let bytes =
         std::fs::read(root.join(FILE)).or_else(|_| std::fs::read(root.join(OLD_FILE))).unwrap_or_default();
-    serde_json::from_slice(&bytes).unwrap_or_default()
+    let mut results: BTreeMap<String, LastResult> = serde_json::from_slice(&bytes).unwrap_or_default();
+    for (_, last) in results.iter_mut().filter(|(id, last)| last.task_count != task_count(id)) {
+        last.tasks.clear();
+    }
+    results
+}
+
+fn task_count(part: &str) -> usize {
+    Tasks::listed(part).map_or(0, |tasks| tasks.numbered().count())
 }
 
 /// Returns each test that the course grades in `part` by its name, with its result if it is in `graded`.
@@ -100,13 +113,16 @@ fn task_results(tasks: &Tasks, tests: &BTreeMap<String, Option<&TestResult>>) ->
 }
 
 /// Returns the lines that end a run of only some tests or seeds: what it covered of each of `parts`, and the
-/// command to run next. Returns none for a complete run.
+/// next step. For a complete run, returns only the next step of the first unfinished part.
 ///
 /// # Errors
 /// The tree cannot be read.
 pub fn partial_run(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<Vec<String>> {
+    if graded.whole {
+        return parts.iter().filter_map(|part| next_step(root, part, graded).transpose()).take(1).collect();
+    }
     let mut lines = Vec::new();
-    for part in parts.iter().filter(|_| !graded.whole) {
+    for part in parts {
         let (tasks, tests) = (Tasks::of(part)?, tests_of(root, course, part, graded)?);
         let ran = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
         let Some(first) = ran.first() else { continue };
@@ -118,21 +134,46 @@ pub fn partial_run(root: &Path, course: &Course, parts: &[&Part], graded: &Grade
         let seeds = if ran.iter().any(|test| has_too_few_seeds(test)) { ", with fewer seeds" } else { "" };
         let (target, all) = (part.target(), count(tests.len(), "test", "tests"));
         lines.push(format!("Partial run of {target}: {scope}{} of {all}{seeds}.", ran.len()));
-        let unmet = ran.iter().find(|test| test.status != Status::Passed);
-        let next = complete.filter(|_| unmet.is_none()).map(|number| number + 1).or(task);
-        let next = tasks.numbered().find(|(number, _)| Some(*number) == next);
-        let command = next.map_or(format!("make {target}"), |(number, _)| tasks::command(part, number));
-        let work = match (unmet.map(|test| &test.missing), next) {
-            _ if ran.iter().any(|test| test.has_failed()) => "fix the first failure, then ".to_owned(),
-            (Some(Some(missing)), _) => format!("write {}, then ", missing.path),
-            (_, Some((number, task))) if complete.is_some() => {
-                format!("task {number} ({}), then ", task.title)
+        let next = complete.map(|number| number + 1).or(task);
+        let work = match tasks.numbered().find(|(number, _)| Some(*number) == next) {
+            Some((number, task)) if complete.is_some() => {
+                format!("task {number} ({}), then run `{}`", task.title, tasks::command(part, number))
             }
-            _ => String::new(),
+            Some((number, _)) => format!("run `{}`", tasks::command(part, number)),
+            None => format!("run `make {target}`"),
         };
-        lines.push(format!("Next: {work}run `{command}`."));
+        lines.push(next_step(root, part, graded)?.unwrap_or(format!("Next: {work}.")));
     }
     Ok(lines)
+}
+
+/// Returns the line that says what to write or fix in the first task of `part` that has a test which did not
+/// pass. The tests of later tasks do not count, because they may fail until those are written.
+fn next_step(root: &Path, part: &Part, graded: &Graded) -> Result<Option<String>> {
+    let tasks = Tasks::of(part)?;
+    let mut unmet = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
+    // A part is finished without its optional tests.
+    unmet.retain(|test| test.status != Status::Passed && (test.info.points > 0 || !graded.whole));
+    let Some(task) = unmet.iter().map(|test| tasks.of_test(&test.info.name)).min() else { return Ok(None) };
+    unmet.retain(|test| tasks.of_test(&test.info.name) == task);
+    let (crates, mut holes) = (Crates::find(root).ok(), tasks.holes(part));
+    holes.retain(|hole| {
+        task.is_some()
+            && tasks.of_hole(hole) == task
+            && crates.as_ref().is_some_and(|crates| is_untouched(crates, part, hole))
+    });
+    let reached = unmet.iter().find_map(|test| Some(&test.missing.as_ref()?.path));
+    // A test may have stopped in an earlier task or part.
+    let is_earlier =
+        |path: &&String| part.holes.iter().all(|hole| hole.path != **path || tasks.of_hole(hole) < task);
+    let unwritten = reached.filter(is_earlier).or(holes.first().map(|hole| &hole.path)).or(reached);
+    // An unwritten stub makes tests fail, whereas a `todo!` only stops them.
+    let has_bug = unmet.iter().any(|test| test.has_failed()) && holes.iter().all(|hole| hole.stub.is_none());
+    let work = unwritten
+        .filter(|_| !has_bug)
+        .map_or("fix the first failure".to_owned(), |path| format!("write {path}"));
+    let command = task.map_or(format!("make {}", part.target()), |number| tasks::command(part, number));
+    Ok(Some(format!("Next: {work}, then run `{command}`.")))
 }
 
 /// Saves the results of `parts` for `make progress`. Of a run of only some tests or seeds, it saves the tasks
@@ -162,10 +203,11 @@ pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) ->
         let last = results.entry(part.id.clone()).or_default();
         if graded.whole {
             let points = tests.map(|test| test.points).sum();
-            *last = LastResult { points, problem: None, sources: sources.clone(), tasks };
+            *last = LastResult { points, sources: sources.clone(), tasks, ..LastResult::default() };
         } else {
             last.add(tasks, &sources);
         }
+        last.task_count = task_count(&part.id);
         last.problem = problem.map(Into::into);
         if problem.is_some() {
             last.points = 0;
@@ -237,6 +279,7 @@ mod tests {
     use verdict::{TestInfo, TestKind};
 
     use super::*;
+    use crate::stamp::{Open, Stamper};
 
     fn root() -> &'static Path {
         Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
@@ -270,6 +313,38 @@ mod tests {
         check(1, |run| run.tests[1].status = Status::Failed, "task 1 of 2", "TEST=task1`");
         check(1, |run| run.tests.truncate(1), ": 1 of ", "TEST=task1`");
         check(2, |run| run.tests[0].info.seeds = 9, "fewer seeds", "TEST=task2`");
+    }
+
+    #[test]
+    fn a_complete_run_names_the_next_function_of_the_chapter() {
+        let (stamper, tree) = (Stamper::new(root()).unwrap(), tempfile::tempdir().unwrap());
+        stamper.stamp(&Open::From("2aa".into()), tree.path(), false).unwrap();
+        let next = |id, statuses: [Status; 2]| {
+            let part = stamper.course().part(id).unwrap();
+            let tests = (1..).zip(statuses).flat_map(|(number, status)| {
+                run_of(part, number).tests.into_iter().map(move |test| TestResult { status, ..test })
+            });
+            let graded = Graded { tests: tests.collect(), whole: true, ..Graded::default() };
+            partial_run(tree.path(), stamper.course(), &[part], &graded).unwrap().concat()
+        };
+        assert_eq!(
+            next("2aa", [Status::NotImplemented, Status::Failed]),
+            "Next: write raft::raft::Raft::draw_election_timeout, then run `make project2aa TEST=task1`."
+        );
+        assert!(next("2aa", [Status::Passed, Status::NotImplemented]).contains("on_higher_term"));
+        assert!(next("2aa", [Status::Failed, Status::NotImplemented]).contains("fix the first failure"));
+        assert!(next("2ab", [Status::Passed, Status::Failed]).contains("is_up_to_date"), "a stub");
+        assert_eq!(next("2aa", [Status::Passed; 2]), "");
+    }
+
+    #[test]
+    fn the_results_of_renumbered_tasks_are_dropped() {
+        let tree = tempfile::tempdir().unwrap();
+        let old =
+            r#"{"2aa": {"points": 90, "sources": "", "tasks": {"1": {"points": 90, "has_passed": true}}}}"#;
+        std::fs::write(tree.path().join(FILE), old).unwrap();
+        let last = &load(tree.path())["2aa"];
+        assert_eq!((last.points, last.tasks.len()), (90, 0));
     }
 
     #[test]

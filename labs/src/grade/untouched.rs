@@ -79,6 +79,13 @@ impl Untouched {
     }
 }
 
+/// Returns whether `hole` of `part` still has the body with which it was handed out.
+pub(crate) fn is_untouched(crates: &Crates, part: &Part, hole: &Hole) -> bool {
+    let todo = format!("todo!(\"{}\")", part.label(&hole.path));
+    body_text(crates, &hole.path)
+        .is_some_and(|body| body == todo || hole.stub.as_deref().map(str::trim) == Some(&body))
+}
+
 /// Returns the text of a function's body, without its braces and without the comment that tells students to
 /// replace it.
 fn body_text(crates: &Crates, path: &str) -> Option<String> {
