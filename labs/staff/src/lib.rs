@@ -7,7 +7,7 @@
 //! | [`text`] | checks that the text of each student tree states the tests' requirements, and names only code that the tree has |
 //! | [`switchable`], [`planted`] | one build that can switch on a deliberate ("planted") bug, an alternative correct solution ("variant"), or a `todo!` in place of a function that students write |
 //! | [`selftest`], [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
-//! | [`feedback`] | measures whether tasks catch their planted bugs, and whether reports lead to them |
+//! | [`feedback`] | checks that each task makes tests pass, and that reports lead to the planted bugs |
 //! | [`sample`] | short forms of the self-tests |
 //! | [`shrinking`] | tests that the reference solution passes the shrunk failing runs of planted bugs |
 //! | [`matrix`] | the kill matrix: which check catches which planted bug |

@@ -26,8 +26,8 @@ enum Command {
     CheckText,
     /// Run the checks of `make ci`.
     Ci,
-    /// Measure how many planted bugs the command of their task catches, and how many of their first reports lead
-    /// to the faulty function. Also check that correct solutions pass each task without the later ones.
+    /// Fill in the solution in each chapter's order, and check that each task ends with newly passing tests.
+    /// Also measure how many first reports of planted bugs lead to the faulty function.
     Feedback(staff::feedback::FeedbackOptions),
 }
 

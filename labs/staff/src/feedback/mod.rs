@@ -1,15 +1,15 @@
 //! `lab-staff feedback`: measures the feedback that a student gets who follows the tasks.
 //!
-//! - A task's tests must pass with the later tasks unwritten, for the reference solution and for each legal
-//!   variant of the part's functions.
-//! - In that state, they should catch the bugs that the part plants in the task's functions.
+//! - The reference solution is filled in, in the order of each chapter. A test must newly pass after the first
+//!   few functions, and after each task. The tests of finished tasks must keep passing.
+//! - A task's tests must also pass for each legal variant of the part's functions.
 //! - The report of the first test that a bug fails should show a difference, and lead to the function.
 //!
-//! Only unit tests run. The simulations belong to a part's last task, which therefore catches at least as much.
+//! Only unit tests run. The simulations belong to a part's last task.
 
 mod reports;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -27,8 +27,8 @@ use labs::stamp::Stamper;
 use labs::tasks::Tasks;
 use reports::{Book, Review};
 
-/// The share of its bugs that each task must catch.
-const CAUGHT_PERCENT_MIN: usize = 95;
+/// The maximum number of functions that a student writes in a part before a test newly passes.
+const FIRST_PASS_MAX: usize = 4;
 /// The share of all bugs in students' functions whose first report must be useful.
 const USEFUL_PERCENT_MIN: usize = 90;
 /// The file that receives the [`Review`] of each bug's first report.
@@ -44,7 +44,7 @@ pub struct FeedbackOptions {
     quick: bool,
 }
 
-/// Prints the shares, and returns the exit status.
+/// Prints the results, and returns the exit status.
 pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let course = stamper.course();
@@ -54,7 +54,7 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
     let build = &SwitchableBuild::open_with(root, &stamper, effort)?;
     let paths = |of: &Injection| Ok((of.number, switchable::bodies(&stamper, of)?.into_keys().collect()));
     let changed = &build.injections.iter().map(paths).collect::<Result<_>>()?;
-    let (mut problems, mut caught, mut planted, mut reviews) = (0, 0, 0, Vec::new());
+    let (mut problems, mut reviews) = (0, Vec::new());
     for part in
         course.parts.iter().filter(|part| options.parts.is_empty() || options.parts.contains(&part.id))
     {
@@ -64,24 +64,16 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
         tests.retain(|test| test.kind == TestKind::Unit);
         tests.sort_by_key(|test| tasks.of_test(&test.name));
         let trial = Trial { course, build, changed, part, tasks, tests };
+        problems += trial.follow_chapter()?;
         let bugs = build.of(Kind::Bug).filter(|bug| bug.part == part.id);
-        let outcomes = parallel::map(bugs, Options::bare().jobs, |bug| trial.plant(bug))?;
-        for (number, _) in trial.tasks.numbered() {
-            let own = Vec::from_iter(outcomes.iter().filter(|of| trial.task_of(of.bug) == Some(number)));
-            let missed = Vec::from_iter(own.iter().filter(|of| !of.fails_task).map(|of| of.bug.id.as_str()));
-            let hits = own.len() - missed.len();
-            let is_enough = 100 * hits >= CAUGHT_PERCENT_MIN * own.len();
-            let how = format!("catches {}, misses {missed:?}", share(hits, own.len()));
-            say(if is_enough { '✔' } else { '✘' }, &format!("{} task {number}", part.id), &how);
-            problems += usize::from(!is_enough) + trial.false_positives(number)?;
-            (caught, planted) = (caught + hits, planted + own.len());
-        }
-        let review = |of: &Outcome<'_>| book.review(&of.bug.id, &changed[&of.bug.number], of.first.as_ref());
-        reviews.extend(outcomes.iter().map(review));
+        let failures = parallel::map(bugs, Options::bare().jobs, |bug| Ok((bug, trial.first_failure(bug)?)))?;
+        reviews.extend(
+            failures.iter().map(|(bug, first)| book.review(&bug.id, &changed[&bug.number], first.as_ref())),
+        );
         std::fs::write(root.join(FILE), serde_json::to_vec_pretty(&reviews)?)
             .with_context(|| format!("cannot write {FILE}"))?;
     }
-    println!("tasks: {} bugs fail the command of their task; {problems} problems", share(caught, planted));
+    println!("tasks: {problems} problems");
     Ok(u8::from(!summarize(&reviews) || problems > 0))
 }
 
@@ -115,14 +107,6 @@ struct Trial<'a> {
     tests: Vec<TestInfo>,
 }
 
-/// The result of running the tests with one planted bug.
-struct Outcome<'a> {
-    bug: &'a Injection,
-    fails_task: bool,
-    /// The first failure in the bug's task, or else in its part.
-    first: Option<TestResult>,
-}
-
 impl Trial<'_> {
     /// Returns the last task that has a function which `injection` changes.
     fn task_of(&self, injection: &Injection) -> Option<usize> {
@@ -131,24 +115,78 @@ impl Trial<'_> {
         holes.filter_map(|hole| self.tasks.of_hole(hole)).max()
     }
 
-    fn plant<'a>(&self, bug: &'a Injection) -> Result<Outcome<'a>> {
+    /// Fills in the reference solution in the chapter's order. Prints when tests start to pass, and returns the
+    /// number of problems.
+    fn follow_chapter(&self) -> Result<usize> {
+        let mut before = self.passing(0)?;
+        let mut problems = usize::from(!self.passes_early(&before)?);
+        for (number, _) in self.tasks.numbered() {
+            let now = self.passing(self.written_after(Some(number)))?;
+            let new = now.difference(&before).filter(|test| self.tasks.of_test(test) == Some(number)).count();
+            let mut unmet = Vec::from_iter(self.tests.iter().map(|test| test.name.as_str()));
+            unmet.retain(|test| self.tasks.of_test(test) <= Some(number) && !now.contains(test));
+            let name = format!("{} task {number}", self.part.id);
+            say(if new > 0 { '✔' } else { '✘' }, &name, &format!("newly passing tests: {new}"));
+            unmet.iter().for_each(|test| say('✘', test, &format!("does not pass after task {number}")));
+            problems += usize::from(new == 0) + unmet.len() + self.false_positives(number)?;
+            before = now;
+        }
+        Ok(problems)
+    }
+
+    /// Prints how many functions it takes to pass a test that does not pass `initially`, and returns whether
+    /// they are few enough.
+    fn passes_early(&self, initially: &BTreeSet<&str>) -> Result<bool> {
+        let mut written = 1;
+        while written < self.part.holes.len() && self.passing(written)?.is_subset(initially) {
+            written += 1;
+        }
+        let how = format!("functions before the first passing test: {written} (at most {FIRST_PASS_MAX})");
+        say(if written <= FIRST_PASS_MAX { '✔' } else { '✘' }, &self.part.id, &how);
+        Ok(written <= FIRST_PASS_MAX)
+    }
+
+    /// Returns the names of the tests that pass with the first `written` functions of the reference solution.
+    fn passing(&self, written: usize) -> Result<BTreeSet<&str>> {
+        let program = self.with_only(self.build.reference(self.part), written);
+        let options = Options::bare();
+        let runner = Runner::new(program, self.course, &options, &|_, _, _| ());
+        let passed = parallel::map(self.tests.iter(), options.jobs, |test| {
+            Ok((runner.test(test)?.status == Status::Passed).then_some(test.name.as_str()))
+        })?;
+        Ok(passed.into_iter().flatten().collect())
+    }
+
+    /// Returns the number of the part's functions that are written after `task`, or after the whole part.
+    fn written_after(&self, task: Option<usize>) -> usize {
+        self.part.holes.iter().filter(|hole| task.is_none() || self.tasks.of_hole(hole) <= task).count()
+    }
+
+    /// Returns `program` with all functions after the chapter's first `written` as students receive them.
+    fn with_only(&self, program: Program, written: usize) -> Program {
+        let later_parts = self.course.parts.iter().filter(|part| part.order > self.part.order);
+        let rest = self.tasks.holes(self.part).into_iter().skip(written);
+        let unwritten = later_parts.flat_map(|part| &part.holes).chain(rest);
+        self.build.without(program, &Vec::from_iter(unwritten.map(|hole| hole.path.as_str())))
+    }
+
+    /// Returns the first failure in the task of `bug`, or else in its part.
+    fn first_failure(&self, bug: &Injection) -> Result<Option<TestResult>> {
         let run = |task| self.first_unmet(self.build.with(bug, self.part), task);
         let task = self.task_of(bug);
         // Reaching an unwritten function does not reveal a bug.
         let first = run(task)?.filter(TestResult::has_failed);
-        let fails_task = first.is_some();
-        Ok(Outcome { bug, fails_task, first: if fails_task || task.is_none() { first } else { run(None)? } })
+        if first.is_some() || task.is_none() { Ok(first) } else { run(None) }
     }
 
-    /// Prints and counts the correct solutions that do not pass the task with this `number`.
+    /// Prints and counts the legal variants that do not pass the task with this `number`.
     fn false_positives(&self, number: usize) -> Result<usize> {
         // After the last task, the part is complete, which `selftest variants` covers.
         let is_last = number == self.tasks.numbered().count();
         let is_relevant = |of: &&Injection| !is_last && of.only == Only::All && self.task_of(of).is_some();
         let variants = self.build.of(Kind::Variant).filter(is_relevant).filter(|of| of.convention.is_empty());
         let variants = variants.map(|variant| (variant.id.as_str(), self.build.with(variant, self.part)));
-        let solutions = variants.chain([("the reference solution", self.build.reference(self.part))]);
-        let failed = parallel::map(solutions, Options::bare().jobs, |(name, program)| {
+        let failed = parallel::map(variants, Options::bare().jobs, |(name, program)| {
             let Some(test) = self.first_unmet(program, Some(number))? else { return Ok(0) };
             say('✘', &test.info.name, &format!("fails {name} after task {number} ({})", cause(&test)));
             Ok(1)
@@ -159,11 +197,7 @@ impl Trial<'_> {
     /// Runs the tests of `task`, or of the whole part, with all later functions as students receive them.
     /// Returns the first test that does not pass.
     fn first_unmet(&self, program: Program, task: Option<usize>) -> Result<Option<TestResult>> {
-        let later_parts = self.course.parts.iter().filter(|part| part.order > self.part.order);
-        let later_tasks =
-            self.part.holes.iter().filter(|hole| task.is_some() && self.tasks.of_hole(hole) > task);
-        let unwritten = later_parts.flat_map(|part| &part.holes).chain(later_tasks);
-        let program = self.build.without(program, &Vec::from_iter(unwritten.map(|hole| hole.path.as_str())));
+        let program = self.with_only(program, self.written_after(task));
         let options = Options { jobs: 1, ..Options::bare() };
         let runner = Runner::new(program, self.course, &options, &|_, _, _| ());
         let tests = self.tests.iter().filter(|test| task.is_none() || self.tasks.of_test(&test.name) == task);
