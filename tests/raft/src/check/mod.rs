@@ -172,7 +172,7 @@ impl Checker {
         let view = &mut self.views[id as usize];
         let post = core.status();
         check_status_is_plausible(&self.settings, id, &post)?;
-        invariant::restart::check_recovered_state(&self.settings, view, &self.history, &post, core)?;
+        invariant::restart::check_recovered_state(&self.settings, view, &self.history, id, &post, core)?;
         view.now = post;
         view.term_record_mut(post.term).vote = post.vote;
         Ok(())

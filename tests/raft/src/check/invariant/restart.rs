@@ -10,21 +10,21 @@ use super::{GroupHistory, PeerView, RuleSettings, Verdict};
 use crate::check::peers::Group;
 use crate::core::Core;
 
-/// Checks that a peer that has just started has recovered the state on its disk. `post` is the peer's status
+/// Checks that peer `id`, which has just started, has recovered the state on its disk. `post` is the peer's status
 /// after the start, and `view` holds the checker's copy of the disk.
 pub fn check_recovered_state(
     settings: &RuleSettings,
     view: &PeerView,
     history: &GroupHistory,
+    id: u64,
     post: &Status,
     core: &Core,
 ) -> Verdict {
-    let id = post.id;
     let (disk, last) = (view.ready_record.hard_state, view.log.last_id());
     let ensure = |holds: bool, seen: String| {
         settings.ensure(holds, &RESTART, id, || format!("{seen}. After the start: {}", describe_status(post)))
     };
-    ensure(post.id == core.status().id, "The peer's id changed".to_owned())?;
+    ensure(post.id == id, format!("Config::id is {id}, but Status::id is {}", post.id))?;
     ensure(
         post.term == disk.term,
         format!("The peer did not recover the term on its disk, which is {}", disk.term),
