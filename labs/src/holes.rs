@@ -167,7 +167,13 @@ fn describe(root: &Path, crates: &Crates, hole: &Hole) -> Result<(String, String
 fn first_doc_sentence(item: &str) -> String {
     let doc = item.lines().map_while(|line| line.trim().strip_prefix("///")).map(str::trim);
     let first: Vec<&str> = doc.take_while(|line| !line.is_empty()).collect();
-    let text = first.join(" ").replace("[`", "`").replace("`]", "`").replace('|', "\\|");
+    let mut text = first.join(" ").replace("[`", "`").replace("`]", "`").replace('|', "\\|");
+    // A name in parentheses points to a helper, which the open level may lack.
+    if let Some((before, rest)) = text.split_once(" (`")
+        && let Some(after) = rest.split_once('`').and_then(|(_, after)| after.strip_prefix(')'))
+    {
+        text = format!("{before}{after}");
+    }
     match text.split_once(". ") {
         Some((sentence, _)) => format!("{sentence}."),
         // A colon introduces a list, which the table leaves out.

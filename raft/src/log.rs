@@ -179,7 +179,7 @@ impl<S: Storage> RaftLog<S> {
     /// Appends `entries`, replacing any existing entries from `entries[0].index` on. Committed entries must
     /// never be replaced.
     ///
-    /// A leader appends after its last entry. A follower appends only through [`RaftLog::try_append`].
+    /// A leader appends after its last entry. A follower first checks that the logs match (`try_append`).
     pub fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first() else { return };
         assert!(first.index > self.committed, "entry {} would overwrite a committed entry", first.index);

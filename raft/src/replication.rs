@@ -15,7 +15,7 @@ use crate::types::{Index, LogId, NONE, PeerId};
 
 impl<S: Storage> Raft<S> {
     /// Appends proposed entries to the log, and schedules them to be sent to all other members
-    /// (`send_later`).
+    /// (`send_later`) with the next messages.
     ///
     /// # Errors
     /// Nothing is appended if an error is returned.
@@ -45,7 +45,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Sends the newly proposed entries to the other members, if `send_later` has deferred any for batching.
+    /// Sends the newly proposed entries to the other members, if any were deferred for batching.
     pub(crate) fn send_proposed(&mut self) {
         let unsent = self.role.leader_mut().is_some_and(|leader| std::mem::take(&mut leader.unsent));
         if unsent {

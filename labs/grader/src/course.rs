@@ -15,6 +15,7 @@ use anyhow::{Context, Result, ensure};
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 use labs::report::text::say;
+use labs::stamp::level::guided_parts;
 use labs::stamp::tree::{self, Content, Files};
 use labs::stamp::{Level, MARK, Open, Secrets};
 use labs::submission::handout::{self, Mark};
@@ -69,7 +70,7 @@ pub fn init_with_book(root: &Path, part: &str, level: Level, out: &Path) -> Resu
 }
 
 fn create(root: &Path, part: &str, level: Level, out: &Path, finish: Finish) -> Result<()> {
-    let mut release = student_and_grader_trees(root, part, level)?;
+    let mut release = student_and_grader_trees(root, part, level, &[])?;
     finish(root, &mut release.students);
     for (folder, files) in release.trees(out).into_iter().rev() {
         tree::write(files, &folder, false)?;
@@ -165,7 +166,7 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<(Relea
     let level = if mark.is_open_level() { Level::Open } else { Level::Guided };
     let mut release = if is_course_folder {
         let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
-        student_and_grader_trees(root, &part, level)?
+        student_and_grader_trees(root, &part, level, &guided_parts(&students, &mark))?
     } else {
         regenerate_student_tree(root, level, &mark, out)?
     };
@@ -180,7 +181,7 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<(Relea
 /// current course at `root`, with the options that `make lab` originally used: the difficulty level, the
 /// parts whose solutions are included, and whether those solutions are obfuscated.
 fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Release> {
-    let stamper = level.stamper(root)?.for_students()?;
+    let stamper = level.stamper(root)?.with_guided_parts(&guided_parts(folder, mark)).for_students()?;
     // A `labs/stamped.toml` without a format version does not record whether solved parts are obfuscated.
     let has_seals = || anyhow::Ok(!labs::stamp::seal::parts(folder, stamper.course())?.is_empty());
     let is_sealed = mark.sealed || mark.format == 0 && has_seals()?;
@@ -196,14 +197,15 @@ fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path
 }
 
 /// Generates two copies of the course: the one that students receive, and the one that grades
-/// submissions on a server.
-fn student_and_grader_trees(root: &Path, part: &str, level: Level) -> Result<Release> {
+/// submissions on a server. The parts `guided` keep their helpers at the open level.
+fn student_and_grader_trees(root: &Path, part: &str, level: Level, guided: &[String]) -> Result<Release> {
     ensure!(
         root.join(PLATFORMS).is_dir(),
         "{} is not the course's own tree: use the instructor's copy, which has labs/grader/platforms",
         root.display()
     );
-    let (stamper, all) = (level.stamper(root)?.for_students()?, Open::AllBut(Vec::new()));
+    let (stamper, all) =
+        (level.stamper(root)?.with_guided_parts(guided).for_students()?, Open::AllBut(Vec::new()));
     CourseConfig::load(root, stamper.course())?.target(stamper.course(), part)?;
     let mut students = stamper.files(&all)?.0;
     let mut secrets = stamper.secrets(&all, &students)?;

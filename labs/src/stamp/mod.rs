@@ -161,6 +161,14 @@ impl Stamper {
         Ok(self)
     }
 
+    /// Makes the open level keep the helpers and hints of `parts`, on which existing solutions may depend.
+    pub fn with_guided_parts(mut self, parts: &[String]) -> Stamper {
+        if let Some(level) = &mut self.level {
+            level.guided.extend_from_slice(parts);
+        }
+        self
+    }
+
     /// Makes the generated trees contain the solved parts in obfuscated (encoded) form, so that students do
     /// not read them by accident.
     pub fn sealed(self) -> Stamper {
@@ -285,7 +293,13 @@ impl Stamper {
         for (file, content) in
             files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
         {
-            let text = passages::select(std::str::from_utf8(&content.bytes)?, self.level.is_some());
+            let part =
+                self.course.parts.iter().find(|part| *file == Path::new("docs/src").join(&part.handout));
+            let is_open = |level: &OpenLevel| part.is_none_or(|part| !level.guided.contains(&part.id));
+            let text = passages::select(
+                std::str::from_utf8(&content.bytes)?,
+                self.level.as_ref().is_some_and(is_open),
+            );
             content.bytes = text.with_context(|| format!("in {}", file.display()))?.into_bytes();
         }
         Ok(())

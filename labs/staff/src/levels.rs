@@ -36,6 +36,9 @@ struct Core {
     /// Whether the solution is for the guided level.
     #[serde(default)]
     guided: bool,
+    /// The parts in which a solution for the open level uses the guided level's helpers.
+    #[serde(default)]
+    guided_parts: Vec<String>,
 }
 
 /// Checks the starter code of the harder ("open") difficulty level, at which students design the internals.
@@ -117,7 +120,7 @@ pub(crate) fn write_core_tree(root: &Path, name: &str, out: &Path) -> Result<(St
     let about: Core = toml::from_str(&labs::read_text(folder.join(ABOUT))?)
         .with_context(|| format!("in {CORES}/{name}/{ABOUT}"))?;
     let level = if about.guided { Level::Guided } else { Level::Open };
-    let stamper = level.stamper(root)?.in_one_place("stamped");
+    let stamper = level.stamper(root)?.with_guided_parts(&about.guided_parts).in_one_place("stamped");
     let mut parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     if let Some(last) = parts.iter().rposition(|part| about.parts.contains(part)).filter(|_| about.stops) {
         parts.truncate(last + 1);

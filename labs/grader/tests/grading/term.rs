@@ -187,6 +187,22 @@ fn a_tree_of_release_db97552a_keeps_its_points_and_can_be_updated() {
 }
 
 #[test]
+fn an_open_tree_of_release_db97552a_keeps_its_helpers_and_points() {
+    let shell = Shell::new();
+    if !can_grade("no old tree was graded") || !shell.check_out("db97552a") {
+        return;
+    }
+    shell.run("db97552a", "make -s lab FROM=3a LEVEL=open OUT=../course; cp -R ../course ../alice", "");
+    shell.run("alice", "git apply ../db97552a/labs/cores/regions-and-transactions/solution.patch", "");
+    grade(&shell, "3b", "alice", &["project3b: 140/140 points"]);
+
+    shell.run(".", "staff publish FLAGS=--no-book OUT=$PLACE/course", "committed");
+    shell.run("alice", "make -s update UPSTREAM=../course", "is updated");
+    shell.run("alice", "cat docs/src/3b-regions.md", "Hint 2");
+    grade(&shell, "3b", "alice", &["project3b: 140/140 points"]);
+}
+
+#[test]
 fn a_tree_of_release_fd29a721_keeps_its_points_and_can_be_updated() {
     grade_and_update("fd29a721");
 }

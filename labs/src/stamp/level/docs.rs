@@ -8,8 +8,9 @@ use crate::stamp::links::{links, may_refer_to};
 /// Removes references to deleted code from the doc comments in `text`, the source of `file`, and returns the
 /// new source.
 ///
-/// `gone` lists the paths of the deleted items. Links to them become plain text. `modules` lists the paths of
-/// the deleted files, without extensions. Their names are removed from tables that list files.
+/// `gone` lists the paths of the deleted items. Links to them become plain text, and a name that is alone in
+/// parentheses is removed. `modules` lists the paths of the deleted files, without extensions. Their names are
+/// removed from tables that list files.
 pub fn remove_stale_references(
     file: &Path,
     text: &str,
@@ -48,6 +49,11 @@ fn clean_table_row(line: &str, is_gone: &dyn Fn(&str) -> bool) -> Option<String>
 
 fn clean_doc_line(line: &str, gone: &[&str]) -> String {
     let mut line = line.to_owned();
+    if line.contains(" (`") {
+        for name in gone.iter().filter_map(|path| path.rsplit("::").next()) {
+            line = line.replace(&format!(" (`{name}`)"), "");
+        }
+    }
     for link in links(&line).iter().filter(|link| gone.iter().any(|path| may_refer_to(link, path))) {
         line = line.replace(&format!("[`{link}`]"), &format!("`{link}`"));
         if let Some(end) = line.find(&format!("]({link})"))
@@ -65,7 +71,7 @@ mod tests {
 
     #[test]
     fn docs_forget_what_went() {
-        let text = "//! | `a.rs`, `b.rs` | x |\n//! | `a.rs` | y |\n/// See [`A::f`] and [g](A::f), [`B::f`].\nfn h() {}\n";
+        let text = "//! | `a.rs`, `b.rs` | x |\n//! | `a.rs` | y |\n/// See [`A::f`] and [g](A::f), [`B::f`] (`f`).\nfn h() {}\n";
         let modules = BTreeSet::from([PathBuf::from("src/a")]);
         let seen = remove_stale_references(Path::new("src/lib.rs"), text, &["x::A::f"], &modules);
         assert_eq!(seen, "//! | `b.rs` | x |\n/// See `A::f` and g, [`B::f`].\nfn h() {}\n");

@@ -16,9 +16,9 @@
 //! # Paragraphs of doc comments that are false at this level, identified by their first words. Markdown pages
 //! # mark such passages themselves (see `passages`).
 //! untrue = [{ file = "raft/src/lib.rs", start = "//! Each" }]
-//! switch = ["raft::config::Config::EXTENSIONS"] # boolean constants that have the opposite value at this
-//! level guided = ["2c-store"]             # parts that stay as in the guided level keep =
-//! ["kv::…::Peer::wake"]      # items to keep although only the reference solution uses them
+//! switch = ["raft::…::EXTENSIONS"]  # boolean constants that have the opposite value at this level
+//! guided = ["5"]                    # parts that stay as in the guided level
+//! keep = ["kv::…::Peer::wake"]      # items to keep although only the reference solution uses them
 //!
 //! [[whole]]                         # files that students design from scratch
 //! part = "2aa"                      # the entry applies while this part is open
@@ -46,6 +46,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
+use super::handout::Mark;
 use super::tree::{Content, Files};
 use crate::manifest::{Course, Hole, Part, hole_body};
 use crate::syntax::Crates;
@@ -59,6 +60,8 @@ use remains::KeptItems;
 const FILE: &str = "labs/levels/open.toml";
 /// The folder with extra files for students who design the internals themselves (the open level).
 pub const OVERLAY: &str = "labs/levels/open";
+/// The words with which every release marks the manifest of a part whose helpers it has removed.
+const OPENED: &str = "as the open level has it";
 
 /// The configuration of the harder ("open") difficulty level, at which students design the internals
 /// themselves. It says which files students write from scratch, and which items the starter code must keep.
@@ -76,7 +79,7 @@ pub struct OpenLevel {
     #[serde(default)]
     switch: Vec<String>,
     #[serde(default)]
-    guided: Vec<String>,
+    pub(super) guided: Vec<String>,
     #[serde(default)]
     keep: Vec<String>,
     #[serde(default, rename = "whole")]
@@ -144,7 +147,7 @@ impl OpenLevel {
             let part = student_manifest(part, &domain, &written, files);
             self.rewrite_chapter(&part, files)?;
             let text = toml::to_string(&part).with_context(|| format!("part {}", part.id))?;
-            let text = format!("# Part {}: {}, as the open level has it.\n{text}", part.id, part.title);
+            let text = format!("# Part {}: {}, {OPENED}.\n{text}", part.id, part.title);
             files.insert(format!("labs/parts/{}.toml", part.id).into(), Content::new(text));
             parts.push(part);
         }
@@ -240,6 +243,16 @@ impl OpenLevel {
         content.bytes = chapter::open_level_chapter(text, &write.replace("{{part}}", &part.id)).into_bytes();
         Ok(())
     }
+}
+
+/// Returns the ids of the unsolved parts that have their guided code in the student tree at `tree`, whose mark
+/// is `mark`.
+pub fn guided_parts(tree: &Path, mark: &Mark) -> Vec<String> {
+    let is_guided = |id: &&String| {
+        let manifest = std::fs::read_to_string(tree.join(format!("labs/parts/{id}.toml")));
+        manifest.is_ok_and(|text| !text.contains(OPENED))
+    };
+    mark.open.iter().filter(is_guided).cloned().collect()
 }
 
 /// Negates the boolean constant at `path`.

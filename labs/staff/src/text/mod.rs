@@ -26,7 +26,7 @@ pub fn check(root: &Path) -> Result<u8> {
 pub(crate) fn complaints(root: &Path) -> Result<Vec<String>> {
     let mut trees = Vec::new();
     for (level, name) in [(Level::Guided, "guided"), (Level::Open, "open")] {
-        trees.push(Stamped::new(root, level, name)?);
+        trees.push(Stamped::new(root, level, name, &Open::AllBut(Vec::new()))?);
     }
     let stamper = Stamper::new(root)?;
     let mut complaints = promises::complaints(stamper.course(), &trees)?;
@@ -35,5 +35,8 @@ pub(crate) fn complaints(root: &Path) -> Result<Vec<String>> {
     for tree in &trees {
         complaints.extend(names::complaints(stamper.course(), &reference, tree));
     }
+    // Once the first Raft part is solved, the open level keeps contracts that the trees above lack.
+    let later = Stamped::new(root, Level::Open, "open", &Open::From("2ab".into()))?;
+    complaints.extend(names::complaints(stamper.course(), &reference, &later));
     Ok(complaints)
 }

@@ -7,7 +7,7 @@ use anyhow::Result;
 use labs::stamp::{Level, Open, tree};
 use labs::syntax::Crates;
 
-/// A student tree in which no part is solved. A tree that starts at a later part only has more code.
+/// A generated student tree.
 pub struct Stamped {
     /// The name of the level, for messages.
     pub level: &'static str,
@@ -16,9 +16,10 @@ pub struct Stamped {
 }
 
 impl Stamped {
-    /// Generates the tree of `level`, which is called `name`, below the `target` folder of `root`.
-    pub fn new(root: &Path, level: Level, name: &'static str) -> Result<Stamped> {
-        let (files, _) = level.stamper(root)?.files(&Open::AllBut(Vec::new()))?;
+    /// Generates the tree of `level`, which is called `name`, below the `target` folder of `root`. The parts
+    /// that `open` selects are unsolved.
+    pub fn new(root: &Path, level: Level, name: &'static str, open: &Open) -> Result<Stamped> {
+        let (files, _) = level.stamper(root)?.files(open)?;
         let out = root.join("target/stamped/text").join(name);
         tree::write(&files, &out, true)?;
         Ok(Stamped { level: name, files, crates: Crates::find(&out)? })

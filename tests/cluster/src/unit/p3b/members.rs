@@ -233,7 +233,7 @@ fn removal_needs_caught_up_quorum() -> Check {
     Ok(())
 }
 
-/// > By convention the leader does not promote a learner while that learner lags far behind.
+/// > By convention the leader does not promote a learner while that learner lags far behind
 const CATCHES_UP: Promise = Promise::new(
     "3b-regions.md#members",
     "by convention, a learner that lags far behind is not promoted yet; other membership changes do not wait \
