@@ -89,7 +89,12 @@ pub fn added_tests(root: &Path) -> Result<Vec<AddedTest>> {
 /// Returns the names of the tests of `part` in the tree at `root`, with the added ones and without the part's id.
 pub(crate) fn test_names(root: &Path, part: &Part) -> Result<Vec<String>> {
     let added = added_tests(root)?.into_iter().filter(|test| test.part == part.id && test.is_in(root));
-    Ok(test_names::of_part(root, part)?.into_iter().chain(added.map(|test| test.name_in_part())).collect())
+    let mut names = test_names::of_part(root, part)?;
+    let raft_config = std::fs::read_to_string(root.join("raft/src/config.rs")).unwrap_or_default();
+    if raft_config.contains("const EXTENSIONS: bool = false;") {
+        names.retain(|name| !EXTENSION_TESTS.contains(&format!("{}::{name}", part.id).as_str()));
+    }
+    Ok(names.into_iter().chain(added.map(|test| test.name_in_part())).collect())
 }
 
 /// Reads the course at `root` as it is graded there: the points of each part include those of the added tests that

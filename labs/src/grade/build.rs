@@ -42,7 +42,7 @@ pub enum Build {
     Done {
         /// The path of the compiled test executable (the worker).
         worker: PathBuf,
-        /// The compiler's warnings.
+        /// The warnings, as the compiler prints them.
         warnings: Vec<String>,
     },
     /// The code does not compile.
@@ -342,7 +342,8 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
     let (built, lines) = run_cargo(&mut cargo, cancelled)?;
     if built {
         let warning = |line: &CargoMessage| {
-            Some(line.message.as_ref()?).filter(|m| m.level == "warning").map(|m| m.message.clone())
+            let message = line.message.as_ref().filter(|message| message.level == "warning")?;
+            Some(truncate_message(message.rendered.as_ref().unwrap_or(&message.message)))
         };
         let warnings = lines.iter().filter_map(warning).collect();
         let built = |line: &CargoMessage| line.reason == "compiler-artifact" && target_name(line) == worker;

@@ -98,6 +98,12 @@ impl<'a> Queue<'a> {
         self.tests[self.results.len()..].iter().map(|test| (test.part, &test.info)).collect()
     }
 
+    /// Returns whether every remaining test of `part` reaches a `todo!` in its first run.
+    pub fn stops_at_todo(&self, part: &Part) -> bool {
+        let mut remaining = self.tests[self.results.len()..].iter().filter(|test| test.part.id == part.id);
+        remaining.all(|test| self.parts[test.part_index].runner.stops_at_todo(&test.info))
+    }
+
     /// Runs the remaining tests of `part` with `program`.
     pub fn set_program(&mut self, part: &Part, program: Program) {
         if let Some(test) = self.tests.iter().find(|test| test.part.id == part.id) {

@@ -24,6 +24,8 @@ pub(super) use show::failing_worker_path;
 /// Maximum number of seeds per process, so that a test with thousands of seeds stays within the process
 /// limits.
 const SHARD_SEEDS: u64 = 200;
+/// The CPU time for which an unoptimised run is tried, in the hope of saving the optimised build.
+const PROBE_TIME: Duration = Duration::from_secs(5);
 
 /// The value of [`TestResult::died`] for a test that was cancelled.
 pub(super) const STOPPED: &str = "was stopped";
@@ -168,6 +170,15 @@ impl<'a> Runner<'a> {
             _ => {}
         }
         Ok(result)
+    }
+
+    /// Returns whether the first run of a test reaches a `todo!` within [`PROBE_TIME`]. That is then the test's
+    /// result, whatever its other seeds do.
+    pub(super) fn stops_at_todo(&self, info: &TestInfo) -> bool {
+        let job = Job::Run(self.new_job(info, self.options.seed.unwrap_or(0), 1));
+        let (limits, mut stops) = (Limits::lasting(PROBE_TIME), false);
+        let on_record = |record| stops |= matches!(record, Record::NotImplemented(_));
+        worker::run(&self.program, &job, limits, &|| self.is_cancelled(), on_record).is_ok() && stops
     }
 
     /// Replays `plan`, a saved simulation run, once and returns the result.

@@ -5,13 +5,15 @@
 //!
 //! The two builds use different cargo profiles, so they can run at the same time.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use anyhow::Result;
 use verdict::{TestInfo, TestKind};
 
-use super::build::{self, BuildRequest, CompileErrors};
+use super::build::{self, Build, BuildRequest, CompileErrors};
 use super::digest::hash_student_sources;
 use super::programs::{build_suites, launcher};
 use super::queue::Queue;
@@ -40,12 +42,11 @@ pub(super) fn run(
 ) -> Result<Result<Vec<PartResults>, CompileErrors>> {
     let jobs = Some(options.jobs).filter(|jobs| *jobs != Options::default().jobs);
     let cancelled = || options.cancelled.load(Ordering::Relaxed);
+    let shown = RefCell::default();
     let quick = |suite: &str| {
         let selection = Selection::of_parts(root, suite, parts, &[TestKind::Unit]);
-        build::run_build(
-            root,
-            &BuildRequest { jobs, is_cancelled: &cancelled, ..BuildRequest::new(&selection) },
-        )
+        let request = BuildRequest { jobs, is_cancelled: &cancelled, ..BuildRequest::new(&selection) };
+        build::run_build(root, &request).inspect(|build| show_warnings(build, &mut shown.borrow_mut()))
     };
     // This build is never cancelled, because killing an optimising compiler can corrupt its incremental
     // cache.
@@ -91,7 +92,7 @@ pub(super) fn run(
         if !queue.results.is_empty() {
             queue.announce_next();
         }
-        let slow = parts_to_optimise(&queue.remaining(), options);
+        let slow = parts_to_optimise(&queue, options);
         watch.building(true);
         let _ = early.join();
         watch.building(false);
@@ -108,26 +109,37 @@ pub(super) fn run(
     })
 }
 
+/// Prints the warnings of `build` that are not in `shown`. Several suites may compile the same code.
+fn show_warnings(build: &Build, shown: &mut BTreeSet<String>) {
+    let Build::Done { warnings, .. } = build else { return };
+    for warning in warnings.iter().filter(|warning| shown.insert((*warning).clone())) {
+        anstream::eprint!("{warning}");
+    }
+}
+
 /// Returns the suites whose optimised build starts together with the unoptimised one. A first build is not
 /// among them: it takes minutes, and the report of a compile error would have to wait for it.
 fn suites_to_build_early<'a>(root: &Path, parts: &[&'a Part], options: &Options) -> Vec<&'a str> {
     let runs_all =
         options.test.is_none() && options.plan.is_none() && options.kinds.contains(&TestKind::Simulation);
-    let is_slow = |part: &&Part| has_simulations(root, part) && options.untouched.is_started(part);
+    let is_slow = |part: &&Part| has_simulations(root, part) && !options.untouched.has_todo(part);
     let mut suites = Part::suites(&parts.iter().copied().filter(is_slow).collect::<Vec<_>>());
     suites.retain(|suite| runs_all && options.jobs > 1 && build::has_cached_build(root, suite));
     suites
 }
 
-/// Returns the parts whose `remaining` tests need the optimised build. A single simulated run does not, and
-/// neither does a part that the student has not started, because its tests stop at the first `todo!`.
-fn parts_to_optimise<'a>(remaining: &[(&'a Part, &TestInfo)], options: &Options) -> Vec<&'a Part> {
+/// Returns the parts whose remaining tests need the optimised build. A single simulated run does not, and
+/// neither do tests that stop at a `todo!`.
+fn parts_to_optimise<'a>(queue: &Queue<'a>, options: &Options) -> Vec<&'a Part> {
+    let remaining = queue.remaining();
     let is_one_run = |test: &TestInfo| options.plan.is_some() || options.seed.is_some() && test.seeds > 0;
-    if matches!(remaining, [(_, test)] if is_one_run(test)) {
+    if matches!(remaining[..], [(_, test)] if is_one_run(test)) {
         return Vec::new();
     }
     let mut parts: Vec<&Part> = remaining.iter().map(|(part, _)| *part).collect();
     parts.dedup_by_key(|part| part.order);
-    parts.retain(|part| options.untouched.is_started(part));
+    let has_met_todo = queue.results.iter().any(|result| result.status == Status::NotImplemented);
+    let stops = |part| (has_met_todo || options.untouched.has_todo(part)) && queue.stops_at_todo(part);
+    parts.retain(|part| options.untouched.is_started(part) && !stops(*part));
     parts
 }

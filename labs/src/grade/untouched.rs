@@ -26,6 +26,8 @@ struct OpenPart {
     /// The unwritten functions that have a placeholder body instead of `todo!`, so that calling them does not
     /// panic.
     stubbed_functions: Vec<Missing>,
+    /// Whether a function still has its `todo!`.
+    has_todo: bool,
 }
 
 impl Untouched {
@@ -37,12 +39,12 @@ impl Untouched {
         let look = |part: &Part| {
             let missing =
                 |hole: &Hole| Missing { path: hole.path.clone(), handout: course.handout_of(&hole.path) };
-            let mut open = OpenPart { all: part.holes.first().map(missing), stubbed_functions: Vec::new() };
+            let mut open = OpenPart { all: part.holes.first().map(missing), ..OpenPart::default() };
             for hole in &part.holes {
                 let body = body_text(&crates, &hole.path).unwrap_or_else(|| "touched".into());
                 match &hole.stub {
                     Some(stub) if body == stub.trim() => open.stubbed_functions.push(missing(hole)),
-                    _ if body == format!("todo!(\"{}\")", part.label(&hole.path)) => {}
+                    _ if body == format!("todo!(\"{}\")", part.label(&hole.path)) => open.has_todo = true,
                     _ => open.all = None,
                 }
             }
@@ -54,6 +56,11 @@ impl Untouched {
     /// Returns whether the student has edited at least one function of `part`.
     pub(super) fn is_started(&self, part: &Part) -> bool {
         self.parts.get(&part.id).is_none_or(|open| open.all.is_none())
+    }
+
+    /// Returns whether a function of `part` still has its `todo!`.
+    pub(super) fn has_todo(&self, part: &Part) -> bool {
+        self.parts.get(&part.id).is_some_and(|open| open.has_todo)
     }
 
     /// Adjusts a test's `result` to account for functions that the student has not written yet.

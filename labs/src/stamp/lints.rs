@@ -8,6 +8,10 @@ const RUST: &str = r#"[workspace.lints.rust]
 unsafe_code = "forbid"
 # A body that is not written yet uses nothing.
 unused = { level = "allow", priority = -1 }
+# These members of that group point to mistakes in written code.
+path_statements = "warn"
+unreachable_patterns = "warn"
+unused_assignments = "warn"
 unused_must_use = "warn"
 "#;
 

@@ -62,8 +62,27 @@ fn a_file_with_an_old_date_is_compiled() {
     let build = "(cd ../../..; cargo build --profile quick)";
     let edit = format!("old 5 inner/value.rs; touch inner/value.rs; {build}; old 4 inner/value.rs");
     assert_eq!(value_after(&edit), "4");
+    // The restored copy is newer than the last run.
+    let edit = format!("old 6 copy; touch copy inner/value.rs; {build}; sleep 2; mv copy inner/value.rs");
+    assert_eq!(value_after(&edit), "6");
     let messages = run(&root, "sh labs/cargo build --profile quick --message-format=json");
     assert!(!messages.contains(r#""fresh":false"#), "unchanged code was compiled again: {messages}");
+}
+
+#[test]
+fn saved_and_unchanged_files_keep_their_dates() {
+    let root = workspace();
+    let files = ["kv/cli/src/lib.rs", "kv/cli/src/inner/value.rs", "kv/cli/build.rs"];
+    let dates = || files.map(|file| fs::metadata(root.path().join(file)).unwrap().modified().unwrap());
+    let save = "for file in kv/cli/build.rs kv/cli/src/inner/value.rs; do cp $file new; mv new $file; done";
+    // The clock of the sources is ahead of that of the target folders.
+    let skew = "find target other -type f -exec touch -t 198001020000 {} +";
+    for change in ["true", save, skew] {
+        run(&root, change);
+        let before = dates();
+        run(&root, "for to in target other target; do CARGO_TARGET_DIR=$to sh labs/touch-changed; done");
+        assert_eq!(dates(), before, "{change}");
+    }
 }
 
 #[test]

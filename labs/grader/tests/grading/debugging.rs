@@ -1,6 +1,6 @@
 //! Tests that a student can debug with `println!`, `eprintln!`, `dbg!` and the `log` crate.
 
-use labs::stamp::tree;
+use labs::stamp::{Open, Stamper, tree};
 
 use crate::ordinary::solution;
 use crate::shell::Shell;
@@ -45,6 +45,7 @@ fn a_failure_report_shows_what_the_code_has_printed_and_logged() {
 /// Prints each kind of value that holds megabytes of data or thousands of keys in some test.
 const PRINT_LARGE_VALUES: &str = r#"
 show() { change "$1" "$2" "dbg!($3); $2"; }
+change kv/src/service/raw.rs 'reader.get_cf(cf, &request.key)?' 'dbg!(reader.get_cf(cf, &request.key)?)'
 show kv/src/service/raw.rs 'check_ttl(request.ttl)?;' request
 show kv/src/service/raw.rs 'Ok(RawScanResponse { kvs,' '&kvs'
 show kv/src/storage/standalone.rs 'for modify in modifies {' '&modifies'
@@ -64,4 +65,26 @@ fn printing_large_values_costs_no_points() {
         "change raft/src/raft.rs 'let handled = if is_local(' 'dbg!(&message); let handled = if is_local('";
     shell.run("tinykv", edit, "");
     shell.run("tinykv", "make project3a", "project3a: 60/60 points");
+}
+
+#[test]
+fn a_call_that_prints_for_seconds_is_blamed_on_the_printing() {
+    let shell = Shell::new();
+    crate::solve(&shell.path("tinykv"));
+    let edit = "change kv/src/service/raw.rs 'check_ttl(request.ttl)?;' 'dbg!(request.value.to_vec());'";
+    shell.run("tinykv", edit, "");
+    shell.refuse("tinykv", "make project1 TEST=keys_and_values_are_any_bytes", "Your code was printing.");
+}
+
+#[test]
+fn the_first_edit_shows_its_warning_and_needs_no_optimised_build() {
+    let shell = Shell::new();
+    let stamper = Stamper::new(&crate::root()).unwrap();
+    stamper.stamp(&Open::From("2aa".into()), &shell.path("tinykv"), false).unwrap();
+    let edit = r#"change raft/src/raft.rs 'todo!("2aa: raft::raft::Raft::reset")' 'self.log.term(0);'"#;
+    shell.run("tinykv", edit, "");
+    // With this setting, an optimised build fails.
+    let (_, output) = shell.try_run("tinykv", "CARGO_PROFILE_DEV_OPT_LEVEL=9 make project2aa", &[]);
+    assert!(output.contains("/90 points") && output.contains("unused `Result`"), "{output}");
+    assert_eq!(output.matches("warning:").count(), 1, "{output}");
 }

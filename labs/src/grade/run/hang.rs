@@ -23,6 +23,10 @@ const ATTEMPTS: usize = 3;
 const FRAMES_MAX: usize = 12;
 /// Maximum number of lines in the event log that the hanging call has printed.
 const PRINTED_LINES: usize = 5;
+/// The explanation of a hang whose call was found printing.
+const PRINTING: &str = "Your code was printing. Some tests use values of megabytes, which take seconds to print: \
+    remove the `dbg!` or `println!`, or print `proto::Shortened(&value)`. If it prints little, it is in an \
+    endless loop.";
 
 impl Runner<'_> {
     /// Runs `job` by calling `start` with a worker that has a watchdog. The first hang that is found is
@@ -91,7 +95,11 @@ impl Runner<'_> {
         let printed: Vec<&str> = printed.lines().collect();
         let printed = &printed[printed.len().saturating_sub(PRINTED_LINES)..];
         story.extend(printed.iter().map(|line| format!("│ {line:.160}")));
-        Ok(Some(Failure { story, ..Failure::new(FailureKind::Broken, hang.finding(seen)) }))
+        let mut finding = hang.finding(seen);
+        if !hang.is_blocked && hang.frames.iter().any(|frame| frame.contains("std::io::stdio::")) {
+            finding.why = PRINTING.to_owned();
+        }
+        Ok(Some(Failure { story, ..Failure::new(FailureKind::Broken, finding) }))
     }
 
     /// Repeats `job`, and returns its first slow call with the last lines that were printed.
