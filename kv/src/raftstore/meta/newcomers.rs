@@ -19,7 +19,7 @@ pub use self::UninitializedPeers as Newcomers;
 ///
 /// The split must then initialize the existing peer, because a fresh one would forget that peer's vote. So
 /// the apply FSM first marks the peer as needed by the split ([`UninitializedPeers::try_begin_split`]). A marked peer
-/// cannot be destroyed ([`UninitializedPeers::begin_end`]).
+/// cannot be destroyed ([`UninitializedPeers::try_begin_destroy`]).
 #[derive(Debug, Default)]
 pub struct UninitializedPeers {
     peers: BTreeMap<RegionId, UninitializedPeer>,

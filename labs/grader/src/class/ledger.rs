@@ -291,40 +291,41 @@ impl Ledger {
         download.renamed(|found, details| self.stored_name(target, &download.source, found, details))
     }
 
+    /// Returns the name under which to store `found`, a submission of the download at `source`.
     fn stored_name(&self, target: &str, source: &str, found: &Submission, new: &Details) -> String {
-        let records = self.targets.get(target).map(|target| &target.submissions);
-        let Some((records, first)) = records.and_then(|all| Some((all, all.get(&found.name)?))) else {
-            return found.name.clone();
-        };
-        let prefix = format!("{}~", found.name);
-        let suffixed = records
-            .range(prefix.clone()..)
-            .map(|(name, _)| name)
-            .take_while(|name| name.starts_with(&prefix));
-        let known = [&found.name]
-            .into_iter()
-            .chain(suffixed)
-            .filter_map(|name| Some((name, self.details(target, name)?)));
-        let known: Vec<_> = known.filter(|(_, old)| old.name == found.name).collect();
-        let is_edited = |old: &Details| {
-            !old.is_dated && old.sources == new.sources && old.time.zip(new.time).is_none_or(|(a, b)| a == b)
-        };
-        let same = known.iter().find(|(_, old)| old.content == new.content);
-        if let Some((name, _)) = same.or_else(|| known.iter().find(|(_, old)| is_edited(old))) {
-            return (*name).clone();
+        let record = |name: &str| self.targets.get(target)?.submissions.get(name);
+        let Some(existing) = record(&found.name) else { return found.name.clone() };
+        if let Some(name) = self.earlier_name(target, &found.name, new) {
+            return name.clone();
         }
-        // Format 1 knows only the path, and the folder may have been moved since.
-        let (old, now) = (Path::new(&first.source), Path::new(source));
-        let is_same_source = old == now || !old.exists() && old.file_name() == now.file_name();
-        if found.path.is_none()
-            || !first.has_code
-            || self.details(target, &found.name).is_none() && is_same_source
-        {
+        // A record of format 1 has no details, so only its path identifies it.
+        let is_same_in_format_1 =
+            self.details(target, &found.name).is_none() && is_same_download(&existing.source, source);
+        let both_have_code = existing.has_code && found.path.is_some();
+        if is_same_in_format_1 || !both_have_code {
             return found.name.clone();
         }
         let folder = new.sources.first().and_then(|path| Path::new(path).file_name()).unwrap_or_default();
-        let name = shorten(&plain(&format!("{prefix}{}", folder.to_string_lossy())));
-        if records.contains_key(&name) { shorten(&format!("{name}~{}", new.content)) } else { name }
+        let suffixed = shorten(&plain(&format!("{}~{}", found.name, folder.to_string_lossy())));
+        match record(&suffixed) {
+            None => suffixed,
+            Some(_) => shorten(&format!("{suffixed}~{}", new.content)),
+        }
+    }
+
+    /// Returns the name under which an earlier run has stored the submission `name`: that of a record with the
+    /// same files, or else that of a record whose files have since been edited in place.
+    fn earlier_name(&self, target: &str, name: &str, new: &Details) -> Option<&String> {
+        let prefix = format!("{name}~");
+        let records = self.targets.get(target)?.submissions.keys();
+        let candidates: Vec<(&String, &Details)> = records
+            .filter(|stored| *stored == name || stored.starts_with(&prefix))
+            .filter_map(|stored| Some((stored, self.details(target, stored)?)))
+            .filter(|(_, old)| old.name == name)
+            .collect();
+        let unchanged = candidates.iter().find(|(_, old)| old.content == new.content);
+        let edited = candidates.iter().find(|(_, old)| is_edited_in_place(old, new));
+        unchanged.or(edited).map(|(stored, _)| *stored)
     }
 
     /// Records the start of a `grade-all` run for the assignment `target`. `download` holds the submissions
@@ -471,4 +472,16 @@ impl Ledger {
 
 fn timelines_file(out: &Path, target: &str) -> PathBuf {
     out.join(TIMELINES).join(format!("{}.json", target.replace(['/', '.'], "_")))
+}
+
+/// Returns whether `new` is in the place of `old`, and no time shows that it was submitted separately.
+fn is_edited_in_place(old: &Details, new: &Details) -> bool {
+    let times_differ = old.time.zip(new.time).is_some_and(|(old, new)| old != new);
+    old.sources == new.sources && !old.is_dated && !times_differ
+}
+
+/// Returns whether the download at `current` is the one that was at `recorded`. It may have been moved since.
+fn is_same_download(recorded: &str, current: &str) -> bool {
+    let (recorded, current) = (Path::new(recorded), Path::new(current));
+    recorded == current || (!recorded.exists() && recorded.file_name() == current.file_name())
 }
