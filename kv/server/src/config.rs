@@ -1,9 +1,9 @@
 //! The options of a store, and the checks that reject combinations that cannot work.
 //!
 //! `docs/src/configuration.md` describes the file, and takes each option's description from its doc comment.
-//! A new numeric option declares its unit in its name (`_bytes`, `_ms`, `_ticks`) and needs a range in
-//! `ranges.rs`.
+//! A new option goes into [`ExtraServerConfig`], as `docs/src/HACKING.md` describes.
 
+mod extra;
 mod file;
 mod keys;
 mod ranges;
@@ -17,6 +17,7 @@ use kv::service::{LatchLimits, ResponseLimits, ServiceLimits};
 use runtime::address;
 use serde::{Deserialize, Serialize};
 
+pub use extra::ExtraServerConfig;
 pub use file::ConfigFile;
 pub use security::SecurityConfig;
 

@@ -9,7 +9,7 @@ use anyhow::Result;
 use clap::Parser;
 use runtime::program::{self, Signals};
 use runtime::tls::Security;
-use server::config::{Config, ConfigFile, SecurityConfig};
+use server::config::ConfigFile;
 
 /// The global allocator. Requests are allocated on one thread and freed on another, which the system
 /// allocator does slowly. Transparent huge pages are off (`no_thp`), since the kernel would zero 2 MiB for
@@ -66,8 +66,9 @@ struct Flags {
 
 impl Flags {
     /// Reads the configuration file, applies the flags to it, starts the log, and checks the result.
-    fn config(self) -> Result<(Config, SecurityConfig)> {
+    fn config(self) -> Result<(ConfigFile, Security)> {
         let file = self.config.as_deref().map_or_else(|| Ok(ConfigFile::default()), ConfigFile::read)?;
+        let extra = file.extra().clone();
         let (mut config, mut tls) = file.into_parts();
         let server = &mut config.server;
         server.advertise_addr = self.advertise_addr.or(server.advertise_addr.take());
@@ -94,21 +95,22 @@ impl Flags {
         }
         // Warnings come first, because they often explain an error: a forgotten unit makes a limit too small.
         program::init_log(config.server.loglevel.parse().unwrap_or(log::LevelFilter::Info));
-        if let Some(file) = &self.config {
-            config.warnings().iter().for_each(|warning| log::warn!("{}: {warning}", file.display()));
+        let file = ConfigFile::new(config.clone(), tls.clone()).with_extra(extra);
+        if let Some(path) = &self.config {
+            file.warnings().iter().for_each(|warning| log::warn!("{}: {warning}", path.display()));
         }
         config.validate()?;
-        Ok((config, tls))
+        Ok((file, tls.load()?))
     }
 }
 
 fn main() -> ExitCode {
     let flags = cli::parse::<Flags>();
     let print_config = flags.print_config;
-    let outcome = match flags.config().and_then(|(config, tls)| Ok((tls.load()?, config, tls))) {
+    let outcome = match flags.config() {
         Err(error) => Err(program::permanent(error)),
-        Ok((_, config, tls)) if print_config => print(&ConfigFile::new(config, tls)),
-        Ok((security, config, _)) => serve(config, security),
+        Ok((file, _)) if print_config => print(&file),
+        Ok((file, security)) => serve(file, security),
     };
     program::exit_server(NAME, outcome)
 }
@@ -117,7 +119,8 @@ fn print(config: &ConfigFile) -> Result<()> {
     Ok(write!(std::io::stdout(), "{}", toml::to_string(config)?)?)
 }
 
-fn serve(config: Config, security: Security) -> Result<()> {
+fn serve(file: ConfigFile, security: Security) -> Result<()> {
+    let (config, _) = file.clone().into_parts();
     let (version, path) = (env!("CARGO_PKG_VERSION"), config.server.path.display());
     log::info!(
         "starting {NAME} version {version} as process {}, with data directory {path}",
@@ -127,19 +130,19 @@ fn serve(config: Config, security: Security) -> Result<()> {
     runtime::disk::create_files_privately();
     program::stop_on_stdin_eof();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let ended = runtime.block_on(run(config, security));
+    let ended = runtime.block_on(run(file, security, Duration::from_millis(config.server.shutdown_grace_ms)));
     // Tasks that are still blocked on the disk or the scheduler must not delay the exit.
     runtime.shutdown_background();
     ended
 }
 
-async fn run(config: Config, security: Security) -> Result<()> {
+async fn run(file: ConfigFile, security: Security, grace: Duration) -> Result<()> {
     let scheme = security.scheme();
     let mut signals = Signals::new()?;
-    program::limit_shutdown(Duration::from_millis(config.server.shutdown_grace_ms))?;
+    program::limit_shutdown(grace)?;
     // Handle signals during start-up too, which waits for the other stores of a new cluster.
     let mut running = tokio::select! {
-        started = server::server::start_with(config, security) => started?,
+        started = server::server::start_from(file, security) => started?,
         () = signals.recv() => return Ok(()),
     };
     stop_on_panic();

@@ -40,7 +40,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::backend::Backend;
-use crate::config::Config;
+use crate::config::{Config, ConfigFile, SecurityConfig};
 use crate::descriptors::Shares;
 use crate::directory;
 use crate::failure::{classify_start_error, fatal_error};
@@ -107,11 +107,21 @@ pub async fn start(config: Config) -> Result<Running> {
 /// # Errors
 /// As for [`start`]. The certificate must also be valid for the store's advertised address.
 pub fn start_with(config: Config, security: Security) -> impl Future<Output = Result<Running>> {
-    // Without the box, each crate that awaits this future would compile the whole server again.
-    Box::pin(launch(config, security)) as Pin<Box<dyn Future<Output = _> + Send>>
+    start_from(ConfigFile::new(config, SecurityConfig::default()), security)
 }
 
-async fn launch(config: Config, security: Security) -> Result<Running> {
+/// Like [`start_with`], but also takes the [extra options](ConfigFile::extra) of `file`. The certificates are
+/// those of `security`, whichever the file names.
+///
+/// # Errors
+/// As for [`start_with`].
+pub fn start_from(file: ConfigFile, security: Security) -> impl Future<Output = Result<Running>> {
+    // Without the box, each crate that awaits this future would compile the whole server again.
+    Box::pin(launch(file, security)) as Pin<Box<dyn Future<Output = _> + Send>>
+}
+
+async fn launch(file: ConfigFile, security: Security) -> Result<Running> {
+    let (config, _) = file.into_parts();
     config.validate()?;
     let listener = bind(&config.server.addr, "addr", &security).await?;
     let addr = listener.local_addr()?;

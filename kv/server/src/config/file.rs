@@ -14,7 +14,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::keys::{Keys, fields};
-use super::{Config, SecurityConfig, ServerConfig};
+use super::{Config, ExtraServerConfig, SecurityConfig, ServerConfig};
 
 /// The assumed size of a Raft message in bytes. It converts the old option `raft_queue_capacity`, which
 /// counts messages, to `raft_queue_bytes_max`. The old default of 8,192 messages becomes the current default
@@ -25,9 +25,18 @@ const BYTES_PER_QUEUED_MESSAGE: u64 = 4 << 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConfigFile {
-    server: ServerConfig,
-    raftstore: RaftStoreConfig,
+    server: ServerSection,
+    pub(super) raftstore: RaftStoreConfig,
     security: SecurityConfig,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ServerSection {
+    #[serde(flatten)]
+    base: ServerConfig,
+    #[serde(flatten)]
+    extra: ExtraServerConfig,
 }
 
 impl Config {
@@ -51,9 +60,9 @@ impl Config {
 
     pub(super) fn keys() -> Keys {
         Keys(vec![
-            ("server", fields::<ServerConfig>()),
-            ("raftstore", fields::<RaftStoreConfig>()),
-            ("security", fields::<SecurityConfig>()),
+            ("server", [fields::<ServerConfig>(), fields::<ExtraServerConfig>()].concat()),
+            ("raftstore", fields::<RaftStoreConfig>().to_vec()),
+            ("security", fields::<SecurityConfig>().to_vec()),
         ])
     }
 }
@@ -61,17 +70,43 @@ impl Config {
 impl ConfigFile {
     /// Combines a store's options with the paths of its certificates.
     pub fn new(config: Config, security: SecurityConfig) -> ConfigFile {
-        ConfigFile { server: config.server, raftstore: config.raftstore, security }
+        let server = ServerSection { base: config.server, extra: ExtraServerConfig::default() };
+        ConfigFile { server, raftstore: config.raftstore, security }
+    }
+
+    /// Returns the options that [`Config`] cannot hold.
+    pub fn extra(&self) -> &ExtraServerConfig {
+        &self.server.extra
+    }
+
+    /// Replaces the options that [`Config`] cannot hold.
+    pub fn with_extra(mut self, extra: ExtraServerConfig) -> ConfigFile {
+        self.server.extra = extra;
+        self
+    }
+
+    /// Returns the value of the numeric option `key`.
+    pub(super) fn numeric_option(&self, key: &str) -> Option<u64> {
+        let mut server = self.server.clone();
+        // A path that is not UTF-8 cannot be serialized.
+        server.base.path.clear();
+        let sections = [serde_json::to_value(server).ok()?, serde_json::to_value(&self.raftstore).ok()?];
+        sections.iter().find_map(|section| section[key].as_u64())
     }
 
     /// Returns the store's options and the paths of its certificates.
     pub fn into_parts(self) -> (Config, SecurityConfig) {
-        (Config { server: self.server, raftstore: self.raftstore }, self.security)
+        (Config { server: self.server.base, raftstore: self.raftstore }, self.security)
     }
 
-    /// Converts this parsed configuration file into a `Config`, which has no TLS options. Fails if the
-    /// `[security]` section sets any, so that they are never ignored silently.
+    /// Converts this parsed configuration file into a `Config`, which has no TLS or extra options. Fails if the
+    /// file sets any, so that they are never ignored silently.
     fn without_tls(self) -> Result<Config> {
+        ensure!(
+            *self.extra() == ExtraServerConfig::default(),
+            "the type Config cannot hold {:?}: use ConfigFile to read these options",
+            self.extra()
+        );
         let (config, security) = self.into_parts();
         ensure!(
             security == SecurityConfig::default(),

@@ -24,12 +24,12 @@ const TIKV_NAMES: [(&str, &str); 14] = [
 ];
 
 /// The names of the configuration file's sections, each with the keys that it accepts.
-pub(super) struct Keys(pub(super) Vec<(&'static str, &'static [&'static str])>);
+pub(super) struct Keys(pub(super) Vec<(&'static str, Vec<&'static str>)>);
 
 impl Keys {
     /// Returns the keys of `section`, or `None` if there is no such section.
-    pub(super) fn of(&self, section: &str) -> Option<&'static [&'static str]> {
-        self.0.iter().find(|(name, _)| *name == section).map(|(_, keys)| *keys)
+    pub(super) fn of(&self, section: &str) -> Option<&[&'static str]> {
+        self.0.iter().find(|(name, _)| *name == section).map(|(_, keys)| keys.as_slice())
     }
 
     /// Returns a hint for the unknown configuration section `name`: a known section with a similar name, or

@@ -6,7 +6,7 @@
 use runtime::advice::RecommendedRange;
 use runtime::units::Unit;
 
-use super::Config;
+use super::{Config, ConfigFile, SecurityConfig};
 
 /// Each option with its lowest and highest sensible value.
 const RANGES: &[(&str, &str, &str)] = &[
@@ -89,12 +89,19 @@ impl Config {
     /// range.
     pub fn sensible(key: &str) -> Option<RecommendedRange> {
         let (_, low, high) = RANGES.iter().find(|(name, ..)| *name == key)?;
-        let (unit, default) = (Unit::of_option(key), Config::default().numeric_option(key)?);
+        let (unit, default) = (Unit::of_option(key), ConfigFile::default().numeric_option(key)?);
         let range = unit.parse(low).ok()?..=unit.parse(high).ok()?;
         Some(RecommendedRange { unit, default, range, allows_zero: ZERO_IS_OFF.contains(&key) })
     }
 
     /// Returns a warning for each option whose value is outside its sensible range.
+    pub fn warnings(&self) -> Vec<String> {
+        ConfigFile::new(self.clone(), SecurityConfig::default()).warnings()
+    }
+}
+
+impl ConfigFile {
+    /// Returns the [warnings](Config::warnings) about all options, including the extra ones.
     pub fn warnings(&self) -> Vec<String> {
         let tick_ms = self.raftstore.raft_base_tick_ms;
         let warning = |key: &str| {
@@ -107,14 +114,6 @@ impl Config {
             })
         };
         RANGES.iter().filter_map(|(key, ..)| warning(key)).collect()
-    }
-
-    /// Returns the value of the numeric option `key`.
-    fn numeric_option(&self, key: &str) -> Option<u64> {
-        // A path that is not UTF-8 cannot be serialized.
-        let server = super::ServerConfig { path: Default::default(), ..self.server.clone() };
-        let sections = [serde_json::to_value(server).ok()?, serde_json::to_value(&self.raftstore).ok()?];
-        sections.iter().find_map(|section| section[key].as_u64())
     }
 }
 

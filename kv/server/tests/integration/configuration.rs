@@ -27,7 +27,7 @@ const SECTIONS: [(&str, &str, &str); 3] = [
 
 /// Returns the section, key and default of every numeric option of the store.
 fn numeric_options() -> Vec<(String, String, u64)> {
-    let defaults = serde_json::to_value(Config::default()).unwrap();
+    let defaults = serde_json::to_value(ConfigFile::default()).unwrap();
     let mut options = Vec::new();
     for (section, keys) in defaults.as_object().unwrap() {
         for (key, default) in keys.as_object().unwrap() {
@@ -38,8 +38,8 @@ fn numeric_options() -> Vec<(String, String, u64)> {
     options
 }
 
-fn parse(section: &str, key: &str, value: &str) -> Result<Config, String> {
-    Config::parse(&format!("[{section}]\n{key} = {value}\n")).map_err(|error| format!("{error:#}"))
+fn parse(section: &str, key: &str, value: &str) -> Result<ConfigFile, String> {
+    ConfigFile::parse(&format!("[{section}]\n{key} = {value}\n")).map_err(|error| format!("{error:#}"))
 }
 
 #[test]
@@ -60,7 +60,10 @@ fn every_numeric_option_takes_its_own_unit_and_no_other() {
         }
     }
     assert_contains(&parse("raftstore", "hibernate_ticks", "5000000000").unwrap_err(), &["too large"]);
-    assert_eq!(parse("raftstore", "seed", &u64::MAX.to_string()).unwrap().raftstore.seed, u64::MAX);
+    assert_eq!(
+        parse("raftstore", "seed", &u64::MAX.to_string()).unwrap().into_parts().0.raftstore.seed,
+        u64::MAX
+    );
 }
 
 #[test]
@@ -199,7 +202,7 @@ fn every_run_time_option_takes_its_unit_and_has_a_range() {
 
 /// Returns the fields of the struct `name` in `source` in order, each with its doc comment on one line.
 fn documented_fields(source: &str, name: &str) -> Vec<(String, String)> {
-    let (_, body) = source.split_once(&format!("pub struct {name} {{\n")).unwrap();
+    let (_, body) = source.split_once(&format!("pub struct {name} {{")).unwrap();
     let (mut fields, mut comment) = (Vec::new(), Vec::new());
     for line in body.lines().map(str::trim).take_while(|line| *line != "}") {
         comment.extend(line.strip_prefix("/// "));
@@ -221,6 +224,7 @@ fn store_table((section, name, source): (&str, &str, &str)) -> String {
     let defaults = serde_json::to_value(ConfigFile::default()).unwrap();
     let defaults = defaults[section].as_object().unwrap();
     let mut fields = documented_fields(source, name);
+    fields.extend(documented_fields(include_str!("../../src/config/extra.rs"), "ExtraServerConfig"));
     fields.retain(|(key, _)| defaults.contains_key(key));
     assert_eq!(fields.len(), defaults.len(), "[{section}] has a key that is not a field of {name}");
     let rows = fields.iter().map(|(key, meaning)| {
