@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff ci test-full grader-tests init-course publish collect gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults proof kill9 failover placement compat
+.PHONY: help-staff ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -36,6 +36,8 @@ help-staff:
 	@echo ''
 	@echo 'Maintaining (`cargo run -p staff -- help` lists the tools behind these):'
 	@echo '  make ci                   the checks that CI runs after `make test`'
+	@echo '  make check-part PART=2ac  checks a change to the tests or solution of a part'
+	@echo '  make check-options        checks the options, and rewrites their reference'
 	@echo '  make test-full            the slow checks that CI leaves out;'
 	@echo '                            resumable; SHARD=i/n ONLY=name FLAGS=--list'
 	@echo ''
@@ -151,6 +153,14 @@ verify:
 	$(PROOF)
 	$(STAFF) check
 	sh labs/run book book --phone
+
+check-part:
+	@$(STAFF) sample part $(call need,PART,make check-part needs PART=2ac or another part)
+
+# The tests of tinykv-kv are left out as in `faults`.
+check-options:
+	$(RUN_CARGO) test --no-run $(TESTED) --exclude tinykv-kv --test integration
+	UPDATE_GOLDEN=1 cargo test -q $(TESTED) --exclude tinykv-kv --test integration configuration::
 
 # Checks that each planted bug fails its part. `bugs` also reports which tests catch it.
 bugs-caught:
@@ -310,7 +320,7 @@ bugs-shard: bugs-caught
 CHECKS := env $(addprefix -u ,$(INPUTS) FLAGS MAKEFLAGS MAKELEVEL)
 
 # Each crate is built only once here, so incremental compilation would cost time and disk space.
-test ci test-full: export CARGO_INCREMENTAL := 0
+test ci test-full check-options: export CARGO_INCREMENTAL := 0
 
 # The program that runs the steps is a part of the tests' own build. Bash reports the time that this part takes.
 test ci:

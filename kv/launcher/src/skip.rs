@@ -15,6 +15,6 @@ pub fn is_ci() -> bool {
 #[track_caller]
 pub fn skip(why: impl Display) {
     assert!(!is_ci(), "this test must not be skipped while CI is set: {why}");
-    // The test runner would capture `eprintln!`.
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+    // The test runner would capture `eprintln!`. A single write keeps other output out of the line.
+    let _ = std::io::stderr().write_all(format!("SKIPPED: {why}\n").as_bytes());
 }

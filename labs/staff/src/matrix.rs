@@ -16,7 +16,9 @@ use verdict::{Layers, TestKind};
 use super::checksum;
 use super::selftest::{cause, judge, patience};
 use super::switchable::{self, Injection, Kind, SwitchableBuild};
+use labs::grade::build::Effort;
 use labs::grade::{Options, Silent, TestResult, run_part};
+use labs::manifest::Part;
 use labs::parallel::{self, lock};
 use labs::report::scorecard::short;
 use labs::stamp::Stamper;
@@ -140,9 +142,11 @@ pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
 pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let mut lines = stored_lines(root)?;
-    let switchable = SwitchableBuild::open(root, &stamper)?;
-    let missing: Vec<&Injection> =
-        switchable.of(Kind::Bug).filter(|bug| !has_current_row(&lines, bug)).collect();
+    let all = switchable::injections(root, &stamper)?;
+    let missing =
+        Vec::from_iter(all.iter().filter(|bug| bug.kind == Kind::Bug && !has_current_row(&lines, bug)));
+    let parts = missing.iter().map(|bug| stamper.course().part(&bug.part)).collect::<Result<Vec<_>>>()?;
+    let switchable = SwitchableBuild::open_with(root, &stamper, &Part::suites(&parts), Effort::Usual)?;
     let rows = all_rows(root, &stamper, &switchable, &missing, sure)?;
     for (bug, row) in missing.iter().zip(&rows) {
         println!("{}", format_row(bug, row));

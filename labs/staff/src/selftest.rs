@@ -84,12 +84,13 @@ pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
 /// Unit tests run first, because they are quick and catch most bugs. For each injection, calls `tell` with
 /// the first test that fails, if any. Returns the number of injections, and the number of those that no test
 /// caught.
-fn check_injections_are_caught(
+pub(crate) fn check_injections_are_caught(
     stamper: &Stamper,
     switchable: &SwitchableBuild,
     injections: Vec<&Injection>,
     tell: impl Fn(&Injection, Option<&TestResult>) + Sync,
 ) -> Result<(usize, usize)> {
+    ensure!(!injections.is_empty(), "there is nothing to check: correct the shard or the part");
     let looks = [vec![TestKind::Unit], vec![TestKind::Simulation, TestKind::Search]];
     let looks = looks.map(|kinds| Options { stop_early: true, kinds, jobs: 1, ..Options::bare() });
     let missed = parallel::map(injections.into_iter(), Options::bare().jobs, |injection| {
@@ -144,6 +145,7 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
          they change no code that these tests run",
         tried - failed
     );
+    ensure!(tried > 0, "no variant was checked: correct `--only` or `--part`");
     Ok(u8::from(failed > 0))
 }
 

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use verdict::{Plan, TestKind};
 
 use super::selftest::{cause, judge, patience, say};
@@ -68,6 +68,7 @@ pub(crate) fn check_bugs(
          {seeds} seeds",
         replayed - failed
     );
+    ensure!(replayed > 0, "no plan was checked: select bugs that a simulation catches, or use more seeds");
     Ok(u8::from(failed > 0))
 }
 

@@ -5,7 +5,7 @@
 //! variant*), or a `todo!` in place of a function that students write. An environment variable activates one
 //! change at a time (see [`crate::planted`]). Testing hundreds of bugs therefore takes a single build.
 //!
-//! Planted bugs are listed in `labs/bugs/*.toml`. Legal variants, which must pass the tests, are listed in
+//! Planted bugs are listed in `labs/bugs/<part>.toml`. Legal variants, which must pass the tests, are listed in
 //! `labs/variants/*.toml`:
 //!
 //! ```toml
@@ -174,11 +174,21 @@ impl SwitchableBuild {
     /// Copies the reference solution from the repository at `root` to the folder `target/zoo`, inserts all
     /// those changes into the copy, and compiles it. `stamper` supplies the course's parts and source files.
     pub fn open(root: &Path, stamper: &Stamper) -> Result<SwitchableBuild> {
-        SwitchableBuild::open_with(root, stamper, Effort::Usual)
+        SwitchableBuild::open_with(root, stamper, &stamper.course().suites(), Effort::Usual)
     }
 
-    /// Does what [`SwitchableBuild::open`] does, at the optimisation level `effort`.
-    pub(crate) fn open_with(root: &Path, stamper: &Stamper, effort: Effort) -> Result<SwitchableBuild> {
+    /// Does what [`SwitchableBuild::open`] does, but builds only the suite of `part`.
+    pub(crate) fn open_for(root: &Path, stamper: &Stamper, part: &Part) -> Result<SwitchableBuild> {
+        SwitchableBuild::open_with(root, stamper, &[&part.suite], Effort::Usual)
+    }
+
+    /// Does what [`SwitchableBuild::open`] does for `suites`, at the optimisation level `effort`.
+    pub(crate) fn open_with(
+        root: &Path,
+        stamper: &Stamper,
+        suites: &[&str],
+        effort: Effort,
+    ) -> Result<SwitchableBuild> {
         let injections = injections(root, stamper)?;
         let folder = root.join("target/zoo");
         generate(root, stamper, &injections, &folder)?;
@@ -188,7 +198,7 @@ impl SwitchableBuild {
             injections.len()
         );
         let mut programs = BTreeMap::new();
-        for suite in stamper.course().suites() {
+        for &suite in suites {
             match build::build_copy_with(root, &folder, suite, "zoo", effort)? {
                 Build::Done { worker, .. } => drop(programs.insert(suite.to_owned(), worker)),
                 Build::Broken(errors) => {

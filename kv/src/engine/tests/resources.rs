@@ -116,7 +116,7 @@ fn a_full_disk_is_named_and_loses_nothing() {
 
 /// Runs the test `name` in a child process, on a file system of `mib` MiB that only the child sees. A file
 /// named `ballast` takes 1 MiB of it. Linux lets any user mount a file system in a private namespace. On a
-/// machine that forbids this, the test checks nothing.
+/// machine that forbids this, the test is skipped.
 pub(super) fn run_on_small_disk(name: &str, mib: u64) {
     let root = super::directory();
     let small = format!("mount -t tmpfs -o size={mib}m none '{}' && ", root.path().display());
@@ -131,5 +131,8 @@ pub(super) fn run_on_small_disk(name: &str, mib: u64) {
         check_child(&shell(&script, &root.path().join("kv")));
         return;
     }
-    println!("this machine lets nobody mount a small file system: not tested");
+    // This does what `launcher::skip` does. A dependency on that crate would add it to the students' builds.
+    let why = format!("{name} needs `unshare` from util-linux, with user namespaces or as root");
+    assert!(std::env::var_os("CI").is_none(), "this test must not be skipped while CI is set: {why}");
+    std::io::Write::write_all(&mut std::io::stderr(), format!("SKIPPED: {why}\n").as_bytes()).unwrap();
 }

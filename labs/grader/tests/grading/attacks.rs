@@ -107,6 +107,9 @@ fn wanted() -> Vec<Attack> {
         "" | "sample" => attack.id == CHEAT || !attack.slow && (!attack.is_built || n % 8 == 0),
         name => attack.id == CHEAT || attack.id.contains(name),
     };
+    for name in asked.split(',').filter(|value| !["all", "quick", "", "sample"].contains(value)) {
+        assert!(all().iter().any(|attack| attack.id.contains(name)), "ATTACKS={name} selects no attack");
+    }
     let is_wanted = |numbered: &(usize, Attack)| asked.split(',').any(|value| selects(value, numbered));
     all().into_iter().enumerate().filter(is_wanted).map(|(_, attack)| attack).collect()
 }

@@ -22,10 +22,13 @@ const STORE: [&[&str]; 3] = [&["2b", "2c-store", "3b"], &["4a", "4b", "4c"], &["
 /// Returns a sequence of course parts that build on each other. The test plants a bug in one of them and
 /// grades a later one.
 ///
-/// `nth` counts the bugs that the test tries. Every eighth sequence has parts of the key-value store, which
-/// are slow to grade. The other sequences have the parts of the Raft core.
+/// `nth` counts the bugs that the test tries. The first four cover every sequence. Most later ones are in the
+/// Raft core, because the parts of the key-value store are slow to grade.
 fn row(nth: usize) -> &'static [&'static str] {
-    if nth % 8 == 7 { STORE[nth / 8 % STORE.len()] } else { CORE }
+    match nth % 24 {
+        n @ 1..=3 => STORE[n - 1],
+        _ => CORE,
+    }
 }
 
 /// Picks a course part that comes after the part in which `bug` is planted, or `None` if there is none. `row`
@@ -57,6 +60,7 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
     // Shuffle deterministically, so that the sample covers all parts regardless of the order of the lists.
     bugs.sort_by_key(|(bug, ..)| *blake3::hash(bug.id.as_bytes()).as_bytes());
     let (wanted, mut seen, mut wrong) = (number("BLAMED", 1), 0, Vec::new());
+    assert!(wanted > 0, "BLAMED must be at least 1");
     while seen < wanted {
         let next = bugs.iter().enumerate().find_map(|(n, (bug, _))| Some((n, later(row(seen), bug)?)));
         let (n, part) = next.expect("there are so many bugs");

@@ -2,8 +2,8 @@
 //! in `ordinary.toml` edits and packs one correct solution. The grader must give it the points that the
 //! student sees when running `make project2aa` locally.
 //!
-//! By default, only one case in twelve runs. `make submissions` runs all cases. With `ONLY=text`, the cases
-//! whose ids contain the text run.
+//! By default, the first case of each section runs. `make submissions` runs all cases. With `ONLY=text`, the
+//! cases whose ids contain the text run.
 
 use std::fs;
 
@@ -73,10 +73,18 @@ fn ordinary_submissions_get_the_points_that_their_students_saw() {
     let Cases { case: cases } = toml::from_str(include_str!("ordinary.toml")).unwrap();
     assert!(cases.iter().filter(|case| !case.rejected).count() >= 60);
     let (shell, solution) = (Shell::new(), solution());
-    let is_wanted = |(n, case): &(usize, Case)| match std::env::var("ORDINARY") {
-        Ok(only) => only == "all" || *n == 0 || case.id.contains(&only),
-        Err(_) => n % 12 == 0,
+    let first_of_section =
+        |section| toml::from_str::<Cases>(&format!("#{section}")).unwrap().case.remove(0).id;
+    let wanted: Vec<String> = match std::env::var("ORDINARY") {
+        Ok(only) => cases
+            .iter()
+            .map(|case| case.id.clone())
+            .filter(|id| only == "all" || id.contains(&only))
+            .collect(),
+        Err(_) => include_str!("ordinary.toml").split("\n# ----").map(first_of_section).collect(),
     };
+    assert!(!wanted.is_empty(), "ONLY selects no case of ordinary.toml");
+    let is_wanted = |(n, case): &(usize, Case)| *n == 0 || wanted.contains(&case.id);
     let is_possible = |case: &Case| {
         let needs_zip = case.pack.as_ref().is_some_and(|pack| pack.contains("zip -"));
         case.needs.as_deref().or(needs_zip.then_some("zip")).is_none_or(|program| shell.has(program))

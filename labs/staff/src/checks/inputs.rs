@@ -49,7 +49,10 @@ const AREAS: &[Area] = &[
     Area { paths: &["docs/src/security.md"], dependent_steps: &["compat"] },
     Area { paths: &[matrix::FILE], dependent_steps: &["shrinking"] },
     Area { paths: &["docs/builder"], dependent_steps: &["guided", "sealed", "open", "guide"] },
-    Area { paths: &["docs/src", "README.md"], dependent_steps: &["guide"] },
+    Area { paths: &["docs/src"], dependent_steps: &["guide", "feedback"] },
+    Area { paths: &["README.md"], dependent_steps: &["guide"] },
+    // The record of a step has its command, so the list of steps is not an input.
+    Area { paths: &["labs/staff/src/checks"], dependent_steps: &[] },
     Area { paths: &["docs", mutants::table::FILE, ".ci"], dependent_steps: &[] },
     Area { paths: &["kv/server/tests/integration"], dependent_steps: &["upgrades", "faults"] },
     // CI runs these tests. The rolling upgrade borrows one of their fixtures.

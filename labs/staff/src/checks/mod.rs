@@ -8,6 +8,7 @@ mod inputs;
 pub mod passed;
 pub mod runner;
 pub mod steps;
+mod tally;
 
 use std::path::Path;
 
@@ -105,7 +106,8 @@ fn select_steps(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
     Ok(chosen)
 }
 
-/// Runs each step that has not passed yet. A failed step does not stop the others.
+/// Runs each step that has not passed yet. A failed step does not stop the others. A step that has
+/// skipped a test is not recorded.
 fn run_pending_steps(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
     let (done, left): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
     println!(
@@ -115,7 +117,7 @@ fn run_pending_steps(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result
     );
     let run = |step: &Step| {
         let outcome = runner.run(step)?;
-        if outcome.passed {
+        if outcome.passed && runner.tally(step).skipped.is_empty() {
             passed.insert(step)?;
         }
         Ok(outcome)

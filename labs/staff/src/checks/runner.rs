@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use progress::Progress;
 
+use super::tally::Tally;
+
 /// The interval at which the progress display reads the latest line of a running step.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of lines at the end of a failed step's log that the summary repeats.
@@ -18,7 +20,7 @@ const PANIC_LINES_SHOWN: usize = 8;
 /// A script that runs the command `$1`, and writes its CPU time to the file `$2`.
 const TIMED: &str = r#"sh -c "$1"; status=$?; times >"$2"; exit $status"#;
 
-/// A named shell command. It passes if it exits with status 0.
+/// A named shell command. It passes if it exits with status 0, unless its filter selects no test.
 #[derive(Clone, Debug)]
 pub struct Step {
     /// The name of this step in the output of `make test` or `make test-full`. Its log file has the same
@@ -40,7 +42,7 @@ impl Step {
 pub struct Outcome {
     /// The step that was run: one of the named shell commands of `make test` or `make test-full`.
     pub step: Step,
-    /// Whether the step's command exited with status 0.
+    /// Whether the step passed.
     pub passed: bool,
 }
 
@@ -86,15 +88,20 @@ impl Runner {
             std::thread::sleep(Duration::from_millis(50));
         };
         progress.finish();
-        let mark = if status.success() { '✔' } else { '✘' };
+        let is_empty = self.tally(step).is_empty_selection();
+        if is_empty {
+            println!("    The step {} ran no test: correct its filter.", step.name);
+        }
+        let passed = status.success() && !is_empty;
+        let mark = if passed { '✔' } else { '✘' };
         let cpu = cpu_seconds(&fs::read_to_string(self.root.join(times)).unwrap_or_default());
         println!("  {mark} {}, {}, {cpu:.0} s of CPU time", step.name, format_duration(began.elapsed()));
-        Ok(Outcome { step: step.clone(), passed: status.success() })
+        Ok(Outcome { step: step.clone(), passed })
     }
 
     /// Prints the summary of `make test` or `make test-full`: the end of each failed command's log and the
-    /// panics in it, then the overall result. Returns the exit status, which is 1 if any command failed and 0
-    /// otherwise.
+    /// panics in it, then the overall result and the numbers of tests. Returns the exit status, which is 1 if
+    /// any command failed and 0 otherwise.
     pub fn summarize(&self, outcomes: &[Outcome]) -> u8 {
         let failed: Vec<&Step> = outcomes.iter().filter(|o| !o.passed).map(|o| &o.step).collect();
         for step in &failed {
@@ -106,8 +113,11 @@ impl Runner {
             }
         }
         let time = format_duration(self.started_at.elapsed());
-        if failed.is_empty() {
+        let tally = Tally::of(&Vec::from_iter(outcomes.iter().map(|of| self.read_log(&of.step))).join("\n"));
+        if failed.is_empty() && tally.skipped.is_empty() {
             println!("make {}: all steps passed in {time}", self.target);
+        } else if failed.is_empty() {
+            println!("make {}: no step failed in {time}, but some tests did not run", self.target);
         } else {
             let names: Vec<&str> = failed.iter().map(|step| step.name.as_str()).collect();
             println!(
@@ -116,7 +126,15 @@ impl Runner {
                 names.join(", ")
             );
         }
+        if tally.has_tests() {
+            println!("{tally}");
+        }
         u8::from(!failed.is_empty())
+    }
+
+    /// Counts the tests of a step that has run.
+    pub(super) fn tally(&self, step: &Step) -> Tally {
+        Tally::of(&self.read_log(step))
     }
 
     /// Returns the path of a step's log, relative to the root.

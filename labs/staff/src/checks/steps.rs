@@ -98,9 +98,9 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     );
     // The other tests of the grader have steps of their own.
     steps.push(make("grader-tests FLAGS='additions:: debugging:: git_class:: publishing:: term:: update::'"));
-    steps.push(Step::new("submissions", "make -s grader-tests FLAGS=ordinary::"));
+    steps.push(make("submissions"));
     steps.extend(
-        ["proof", "upgrades", "compat", "faults", "why BLAMED=3", "class CLASS=8 ALONE=2 TURNS=0"].map(make),
+        ["proof", "upgrades", "compat", "faults", "why BLAMED=4", "class CLASS=8 ALONE=2 TURNS=0"].map(make),
     );
     // Landlock 1 confines the compiler by another mechanism than the later versions do.
     steps.extend([
@@ -130,7 +130,9 @@ pub(super) fn exhaustive_steps(root: &Path) -> Result<Vec<Step>> {
     steps.extend(["proof", "api", "upgrades", "grader-tests", "install-check", "compat", "faults"].map(make));
     for part in &parts {
         steps.push(selftest(format!("variants-{part}"), &format!("variants --part {part}")));
-        steps.push(selftest(format!("shrinking-{part}"), &format!("shrinking --part {part}")));
+        if !matrix::caught_by_simulations(root, part)?.is_empty() {
+            steps.push(selftest(format!("shrinking-{part}"), &format!("shrinking --part {part}")));
+        }
     }
     // The last shard is the tree in which every part is solved.
     let checkpoints = parts.len() + 1;

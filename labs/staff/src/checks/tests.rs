@@ -37,6 +37,25 @@ fn a_second_run_repeats_only_the_failed_steps_until_their_inputs_change() {
 }
 
 #[test]
+fn a_step_that_skips_a_test_is_repeated_and_one_that_runs_none_fails() {
+    let root = tree();
+    let skips = [Step::new("skips", "echo '..SKIPPED: install etcd'")];
+    for _ in 0..2 {
+        assert_eq!(run(root.path(), &skips), (0, vec!["skips".into()]));
+    }
+    let empty = Step::new("empty", "echo 'test result: ok. 0 passed; 0 failed; 0 ignored; 9 filtered out'");
+    assert_eq!(run(root.path(), &[empty]).0, 1);
+}
+
+#[test]
+fn a_skipped_test_does_not_count_as_passed() {
+    let log = ".SKIPPED: install etcd\ntest result: ok. 12 passed; 0 failed; 0 ignored; 0 measured\n\
+               SKIPPED: install etcd\ntest result: FAILED. 3 passed; 1 failed; 0 ignored; 0 measured\n";
+    let summary = "  2 skipped: install etcd\ntests: 13 passed, 1 failed, 2 skipped";
+    assert_eq!(tally::Tally::of(log).to_string(), summary);
+}
+
+#[test]
 fn a_step_is_not_recorded_if_the_tree_changes_while_it_runs() {
     let root = tree();
     let steps = [Step::new("edit", "echo second > Makefile")];
@@ -99,9 +118,9 @@ fn an_edit_repeats_only_the_steps_that_read_the_file() {
         steps.iter().filter(|step| !passed.contains(step)).map(|step| step.name.as_str()).collect::<Vec<_>>()
     };
     assert_eq!(repeated_after_editing("CONTRIBUTING.md"), [""; 0]);
-    for page in ["README.md", "docs/src/grading.md"] {
-        assert_eq!(repeated_after_editing(page), ["guide-1", "guide-2", "guide-3", "guide-4"]);
-    }
+    assert_eq!(repeated_after_editing("README.md"), ["guide-1", "guide-2", "guide-3", "guide-4"]);
+    assert!(repeated_after_editing("docs/src/2b-store.md").contains(&"feedback"));
+    assert_eq!(repeated_after_editing("labs/staff/src/checks/steps.rs"), [""; 0]);
     assert_eq!(repeated_after_editing("labs/mutants/2b.toml"), ["mutants"]);
     assert!(repeated_after_editing("labs/grader/src/main.rs").contains(&"attacks-1"));
     assert_eq!(repeated_after_editing("labs/src/lib.rs").len(), steps.len());

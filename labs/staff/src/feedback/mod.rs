@@ -51,13 +51,13 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
     options.parts.iter().try_for_each(|id| course.part(id).map(drop))?;
     let book = Book::read(root, &stamper)?;
     let effort = if options.quick { Effort::Quick } else { Effort::Usual };
-    let build = &SwitchableBuild::open_with(root, &stamper, effort)?;
+    let mut parts = Vec::from_iter(&course.parts);
+    parts.retain(|part| options.parts.is_empty() || options.parts.contains(&part.id));
+    let build = &SwitchableBuild::open_with(root, &stamper, &Part::suites(&parts), effort)?;
     let paths = |of: &Injection| Ok((of.number, switchable::bodies(&stamper, of)?.into_keys().collect()));
     let changed = &build.injections.iter().map(paths).collect::<Result<_>>()?;
     let (mut problems, mut reviews) = (0, Vec::new());
-    for part in
-        course.parts.iter().filter(|part| options.parts.is_empty() || options.parts.contains(&part.id))
-    {
+    for part in parts {
         let tasks = Tasks::of(part)?;
         let mut tests =
             Runner::new(build.reference(part), course, &Options::bare(), &|_, _, _| ()).list(&part.id)?;

@@ -29,7 +29,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::Instant;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use progress::{Progress, time_left};
 
 use super::planted;
@@ -126,6 +126,7 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
             rows.extend(trial.run(mutants, &mut fates, &mut complaints)?);
         }
     }
+    ensure!(!rows.is_empty() || wanted.survivors, "no mutant is selected: correct PART, ONLY or SHARD");
     complaints.iter().for_each(|complaint| println!("  ✘ {complaint}"));
     let open: usize = rows.iter().map(|row| row.open).sum();
     // With `--seeds 0`, a simulation might still kill the survivors, so the table would be wrong.

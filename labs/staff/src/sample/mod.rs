@@ -1,6 +1,7 @@
 //! Short forms of the self-tests. Each makes the same kind of check as its full form in [`crate::selftest`],
 //! without the runs that mostly repeat others.
 
+mod part;
 mod trees;
 mod variants;
 
@@ -69,6 +70,11 @@ pub enum Sample {
         /// The name of the solution's folder in labs/cores.
         name: String,
     },
+    /// Check one part's solution, planted bugs and variants, after a change to its tests or functions.
+    Part {
+        /// The part, such as 2ac.
+        part: String,
+    },
 }
 
 /// The options with which a student tree is generated.
@@ -93,6 +99,7 @@ pub fn run(root: &Path, what: Sample) -> Result<u8> {
             let is_sampled = |id: &str| caught.iter().step_by(step).any(|sampled| sampled == id);
             return shrinking::check_bugs(root, &is_sampled, Some(&part), SHRINKING_SEEDS);
         }
+        Sample::Part { part } => part::check(root, &part)?,
         Sample::Features => trees::check_features(root)?,
         Sample::Variants { part } => variants::check(root, &part)?,
         Sample::Trees { kind } => trees::check_all(root, kind)?,

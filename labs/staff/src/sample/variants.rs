@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
 use labs::grade::{Options, TestKind};
@@ -34,7 +34,7 @@ enum Tests {
 pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
     let stamper = Stamper::new(root)?;
     let part = stamper.course().part(id)?;
-    let switchable = SwitchableBuild::open(root, &stamper)?;
+    let switchable = SwitchableBuild::open_for(root, &stamper, part)?;
     let check = |variant: &Injection| {
         let Some(tests) = sampled_tests(root, &stamper, variant, part)? else { return Ok(0) };
         let base = variant.number.into();
@@ -63,6 +63,8 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
         Ok(0)
     };
     let variants: Vec<&Injection> = switchable.of(Kind::Variant).collect();
+    let gets_all = |of: &&Injection| matches!(sampled_tests(root, &stamper, of, part), Ok(Some(Tests::All)));
+    ensure!(variants.iter().any(gets_all), "no variant gets the tests of {id}: add one to labs/variants");
     Ok(parallel::map(variants.into_iter(), Options::bare().jobs, check)?.iter().sum())
 }
 
