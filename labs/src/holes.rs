@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::manifest::{Hole, Part};
+use crate::manifest::{Course, Hole, Part};
 use crate::syntax::Crates;
 use crate::tasks::{self, Task, Tasks};
 
@@ -34,7 +34,7 @@ pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<S
     if anchors.is_empty() || !sections.clone().take(anchors.len()).map(anchor).eq(anchors) {
         return Ok(format!("{before}{}{after}", table(root, crates, part)?.trim_end()));
     }
-    let mut text = format!("{before}{}{rest}", overview(crates, part, &tasks)?);
+    let mut text = format!("{before}{}{rest}", overview(root, crates, part, &tasks)?);
     for (number, task) in tasks.numbered() {
         let table = table_of(root, crates, part, holes_of(part, task))?;
         let _ = write!(text, "\n## Task {number}: {}\n\n{table}", task.title);
@@ -51,7 +51,9 @@ pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<S
 }
 
 /// Returns a table of the `tasks`, with their files and the size of the reference solution in `crates`.
-fn overview(crates: &Crates, part: &Part, tasks: &Tasks) -> Result<String> {
+fn overview(root: &Path, crates: &Crates, part: &Part, tasks: &Tasks) -> Result<String> {
+    // At the open level, `part` does not list these.
+    let helpers = Course::load(root)?.part(&part.id)?.drops.clone();
     let mut text = String::from(
         "For each task, read its sections, write its functions in the order of its table, and run its tests.\n\n\
          | task | files | lines in our solution |\n|---|---|--:|",
@@ -60,15 +62,20 @@ fn overview(crates: &Crates, part: &Part, tasks: &Tasks) -> Result<String> {
         let (mut files, mut code) = (Vec::new(), String::new());
         for hole in holes_of(part, task) {
             let file = crates.locate(&hole.path)?.file;
-            let link =
-                format!("[`{}`](../../{})", file.file_name().unwrap_or_default().display(), file.display());
+            // Several folders have a file of the same name.
+            let name = file.strip_prefix(file.ancestors().nth(2).unwrap_or(Path::new("")))?;
+            let link = format!(
+                "[`{}`](../../{})",
+                name.strip_prefix("src").unwrap_or(name).display(),
+                file.display()
+            );
             if !files.contains(&link) {
                 files.push(link);
             }
             code += crates.body(&hole.path)?.trim_matches(['{', '}']);
         }
         // Students also write the equivalent of the helpers that their tree lacks.
-        for helper in &part.drops {
+        for helper in &helpers {
             if code.contains(&format!("{}(", helper.path.rsplit("::").next().unwrap_or_default())) {
                 code += &crates.body(&helper.path)?;
             }
@@ -184,7 +191,6 @@ fn first_doc_sentence(item: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Course;
 
     #[test]
     fn each_task_is_one_section_with_its_functions_and_its_command() {
