@@ -74,7 +74,9 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
             .with_context(|| format!("cannot write {FILE}"))?;
     }
     println!("tasks: {problems} problems");
-    Ok(u8::from(!summarize(&reviews) || problems > 0))
+    // The share is a target for the whole course, not for each part.
+    let are_useful = summarize(&reviews) || !options.parts.is_empty();
+    Ok(u8::from(!are_useful || problems > 0))
 }
 
 /// Prints the share of useful reports, and returns whether it is large enough.
