@@ -149,7 +149,8 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<(Relea
     );
     let (students, grader) = (out.join("students"), out.join("grader"));
     let is_course_folder = students.is_dir();
-    let mark = std::fs::read(if is_course_folder { &students } else { out }.join(MARK)).ok();
+    let tree = if is_course_folder { &students } else { out };
+    let mark = std::fs::read(tree.join(MARK)).ok();
     let mark = mark.and_then(|bytes| Mark::parse(&bytes)).with_context(|| {
         format!(
             "{} was written neither by `make init-course` nor by `make lab`: give a folder that one of them \
@@ -170,10 +171,15 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<(Relea
     } else {
         regenerate_student_tree(root, level, &mark, out)?
     };
+    // Students who did not get this file may have written their own, with which it would conflict.
+    let settings = Path::new(".vscode/settings.json");
+    if !tree.join(settings).exists() {
+        release.students.remove(settings);
+    }
     for folder in Vec::from_iter(release.trees(out).into_iter().map(|(folder, _)| folder)) {
         Repository::at(&folder).check_before_release(&mut release.secrets)?;
     }
-    Repository::at(if is_course_folder { &students } else { out }).list_changes(&release.students)?;
+    Repository::at(tree).list_changes(&release.students)?;
     Ok((release, mark))
 }
 

@@ -194,6 +194,7 @@ fn an_open_tree_of_release_db97552a_keeps_its_helpers_and_points() {
     }
     shell.run("db97552a", "make -s lab FROM=3a LEVEL=open OUT=../course; cp -R ../course ../alice", "");
     shell.run("alice", "git apply ../db97552a/labs/cores/regions-and-transactions/solution.patch", "");
+    shell.run("alice", "add .vscode/settings.json '{}'", "");
     grade(&shell, "3b", "alice", &["project3b: 140/140 points"]);
 
     shell.run(".", "staff publish FLAGS=--no-book OUT=$PLACE/course", "committed");
