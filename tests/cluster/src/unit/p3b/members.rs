@@ -4,7 +4,7 @@ use kv::engine::Cf;
 use kv::raftstore::context::Commands as _;
 use prost::Message as _;
 use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
-use proto::eraftpb::{ConfChange, EntryType, MessageType};
+use proto::eraftpb::{ConfChange, EntryType};
 use proto::metapb::{Peer, Region};
 use proto::raft_cmdpb::{AdminCmdType, AdminResponse, RaftCmdRequest};
 use proto::raft_serverpb::PeerState;

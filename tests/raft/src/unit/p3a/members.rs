@@ -4,7 +4,7 @@ use prost::Message as _;
 use proto::eraftpb::{ConfChange, EntryType, MessageType::MsgRequestVote};
 use raft::{PeerId, ProgressStatus, Ready, Role};
 
-use super::{leader, peer_with_unapplied_change};
+use super::leader;
 use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::{Check, Promise, ensure, msg};

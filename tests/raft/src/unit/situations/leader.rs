@@ -1,9 +1,7 @@
 //! A leader with model followers, and the promises that hold after each of its inputs.
 
 use proto::eraftpb::Message;
-use proto::eraftpb::MessageType::{
-    MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse, MsgSnapshot,
-};
+use proto::eraftpb::MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeatResponse, MsgSnapshot};
 use raft::{Config, Index, PeerId, ProgressState, ProgressStatus, SnapshotStatus};
 
 use super::driver::{Driver, ID};
