@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,10 +15,10 @@ use kv::raftstore::context::{Mailboxes, NoPlacement, Observer, PeerStatus, Store
 use kv::raftstore::msg::{CasualMsg, PeerMsg};
 use kv::raftstore::peer_message::PeerMessage;
 use kv::raftstore::system::{ManualStore, StoreBuilder};
-use kv::service::KvService;
+use kv::service::{KvService, TimestampOracle};
 use kv::snap::MemFiles;
 use kv::storage::raft::RaftStorage;
-use proto::kvrpcpb::Context;
+use proto::kvrpcpb::{Context, PrewriteRequest};
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::raft_serverpb::RaftMessage;
 
@@ -45,27 +46,50 @@ impl Observer for NoObserver {
     fn on_peer(&self, _: PeerStatus) {}
 }
 
-/// A cluster of one region, whose leader holds a lease. Its time stands still.
+/// The first key of the second region.
+pub const SPLIT_KEY: &str = "remote";
+
+/// A counter in place of the scheduler's timestamps.
+#[derive(Default)]
+pub struct Oracle(AtomicU64);
+
+impl Oracle {
+    /// Returns a new timestamp.
+    pub fn next(&self) -> u64 {
+        self.0.fetch_add(1, Ordering::Relaxed) + 1
+    }
+}
+
+impl TimestampOracle for Oracle {
+    fn timestamp(&self, done: Box<dyn FnOnce(Option<u64>) + Send>) {
+        done(Some(self.next()));
+    }
+}
+
+/// A cluster of two regions, whose leaders are on one store and hold a lease. Its time stands still.
 pub struct Cluster {
     stores: Vec<ManualStore>,
     network: Arc<Network>,
     service: KvService,
-    context: Context,
+    contexts: [Context; 2],
+    pub oracle: Arc<Oracle>,
 }
 
 impl Cluster {
     /// Starts the stores with their data below `dir`.
     pub fn start(dir: &Path) -> Result<Cluster> {
         let region_epoch = Some(RegionEpoch { conf_ver: 1, version: 1 });
-        let peers = (1..=3).map(|id| Peer::voter(10 + id, id)).collect();
-        let region = Region { id: 10, region_epoch, peers, ..Region::default() };
+        let regions = [(10, "", SPLIT_KEY), (20, SPLIT_KEY, "")].map(|(id, start, end)| {
+            let peers = (1..=3).map(|store| Peer::voter(id + store, store)).collect();
+            Region { id, start_key: start.into(), end_key: end.into(), region_epoch, peers }
+        });
         let (network, mut stores) = (Arc::new(Network::default()), Vec::new());
         for id in 1..=3 {
             let open =
                 |name: &str, cfs| FjallEngine::open(dir.join(format!("{name}{id}")), cfs).map(Arc::new);
             let engines = Engines { raft: open("raft", &[Cf::Raft])?, kv: open("kv", &Cf::ALL)? };
             bootstrap_store(&engines, 1, id)?;
-            prepare_bootstrap(&engines, &region)?;
+            regions.iter().try_for_each(|region| prepare_bootstrap(&engines, region))?;
             clear_prepare_bootstrap(&engines)?;
             let builder = StoreBuilder {
                 config: RaftStoreConfig { seed: 1, ..RaftStoreConfig::default() },
@@ -80,24 +104,38 @@ impl Cluster {
             stores.push(builder.start_manual()?);
         }
         let service = KvService::new(Arc::new(RaftStorage::new(Arc::new(stores[0].local_reader()))));
-        let context =
-            Context { region_id: region.id, region_epoch, peer: Some(region.peers[0]), ..Context::default() };
-        let mut cluster = Cluster { stores, network, service, context };
+        let oracle = Arc::new(Oracle::default());
+        let service = service.with_oracle(oracle.clone());
+        let contexts = regions.map(|region| Context {
+            region_id: region.id,
+            region_epoch,
+            peer: Some(region.peers[0]),
+            ..Context::default()
+        });
+        let mut cluster = Cluster { stores, network, service, contexts, oracle };
         // Store 1 campaigns until it leads. Its heartbeats then give it a lease.
         for _ in 0..15 {
-            _ = cluster.stores[0].router().send_peer(region.id, PeerMsg::CasualMsg(CasualMsg::Campaign));
+            for Context { region_id, .. } in contexts {
+                _ = cluster.stores[0].router().send_peer(region_id, PeerMsg::CasualMsg(CasualMsg::Campaign));
+            }
             cluster.stores.iter().for_each(|store| store.router().tick());
             cluster.run_until_idle()?;
         }
         Ok(cluster)
     }
 
-    /// Sends `requests` to the leader, `in_flight` of them at a time, and returns the responses.
-    pub fn call<C: Call>(&mut self, requests: Vec<C>, in_flight: usize) -> Result<Vec<C::Answer>> {
+    /// Sends `requests` to the region with the index `region`, `in_flight` of them at a time, and returns the
+    /// responses.
+    pub fn call<C: Call>(
+        &mut self,
+        region: usize,
+        requests: Vec<C>,
+        in_flight: usize,
+    ) -> Result<Vec<C::Answer>> {
         let (count, (sender, receiver)) = (requests.len(), mpsc::sync_channel(requests.len()));
         for (sent, mut request) in (1..).zip(requests) {
             let sender = sender.clone();
-            request.set_context(self.context);
+            request.set_context(self.contexts[region]);
             request.serve(&self.service, Box::new(move |response| drop(sender.send(response))));
             if sent % in_flight == 0 || sent == count {
                 self.run_until_idle()?;
@@ -110,6 +148,21 @@ impl Cluster {
             Ok(response)
         };
         (0..count).map(receive).collect()
+    }
+
+    /// Sends all `requests` to the first region at once, and checks that each commits in one phase.
+    pub fn commit_in_one_phase(&mut self, requests: Vec<PrewriteRequest>) -> Result<()> {
+        let (count, (sender, receiver)) = (requests.len(), mpsc::sync_channel(requests.len()));
+        for request in requests {
+            let sender = sender.clone();
+            let request = PrewriteRequest { context: Some(self.contexts[0]), try_one_pc: true, ..request };
+            self.service
+                .kv_prewrite_or_commit(request, Box::new(move |response| drop(sender.send(response))));
+        }
+        self.run_until_idle()?;
+        let committed = receiver.try_iter().flatten().filter(|response| response.one_pc_commit_ts > 0);
+        ensure!(committed.count() == count, "a transaction has not committed in one phase");
+        Ok(())
     }
 
     fn run_until_idle(&mut self) -> Result<()> {

@@ -7,6 +7,7 @@
 #[path = "../../src/allocator.rs"]
 mod allocator;
 mod cluster;
+mod transfers;
 
 use std::process::Command;
 
@@ -17,7 +18,14 @@ use proto::kvrpcpb::*;
 
 use cluster::Cluster;
 
-const CASES: [&str; 4] = ["put", "put, 64 in flight", "get", "read of ten keys"];
+const CASES: [&str; 6] = [
+    "put",
+    "put, 64 in flight",
+    "get",
+    "read of ten keys",
+    "transfer, 64 in flight",
+    "cross-transfer, 64 in flight",
+];
 /// The number of stored keys, which all fit into the engine's memtables.
 const KEYS: u64 = 2_000;
 /// The number of measured requests.
@@ -42,7 +50,7 @@ fn run(case: &str) -> Result<u64> {
     // Consecutive numbers give keys that are far apart.
     let key = |number: u64| Bytes::from(format!("key-{:08}", number * 811 % KEYS));
     let put = |number| RawPutRequest { key: key(number), value: value.clone(), ..Default::default() };
-    cluster.call((0..KEYS).map(put).collect(), 64)?;
+    cluster.call(0, (0..KEYS).map(put).collect(), 64)?;
     match case {
         "put" => measure(cluster, put, 1, |response| response.error.is_empty()),
         "put, 64 in flight" => measure(cluster, put, 64, |response| response.error.is_empty()),
@@ -56,9 +64,12 @@ fn run(case: &str) -> Result<u64> {
             let (mutations, keys) = ((0..KEYS).map(mutation).collect(), (0..KEYS).map(key).collect());
             let prewrite =
                 PrewriteRequest { mutations, primary_lock: key(0), start_version: 1, ..Default::default() };
-            cluster.call(vec![prewrite], 1)?;
-            cluster
-                .call(vec![CommitRequest { keys, start_version: 1, commit_version: 2, context: None }], 1)?;
+            cluster.call(0, vec![prewrite], 1)?;
+            cluster.call(
+                0,
+                vec![CommitRequest { keys, start_version: 1, commit_version: 2, context: None }],
+                1,
+            )?;
             let read = |number: u64| {
                 let mut keys: Vec<Bytes> = (10 * number..).take(10).map(key).collect();
                 keys.sort();
@@ -68,6 +79,8 @@ fn run(case: &str) -> Result<u64> {
                 response.pairs.iter().filter(|it| it.value.len() == 8).count() == 10
             })
         }
+        "transfer, 64 in flight" => measure_transfers(cluster, false),
+        "cross-transfer, 64 in flight" => measure_transfers(cluster, true),
         _ => bail!("there is no case {case:?}: choose one of {CASES:?}"),
     }
 }
@@ -80,17 +93,26 @@ fn measure<C: Call>(
     is_right: impl Fn(&C::Answer) -> bool,
 ) -> Result<u64> {
     let requests: Vec<C> = (0..REQUESTS).map(request).collect();
-    cluster.call(requests.clone(), in_flight)?;
+    cluster.call(0, requests.clone(), in_flight)?;
     let before = allocator::calls();
-    let responses = counted(cluster, requests, in_flight)?;
+    let responses = counted(|| cluster.call(0, requests, in_flight))?;
     ensure!(responses.iter().all(is_right), "a response is wrong");
+    Ok(allocator::calls() - before)
+}
+
+/// Runs the transfers twice, and returns the allocations of the second time.
+fn measure_transfers(cluster: &mut Cluster, crosses_regions: bool) -> Result<u64> {
+    let accounts = transfers::accounts(REQUESTS, crosses_regions);
+    transfers::run(cluster, &accounts)?;
+    let before = allocator::calls();
+    counted(|| transfers::run(cluster, &accounts))?;
     Ok(allocator::calls() - before)
 }
 
 /// The only function whose instructions valgrind counts.
 #[inline(never)]
-fn counted<C: Call>(cluster: &mut Cluster, requests: Vec<C>, in_flight: usize) -> Result<Vec<C::Answer>> {
-    std::hint::black_box(cluster.call(requests, in_flight))
+fn counted<T>(work: impl FnOnce() -> T) -> T {
+    std::hint::black_box(work())
 }
 
 fn count_instructions(case: &str) -> Result<u64> {
