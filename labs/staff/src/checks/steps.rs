@@ -94,7 +94,7 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     steps.extend(
         levels::cores(root)?
             .iter()
-            .map(|name| staff(&format!("open-{name}"), &format!("sample core {name}"))),
+            .map(|name| staff(&format!("open-{name}"), &format!("selftest open {name}"))),
     );
     // The other tests of the grader have steps of their own.
     steps.push(make("grader-tests FLAGS='additions:: debugging:: git_class:: publishing:: term:: update::'"));
