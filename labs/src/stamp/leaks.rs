@@ -13,6 +13,9 @@ use super::tree::{Content, Files};
 
 /// A function with fewer trigrams is recognised only beside its name, because given code and hints may resemble it.
 const DISTINCTIVE_TRIGRAMS: usize = 30;
+/// The maximum distance of such a function's code from its name. The printed book is one file, in which a signature
+/// and the hint for that function are chapters apart.
+const NEARBY_WORDS: usize = 1_000;
 /// A hidden test with fewer trigrams is almost empty, and unrelated files have them all.
 const TEST_TRIGRAMS_MIN: usize = 8;
 /// The percentage of a function's trigrams that a copy has.
@@ -76,7 +79,6 @@ impl Secrets {
         for hash in trigrams {
             self.by_trigram.entry(hash).or_default().push(self.secrets.len());
         }
-        name.into_iter().for_each(|name| _ = self.by_trigram.entry(name).or_default());
         self.secrets.push(Secret { description, needed, name });
     }
 
@@ -125,20 +127,25 @@ impl Secrets {
     }
 
     fn search_text(&self, bytes: &[u8]) -> Option<String> {
+        let text = trigrams(bytes);
+        let around = |at: usize| &text[at.saturating_sub(NEARBY_WORDS)..text.len().min(at + NEARBY_WORDS)];
+        let is_beside_name = |index: &usize| {
+            let Some(name) = self.secrets[*index].name else { return true };
+            (0..text.len()).any(|at| text[at] == name && self.matching(around(at)).contains(index))
+        };
+        let index = self.matching(&text).into_iter().find(is_beside_name)?;
+        Some(format!("holds {}", self.secrets[index].description))
+    }
+
+    /// Returns the indices of the secrets that have enough of their trigrams in `text`.
+    fn matching(&self, text: &[u64]) -> Vec<usize> {
         let (mut counts, mut seen) = (vec![0; self.secrets.len()], HashSet::new());
-        for hash in trigrams(bytes) {
-            if let Some(secrets) = self.by_trigram.get(&hash).filter(|_| seen.insert(hash)) {
-                secrets.iter().for_each(|n| counts[*n] += 1);
+        for hash in text {
+            if let Some(secrets) = self.by_trigram.get(hash).filter(|_| seen.insert(hash)) {
+                secrets.iter().for_each(|index| counts[*index] += 1);
             }
         }
-        let is_copied = |(secret, count): &(&Secret, usize)| {
-            *count >= secret.needed && secret.name.is_none_or(|name| seen.contains(&name))
-        };
-        self.secrets
-            .iter()
-            .zip(counts)
-            .find(is_copied)
-            .map(|(secret, _)| format!("holds {}", secret.description))
+        (0..counts.len()).filter(|index| counts[*index] >= self.secrets[*index].needed).collect()
     }
 }
 
@@ -205,4 +212,20 @@ pub(super) fn trigrams(text: &[u8]) -> Vec<u64> {
         }
     }
     hashes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_function_is_a_leak_only_beside_its_name() {
+        let (signature, body) = ("fn delete_lock(&mut self)", "self.delete(Cf::Lock, encode_key(key));");
+        let (mut secrets, chapters) = (Secrets::default(), "other text ".repeat(NEARBY_WORDS));
+        secrets.add_solution("MvccTxn::delete_lock", body, &HashSet::new());
+        let mut leaks = |lines: &[&str]| secrets.find_in(lines.join("\n").as_bytes()).is_some();
+        assert!(!leaks(&[signature, &chapters, body]));
+        assert!(leaks(&[signature, &chapters, signature, body]));
+        assert!(leaks(&[body, signature]), "a swap file has the lines in reverse order");
+    }
 }
