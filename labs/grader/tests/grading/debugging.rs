@@ -85,6 +85,6 @@ fn the_first_edit_shows_its_warning_and_needs_no_optimised_build() {
     shell.run("tinykv", edit, "");
     // With this setting, an optimised build fails.
     let (_, output) = shell.try_run("tinykv", "CARGO_PROFILE_DEV_OPT_LEVEL=9 make project2aa", &[]);
-    assert!(output.contains("/90 points") && output.contains("unused `Result`"), "{output}");
+    assert!(output.contains("/90 points") && output.contains("Result` that must be used"), "{output}");
     assert_eq!(output.matches("warning:").count(), 1, "{output}");
 }
