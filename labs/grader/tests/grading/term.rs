@@ -66,7 +66,8 @@ fn check_totals(shell: &Shell) {
         "Bob O'Brien,30,0,30,50,5,45,75",
         // Carol's 2aa is three days late. One is free, and two cost 20% of 30.
         "Carol Chen,30,6,24,0,0,0,24",
-        "Dan Diaz,0,,12.5,0,0,0,12.5",
+        // Dan has submitted nothing. That gives 0 only for 2ab, whose download is dated after the deadline.
+        "Dan Diaz,,,12.5,0,0,0,12.5",
     ];
     assert_eq!(rows.collect::<Vec<_>>(), expected);
     let feedback =
