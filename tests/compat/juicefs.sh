@@ -51,6 +51,12 @@ run() {
     echo "  $1, in $((SECONDS - began)) s"
 }
 
+# Prints the number of the two volumes' keys that one scan returns.
+count_keys() {
+    printf 'begin\nscan first third\nrollback\n' | "$programs/tinykv-ctl" txn >"$dir/keys" || fail 'the scan failed'
+    grep -ac -e first -e second "$dir/keys" || true
+}
+
 # A short life of old versions makes the GC safe point advance while JuiceFS runs.
 printf '[server]\nversion_life_ms = "1m"\n' >"$dir/store.toml"
 start scheduler
@@ -107,7 +113,8 @@ grep -q answer_bytes_max "$dir/juicefs.log" || fail "no error names the limit: $
 echo '  a response above the limit gives an error that names the option'
 
 uuid=$(sed -n 's/.*"UUID": "\(.*\)".*/\1/p' "$dir/fast.json")
+[ "$(count_keys)" -gt 0 ] || fail 'a scan finds no keys before destroy'
 for volume in "$first" "$second"; do run destroy --yes --force "$volume" "$uuid"; done
-left=$(echo 'scan first third' | "$programs/tinykv-ctl" txn | grep -ac -e first -e second || true)
+left=$(count_keys)
 [ "$left" = 0 ] || fail "$left keys are left after destroy"
 echo "JuiceFS: all commands succeeded on $("$programs/tinykv-ctl" region list | grep -c '^region') regions"
