@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use progress::Progress;
 
 use super::{matrix, mutants, planted, switchable, text};
 use labs::manifest::Part;
@@ -19,16 +20,21 @@ use labs::syntax::{Crates, is_rust};
 /// Also checks that starter code can be generated for a student who begins at any course part, and that its
 /// text is true and complete ([`text`]).
 pub fn check(root: &Path) -> Result<u8> {
+    let progress = Progress::new("checking", 0);
     let stamper = Stamper::new(root)?;
+    progress.detail("the planted bugs, variants and mutants");
     let mut complaints = switchable::complaints(root, &stamper)?;
     complaints.extend(mutants::complaints(root, &stamper)?);
     complaints.extend(matrix::complaints(root, &stamper)?);
     complaints.extend(unlisted_files(root, &stamper)?);
     for part in &stamper.course().parts {
+        progress.detail(format!("the student tree of part {}", part.id));
         complaints.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
     }
+    progress.detail("the text that students read");
     // This also makes the stamper resolve every item that the open level lists.
     complaints.extend(text::complaints(root)?);
+    progress.finish();
     for complaint in &complaints {
         println!("  ✘ {complaint}");
     }

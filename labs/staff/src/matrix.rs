@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use progress::Progress;
 use serde::{Deserialize, Serialize};
 use verdict::{Layers, TestKind};
@@ -128,6 +128,7 @@ pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     let switchable = SwitchableBuild::open(root, &stamper)?;
     let bugs: Vec<&Injection> =
         switchable.of(Kind::Bug).filter(|bug| only.is_none_or(|o| bug.id.contains(o))).collect();
+    ensure!(!bugs.is_empty(), "the filter selects no planted bug: {FILE} lists their ids");
     let rows = all_rows(root, &stamper, &switchable, &bugs, sure)?;
     let table = render(&bugs.iter().zip(&rows).map(|(bug, row)| format_row(bug, row)).collect::<Vec<_>>());
     print!("{table}");
@@ -154,6 +155,10 @@ pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
     }
     let lines: Vec<String> = switchable.of(Kind::Bug).filter_map(|bug| lines.remove(&bug.id)).collect();
     write(root, &render(&lines))?;
+    if rows.is_empty() {
+        println!("{FILE} already has a row for each planted bug");
+        return Ok(0);
+    }
     Ok(summarize(&rows))
 }
 
