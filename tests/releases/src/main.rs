@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use quote::ToTokens;
 use syn::{Attribute, Fields, Generics, ImplItem, Item, ItemImpl, Signature, Type, UseTree, Visibility};
 
@@ -23,9 +23,13 @@ use syn::{Attribute, Fields, Generics, ImplItem, Item, ItemImpl, Signature, Type
 /// stored under its full Rust path, which starts with the crate's name.
 #[derive(Default)]
 struct Api {
-    /// Maps each Rust path under which users can import an item to the path that it refers to. The two paths
+    /// The modules that users can import from.
+    public_modules: BTreeSet<String>,
+    /// Maps the path of each `pub` item, even in a private module, to the path that it refers to. The two paths
     /// differ for a re-export, and are the same otherwise.
-    public: BTreeMap<String, String>,
+    exports: BTreeMap<String, String>,
+    /// The module that contains each `pub use a::*`, and the path of `a`.
+    globs: Vec<(String, String)>,
     /// Every `pub` definition, by the path at which it is defined.
     definitions: BTreeMap<String, Item>,
     /// The path of every definition, private ones too.
@@ -38,11 +42,14 @@ fn main() -> Result<()> {
     let mut api = Api::default();
     for argument in std::env::args().skip(1) {
         let (module, file) = argument.split_once('=').context("usage: api-checks PATH=FILE...")?;
-        api.public.insert(module.to_owned(), module.to_owned());
-        api.read_file(module, Path::new(file), true)?;
+        api.public_modules.insert(module.to_owned());
+        api.exports.insert(module.to_owned(), module.to_owned());
+        api.read_file(module, Path::new(file))?;
     }
+    api.expand_globs()?;
     let impls: Vec<_> = api.impls.iter().map(|(module, block)| (api.owner(module, block), block)).collect();
-    let checks = api.public.iter().flat_map(|(path, source)| api.compile_checks(path, source, &impls));
+    let public = api.exports.iter().filter(|(path, _)| api.is_public(path));
+    let checks = public.flat_map(|(path, source)| api.compile_checks(path, source, &impls));
     for (n, (name, code)) in checks.enumerate() {
         println!("fn check_{n}() {{ {code} }} // {name}");
     }
@@ -50,18 +57,18 @@ fn main() -> Result<()> {
 }
 
 impl Api {
-    fn read_file(&mut self, module: &str, file: &Path, is_public: bool) -> Result<()> {
+    fn read_file(&mut self, module: &str, file: &Path) -> Result<()> {
         let text =
             std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
         let items = syn::parse_file(&text).with_context(|| format!("cannot parse {}", file.display()))?.items;
         let is_in_own_folder = file.ends_with("lib.rs") || file.ends_with("mod.rs");
         let folder = if is_in_own_folder { file.with_file_name("") } else { file.with_extension("") };
-        items.into_iter().try_for_each(|item| self.read_item(module, &folder, item, is_public))
+        items.into_iter().try_for_each(|item| self.read_item(module, &folder, item))
     }
 
-    fn read_item(&mut self, module: &str, folder: &Path, item: Item, is_public: bool) -> Result<()> {
+    fn read_item(&mut self, module: &str, folder: &Path, item: Item) -> Result<()> {
         let (name, visibility, attributes) = match &item {
-            Item::Use(item) if is_public && is_exported(&item.vis, &item.attrs) => {
+            Item::Use(item) if is_exported(&item.vis, &item.attrs) => {
                 self.read_use(module, module.to_owned(), &item.tree);
                 return Ok(());
             }
@@ -82,18 +89,20 @@ impl Api {
         let (path, folder) = (format!("{module}::{name}"), folder.join(name.to_string()));
         self.paths.insert(path.clone());
         let is_exported = is_exported(visibility, attributes);
-        let is_public = is_public && is_exported;
-        if is_public {
-            self.public.insert(path.clone(), path.clone());
+        if is_exported {
+            self.exports.insert(path.clone(), path.clone());
+            if matches!(item, Item::Mod(_)) && self.is_public(&path) {
+                self.public_modules.insert(path.clone());
+            }
         }
         match item {
             Item::Mod(child) if is_conditional(&child.attrs) => {}
             Item::Mod(syn::ItemMod { content: Some((_, items)), .. }) => {
-                items.into_iter().try_for_each(|item| self.read_item(&path, &folder, item, is_public))?;
+                items.into_iter().try_for_each(|item| self.read_item(&path, &folder, item))?;
             }
             Item::Mod(_) => {
                 let file = Some(folder.join("mod.rs")).filter(|file| file.exists());
-                self.read_file(&path, &file.unwrap_or_else(|| folder.with_extension("rs")), is_public)?;
+                self.read_file(&path, &file.unwrap_or_else(|| folder.with_extension("rs")))?;
             }
             item if is_exported => drop(self.definitions.insert(path, item)),
             _ => {}
@@ -105,7 +114,7 @@ impl Api {
     /// path `from`.
     fn read_use(&mut self, module: &str, from: String, tree: &UseTree) {
         let mut export =
-            |name, source| self.public.insert(format!("{module}::{name}"), format!("{from}::{source}"));
+            |name, source| self.exports.insert(format!("{module}::{name}"), format!("{from}::{source}"));
         match tree {
             UseTree::Name(item) => drop(export(&item.ident, &item.ident)),
             UseTree::Rename(item) => drop(export(&item.rename, &item.ident)),
@@ -121,11 +130,29 @@ impl Api {
                 };
                 self.read_use(module, from, &path.tree);
             }
-            UseTree::Glob(_) => eprintln!(
-                "api-checks: cannot list the items that `pub use {from}::*` re-exports, so their removal \
-                 would go unnoticed"
-            ),
+            UseTree::Glob(_) => self.globs.push((module.to_owned(), from)),
         }
+    }
+
+    /// Records the items that each `pub use a::*` re-exports. Fails if it finds none, because their removal would
+    /// go unnoticed.
+    fn expand_globs(&mut self) -> Result<()> {
+        for (module, from) in &self.globs {
+            let reexport = |(path, source): (&String, &String)| {
+                let (parent, name) = path.rsplit_once("::")?;
+                (parent == from).then(|| (format!("{module}::{name}"), source.clone()))
+            };
+            let items: Vec<_> = self.exports.iter().filter_map(reexport).collect();
+            ensure!(!items.is_empty(), "cannot list the items that `pub use {from}::*` re-exports");
+            self.exports.extend(items);
+        }
+        Ok(())
+    }
+
+    /// Returns whether users can import the `pub` item at `path`.
+    fn is_public(&self, path: &str) -> bool {
+        self.public_modules.contains(path)
+            || path.rsplit_once("::").is_some_and(|(parent, _)| self.public_modules.contains(parent))
     }
 
     /// Generates lines of Rust that stop compiling if a released public item is removed or changed. `path` is
