@@ -23,8 +23,7 @@ pub fn check(root: &Path) -> Result<u8> {
     let progress = Progress::new("checking", 0);
     let stamper = Stamper::new(root)?;
     progress.detail("the planted bugs, variants and mutants");
-    let mut complaints = switchable::complaints(root, &stamper)?;
-    complaints.extend(mutants::complaints(root, &stamper)?);
+    let mut complaints = stale_entries(root, &stamper)?;
     complaints.extend(matrix::complaints(root, &stamper)?);
     complaints.extend(unlisted_files(root, &stamper)?);
     for part in &stamper.course().parts {
@@ -48,6 +47,11 @@ pub fn check(root: &Path) -> Result<u8> {
         complaints.len()
     );
     Ok(u8::from(!complaints.is_empty()))
+}
+
+/// Reports the planted bugs, variants and mutants that no longer match the reference solution.
+pub(crate) fn stale_entries(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
+    Ok([switchable::complaints(root, stamper)?, mutants::complaints(root, stamper)?].concat())
 }
 
 /// Reports source files that `labs/parts` does not account for. Each file must either contain a function that

@@ -335,8 +335,14 @@ pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder
 /// Reports planted bugs and alternative solutions whose edits no longer apply to the reference solution's
 /// source.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    let unfit =
-        |injection: &Injection| Some(format!("{}: {:#}", injection.id, bodies(stamper, injection).err()?));
+    let unfit = |injection: &Injection| {
+        let list = match injection.kind {
+            Kind::Bug => format!("labs/bugs/{}.toml", injection.part),
+            Kind::Variant => "labs/variants".to_owned(),
+            Kind::Hole => format!("labs/parts/{}.toml", injection.part),
+        };
+        Some(format!("{list}: {}: {:#}", injection.id, bodies(stamper, injection).err()?))
+    };
     Ok(injections(root, stamper)?.iter().filter_map(unfit).collect())
 }
 
@@ -380,8 +386,8 @@ pub fn replace(body: &str, find: &str, with: &str) -> Result<String> {
     let [place] = places[..] else {
         bail!(
             "cannot apply a planted bug, variant or mutant: the text to replace (`find`), `{find}`, \
-             occurs {} times in the function to be changed, but must occur once. Adapt `find` to the current \
-             code of the reference solution",
+             occurs {} times in the function to be changed, but must occur once. Adapt `find` and `replace` \
+             to the current code of the reference solution",
             places.len()
         );
     };

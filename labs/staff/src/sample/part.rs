@@ -18,7 +18,9 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
     let part = stamper.course().part(id)?;
     // Nothing can be built until all edits apply, so list everything that is out of date.
     if !switchable::complaints(root, &stamper)?.is_empty() {
-        return check::check(root).map(usize::from);
+        let stale = check::stale_entries(root, &stamper)?;
+        stale.iter().for_each(|complaint| println!("  ✘ {complaint}"));
+        return Ok(stale.len());
     }
     let build = SwitchableBuild::open_for(root, &stamper, part)?;
     let options = Options { judges: build.judges(), ..Options::bare() };
@@ -40,7 +42,7 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
     say('✔', "the reference solution", "passes");
     let bugs = build.of(Kind::Bug).filter(|bug| bug.part == id).collect();
     let report = |bug: &Injection, failed: Option<&TestResult>| match failed {
-        Some(test) => say('✔', &bug.id, &test.info.name),
+        Some(test) => say('✔', &bug.id, &format!("caught by {}", test.info.name)),
         None => say('✘', &bug.id, &format!("NOT CAUGHT: {}", bug.title)),
     };
     let (_, missed) = check_injections_are_caught(&stamper, &build, bugs, report)?;

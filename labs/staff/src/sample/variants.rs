@@ -42,10 +42,12 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
             Options { jobs: 1, base_seed: base, ..variant_options(&stamper, &switchable, variant)? };
         let program = switchable.with(variant, part);
         let (runs, what) = match tests {
-            Tests::All => (sample_runs(&stamper, part, &program, &options)?, "a tenth of the seeds"),
+            Tests::All => {
+                (sample_runs(&stamper, part, &program, &options)?, "passes with a tenth of the seeds")
+            }
             Tests::Unit => (
                 vec![Options { kinds: vec![TestKind::Unit], judges: Default::default(), ..options }],
-                "unit tests",
+                "passes the unit tests",
             ),
         };
         for options in runs {
