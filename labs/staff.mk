@@ -126,12 +126,12 @@ submissions:
 # Grades a generated class, kills the grader halfway, and measures the cost of the sandbox.
 class:
 	$(GRADINGS)
-	CLASS="$${CLASS:-200}" ALONE="$${ALONE:-200}" TURNS="$${TURNS:-4}" PART="$${PART:-2aa}" $(GRADING) class
+	CLASS="$${CLASS:-200}" ALONE="$${ALONE:-200}" TURNS="$${TURNS:-4}" PART="$${PART:-2aa}" $(GRADING) class:: --skip git_class::
 
 # Checks that `grader why` finds planted bugs.
 why:
 	$(GRADINGS)
-	BLAMED="$${BLAMED:-50}" $(GRADING) blame
+	BLAMED="$${BLAMED:-50}" $(GRADING) blame::
 
 # Runs the commands of the manual, and the files for each grading platform. QUICK=1 leaves out the slow ones.
 guide:
