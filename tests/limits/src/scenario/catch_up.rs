@@ -36,7 +36,7 @@ const MEMORY_MB: f64 = 600.0;
 /// The limit on the size of the follower's directory, as a multiple of the size of the data.
 const DIRECTORY_TIMES_DATA: f64 = 3.0;
 /// The fraction of the target write rate that must be achieved while the follower is down or catching up. See
-/// "Missed targets" in `docs/src/limits.md`.
+/// "Check resource limits" in `docs/src/HACKING.md`.
 const WRITTEN_SHARE: f64 = 0.6;
 
 /// The maximum time to wait for the follower to catch up.

@@ -32,7 +32,7 @@ const KEPT_KEYS: u64 = 10_000;
 const BEFORE_KILL: u64 = 8;
 
 /// The limit on the 99th percentile of other requests' latency during the deletion, in milliseconds. See
-/// "Missed targets" in `docs/src/limits.md`.
+/// "Check resource limits" in `docs/src/HACKING.md`.
 const P99_MS: f64 = 400.0;
 /// The limit on each store's memory growth during the deletion, in MB.
 const MEMORY_MB: f64 = 100.0;
