@@ -64,11 +64,15 @@ impl Chart {
             canvas.heading(name);
             canvas.panel(&bars);
         }
-        let Canvas { elements, y: height, .. } = canvas;
+        let Canvas { elements, y, .. } = canvas;
+        // The background has a margin of 8 on each side.
+        let (width, height) = (WIDTH + 16, y + 16);
         format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" \
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"-8 -8 {width} {height}\" width=\"{width}\" \
              class=\"narrow\" role=\"img\" font-family=\"sans-serif\" font-size=\"12\" fill=\"currentColor\">\n\
-             <title>{}</title>\n{elements}</svg>\n",
+             <title>{}</title>\n\
+             <rect class=\"background\" x=\"-8\" y=\"-8\" width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
+             {elements}</svg>\n",
             escape(&self.title)
         )
     }
