@@ -7,6 +7,12 @@ INPUTS := ALONE ATTACKS AUDIT BASE BLAMED CLASS COMPARE COURSE DATA DEBUGGER DIR
           SURVIVORS TEST TRACE TURNS TXN UPSTREAM VERBOSE
 $(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
 
+# Unlike bash, zsh and sh leave the ~ in OUT=~/course, which would then create a folder with that name.
+# Make's patterns would split a path at its spaces, so <start> marks the one ~ to replace.
+PATHS := CARGO_TARGET_DIR COMPARE COURSE DATA DEBUGGER DIR JSON KEY OUT PLAN REPOSITORY ROSTER SUBMISSION SUBMISSIONS UPSTREAM
+$(foreach name,$(PATHS),$(if $(filter <start>~/%,<start>$(value $(name))/),\
+  $(eval override $(name) := $$(subst <start>~,$$(value HOME),<start>$$(value $(name))))$(eval export $(name))))
+
 # A variable that must be set: $(call need,NAME,message).
 need = $(if $($1),"$$$1",$(error $2))
 
@@ -103,8 +109,8 @@ update:
 	@sh labs/update $(if $(UPSTREAM),"$$UPSTREAM")
 
 demo:
-	@$(RUN_CARGO) build $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
-	@PART="$${PART:-4c}" exec sh labs/run $(PROGRAMS) tinykv-server tinykv-demo
+	@$(RUN_CARGO) build --profile=quick $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
+	@PART="$${PART:-4c}" exec sh labs/run --profile=quick --package=tinyscheduler-server $(PROGRAMS) tinykv-server tinykv-demo
 
 filesystem:
 	@command -v juicefs >/dev/null || { echo 'make filesystem needs the program juicefs on the PATH.' \

@@ -82,6 +82,48 @@ fn neither_make_nor_the_shell_evaluates_a_variable() {
 }
 
 #[test]
+fn a_tilde_at_the_start_of_a_path_is_the_home_folder() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let cargo = cargo_for(&script(folder.path(), "program", "printf '[%s]' \"$@\""));
+    let make =
+        |arguments: &[&str]| words(&run("env", &[&["HOME=/my $home", "make"], arguments].concat(), &cargo));
+    let required = ["PART=1", "FROM=1", "TEST=t", "OUT=o", "SUBMISSION=s", "SUBMISSIONS=s", "ROSTER=r"];
+    for (target, variables) in [
+        ("lab", "OUT"),
+        ("debug", "PLAN DEBUGGER"),
+        ("grade", "SUBMISSION JSON COURSE KEY"),
+        ("grade-all", "SUBMISSIONS OUT ROSTER COMPARE"),
+        ("collect", "REPOSITORY"),
+        ("playground", "DIR"),
+        ("limits", "DATA"),
+    ] {
+        for name in variables.split(' ') {
+            let received = make(&[&required[..], &[target, &format!("{name}=~/a  ~/$(b) #")]].concat());
+            assert!(received.contains("/my $home/a  ~/$(b) #]"), "{target} {name}: {received}");
+        }
+    }
+    for (setting, expected) in [
+        ("JSON=~", "=/my $home]"),
+        ("JSON=~draft", "=~draft]"),
+        ("JSON=a ~/b", "=a ~/b]"),
+        ("PART=~/a", "[~/a]"),
+        ("FORMAT=junit=~/a/b", "=junit=/my $home/a/b]"),
+    ] {
+        let received = make(&[&required[..], &["grade", setting]].concat());
+        assert!(received.contains(expected), "{setting}: {received}");
+    }
+}
+
+#[test]
+fn a_new_target_folder_is_tagged_as_a_cache() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    for (target, is_tagged) in [(folder.path().join("new"), true), (folder.path().to_owned(), false)] {
+        run("env", &[&format!("CARGO_TARGET_DIR={}", target.display()), "sh", "labs/cargo"], "");
+        assert_eq!(target.join("CACHEDIR.TAG").exists(), is_tagged);
+    }
+}
+
+#[test]
 fn a_build_that_fails_says_why() {
     let cargo = "echo '   Compiling x v1' >&2; echo 'error: no linker' >&2; exit 101";
     let built = run("labs/run", &["labs", "lab"], cargo);

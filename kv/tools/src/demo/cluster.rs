@@ -110,8 +110,11 @@ impl Demo {
     pub(super) fn print_usage_hints(&self) {
         println!("\nThe cluster keeps running until Ctrl-C. In another terminal, try:\n");
         println!("  export TINYKV_SCHEDULER={}", self.cluster.scheduler);
+        let ctl = std::env::current_exe().unwrap_or_default().with_file_name("tinykv-ctl");
+        let ctl = ctl.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(&ctl);
+        let ctl = std::path::Path::new(".").join(ctl);
         for command in ["put hello world", "scan before-02 --limit 5", "stores"] {
-            println!("  target/debug/tinykv-ctl {command}");
+            println!("  {} {command}", ctl.display());
         }
         let page = self.cluster.scheduler.split(',').next().unwrap_or_default();
         println!("\nTo see the scheduler's status page, open this address in a browser: http://{page}/");
