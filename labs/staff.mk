@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults proof kill9 failover placement compat
+.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -36,6 +36,7 @@ help-staff:
 	@echo ''
 	@echo 'Maintaining (`cargo run -p staff -- help` lists the tools behind these):'
 	@echo '  make ci                   the checks that CI runs after `make test`'
+	@echo '  make pages                rewrites the excerpts and tables in docs/src'
 	@echo '  make check-part PART=2ac  checks a change to the tests or solution of a part'
 	@echo '  make check-options        checks the options, and rewrites their reference'
 	@echo '  make test-full            the slow checks that CI leaves out;'
@@ -77,7 +78,10 @@ ROSTER_FLAG = $(if $(ROSTER),--roster="$$ROSTER")
 
 # The shell splits FORMAT into words and does not evaluate them.
 grade:
-	@set -f; for output in $$FORMAT; do set -- "$$@" --format="$$output"; done; \
+	@set -f; for output in $$FORMAT; do \
+		case $${output#*=} in '~/'*) output=$${output%%=*}=$$HOME/$${output#*/} ;; esac; \
+		set -- "$$@" --format="$$output"; \
+	done; \
 	$(GRADER) grade "$$@" $(if $(JSON),--json="$$JSON") $(GRADER_FLAGS) -- $(call need,PART,make grade needs PART=2b) \
 		$(call need,SUBMISSION,make grade needs SUBMISSION=folder or archive)
 
@@ -152,10 +156,15 @@ verify:
 	$(RUN_CARGO) test --workspace -- -q
 	$(PROOF)
 	$(STAFF) check
+	$(STAFF) pages --check
 	sh labs/run book book --phone
+
+pages:
+	@$(STAFF) pages
 
 check-part:
 	@$(STAFF) sample part $(call need,PART,make check-part needs PART=2ac or another part)
+	@$(STAFF) pages
 
 # The tests of tinykv-kv are left out as in `faults`.
 check-options:
@@ -183,10 +192,12 @@ selftest:
 
 bugs:
 	@$(STAFF) bugs
+	@$(STAFF) pages
 
 # This target resumes after an interruption.
 mutants:
 	@$(STAFF) mutants $(if $(PART),--part "$$PART") $(if $(ONLY),--only "$$ONLY") $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds "$$SEEDS")
+	@$(STAFF) pages
 
 # A fourteenth of the mutants, or SHARD=i/n.
 mutants-shard:

@@ -1,14 +1,12 @@
 //! Generates the tables of the functions that students write in a course part, and the headings and commands
 //! of its [tasks](Tasks).
-//!
-//! The chapter's source contains only a placeholder, so it cannot get out of sync with `labs/parts` and
-//! `labs/tasks.toml`. The chapter is completed when a student tree is generated, and when the book is built.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::generated::{self, Block};
 use crate::manifest::{Course, Hole, Part};
 use crate::syntax::Crates;
 use crate::tasks::{self, Task, Tasks};
@@ -26,28 +24,52 @@ pub fn mark(part: &str) -> String {
 /// # Errors
 /// Those of [`table`].
 pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<String> {
-    let Some((before, after)) = page.split_once(&mark(&part.id)) else { return Ok(page.to_owned()) };
+    if !page.contains(&mark(&part.id)) {
+        return Ok(page.to_owned());
+    }
+    Ok(generated::without_markers(&insert_tasks(root, crates, part, &generated::without_blocks(page)?)?))
+}
+
+/// Does the work of [`expand`] for a page without generated blocks, and marks the text that it adds.
+pub(crate) fn insert_tasks(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<String> {
+    let mark = mark(&part.id);
+    let Some((before, after)) = page.split_once(&mark) else { return Ok(page.to_owned()) };
+    let after = after.split_once('\n').map_or("", |(_, after)| after);
     let tasks = Tasks::of(part)?;
     let mut sections = after.split("\n## ");
     let rest = sections.next().unwrap_or_default();
-    let anchors = Vec::from_iter(tasks.numbered().flat_map(|(_, task)| task.sections.clone()));
-    if anchors.is_empty() || !sections.clone().take(anchors.len()).map(anchor).eq(anchors) {
-        return Ok(format!("{before}{}{after}", table(root, crates, part)?.trim_end()));
-    }
-    let mut text = format!("{before}{}{rest}", overview(root, crates, part, &tasks)?);
-    for (number, task) in tasks.numbered() {
+    let Some(lengths) = sections_per_task(&tasks, sections.clone()) else {
+        return Ok(format!("{before}{mark}\n{}{after}", Block::Text.with(&table(root, crates, part)?)));
+    };
+    let mut text =
+        format!("{before}{mark}\n{}{rest}", Block::Text.with(&overview(root, crates, part, &tasks)?));
+    for ((number, task), length) in tasks.numbered().zip(lengths) {
         let table = table_of(root, crates, part, holes_of(part, task))?;
-        let _ = write!(text, "\n## Task {number}: {}\n\n{table}", task.title);
-        for section in sections.by_ref().take(task.sections.len()) {
+        text += &Block::TaskStart.with(&format!("## Task {number}: {}\n\n{table}", task.title));
+        for section in sections.by_ref().take(length) {
             let handout = format!("{}#{}", part.handout, anchor(section));
             let own = tasks.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
             let others = task.candidates.get(&anchor(section)).into_iter().flatten().map(String::as_str);
             text += &subsection(section, &Vec::from_iter(own.chain(others)));
         }
         let later = task.later.as_ref().map_or(String::new(), |later| format!(" {later}"));
-        let _ = write!(text, "\n**Run** `{}`.{later}\n", tasks::command(part, number));
+        text += &Block::TaskEnd.with(&format!("**Run** `{}`.{later}", tasks::command(part, number)));
     }
     Ok(sections.fold(text, |text, section| text + "\n## " + section))
+}
+
+/// Returns the number of `sections` in each task. A section that no task lists, such as an instructor's note, stays
+/// with the one before it. Returns `None` if there are no tasks, or if their sections are missing or out of order.
+fn sections_per_task<'a>(tasks: &Tasks, mut sections: impl Iterator<Item = &'a str>) -> Option<Vec<usize>> {
+    let (mut lengths, mut previous) = (vec![0; tasks.numbered().count()], 0);
+    for (index, (_, task)) in tasks.numbered().enumerate() {
+        for listed in &task.sections {
+            lengths[previous] += sections.position(|section| anchor(section) == *listed)?;
+            lengths[index] += 1;
+            previous = index;
+        }
+    }
+    (!lengths.is_empty()).then_some(lengths)
 }
 
 /// Returns a table of the `tasks`, with their files and the size of the reference solution in `crates`.
@@ -102,10 +124,8 @@ fn subsection(section: &str, functions: &[&str]) -> String {
     let last = text.rfind("\n###").unwrap_or_default();
     let at = text[last..].find("\n\n<details>").map_or(text.len(), |at| last + at + 1);
     if !functions.is_empty() {
-        text.insert_str(
-            at,
-            &format!("\nIf a report cites this section, look at `{}`.\n", functions.join("`, `")),
-        );
+        let advice = format!("If a report cites this section, look at `{}`.", functions.join("`, `"));
+        text.insert_str(at, &Block::Text.with(&advice));
     }
     text
 }

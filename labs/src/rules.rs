@@ -1,6 +1,5 @@
 //! Generates the book page that lists the correctness rules that the tests check. The rules are read from the
-//! checkers' source code, and each gets one section. The page's source contains only a placeholder, which is
-//! replaced when a student tree is generated, and when the book is built.
+//! checkers' source code, and each gets one section.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -28,10 +27,11 @@ pub fn sections(root: &Path) -> Result<String> {
         for rule in parse(&source).with_context(|| format!("cannot parse the `rules!` block in {path}"))? {
             let _ = write!(
                 sections,
-                "### {}: {} {{#{}}}\n\nA rule of strength *{}* ({}; found by the {} checks)\n\nPromised: {}\n\nWhy: {}\n\n",
+                "<a id=\"{}\"></a>\n\n### {}: {}\n\nA rule of strength *{}* ({}; found by the {} checks)\n\n\
+                 Promised: {}\n\nWhy: {}\n\n",
+                rule.id.to_lowercase(),
                 rule.id,
                 rule.title,
-                rule.id.to_lowercase(),
                 rule.strength.to_lowercase(),
                 link_references(&rule.section),
                 rule.layer,

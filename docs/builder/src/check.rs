@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use labs::pages::links;
 use labs::stamp::tree;
-
-use crate::links;
 
 /// One built page: the ids that it defines, and the local targets that it links to.
 struct Page {

@@ -6,10 +6,8 @@
 //!
 //! - A link to a source file outside `docs/src`, such as `../../raft/src/election.rs#campaign`, becomes a
 //!   link to a page with that source, at the line that defines `campaign`.
-//! - A link that is followed by `<!-- excerpt -->` gets the source of its item below it. See [`excerpts`].
 //! - An image `![text](img/name.svg)` is inlined, so that it uses the colours of the theme.
-//! - `<!-- generated: ... -->` is replaced with the functions of a part (`holes 2aa`), the checkers' rules
-//!   (`rules`), or a file that another command wrote (`file PATH`, `summary PATH`). See [`generated`].
+//! - In the reference tree, the excerpts and tables are generated again, in case `make pages` has not run.
 //! - A block marked `text,report` wraps to the width of the screen. See [`report`].
 //! - The search omits hints and answers. See [`search`].
 //!
@@ -18,9 +16,6 @@
 
 mod check;
 mod contrast;
-mod excerpts;
-mod generated;
-mod links;
 mod pages;
 mod phone;
 mod report;

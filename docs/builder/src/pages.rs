@@ -6,10 +6,11 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use labs::pages::{self, links};
 use labs::stamp::passages;
 use maud::{DOCTYPE, PreEscaped, html};
 
-use crate::{excerpts, generated, links, report};
+use crate::report;
 
 /// Number of columns of a code block that are visible without scrolling.
 const BLOCK_COLUMNS: usize = 86;
@@ -104,16 +105,13 @@ pub fn preprocess_page(
 ) -> Result<String> {
     let name =
         page.strip_prefix(src).context("cannot add a Markdown file to the book: it is not in docs/src")?;
-    if !sources.is_stamped && name != Path::new(RELEASES_PAGE) {
-        complaints
-            .extend(commit_hashes(text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
-    }
-    // The repository's own book is that of the guided level. A student tree has no marks left.
-    let text = generated::expand_markers(root, &passages::select(text, false)?)?;
-    complaints
-        .extend(too_wide_lines(&text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
-    // Excerpts are added after the width check, because their long lines scroll.
-    let text = excerpts::expand_excerpts(root, name, &text, sources.is_stamped)?;
+    // A student's pages are already complete.
+    let text = if sources.is_stamped {
+        text.to_owned()
+    } else {
+        let path = Path::new(pages::FOLDER).join(name);
+        complete_page(root, &path, text, complaints).with_context(|| format!("in {}", path.display()))?
+    };
     let mut done = String::new();
     let mut copied = 0;
     for link in links::links(&text) {
@@ -142,6 +140,15 @@ pub fn preprocess_page(
     Ok(report::reports_to_html(&done))
 }
 
+/// Checks the `text` of the reference tree's `page`. Returns it at the guided level, with current generated text.
+fn complete_page(root: &Path, page: &Path, text: &str, complaints: &mut Vec<String>) -> Result<String> {
+    let written = pages::without_blocks(text)?;
+    let hashes = commit_hashes(text).filter(|_| !page.ends_with(RELEASES_PAGE));
+    let found = hashes.chain(too_wide_lines(text, &written));
+    complaints.extend(found.map(|complaint| format!("{}:{complaint}", page.display())));
+    Ok(pages::without_markers(&pages::refresh(root, page, &passages::select(&written, false)?)?))
+}
+
 /// Returns a message for each word of `text` that looks like an abbreviated commit hash.
 fn commit_hashes(text: &str) -> impl Iterator<Item = String> {
     let is_hash = |word: &&str| {
@@ -157,15 +164,16 @@ fn commit_hashes(text: &str) -> impl Iterator<Item = String> {
 }
 
 /// Returns a message for each line of a code block that is too wide for the page. Blocks marked `report`,
-/// which quote terminal output, are exempt because they are rewrapped.
-fn too_wide_lines(text: &str) -> impl Iterator<Item = String> {
+/// which quote terminal output, are exempt because they are rewrapped. So are the lines of excerpts, which the
+/// author's `written` text lacks, because they have a smaller font.
+fn too_wide_lines(text: &str, written: &str) -> impl Iterator<Item = String> {
     let (mut is_block, mut is_report) = (false, false);
     text.lines().enumerate().filter_map(move |(number, line)| {
         if let Some(kind) = line.trim_start().strip_prefix("```") {
             (is_block, is_report) = (!is_block, kind.ends_with("report"));
         }
         let columns = line.chars().count();
-        (is_block && !is_report && columns > BLOCK_COLUMNS).then(|| {
+        (is_block && !is_report && columns > BLOCK_COLUMNS && written.contains(line)).then(|| {
             format!(
                 "{}: a line in a code block has {columns} columns, but the limit is {BLOCK_COLUMNS}: wrap it",
                 number + 1

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use labs::pages::{links, refresh};
 use labs::rules;
 
-use crate::{check, generated, links, pages};
+use crate::{check, pages};
 
 #[test]
 fn links_are_found_outside_code_only() {
@@ -63,8 +64,8 @@ fn prepared(text: &str) -> (String, Vec<String>) {
 
 #[test]
 fn links_to_source_become_links_to_its_page() {
-    let (done, complaints) = prepared("see [`known`](../../code.rs#known).");
-    assert_eq!(done, "see [`known`](code/code.rs.html#l1).");
+    let (done, complaints) = prepared("see [`known`](../../code.rs#known).\n");
+    assert_eq!(done, "see [`known`](code/code.rs.html#l1).\n");
     assert!(complaints.is_empty(), "{complaints:?}");
 }
 
@@ -93,8 +94,10 @@ fn broken_links_of_the_book_are_found() {
 
 #[test]
 fn an_unknown_mark_is_an_error() {
-    assert!(generated::expand_markers(Path::new("."), "a <!-- generated: nonsense --> b").is_err());
-    assert_eq!(generated::expand_markers(Path::new("."), "plain").unwrap(), "plain");
+    let refreshed = |text| refresh(Path::new("."), Path::new("page.md"), text);
+    assert!(refreshed("a <!-- generated: nonsense --> b").is_err());
+    assert!(refreshed("<!-- generated: nonsense -->").is_err());
+    assert_eq!(refreshed("plain\n").unwrap(), "plain\n");
 }
 
 #[test]
@@ -150,6 +153,6 @@ fn a_commit_hash_is_reported() {
 fn the_summary_of_the_kill_matrix_omits_its_rows() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let summary =
-        generated::expand_markers(&root, "<!-- generated: summary labs/bugs/matrix.md -->").unwrap();
+        refresh(&root, Path::new("page.md"), "<!-- generated: summary labs/bugs/matrix.md -->").unwrap();
     assert!(summary.contains("| unit tests |") && !summary.contains("| bug |"), "{summary}");
 }

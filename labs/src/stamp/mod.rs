@@ -11,6 +11,7 @@
 //! A harder difficulty [`level`] removes more code. Parts that are handed out solved can be obfuscated
 //! ([`seal`]). A tree that students will get also passes the two guards of `guards`.
 
+mod book;
 mod cargo_tests;
 pub mod edit;
 mod guards;
@@ -31,11 +32,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
+use crate::added_tests;
 use crate::config::{self, CourseConfig};
 pub use crate::manifest::hole_body;
 use crate::manifest::{Course, Hole, Part};
 use crate::syntax::{Crates, is_rust, submodule_folder};
-use crate::{added_tests, holes, rules};
 pub use cargo_tests::CARGO_TESTS;
 use edit::Edit;
 pub use leaks::Secrets;
@@ -244,18 +245,10 @@ impl Stamper {
             left_out.extend(gone.map(|file| file.display().to_string()));
         }
         self.drop_given_tests(&mut files)?;
-        self.insert_hole_tables(solved.into_iter().chain(&open), &mut files)?;
-        self.insert_rules(&mut files)?;
         let graded =
             Vec::from_iter(parts.iter().copied().filter(|part| self.config.is_graded(&self.course, part)));
         cargo_tests::add_cargo_tests(&self.root, &self.config, &graded, self.level.is_some(), &mut files)?;
-        for (file, content) in
-            files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
-        {
-            let text =
-                std::str::from_utf8(&content.bytes).with_context(|| format!("in {}", file.display()))?;
-            content.bytes = links::unlink(file, text, &left_out).into_bytes();
-        }
+        self.complete_pages(&Vec::from_iter(solved.into_iter().chain(&open)), &left_out, &mut files)?;
         self.finish(&parts, &mut files)?;
         Ok((files, open.iter().map(|part| part.holes.len()).sum()))
     }
@@ -288,23 +281,6 @@ impl Stamper {
         tree::overlay_selected(&self.root.join(folder), part, &is_tracked, files)
     }
 
-    /// Removes from the Markdown pages the passages that apply only to the other level.
-    fn select_passages(&self, files: &mut tree::Files) -> Result<()> {
-        for (file, content) in
-            files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
-        {
-            let part =
-                self.course.parts.iter().find(|part| *file == Path::new("docs/src").join(&part.handout));
-            let is_open = |level: &OpenLevel| part.is_none_or(|part| !level.guided.contains(&part.id));
-            let text = passages::select(
-                std::str::from_utf8(&content.bytes)?,
-                self.level.as_ref().is_some_and(is_open),
-            );
-            content.bytes = text.with_context(|| format!("in {}", file.display()))?.into_bytes();
-        }
-        Ok(())
-    }
-
     /// Turns `files` into a standalone Cargo workspace, and records in it which parts the student must write.
     fn finish(&self, parts: &[&Part], files: &mut tree::Files) -> Result<()> {
         let manifest = files
@@ -332,31 +308,6 @@ impl Stamper {
             self.is_sealed
         );
         files.insert(MARK.into(), tree::Content::new(mark));
-        Ok(())
-    }
-
-    /// Inserts into the book chapter of each of `parts` a table of the functions that students must write.
-    /// The table is put into the Markdown file itself, because students also read these files without
-    /// building the book.
-    fn insert_hole_tables<'a>(
-        &self,
-        parts: impl Iterator<Item = &'a Part>,
-        files: &mut tree::Files,
-    ) -> Result<()> {
-        for part in parts {
-            let page = Path::new("docs/src").join(&part.handout);
-            let Some(content) = files.get_mut(&page) else { continue };
-            let text = std::str::from_utf8(&content.bytes)?;
-            content.bytes = holes::expand(&self.root, &self.crates, part, text)?.into_bytes();
-        }
-        Ok(())
-    }
-
-    /// Inserts the checkers' rules into the book's page about them.
-    fn insert_rules(&self, files: &mut tree::Files) -> Result<()> {
-        let Some(page) = files.get_mut(Path::new("docs/src/rules.md")) else { return Ok(()) };
-        let (text, list) = (std::str::from_utf8(&page.bytes)?, rules::sections(&self.root)?);
-        page.bytes = text.replace("<!-- generated: rules -->", list.trim_end()).into_bytes();
         Ok(())
     }
 

@@ -3,14 +3,17 @@
 //! ```text
 //! <!-- guided -->Only the guided level has this text.<!-- /guided -->
 //! <!-- open: Only the open level has this text. -->
+//! | <!-- guided row -->Only the guided level | has this row of a table. |
 //! ```
 //!
-//! A mark can be inside a paragraph, or alone on its line. A mark directly after a backtick is ordinary text.
+//! In Markdown, a comment at the start of a line ends a paragraph or a table. So a mark either follows other text
+//! on its line, or has a line of its own between paragraphs. A mark directly after a backtick is ordinary text.
 
 use anyhow::{Context, Result};
 
 const GUIDED: (&str, &str) = ("<!-- guided -->", "<!-- /guided -->");
 const OPEN: (&str, &str) = ("<!-- open:", "-->");
+const GUIDED_ROW: &str = "| <!-- guided row -->";
 
 /// Returns `page` as the open level has it if `is_open_level`, and otherwise as the guided level has it.
 ///
@@ -18,7 +21,12 @@ const OPEN: (&str, &str) = ("<!-- open:", "-->");
 /// A passage has no closing mark.
 pub fn select(page: &str, is_open_level: bool) -> Result<String> {
     let page = resolve(page, GUIDED, !is_open_level)?;
-    resolve(&page, OPEN, is_open_level)
+    let page = resolve(&page, OPEN, is_open_level)?;
+    let select_row = |line: &str| match line.strip_prefix(GUIDED_ROW) {
+        Some(cells) => (!is_open_level).then(|| format!("| {cells}")),
+        None => Some(line.to_owned()),
+    };
+    Ok(page.split_inclusive('\n').filter_map(select_row).collect())
 }
 
 fn resolve(page: &str, (start, end): (&str, &str), is_kept: bool) -> Result<String> {
@@ -36,7 +44,9 @@ fn resolve(page: &str, (start, end): (&str, &str), is_kept: bool) -> Result<Stri
         })?;
         rest = after;
         if is_kept {
-            text.push_str(passage.trim_matches('\n').trim_start_matches(' ').trim_end());
+            // White space at the start of a passage is needed only after a word.
+            let follows_word = text.ends_with(|c: char| !c.is_whitespace());
+            text.push_str(if follows_word { passage.trim_end() } else { passage.trim() });
         } else if text.ends_with("\n\n") {
             rest = rest.trim_start();
         } else if text.ends_with('\n') {
@@ -73,6 +83,8 @@ mod tests {
             both("It is <!-- guided -->given<!-- /guided --><!-- open: yours -->.\n"),
             ["It is given.\n", "It is yours.\n"]
         );
+        assert_eq!(both("A.<!-- guided --> B.<!-- /guided --><!-- open:\nC. -->\n"), ["A. B.\n", "A.\nC.\n"]);
+        assert_eq!(both("| <!-- guided row -->A |\n| B |\n"), ["| A |\n| B |\n", "| B |\n"]);
         assert_eq!(both("Write `<!-- guided -->`."), ["Write `<!-- guided -->`."; 2]);
     }
 

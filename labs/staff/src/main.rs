@@ -1,6 +1,8 @@
 //! `lab-staff`, the command-line tool for the course's maintainers. In the instructor's repository, the
 //! students' tool `lab` forwards every command that it does not know to this program.
 
+mod pages;
+
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -24,6 +26,12 @@ enum Command {
     Sample(Sample),
     /// Run only the part of `check` that compares the book and the doc comments with the tests and the code.
     CheckText,
+    /// Rewrite the excerpts, tasks and other generated text in the book's pages.
+    Pages {
+        /// Change nothing, and fail if a page is stale.
+        #[arg(long)]
+        check: bool,
+    },
     /// Run the checks of `make ci`.
     Ci,
     /// Fill in the solution in each chapter's order, and check that each task ends with newly passing tests.
@@ -36,6 +44,7 @@ fn main() -> ExitCode {
     labs::run_at_root(|root| match arguments.command {
         Command::Staff(command) => staff::run(root, command),
         Command::Sample(what) => sample::run(root, what),
+        Command::Pages { check } => pages::run(root, check),
         Command::Ci => staff::checks::ci(root),
         Command::CheckText => staff::text::check(root),
         Command::Feedback(options) => staff::feedback::run(root, &options),

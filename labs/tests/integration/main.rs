@@ -7,6 +7,7 @@ mod builds;
 mod command;
 mod common;
 mod make;
+mod pages;
 mod queue;
 mod reports;
 mod stamping;

@@ -29,11 +29,9 @@ fn why_broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
         return (!exists).then(|| format!("the link target {target} does not exist"));
     };
     let fragment = fragment?;
-    // The sections of the rules page are generated when the book is built, and the book builder checks them.
-    let found = if target.ends_with("/rules.md") {
-        true
-    } else if target.ends_with(".md") {
+    let found = if target.ends_with(".md") {
         headings(text).iter().any(|heading| heading == fragment)
+            || text.contains(&format!("<a id=\"{fragment}\">"))
     } else {
         links::definition_line(text, fragment).is_some()
     };

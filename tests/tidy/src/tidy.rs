@@ -8,9 +8,10 @@ mod docs;
 mod exceptions;
 mod given;
 mod layers;
-#[path = "../../../docs/builder/src/links.rs"]
+#[path = "../../../labs/src/pages/links.rs"]
 mod links;
 mod logged_errors;
+mod markdown;
 mod packages;
 mod security;
 mod speed;

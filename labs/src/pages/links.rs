@@ -4,6 +4,7 @@ use std::path::{Component, Path, PathBuf};
 
 /// A link in a Markdown text, outside code.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Link {
     /// The link's line number, starting at 1.
     pub line: usize,

@@ -1,0 +1,107 @@
+//! Completes the book's pages with text that is generated from the code, so that they read without a build.
+//!
+//! | request on a page | generated below it |
+//! |---|---|
+//! | a line with a link that ends in `<!-- excerpt -->` | the linked item, or the whole file |
+//! | `<!-- generated: holes 2aa -->` | the part's tasks and functions |
+//! | `<!-- generated: rules -->` | the checkers' rules |
+//! | `<!-- generated: file PATH -->` | a Markdown file that another command wrote |
+//! | `<!-- generated: summary PATH -->` | the same without its last table |
+//!
+//! `make pages` writes this text into the pages. The stamper and the book's builder never rely on that copy: they
+//! remove it and generate their own.
+
+mod excerpts;
+pub mod links;
+
+use std::path::Path;
+
+use anyhow::{Context, Result, bail};
+
+use crate::generated::{self, Block};
+pub use crate::generated::{without_blocks, without_markers};
+use crate::manifest::Course;
+use crate::syntax::Crates;
+use crate::{holes, read_text, rules};
+
+/// The folder of the book's pages.
+pub const FOLDER: &str = "docs/src";
+
+/// A function that returns the text of a tree's file, given its path below the root.
+type ReadFile<'a> = &'a dyn Fn(&Path) -> Result<String>;
+
+/// Returns `text` with current generated blocks. It belongs to the file `page` of the reference tree at `root`.
+///
+/// # Errors
+/// A request is unknown, names code that does not exist, or would show a solution on a page that students get.
+pub fn refresh(root: &Path, page: &Path, text: &str) -> Result<String> {
+    let mut text = without_blocks(text)?;
+    if let Some(id) = text.lines().find_map(|line| generated::request(line)?.strip_prefix("holes ")) {
+        text = holes::insert_tasks(root, &Crates::find(root)?, Course::load(root)?.part(id)?, &text)?;
+    }
+    let read = |file: &Path| read_text(root.join(file));
+    insert_blocks(&text, |line| match generated::excerpt_caption(line) {
+        Some(caption) => {
+            let excerpt = excerpts::Excerpt::find(page, caption, &read)?;
+            excerpt.reject_solutions(root, page)?;
+            Ok(Some(excerpt.code_block()))
+        }
+        None => requested_text(root, line, &read),
+    })
+}
+
+/// Completes the `text` of a student's `page`, which already has its tasks. `read` returns only that student's
+/// files, so the page cannot show code that the tree lacks. Such an excerpt remains a link.
+pub(crate) fn complete_for_students(
+    root: &Path,
+    page: &Path,
+    text: &str,
+    read: ReadFile<'_>,
+) -> Result<String> {
+    let text = insert_blocks(text, |line| match generated::excerpt_caption(line) {
+        Some(caption) => {
+            Ok(excerpts::Excerpt::find(page, caption, read).ok().map(|found| found.code_block()))
+        }
+        None => requested_text(root, line, read),
+    })?;
+    Ok(without_markers(&text))
+}
+
+/// Inserts a block below each line of `text` for which `generate` returns one.
+fn insert_blocks(text: &str, generate: impl Fn(&str) -> Result<Option<String>>) -> Result<String> {
+    let mut done = String::new();
+    for line in text.lines() {
+        done.extend([line, "\n"]);
+        done.extend(generate(line).with_context(|| line.to_owned())?.map(|block| Block::Text.with(&block)));
+    }
+    Ok(done)
+}
+
+/// Returns the text that `line` requests, unless it requests none or the tasks of a part.
+fn requested_text(root: &Path, line: &str, read: ReadFile<'_>) -> Result<Option<String>> {
+    let Some(request) = generated::request(line) else {
+        if line.replace("`<!--", "").contains("<!-- generated: ") {
+            bail!("a comment `<!-- generated: ... -->` needs a line of its own");
+        }
+        return Ok(None);
+    };
+    // The comments of such a file are checksums, which change more often than its text.
+    let report = |path: &str| match read(Path::new(path)) {
+        Ok(text) => text.split_inclusive('\n').filter(|line| !line.starts_with("<!--")).collect(),
+        Err(_) => format!("*There is no `{path}` in this tree.*"),
+    };
+    Ok(match request.split_once(' ') {
+        Some(("holes", _)) => None,
+        Some(("file", path)) => Some(report(path)),
+        Some(("summary", path)) => Some(summary(&report(path)).to_owned()),
+        None if request == "rules" => Some(rules::sections(root)?),
+        _ => {
+            bail!("`{request}` cannot be generated: use `holes PART`, `rules`, `file PATH` or `summary PATH`")
+        }
+    })
+}
+
+/// Returns the Markdown `report` without its last block, which is the table of its details.
+fn summary(report: &str) -> &str {
+    report.trim_end().rsplit_once("\n\n").map_or(report, |(summary, _)| summary)
+}

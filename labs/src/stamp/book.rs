@@ -1,0 +1,60 @@
+//! Adapts the Markdown pages to a student tree: to its level, its code and the pages that it lacks.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::level::OpenLevel;
+use super::tree::{Content, Files};
+use super::{Stamper, links, passages};
+use crate::manifest::Part;
+use crate::{holes, pages};
+
+impl Stamper {
+    /// Removes the passages of the other level, and the generated blocks, which describe the reference tree and
+    /// may be stale.
+    pub(super) fn select_passages(&self, files: &mut Files) -> Result<()> {
+        rewrite_pages(files, |page, text, _| {
+            let part = self.course.parts.iter().find(|part| is_chapter(page, part));
+            let is_open = |level: &OpenLevel| part.is_none_or(|part| !level.guided.contains(&part.id));
+            passages::select(&pages::without_blocks(text)?, self.level.as_ref().is_some_and(is_open))
+        })
+    }
+
+    /// Generates the tasks of `parts` and the other requested text, and removes the links to files that are
+    /// `left_out`. The code in `files` must be final, because the excerpts come from there.
+    pub(super) fn complete_pages(
+        &self,
+        parts: &[&Part],
+        left_out: &[String],
+        files: &mut Files,
+    ) -> Result<()> {
+        rewrite_pages(files, |page, text, files| {
+            let mut text = text.to_owned();
+            for part in parts.iter().filter(|part| is_chapter(page, part)) {
+                text = holes::insert_tasks(&self.root, &self.crates, part, &text)?;
+            }
+            let read = |file: &Path| {
+                let content = files.get(file).with_context(|| format!("students lack {}", file.display()))?;
+                Ok(String::from_utf8(content.bytes.clone())?)
+            };
+            let text = pages::complete_for_students(&self.root, page, &text, &read)?;
+            Ok(links::unlink(page, &text, left_out))
+        })
+    }
+}
+
+fn is_chapter(page: &Path, part: &Part) -> bool {
+    page == Path::new(pages::FOLDER).join(&part.handout)
+}
+
+/// Replaces each Markdown file with the result of `rewrite`, which gets its path, its text and all files.
+fn rewrite_pages(files: &mut Files, rewrite: impl Fn(&Path, &str, &Files) -> Result<String>) -> Result<()> {
+    let is_page = |file: &&PathBuf| file.extension().is_some_and(|extension| extension == "md");
+    for page in Vec::from_iter(files.keys().filter(is_page).cloned()) {
+        let rewritten = || rewrite(&page, std::str::from_utf8(&files[&page].bytes)?, files);
+        let text = rewritten().with_context(|| format!("in {}", page.display()))?;
+        files.insert(page, Content::new(text));
+    }
+    Ok(())
+}
