@@ -154,10 +154,17 @@ impl Engine for TimedEngine {
 /// Starts the watchdog thread that polls the health of the database in the directory `path`.
 fn start_watchdog(engine: Arc<dyn Engine>, path: &Path, board: Arc<Board>) -> Result<Periodic> {
     let (place, directory) = (path.display().to_string(), OpenDirectory::of_database(&path.join("data/db"))?);
+    let format_file = OpenDirectory::open(path.join("data/format"))?;
     let check = move || {
+        let health = engine.check_health();
+        // A lost directory also fails the health check, and is the better explanation.
         check_directory(&directory, &board)?;
-        let Err(error) = engine.check_health() else { return ControlFlow::Continue(()) };
-        board.fail(format!("the database in {place} has failed: {error}"));
+        check_directory(&format_file, &board)?;
+        match health {
+            Ok(()) => return ControlFlow::Continue(()),
+            Err(error @ engine::Error::Corrupt { .. }) => board.fail_permanently(error.to_string()),
+            Err(error) => board.fail(format!("the database in {place} has failed: {error}")),
+        }
         ControlFlow::Break(())
     };
     Ok(Periodic::start("database-health", HEALTH_CHECK_INTERVAL, check)?)

@@ -20,17 +20,18 @@ mod versions;
 
 pub use compactor::{CompactionPolicy, CompactionReport, Compactor};
 
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::iter;
 use std::ops::Bound;
 use std::panic;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
 use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, SeqNo};
+use integrity::SyncMark;
 
 use self::arena::Arena;
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
@@ -97,8 +98,11 @@ struct EngineInner {
     /// batch. There is only one slot for that snapshot, the field `before_commit`. Without this lock, a
     /// second commit could overwrite the slot.
     commit_lock: Mutex<()>,
-    /// Serializes syncs, so that each sync sees the failure of the previous one.
-    sync_lock: Mutex<()>,
+    /// The value for `sync_mark` once the latest commit is synced.
+    committed_seqno: AtomicU64,
+    /// The record of how far the journal is synced. Its lock also serializes syncs, so that each sync sees the
+    /// failure of the previous one.
+    sync_mark: Mutex<SyncMark>,
     directory: Directory,
 }
 
@@ -141,11 +145,7 @@ impl FjallEngine {
 }
 
 impl EngineInner {
-    fn new(
-        directory: Directory,
-        (db, keyspaces): (Database, Keyspaces),
-        options: &FjallOptions,
-    ) -> EngineInner {
+    fn new(directory: Directory, (db, keyspaces, sync_mark): Opened, options: &FjallOptions) -> EngineInner {
         // An empty database reopens at sequence number 0. While a snapshot with that number is open, fjall
         // miscalculates the oldest open snapshot and discards versions that other snapshots need.
         db.supervisor.snapshot_tracker.publish(db.supervisor.seqno.next());
@@ -159,7 +159,8 @@ impl EngineInner {
             arenas: Default::default(),
             cf_locks: Default::default(),
             commit_lock: Mutex::default(),
-            sync_lock: Mutex::default(),
+            committed_seqno: AtomicU64::new(0),
+            sync_mark: Mutex::new(sync_mark),
             directory,
         }
     }
@@ -171,22 +172,19 @@ impl EngineInner {
 }
 
 type Keyspaces = [Option<Keyspace>; Cf::ALL.len()];
+type Opened = (Database, Keyspaces, SyncMark);
 
 /// Creates a database and its keyspaces at `db`. `path` is the engine's directory, for error messages.
 ///
 /// The database is returned open, because reopening it would make fsyncs slower. fjall preallocates 64 MiB
 /// only for a new journal. After a reopen, the journal file grows with each write, and each fsync then costs
 /// an extra file system transaction.
-fn create_database(
-    path: &Path,
-    db: &Path,
-    cfs: &[Cf],
-    options: &FjallOptions,
-) -> Result<(Database, Keyspaces)> {
+fn create_database(path: &Path, db: &Path, cfs: &[Cf], options: &FjallOptions) -> Result<Opened> {
     let opened = builder(db, options, options.worker_threads.max(1)).open();
     let database = opened.map_err(|error| convert_error(path, error))?;
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
-    Ok((database, keyspaces))
+    let sync_mark = SyncMark::create(db, 0).map_err(|error| convert_io_error(path, error))?;
+    Ok((database, keyspaces, sync_mark))
 }
 
 /// Opens the existing database at `db` with `threads` background threads. `path` is the engine's directory,
@@ -197,14 +195,12 @@ fn open_database(
     cfs: &[Cf],
     options: &FjallOptions,
     threads: usize,
-) -> Result<(Database, Keyspaces)> {
+) -> Result<Opened> {
     let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
-    remove_journal_attributes(db).map_err(|error| convert_io_error(path, error))?;
-    // A database always has a journal. If it is missing, fjall would silently continue with only the flushed
-    // data.
-    if !has_journal(db).map_err(|error| convert_io_error(path, error))? {
-        return Err(corrupt("the database's journal is missing".to_owned()));
-    }
+    let sync_mark = integrity::check(db).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => corrupt(error.to_string()),
+        _ => convert_io_error(path, error),
+    })?;
     // fjall reports most corruption as an error, but panics on some.
     let opened = panic::catch_unwind(|| builder(db, options, threads).open());
     let opened = opened
@@ -215,28 +211,7 @@ fn open_database(
         return Err(corrupt(format!("the column family {} is missing", gone.name())));
     }
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
-    Ok((database, keyspaces))
-}
-
-/// Deletes the files such as `._0.jnl`, in which macOS keeps a journal's attributes in archives and on foreign file
-/// systems. fjall would take them for damaged journals.
-fn remove_journal_attributes(db: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(db)? {
-        let entry = entry?;
-        if entry.file_name().to_str().is_some_and(|name| name.starts_with("._") && name.ends_with(".jnl")) {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
-fn has_journal(db: &Path) -> io::Result<bool> {
-    for entry in fs::read_dir(db)? {
-        if Path::new(&entry?.file_name()).extension().is_some_and(|extension| extension == "jnl") {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    Ok((database, keyspaces, sync_mark))
 }
 
 /// Maximum total size of a database's journals, in bytes. A journal is deleted once all of its data is
@@ -332,6 +307,7 @@ impl Engine for FjallEngine {
         if let Some(why) = self.0.failure.get() {
             return Err(Error::Other(why.clone()));
         }
+        self.0.check_tables_exist()?;
         self.0.poison_if_failed(self.0.db.persist(PersistMode::Buffer))
     }
 
@@ -368,7 +344,7 @@ impl FjallEngine {
 }
 
 impl EngineInner {
-    /// Commits `batch`, and hides it from readers until all of it is in the memtables.
+    /// Commits `batch`, which is not empty, and hides it from readers until all of it is in the memtables.
     ///
     /// fjall alone does not guarantee this. Its snapshots show all writes up to a global sequence number. A
     /// background flush or compaction can advance that number while the batch is still being inserted. A
@@ -381,7 +357,11 @@ impl EngineInner {
         self.check_usable()?;
         let before_commit = || self.before_commit.write().unwrap_or_else(PoisonError::into_inner);
         *before_commit() = Some(self.db.snapshot());
+        let seqno = self.db.supervisor.seqno.get();
         let committed = self.poison_if_failed(batch.commit());
+        if committed.is_ok() {
+            self.committed_seqno.store(seqno, Ordering::Release);
+        }
         // Dropping a snapshot can run fjall's garbage collection, so it happens after the lock is released.
         let snapshot = before_commit().take();
         drop(snapshot);
@@ -395,12 +375,14 @@ impl EngineInner {
     /// misses an fsync that fails while this call waits for that lock.
     fn sync(&self) -> Result<()> {
         let _watched = watch();
-        let _sync = self.sync_lock.lock().map_err(|_| Error::Poisoned)?;
+        let mut sync_mark = self.sync_mark.lock().map_err(|_| Error::Poisoned)?;
         self.check_usable()?;
+        let seqno = self.committed_seqno.load(Ordering::Acquire);
         // SyncData is enough: it also covers a file's new length, and leaves out only its times.
         self.poison_if_failed(self.db.persist(PersistMode::SyncData))?;
         // The background thread syncs too. This call writes nothing, and fails if that thread has failed.
-        self.poison_if_failed(self.db.persist(PersistMode::Buffer))
+        self.poison_if_failed(self.db.persist(PersistMode::Buffer))?;
+        self.poison_if_failed(sync_mark.advance(seqno).map_err(fjall::Error::from))
     }
 
     /// Returns the sequence number below which no snapshot reads a replaced entry or table.

@@ -1,13 +1,15 @@
 //! The scheduler's state on disk.
 
+use std::fmt::Display;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use integrity::SyncMark;
 use runtime::disk::{capacity, deny_other_users, is_system_entry, replace_file};
 use runtime::open_directory::OpenDirectory;
 use scheduler::Change;
@@ -22,6 +24,7 @@ const KEYSPACE: &str = "scheduler";
 pub struct Disk {
     database: Database,
     state: Keyspace,
+    sync_mark: SyncMark,
     path: PathBuf,
     directory: OpenDirectory,
     /// The directory lock. It is the last field, so that it is released after the database has closed.
@@ -49,8 +52,8 @@ impl Disk {
     /// Opens the directory at `path`, and creates it if necessary.
     ///
     /// # Errors
-    /// Fails if another process has the directory open, if it is not a scheduler's, or if a newer release
-    /// wrote it.
+    /// Fails if another process has the directory open, if it is not a scheduler's or is corrupt, or if a
+    /// newer release wrote it.
     pub fn open(path: &Path) -> Result<Disk> {
         let cannot = || format!("cannot open {}", path.display());
         if STORE_FOLDERS.iter().any(|folder| path.join(folder).is_dir()) {
@@ -65,19 +68,14 @@ impl Disk {
             File::create(&making).and_then(|file| file.sync_all()).with_context(cannot)?;
             clear(path).with_context(cannot)?;
         }
-        remove_journal_attributes(path).with_context(cannot)?;
-        let database = match Database::builder(path).worker_threads(1).open() {
-            Ok(database) => database,
-            Err(fjall::Error::Locked) => bail!(in_use(path)),
-            Err(error) => return Err(error).with_context(cannot),
-        };
+        let (database, sync_mark) = open_database(path).with_context(cannot)?;
         let state = database.keyspace(KEYSPACE, KeyspaceCreateOptions::default)?;
         if is_new {
             database.persist(PersistMode::SyncAll)?;
             fs::remove_file(&making).and_then(|()| File::open(path)?.sync_all()).with_context(cannot)?;
         }
         let directory = OpenDirectory::of_database(path)?;
-        let mut disk = Disk { database, state, path: path.to_owned(), directory, _lock: lock };
+        let mut disk = Disk { database, state, sync_mark, path: path.to_owned(), directory, _lock: lock };
         if is_new || recorded < FORMAT_VERSION {
             check_format(change::format_of(&disk.read()?)?).with_context(cannot)?;
             replace_file(path, FORMAT_FILE, "format.tmp", format!("{FORMAT_VERSION}\n"))
@@ -87,6 +85,33 @@ impl Disk {
         deny_other_users(path);
         Ok(disk)
     }
+}
+
+/// Checks and opens the database in `path`. Creates one only if the directory has no remains of an earlier one.
+fn open_database(path: &Path) -> Result<(Database, SyncMark)> {
+    let corrupt = |what: &dyn Display| {
+        anyhow!(
+            "the scheduler's state is corrupt: {what}; keep the directory, and see docs/src/recover-scheduler.md"
+        )
+    };
+    let open = || match Database::builder(path).worker_threads(1).open() {
+        Ok(database) => Ok(database),
+        Err(fjall::Error::Locked) => Err(in_use(path).into()),
+        Err(error @ (fjall::Error::Io(_) | fjall::Error::Storage(fjall::LsmError::Io(_)))) => {
+            Err(error.into())
+        }
+        Err(error) => Err(corrupt(&error)),
+    };
+    if !["keyspaces", "version", FORMAT_FILE].iter().any(|name| path.join(name).exists()) {
+        return Ok((open()?, SyncMark::create(path, 0)?));
+    }
+    let sync_mark = match integrity::check(path) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(corrupt(&error)),
+        checked => checked?,
+    };
+    let database = open()?;
+    ensure!(database.keyspace_exists(KEYSPACE), corrupt(&"its keyspace is missing"));
+    Ok((database, sync_mark))
 }
 
 /// Returns the format version of the state directory `path`, as recorded in [`FORMAT_FILE`]. Returns 1 if
@@ -136,18 +161,6 @@ fn other_entries(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(entries.collect::<io::Result<Vec<PathBuf>>>()?.into_iter().filter(is_other).collect())
 }
 
-/// Deletes the files such as `._0.jnl`, in which macOS keeps a journal's attributes in archives and on foreign file
-/// systems. fjall would take them for damaged journals.
-fn remove_journal_attributes(path: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        if entry.file_name().to_str().is_some_and(|name| name.starts_with("._") && name.ends_with(".jnl")) {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
 /// Deletes a half-created database, except for its lock file and the marker file that labels it as
 /// half-created. The directory is synced first, so that the marker survives a crash during the deletion.
 fn clear(path: &Path) -> io::Result<()> {
@@ -176,7 +189,9 @@ impl Durable for Disk {
                 None => batch.remove(&self.state, change.key),
             }
         }
-        batch.commit().with_context(|| format!("cannot write to {}", self.path.display()))
+        let seqno = self.database.supervisor.seqno.get();
+        let committed = batch.commit().and_then(|()| Ok(self.sync_mark.advance(seqno)?));
+        committed.with_context(|| format!("cannot write to {}", self.path.display()))
     }
 
     fn probe(&mut self) -> Result<Option<u64>> {
@@ -245,6 +260,31 @@ mod tests {
                 fs::write(dir.path().join(name), b"\0\xff").unwrap();
             }
             Disk::open(dir.path()).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_damaged_directory_never_starts_a_new_cluster() {
+        for damage in [
+            "rm keyspaces/0/current",
+            "rm keyspaces/1/current",
+            "rm -r keyspaces/1",
+            "rm 0.jnl",
+            "rm -r 0.jnl keyspaces version",
+            "dd if=/dev/zero of=0.jnl bs=512 seek=1 count=1 conv=notrunc",
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut disk = Disk::open(dir.path()).unwrap();
+            for key in 0..30 {
+                disk.write(vec![Change { key: vec![key], value: Some(vec![key; 10]) }]).unwrap();
+            }
+            drop(disk);
+            let damaged = std::process::Command::new("sh").args(["-c", damage]).current_dir(&dir).output();
+            assert!(damaged.unwrap().status.success());
+            for _ in 0..2 {
+                let error = format!("{:#}", Disk::open(dir.path()).err().expect(damage));
+                assert!(error.contains("is corrupt"), "{damage}: {error}");
+            }
         }
     }
 

@@ -18,7 +18,7 @@
 //! called. No response is sent after that.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -120,6 +120,7 @@ struct Shared {
     /// The reason why the leadership ended, if it has.
     ended: watch::Sender<Option<String>>,
     storage: Mutex<StorageHealth>,
+    storage_error: OnceLock<anyhow::Error>,
 }
 
 /// A response that must not be sent until the state that it depends on is durable.
@@ -139,6 +140,7 @@ impl Leadership {
         let writer_shared = shared.clone();
         let writer = thread::spawn(move || {
             if let Err(error) = run_writer(&mut *storage, &batches, &writer_shared) {
+                let error = writer_shared.storage_error.get_or_init(|| error);
                 writer_shared.end(format!("{error:#}"));
             }
         });
@@ -209,6 +211,11 @@ impl Leadership {
         } else if let Some(delay) = self.storage_health().delay() {
             core.cluster.record_stall(now_ms.saturating_sub(delay.as_millis() as u64)..now_ms);
         }
+    }
+
+    /// Returns the error with which the storage has failed, if it has.
+    pub(crate) fn storage_error(&self) -> Option<&anyhow::Error> {
+        self.shared.storage_error.get()
     }
 
     pub(crate) fn storage_health(&self) -> StorageHealth {

@@ -21,7 +21,7 @@ use rpc::recoverypb::scheduler_recovery_server::SchedulerRecoveryServer;
 use runtime::connections::ConnectionLimit;
 use runtime::descriptors;
 use runtime::hosts::AllowedHosts;
-use runtime::open_directory::LOST;
+use runtime::open_directory::LostFile;
 use runtime::program::permanent;
 use runtime::tls::Security;
 use scheduler::cluster::ClusterConfig;
@@ -177,7 +177,10 @@ async fn launch(options: Options, security: Security, rebuilt: Option<u64>) -> R
 async fn run_unreplicated(leadership: Arc<Leadership>, mut stopped: watch::Receiver<bool>) -> Result<()> {
     let outcome = tokio::select! {
         _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
-        why = leadership.ended() => Err(if why.contains(LOST) { permanent(anyhow!(why)) } else { anyhow!(why) }),
+        why = leadership.ended() => match leadership.storage_error() {
+            Some(error) if error.is::<LostFile>() => Err(permanent(anyhow!(why))),
+            _ => Err(anyhow!(why)),
+        },
     };
     leadership.close("a shutdown was requested").await;
     outcome

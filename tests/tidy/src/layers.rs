@@ -7,13 +7,14 @@ use crate::tree::{Tree, complain};
 const PACKAGES: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("kv/cli", &[]),
+    ("kv/integrity", &[]),
     ("kv/runtime", &[]),
     ("proto/rpc", &["proto", "runtime"]),
     // The macro that decodes obfuscated functions in student trees.
     ("labs/sealed", &[]),
     ("labs/progress", &[]),
     ("raft", &["proto", "sealed-body"]),
-    ("kv", &["proto", "raft", "sealed-body"]),
+    ("kv", &["proto", "raft", "integrity", "sealed-body"]),
     ("kv/client", &["proto", "rpc", "runtime", "kv"]),
     ("kv/launcher", &[]),
     // Does not use `kv`, whose client would solve the exercise.
@@ -22,7 +23,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     // Needs `tools` only for the programs in `src/bin`, and for re-exports.
     ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools", "cli"]),
     ("scheduler", &["proto", "sealed-body"]),
-    ("scheduler/server", &["proto", "rpc", "runtime", "scheduler", "cli"]),
+    ("scheduler/server", &["proto", "rpc", "runtime", "integrity", "scheduler", "cli"]),
     ("tests/verdict", &[]),
     // The code that all test suites share. It depends on neither the Raft core nor the store.
     ("tests/harness", &["verdict"]),
@@ -54,6 +55,7 @@ const INTERNAL: &[&str] = &[
     "kv",
     "cli",
     "client",
+    "integrity",
     "launcher",
     "percolator",
     "runtime",

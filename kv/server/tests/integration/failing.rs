@@ -108,6 +108,10 @@ async fn a_database_that_fails_in_the_background_ends_a_store_that_is_idle() {
 #[test]
 fn a_server_that_loses_its_files_exits() {
     let replace = "mv $d $d.old; cp -R $d.old $d";
+    let unpack = "cp -R $d copy; tar -cSf copy.tar -C copy .; tar -C $d -xf copy.tar";
+    // This is what rsync does with a file that has changed.
+    let replace_journal = "for f in $(find $d -name '*.jnl'); do cp $f new; mv new $f; done";
+    let clean = "find $d -type f ! -name '*.jnl' -delete";
     let mut sites = [
         ("rm -r $d", "store1"),
         (replace, "store1"),
@@ -115,6 +119,9 @@ fn a_server_that_loses_its_files_exits() {
         ("rm -r $d/snap", "store1"),
         ("rm -r $d/*", "scheduler"),
         (replace, "scheduler"),
+        (replace_journal, "store1"),
+        (clean, "store1"),
+        (unpack, "scheduler"),
     ]
     .map(|(script, server)| {
         let site = Site::start(1, "");

@@ -19,7 +19,7 @@ use lsm_tree::{Memtable, Table, TableId};
 
 use super::merges::is_merging;
 use super::{EngineInner, FjallEngine};
-use crate::engine::{Cf, Result};
+use crate::engine::{Cf, Error, Result};
 use crate::watchdog::watch;
 
 /// The extra handles of one column family's tables and memtables.
@@ -71,6 +71,18 @@ impl FjallEngine {
 }
 
 impl EngineInner {
+    /// Fails if another program has deleted a table. Reads of the open file would still succeed, but the next start
+    /// would not.
+    pub(super) fn check_tables_exist(&self) -> Result<()> {
+        // lsm-tree deletes no table while a version refers to it.
+        let versions =
+            Vec::from_iter(self.column_families().map(|(_, keyspace)| keyspace.tree.current_version()));
+        let mut tables = versions.iter().flat_map(|version| version.iter_tables()).map(|table| &*table.path);
+        let deleted = tables.find(|file| matches!(file.try_exists(), Ok(false)));
+        let corrupt = |place| Error::Corrupt { place, what: "the file was deleted".to_owned() };
+        deleted.map_or(Ok(()), |file| Err(corrupt(file.display().to_string())))
+    }
+
     /// Does the deletions of [`FjallEngine::maintain_table_files`] now, if that function is in use.
     pub(super) fn unpin_replaced_tables(&self) {
         for (cf, keyspace) in self.column_families() {

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::super::{Cf, Engine, Error, FjallEngine, Read, WriteBatch};
-use super::{copy_directory, journals, written_length};
+use super::{copy_directory, flush_and_compact};
 
 fn open(path: &Path) -> Result<FjallEngine, Error> {
     FjallEngine::open(path, &Cf::ALL)
@@ -145,59 +145,30 @@ fn an_interrupted_creation_is_restarted() {
 #[test]
 fn a_missing_file_is_corrupt() {
     let (_root, path) = closed_engine(10);
-    for file in ["version", "0.jnl", "keyspaces/1/current"] {
+    for file in ["version", "0.jnl", "keyspaces/0/current", "keyspaces/1/current"] {
         let damaged = path.with_file_name(file.replace('/', "-"));
         copy_directory(&path, &damaged);
         fs::remove_file(damaged.join("data/db").join(file)).unwrap();
         let error = refusal(&damaged);
         assert!(matches!(error, Error::Corrupt { .. }), "{file}: {error}");
+        assert!(damaged.join("data/db/keyspaces/1").exists(), "{file}: the data was deleted");
     }
     fs::remove_dir_all(path.join("data/db")).unwrap();
     let error = refusal(&path);
     assert!(matches!(error, Error::Corrupt { .. }), "everything: {error}");
 }
 
-/// A flipped bit in the journal either makes `open` fail, truncates the journal, or has no effect. It never
-/// changes or reorders the data that can be read.
 #[test]
-fn a_flipped_bit_in_the_journal_never_changes_what_is_read() {
-    const BATCHES: usize = 4;
-    const STRIDE: usize = 3;
-    let (root, path) = closed_engine(BATCHES);
-    let journal = journals(&path).pop().unwrap();
-    let length = written_length(&journal);
-    let name = journal.strip_prefix(&path).unwrap().to_owned();
-    let mut refused = 0;
-    for at in (0..length).step_by(STRIDE) {
-        let damaged = root.path().join("damaged");
-        copy_directory(&path, &damaged);
-        let file = damaged.join(&name);
-        let mut bytes = fs::read(&file).unwrap();
-        bytes[usize::try_from(at).unwrap()] ^= 1 << (at % 8);
-        fs::write(&file, bytes).unwrap();
-        match open(&damaged) {
-            Err(Error::Corrupt { place, .. }) => {
-                assert!(place.contains("damaged"));
-                refused += 1;
-            }
-            Err(error) => panic!("byte {at}: {error}"),
-            Ok(engine) => {
-                let pairs = engine.range(Cf::Default, std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
-                for (n, pair) in pairs.unwrap().enumerate() {
-                    let (key, value) = pair.unwrap();
-                    assert_eq!(
-                        (&key[..], &value[..]),
-                        (format!("{n:03}").as_bytes(), "value".as_bytes()),
-                        "byte {at}"
-                    );
-                }
-            }
-        }
-        fs::remove_dir_all(&damaged).unwrap();
-    }
-    assert!(
-        refused * 2 * STRIDE as u64 > length,
-        "{refused} of {} flips were noticed",
-        length / STRIDE as u64
-    );
+fn an_open_engine_notices_a_deleted_table_and_overwritten_files() {
+    let (root, path) = closed_engine(1);
+    let (engine, copy) = (open(&path).unwrap(), root.path().join("copy"));
+    copy_directory(&path, &copy);
+    put(&engine, "new");
+    engine.sync().unwrap();
+    flush_and_compact(&engine, Cf::Default);
+    engine.check_health().unwrap();
+    fs::remove_dir_all(engine.keyspace_of(Cf::Default).path().join("tables")).unwrap();
+    assert!(matches!(engine.check_health(), Err(Error::Corrupt { .. })));
+    copy_directory(&copy, &path);
+    assert!(engine.sync().unwrap_err().to_string().contains("overwritten"));
 }

@@ -7,6 +7,7 @@ mod conform;
 mod crash;
 mod directory;
 mod health;
+mod journal;
 mod low_space;
 mod mirror;
 mod resources;

@@ -1,0 +1,149 @@
+//! Tests that `open` tells a damaged journal from the torn tail that a power failure leaves.
+
+use std::fs;
+use std::ops::Bound::Unbounded;
+use std::path::PathBuf;
+
+use super::super::{Cf, Engine, Error, FjallEngine, Read, WriteBatch};
+use super::{copy_directory, journals, written_length};
+
+const SECTOR_BYTES: usize = 512;
+
+/// The directory of an engine whose process was killed. Batch `n` has put `value` under the key `[n]`, and has
+/// overwritten a counter.
+struct Image {
+    root: tempfile::TempDir,
+    value: Vec<u8>,
+    journal: Vec<u8>,
+    batch_bytes: usize,
+}
+
+impl Image {
+    fn new(batches: u8, synced: u8, value: &[u8]) -> Image {
+        let root = super::directory();
+        let engine = FjallEngine::open(root.path().join("live"), &[Cf::Default]).unwrap();
+        for n in 1..=batches {
+            let mut batch = WriteBatch::new();
+            batch.put(Cf::Default, vec![n], value.to_vec());
+            batch.put(Cf::Default, vec![0], vec![n]);
+            engine.write(batch).unwrap();
+            if n == synced {
+                engine.sync().unwrap();
+            }
+        }
+        copy_directory(&root.path().join("live"), &root.path().join("image"));
+        let file = journals(&root.path().join("image")).pop().unwrap();
+        let journal = fs::read(&file).unwrap()[..written_length(&file) as usize].to_vec();
+        fs::remove_file(file).unwrap();
+        Image { root, value: value.to_vec(), batch_bytes: journal.len() / usize::from(batches), journal }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.root.path().join("image/data/db").join(name)
+    }
+
+    /// Opens a copy that has `journal` under this `name`. Returns the number of its batches, or `None` if it is
+    /// rejected as corrupt.
+    fn open(&self, name: &str, journal: &[u8]) -> Option<usize> {
+        let copy = super::directory();
+        copy_directory(&self.root.path().join("image"), copy.path());
+        let (file, padded) = (copy.path().join("data/db").join(name), [journal, &[0; SECTOR_BYTES]].concat());
+        fs::write(&file, &padded).unwrap();
+        let engine = match FjallEngine::open(copy.path(), &[Cf::Default]) {
+            Err(Error::Corrupt { place, .. }) => {
+                assert_eq!(place, copy.path().display().to_string());
+                assert!(fs::read(&file).unwrap() == padded, "the damaged journal was changed");
+                return None;
+            }
+            opened => opened.unwrap(),
+        };
+        let count = engine.get(Cf::Default, &[0]).unwrap().map_or(0, |counter| counter[0]);
+        let pairs = engine.range(Cf::Default, Unbounded, Unbounded).unwrap().skip(1).map(Result::unwrap);
+        assert!(pairs.eq((1..=count).map(|n| (vec![n].into(), self.value.clone().into()))));
+        Some(count.into())
+    }
+
+    /// Flips each bit of the first `length` bytes in turn. The engine must be corrupt, or have all its batches.
+    fn check_flips(&self, name: &str, length: usize) {
+        for bit in 0..8 * length {
+            let mut journal = self.journal.clone();
+            journal[bit / 8] ^= 1 << (bit % 8);
+            let Some(count) = self.open(name, &journal) else { continue };
+            let is_in_seqno = (5..13).contains(&(bit / 8 % self.batch_bytes));
+            assert!(
+                is_in_seqno && count * self.batch_bytes == journal.len(),
+                "{name}, bit {bit}: {count} batches"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_the_journal_never_changes_what_is_read() {
+    let image = Image::new(4, 4, b"value");
+    // A database has the second name once its first journals are flushed and deleted.
+    for name in ["0.jnl", "7.jnl"] {
+        image.check_flips(name, image.journal.len());
+    }
+}
+
+#[test]
+fn a_flipped_bit_is_also_found_without_a_sync_mark() {
+    let image = Image::new(3, 3, b"value");
+    fs::remove_file(image.file("synced")).unwrap();
+    image.check_flips("0.jnl", 2 * image.batch_bytes);
+    // Only the newest journal can have a torn tail.
+    fs::write(image.file("1.jnl"), "").unwrap();
+    image.check_flips("0.jnl", image.journal.len());
+}
+
+#[test]
+fn a_hole_in_synced_data_is_corrupt() {
+    let image = Image::new(20, 20, &[7; 100]);
+    for sector in 0..image.journal.len() / SECTOR_BYTES {
+        let mut journal = image.journal.clone();
+        journal[sector * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
+        assert_eq!(image.open("0.jnl", &journal), None, "sector {sector}");
+    }
+}
+
+#[test]
+fn any_subset_of_the_unsynced_sectors_opens() {
+    let stored_journal = Image::new(9, 9, b"value").journal;
+    for (name, batches, synced, value) in [
+        ("0.jnl", 30, 3, &[7; 30][..]),
+        ("0.jnl", 3, 1, &[7; 1300]),
+        ("0.jnl", 4, 1, &stored_journal),
+        ("0.jnl", 4, 0, &[7; 600]),
+        ("7.jnl", 6, 2, &[7; 600]),
+    ] {
+        let image = Image::new(batches, synced, value);
+        let synced_bytes = usize::from(synced) * image.batch_bytes;
+        let first = synced_bytes / SECTOR_BYTES;
+        for lost in 0..1 << (image.journal.len().div_ceil(SECTOR_BYTES) - first) {
+            let is_lost = |at: usize| at >= synced_bytes && lost >> (at / SECTOR_BYTES - first) & 1 == 1;
+            let kept = |(at, byte): (usize, &u8)| if is_lost(at) { 0 } else { *byte };
+            let journal = Vec::from_iter(image.journal.iter().enumerate().map(kept));
+            let intact =
+                journal.iter().zip(&image.journal).take_while(|(left, written)| left == written).count();
+            // Here the synced batches are in an older journal, and the newest one has no intact batch to go by.
+            let older = if name == "7.jnl" { synced_bytes } else { 0 };
+            if older > 0 {
+                fs::write(image.file("6.jnl"), &journal[..older]).unwrap();
+            }
+            assert_eq!(
+                image.open(name, &journal[older..]),
+                Some(intact / image.batch_bytes),
+                "{batches}, {lost:b}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_journal_that_is_only_cut_short_opens() {
+    let image = Image::new(2, 2, b"value");
+    for length in 0..image.journal.len() {
+        assert_eq!(image.open("0.jnl", &image.journal[..length]), Some(length / image.batch_bytes));
+    }
+}
