@@ -46,7 +46,8 @@ const CONCURRENCY: usize = 32;
 pub struct Options {
     /// The timeout for one operation, including all retries. For an operation with many requests, such as a
     /// large commit, it starts again whenever one of them succeeds. The last attempt gets at least two
-    /// seconds, even if it ends after the timeout.
+    /// seconds, even if it ends after the timeout. A dead connection is replaced after about half of it, but after
+    /// one second at the earliest and seven at the latest.
     pub timeout: Duration,
     /// The timeout for a single attempt. The default is an hour, so that a slow request can use all of
     /// `timeout`. An attempt also ends when its connection fails, or its region has a new leader.
@@ -124,8 +125,22 @@ impl Client {
         Ok(Client::new(Pd::connect_with(address, security).await?, options))
     }
 
+    /// Like [`Client::connect_with`], for a client that sends only raw requests. `address` may then also be that
+    /// of a standalone store.
+    ///
+    /// # Errors
+    /// As [`Client::connect_with`].
+    pub async fn connect_raw(
+        address: &str,
+        options: Options,
+        security: Security,
+    ) -> Result<Client, pd::Error> {
+        Ok(Client::new(Pd::connect_or_find_standalone(address, security).await?, options))
+    }
+
     /// Creates a client that uses the existing scheduler connection `pd`.
     pub fn new(pd: Pd, options: Options) -> Client {
+        let pd = pd.for_timeout(options.timeout);
         Client {
             router: Arc::new(Router::new(pd.clone(), options.timeout, options.attempt_timeout)),
             pd,

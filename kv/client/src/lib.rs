@@ -44,6 +44,7 @@
 mod cause;
 mod client;
 mod compat;
+mod keepalive;
 pub mod pd;
 mod per_runtime;
 

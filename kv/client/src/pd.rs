@@ -6,7 +6,10 @@ mod error;
 mod leader;
 mod monitoring;
 mod recovery;
+mod standalone;
 mod timestamps;
+
+use std::time::Duration;
 
 use proto::metapb::{Peer, Region, Store};
 use proto::pdpb::*;
@@ -37,6 +40,8 @@ pub struct Pd {
     leader: Leader,
     header: RequestHeader,
     timestamps: Timestamps,
+    /// Whether the address is that of a standalone store, which has all keys and no scheduler.
+    is_standalone: bool,
 }
 
 /// A region and its leader, as the scheduler knows them.
@@ -63,13 +68,30 @@ impl Pd {
     /// # Errors
     /// Returns an error if an address is invalid, the scheduler does not respond, or the TLS handshake fails.
     pub async fn connect_with(address: &str, security: Security) -> Result<Pd> {
+        let pd = Pd::connect_or_find_standalone(address, security).await?;
+        if pd.is_standalone { Err(pd.stream_error(error::STANDALONE_STORE)) } else { Ok(pd) }
+    }
+
+    /// Like [`Pd::connect_with`], but `address` may also be that of a standalone store.
+    pub(crate) async fn connect_or_find_standalone(address: &str, security: Security) -> Result<Pd> {
         let (leader, timestamps) = (Leader::new(address, security)?, Timestamps::default());
-        let mut pd = Pd { leader, header: RequestHeader::default(), timestamps };
+        let mut pd = Pd { leader, header: RequestHeader::default(), timestamps, is_standalone: false };
         let members = pd.client().await.get_members(GetMembersRequest { header: None }).await;
+        if members.as_ref().is_err_and(|status| status.code() == tonic::Code::Unimplemented) {
+            return Box::pin(pd.into_standalone()).await;
+        }
         let members = pd.received(members)?;
         pd.leader.update_members(&members);
         pd.header.cluster_id = members.header.unwrap_or_default().cluster_id;
         Ok(pd)
+    }
+
+    /// Returns a connection that notices its own failure in time for a retry within `timeout`.
+    pub(crate) fn for_timeout(self, timeout: Duration) -> Pd {
+        match self.leader.for_timeout(timeout) {
+            Some(leader) => Pd { leader, timestamps: Timestamps::default(), ..self },
+            None => self,
+        }
     }
 
     async fn client(&self) -> PdClient<Channel> {
@@ -135,6 +157,9 @@ impl Pd {
     /// # Errors
     /// See [`Error`].
     pub async fn region_at(&mut self, key: &[u8]) -> Result<RegionInfo> {
+        if self.is_standalone {
+            return Ok(standalone::only_region());
+        }
         let request = GetRegionRequest { header: Some(self.header), region_key: key.to_vec().into() };
         region_of(self.received(self.client().await.get_region(request).await)?)
     }
@@ -144,6 +169,9 @@ impl Pd {
     /// # Errors
     /// See [`Error`].
     pub async fn store(&mut self, store_id: u64) -> Result<Store> {
+        if self.is_standalone {
+            return Ok(Store { id: store_id, address: self.leader(), ..Store::default() });
+        }
         let request = GetStoreRequest { header: Some(self.header), store_id };
         let response = self.received(self.client().await.get_store(request).await)?;
         check(response.header)?;

@@ -28,6 +28,7 @@ use tonic::{Code, Status, Streaming};
 use super::message::{Body, BytesCodec, Request, Response};
 use super::status::classify;
 use crate::cause::describe;
+use crate::keepalive::Keepalive;
 
 /// The timeout for connecting to a store.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -35,11 +36,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of requests in one `BatchCommands` message.
 const BATCH_REQUESTS_MAX: usize = 128;
-/// The time without traffic after which the client sends an HTTP/2 keepalive ping. Pings tell a
-/// dead connection from a slow request.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// The time that the client waits for a response to a keepalive ping before it closes the connection.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time without a response after which a connection may have been closed unnoticed. Its tasks do not run
 /// while their runtime is paused, as it is between two calls of `block_on`.
 const IDLE_AFTER: Duration = Duration::from_millis(100);
@@ -66,14 +62,13 @@ impl Connection {
     /// # Errors
     /// Returns an error if the address is invalid or the connection fails. No request has been sent in that
     /// case.
-    pub(super) async fn connect(address: &str, security: &Security) -> Result<Connection, Failure> {
-        let endpoint = security
-            .endpoint(address)
-            .map_err(|error| Failure::Rejected(error.to_string()))?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .tcp_nodelay(true);
+    pub(super) async fn connect(
+        address: &str,
+        security: &Security,
+        keepalive: Keepalive,
+    ) -> Result<Connection, Failure> {
+        let endpoint = security.endpoint(address).map_err(|error| Failure::Rejected(error.to_string()))?;
+        let endpoint = keepalive.configure(endpoint).connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
         let channel =
             security.connect(endpoint).await.map_err(|error| Failure::NoEffect(error.to_string()))?;
         let (commands, queue) = mpsc::unbounded_channel();

@@ -40,6 +40,11 @@ impl Request {
             command.map_or_else(|call| Body::Unary(C::PATH, call.encode_to_vec().into()), Body::Batched);
         Request { body, is_read: C::IS_READ }
     }
+
+    /// Returns whether the request may occupy a slow link for long.
+    pub(super) fn is_large(&self) -> bool {
+        matches!(&self.body, Body::Unary(_, message) if message.len() > BATCHED_BYTES_MAX)
+    }
 }
 
 impl Response {

@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::connection::Connection;
 use super::message::{Request, Response};
+use crate::keepalive::Keepalive;
 use crate::pd::{self, Pd};
 use crate::per_runtime::PerRuntime;
 
@@ -38,6 +39,8 @@ const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// One attempt to connect to a store, whose outcome all requests to that store share.
 type SharedConnection = Shared<BoxFuture<'static, Result<Arc<Connection>, Failure>>>;
+/// A store's id, and the pings of the connection to it. A client with a short timeout may have two connections.
+type ConnectionKey = (u64, Keepalive);
 
 /// The routing state that all clones of a client share.
 pub(super) struct Router {
@@ -45,8 +48,10 @@ pub(super) struct Router {
     attempt_timeout: Duration,
     /// The time between two searches for a new leader, and the timeout of each step of a search.
     probe_interval: Duration,
+    /// The pings that find a dead connection in time for a retry.
+    keepalive: Keepalive,
     regions: Mutex<RegionCache>,
-    connections: PerRuntime<BTreeMap<u64, SharedConnection>>,
+    connections: PerRuntime<BTreeMap<ConnectionKey, SharedConnection>>,
 }
 
 impl Router {
@@ -56,6 +61,7 @@ impl Router {
             pd,
             attempt_timeout: attempt_timeout.min(operation_timeout.max(ATTEMPT_TIME_MIN)),
             probe_interval: (operation_timeout / 8).clamp(Duration::from_millis(50), PROBE_INTERVAL_MAX),
+            keepalive: Keepalive::STORE.within(operation_timeout),
             regions: Mutex::default(),
             connections: PerRuntime::default(),
         }
@@ -94,13 +100,16 @@ impl Router {
     ) -> BoxFuture<'a, Result<Response, Failure>> {
         Box::pin(async move {
             let store_id = route.peer.store_id;
-            if !is_repeatable && self.has_idle_connection(store_id) {
-                // If the store has closed the connection, a read discards it without an unknown outcome.
-                let _ = self.probe(key, route.clone()).await;
+            // A ping waits behind a large request, and closing a connection makes the outcome of its writes
+            // unknown. Those requests therefore keep the long keepalive, and a read tests their connection first.
+            let is_costly_to_abort = !is_repeatable || request.is_large();
+            let keepalive = if is_costly_to_abort { Keepalive::STORE } else { self.keepalive };
+            if is_costly_to_abort && self.has_idle_connection((store_id, keepalive)) {
+                let _ = self.probe(key, route.clone(), keepalive).await;
             }
             let sent = tokio::select! {
                 biased;
-                sent = self.send_to_store(store_id, request, deadline) => sent,
+                sent = self.send_to_store((store_id, keepalive), request, deadline) => sent,
                 () = self.until_leader_is_replaced(key, route, is_repeatable) => {
                     let why = "the request got no response, and the region has a new leader";
                     return Err(Failure::Unknown(why.to_owned()).of_store(store_id));
@@ -138,19 +147,20 @@ impl Router {
 
     /// Connects to a store ahead of the first request, if it can be reached.
     pub(super) async fn connect_early(&self, store_id: u64) {
-        let shared = self.shared_connection(store_id);
+        let to = (store_id, self.keepalive);
+        let shared = self.shared_connection(to);
         if shared.clone().await.is_err() {
-            self.discard_connection(store_id, &shared);
+            self.discard_connection(to, &shared);
         }
     }
 
     async fn send_to_store(
         &self,
-        store_id: u64,
+        to: ConnectionKey,
         request: Request,
         deadline: Instant,
     ) -> Result<Response, Failure> {
-        let shared = self.shared_connection(store_id);
+        let (shared, (store_id, _)) = (self.shared_connection(to), to);
         let too_late = |_| Failure::NoEffect("connecting timed out".to_owned()).of_store(store_id);
         let connection = timeout_at(deadline, shared.clone()).await.map_err(too_late)?;
         let sent = match &connection {
@@ -161,38 +171,37 @@ impl Router {
             Err(failure) => Err(failure.clone()),
         };
         if connection.is_err() || !matches!(sent, Ok(_) | Err(Failure::Rejected(_))) {
-            self.discard_connection(store_id, &shared);
+            self.discard_connection(to, &shared);
         }
         sent
     }
 
-    fn has_idle_connection(&self, store_id: u64) -> bool {
+    fn has_idle_connection(&self, to: ConnectionKey) -> bool {
         let is_idle = |shared: &SharedConnection| matches!(shared.peek(), Some(Ok(open)) if open.is_idle());
-        self.connections.with(|connections| connections.get(&store_id).is_some_and(is_idle))
+        self.connections.with(|connections| connections.get(&to).is_some_and(is_idle))
     }
 
-    fn shared_connection(&self, store_id: u64) -> SharedConnection {
-        self.connections
-            .with(|connections| connections.entry(store_id).or_insert_with(|| self.connect(store_id)).clone())
+    fn shared_connection(&self, to: ConnectionKey) -> SharedConnection {
+        self.connections.with(|connections| connections.entry(to).or_insert_with(|| self.connect(to)).clone())
     }
 
     /// Makes the next request to a store connect again, unless another request has already replaced `failed`.
-    fn discard_connection(&self, store_id: u64, failed: &SharedConnection) {
+    fn discard_connection(&self, to: ConnectionKey, failed: &SharedConnection) {
         self.connections.with(|connections| {
-            if connections.get(&store_id).is_some_and(|current| current.ptr_eq(failed)) {
-                connections.remove(&store_id);
+            if connections.get(&to).is_some_and(|current| current.ptr_eq(failed)) {
+                connections.remove(&to);
             }
         });
     }
 
     /// Starts a task that connects to a store. No request has been sent yet, so none has had an effect if
     /// this fails.
-    fn connect(&self, store_id: u64) -> SharedConnection {
+    fn connect(&self, (store_id, keepalive): ConnectionKey) -> SharedConnection {
         let mut pd = self.pd.clone();
         let connecting = async move {
             let store = pd.store(store_id).await;
             let address = store.map_err(|error| Failure::NoEffect(error.to_string()))?.address;
-            let connection = Connection::connect(&address, pd.security()).await;
+            let connection = Connection::connect(&address, pd.security(), keepalive).await;
             connection.map(Arc::new).map_err(|failure| failure.of_store(store_id))
         };
         let shared = connecting.boxed().shared();
@@ -254,8 +263,9 @@ impl Router {
             let newest = timeout(self.probe_interval, self.pd.clone().region_at(key)).await;
             let region = newest.ok().and_then(Result::ok).map_or_else(|| known.clone(), |info| info.region);
             let others = region.peers.iter().filter(|peer| Some(peer.store_id) != tried);
-            let mut probes: FuturesUnordered<_> =
-                others.map(|peer| self.probe(key, Route { region: region.clone(), peer: *peer })).collect();
+            let mut probes: FuturesUnordered<_> = others
+                .map(|peer| self.probe(key, Route { region: region.clone(), peer: *peer }, self.keepalive))
+                .collect();
             let mut last = "it has no other peer".to_owned();
             while let Some(probed) = probes.next().await {
                 match probed {
@@ -271,12 +281,16 @@ impl Router {
     }
 
     /// Reads `key` from the peer of `route`, and returns `route` if that peer is the leader.
-    async fn probe(&self, key: &[u8], route: Route) -> Result<Route, Failure> {
+    async fn probe(&self, key: &[u8], route: Route, keepalive: Keepalive) -> Result<Route, Failure> {
         let store_id = route.peer.store_id;
         // Values in this column family are short.
         let cf = Cf::Lock.name().to_owned();
         let request = RawGetRequest { context: Some(route.context()), key: Bytes::copy_from_slice(key), cf };
-        let read = self.send_to_store(store_id, Request::new(request), Instant::now() + self.probe_interval);
+        let read = self.send_to_store(
+            (store_id, keepalive),
+            Request::new(request),
+            Instant::now() + self.probe_interval,
+        );
         let error = read.await?.decode::<RawGetRequest>()?.region_error;
         error.map_or(Ok(route), |error| Err(Failure::of_region_error(error, store_id)))
     }

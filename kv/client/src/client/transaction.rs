@@ -35,6 +35,7 @@ impl Client {
             began,
             lock_ttl: LOCK_TTL,
             heartbeats: None,
+            committing: None,
             conflict: None,
         })
     }
@@ -69,6 +70,8 @@ pub struct Transaction {
     lock_ttl: Duration,
     /// The task that sends heartbeats from the first pessimistic lock on, and its runtime.
     heartbeats: Option<(AbortHandle, Handle)>,
+    /// The runtime on which the commit has started, if it has.
+    committing: Option<Handle>,
     /// The conflict with which the latest lock request has failed, if it has.
     pub(super) conflict: Option<TransactionError>,
 }
@@ -160,14 +163,18 @@ impl Transaction {
     ///
     /// # Errors
     /// [`TransactionError::Unknown`] if the transaction may or may not be committed. After any other error,
-    /// it had no effect. The outcome is also unknown if the future is dropped before it completes.
+    /// it had no effect. The outcome is also unknown if the future is dropped before it completes. A
+    /// background task then releases the locks, and rolls the transaction back unless it has committed.
     pub async fn commit(mut self) -> Result<u64> {
-        let (heartbeat, inner) = (self.heartbeat(), self.take_inner());
+        let (heartbeat, router) = (self.heartbeat(), self.client.router.clone());
+        self.committing = Some(Handle::current());
         let committed = tokio::select! {
             biased;
-            committed = inner.commit() => committed?,
-            never = heartbeat.run(&self.client.router, heartbeat.interval()) => match never {},
+            committed = self.inner().run_commit() => committed,
+            never = heartbeat.run(&router, heartbeat.interval()) => match never {},
         };
+        self.inner = None;
+        let committed = committed?;
         let commit_ts = committed.commit_ts;
         if committed.has_secondaries() {
             let (permit, mut client) = (self.client.cleanup_permit(), self.client.clone());
@@ -221,12 +228,17 @@ impl Drop for Transaction {
     fn drop(&mut self) {
         // Only a pessimistic transaction holds locks before its commit. If the runtime has ended, they
         // expire.
-        if let Some(runtime) = self.stop_heartbeats()
+        let is_committing = self.committing.is_some();
+        if let Some(runtime) = self.stop_heartbeats().or(self.committing.take())
             && let Some(inner) = self.inner.take()
         {
             let permit = self.client.cleanup_permit();
             Handle::try_current().unwrap_or(runtime).spawn(async move {
-                inner.rollback().await;
+                if is_committing {
+                    inner.settle_cancelled_commit().await;
+                } else {
+                    inner.rollback().await;
+                }
                 drop(permit);
             });
         }

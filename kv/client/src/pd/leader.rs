@@ -12,15 +12,13 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 use super::error::{Error, Result};
+use crate::keepalive::Keepalive;
 use crate::per_runtime::PerRuntime;
 
 /// The timeout for a response from the scheduler.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for connecting to a scheduler.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval between keepalive pings on an idle connection. The connection is closed if a ping gets no
-/// response within [`TIMEOUT`].
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout for the `GetMembers` request that asks a scheduler for the current leader.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The prefix of the error message with which a scheduler that is not the leader rejects requests.
@@ -33,6 +31,7 @@ pub(super) struct Leader {
     connection: Arc<PerRuntime<Option<Connection>>>,
     /// A channel that closes when the latest search for the leader ends.
     search: Arc<PerRuntime<Option<watch::Receiver<()>>>>,
+    keepalive: Keepalive,
     pub(super) security: Security,
 }
 
@@ -68,7 +67,18 @@ impl Leader {
             known: Arc::new(Mutex::new(known)),
             connection: Arc::default(),
             search: Arc::default(),
+            keepalive: Keepalive::SCHEDULER,
             security,
+        })
+    }
+
+    /// Returns a tracker with a connection of its own if operations with this `timeout` need other pings.
+    pub(super) fn for_timeout(&self, timeout: Duration) -> Option<Leader> {
+        let keepalive = Keepalive::SCHEDULER.within(timeout);
+        (keepalive != self.keepalive).then(|| Leader {
+            keepalive,
+            connection: Arc::default(),
+            ..self.clone()
         })
     }
 
@@ -86,7 +96,8 @@ impl Leader {
         let known = self.lock();
         self.connection.with(|connection| {
             connection.take_if(|(address, _)| *address != known.address);
-            let connect = || (known.address.clone(), self.security.connect_lazy(known.endpoint.clone()));
+            let endpoint = || self.keepalive.configure(known.endpoint.clone()).keep_alive_while_idle(true);
+            let connect = || (known.address.clone(), self.security.connect_lazy(endpoint()));
             connection.get_or_insert_with(connect).1.clone()
         })
     }
@@ -164,7 +175,5 @@ impl Leader {
 /// Returns the settings for connecting to the scheduler at `address`.
 fn endpoint(address: &str, security: &Security) -> Result<Endpoint> {
     let endpoint = security.endpoint(address).map_err(|error| Error::Refused(error.to_string()))?;
-    let endpoint = endpoint.timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
-    let endpoint = endpoint.http2_keep_alive_interval(KEEPALIVE_INTERVAL).keep_alive_timeout(TIMEOUT);
-    Ok(endpoint.keep_alive_while_idle(true))
+    Ok(endpoint.timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT))
 }

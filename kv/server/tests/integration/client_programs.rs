@@ -211,6 +211,32 @@ async fn responses_that_are_not_polled_do_not_block_their_connection() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_is_cancelled_at_any_await_leaves_no_lock() {
+    let ((cluster, mut client), keys) = (three_regions().await, ["a", "c", "z"]);
+    for is_pessimistic in [false, true] {
+        for waits in 1.. {
+            let mut txn = client.begin().await.unwrap();
+            txn.set_lock_ttl(600_000);
+            if is_pessimistic {
+                txn.get_for_update("c").await.unwrap();
+            }
+            keys.iter().for_each(|key| txn.put(key, [waits]));
+            let finished = poll_until_wait(waits, Box::pin(txn.commit()).as_mut()).await;
+            // A request in flight gets the time to take effect.
+            sleep(Duration::from_millis(50)).await;
+            client.wait_for_cleanup().await;
+            assert_eq!(client.scan("lock", b"", b"", 9).await.unwrap(), [], "wait {waits}");
+            let values = client.begin().await.unwrap().get_all(&keys).await.unwrap();
+            assert!(values.iter().all(|value| *value == values[0]), "wait {waits}: {values:?}");
+            if finished.transpose().unwrap().is_some() {
+                break;
+            }
+        }
+    }
+    cluster.stop().await;
+}
+
 /// Appends `byte` to the values of all `keys`.
 async fn append(client: &Client, keys: &[&str], byte: u8, (locks, one_phase): (bool, bool)) {
     let appended = client.in_transaction(|mut txn| async move {

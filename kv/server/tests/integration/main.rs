@@ -4,6 +4,7 @@
 
 mod backup;
 mod broken_connections;
+mod client_faults;
 mod client_library;
 mod client_network;
 mod client_numbers;

@@ -40,6 +40,13 @@ impl<L: Link> Transaction<'_, L> {
     /// [`Error::Conflict`], [`Error::Timeout`] or [`Error::Refused`] if the transaction had no effect.
     /// [`Error::Unknown`] if it may or may not be committed.
     pub async fn commit(mut self) -> Result<Committed> {
+        self.run_commit().await
+    }
+
+    /// Does the work of [`Transaction::commit`]. It only borrows the transaction, so that a caller who drops the
+    /// future can still call [`Transaction::settle_cancelled_commit`]. No other call may follow.
+    #[doc(hidden)]
+    pub async fn run_commit(&mut self) -> Result<Committed> {
         let start_ts = self.start_ts;
         let mut keys = self.keys_from_primary();
         if keys.is_empty() {
@@ -71,6 +78,22 @@ impl<L: Link> Transaction<'_, L> {
             self.abort(keys, &prewritten).await;
         }
         Ok(Committed { commit_ts, secondaries: committed?, start_ts })
+    }
+
+    /// Releases the locks of a commit that was cancelled at any point, best effort. Its requests may still be in
+    /// flight, so the primary key decides the outcome first, and rollback records stop late prewrites.
+    #[doc(hidden)]
+    pub async fn settle_cancelled_commit(mut self) {
+        let keys = self.keys_from_primary();
+        let Some(primary) = keys.first() else { return };
+        match self.resolve_own_outcome(primary, "it was cancelled").await {
+            Ok(commit_ts) => {
+                let committed = Committed { commit_ts, secondaries: keys, start_ts: self.start_ts };
+                committed.commit_secondaries(&mut *self.link).await;
+            }
+            Err(Error::Conflict(_)) => self.roll_back(keys).await,
+            Err(_) => {}
+        }
     }
 
     /// Aborts the transaction and releases its pessimistic locks, best effort. Dropping the transaction also

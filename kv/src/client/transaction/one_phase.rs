@@ -66,13 +66,13 @@ impl<L: Link> Transaction<'_, L> {
         Ok(None)
     }
 
-    /// Determines the outcome of a one-phase commit that got no response. Returns the commit timestamp if the
+    /// Determines the outcome of a commit that got no response. Returns the commit timestamp if the
     /// transaction has committed. Otherwise rolls it back on its `primary` key, so that a delayed request
     /// cannot commit it later. `why` is the cause of the missing response.
     ///
     /// # Errors
     /// [`Error::Conflict`] if the transaction is rolled back, or [`Error::Unknown`].
-    async fn resolve_own_outcome(&mut self, primary: &Bytes, why: &str) -> Result<u64> {
+    pub(super) async fn resolve_own_outcome(&mut self, primary: &Bytes, why: &str) -> Result<u64> {
         let (start_ts, unknown) = (self.start_ts, |error: Error| Error::Unknown(error.to_string()));
         let request = CheckTxnStatusRequest {
             primary_key: primary.clone(),

@@ -15,7 +15,8 @@ use super::{ANY_PORT, free_address};
 /// A proxy that runs until its runtime ends.
 #[derive(Default)]
 pub struct Proxy {
-    addr: String,
+    /// The address that clients connect to.
+    pub addr: String,
     store_addr: String,
     /// The bandwidth of each connection in each direction, if it is limited.
     bytes_per_second: Option<u32>,
@@ -28,8 +29,13 @@ pub struct Proxy {
 impl Proxy {
     /// Starts a proxy for the store that [`Proxy::configure`] sets up.
     pub async fn start(bytes_per_second: Option<u32>) -> Arc<Proxy> {
+        Proxy::start_for(free_address(), bytes_per_second).await
+    }
+
+    /// Starts a proxy for the server at `store_addr`.
+    pub async fn start_for(store_addr: String, bytes_per_second: Option<u32>) -> Arc<Proxy> {
         let listener = TcpListener::bind(ANY_PORT).await.unwrap();
-        let (addr, store_addr) = (listener.local_addr().unwrap().to_string(), free_address());
+        let addr = listener.local_addr().unwrap().to_string();
         let proxy = Arc::new(Proxy { addr, store_addr, bytes_per_second, ..Proxy::default() });
         let accepting = proxy.clone();
         tokio::spawn(async move {

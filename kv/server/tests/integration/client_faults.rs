@@ -1,0 +1,134 @@
+//! Crosses the client's operations with faults and timeouts. The faults pull its time limits in opposite
+//! directions: a slow link needs them long, and a dead connection or a frozen leader needs them short.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use client::{Client, Options};
+use futures_util::future::join_all;
+use launcher::Signal;
+use tokio::task::block_in_place;
+
+use crate::support::cluster::Cluster;
+use crate::support::proxy::Proxy;
+use crate::support::site::Site;
+use crate::support::wait::until;
+
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+const SLOW_BYTES_PER_SECOND: u32 = 100_000;
+/// On the slow link, the larger value takes more than half of the short timeout.
+const VALUE_BYTES: [usize; 2] = [10, 300_000];
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Get,
+    Scan,
+    Put,
+    CompareAndSwap,
+    ReadInTransaction,
+    Commit,
+    LockAndCommit,
+}
+
+/// One cell of the table, with a client and keys of its own.
+struct Case {
+    name: String,
+    operation: Operation,
+    value: Vec<u8>,
+    client: Client,
+    runs: u32,
+}
+
+impl Case {
+    /// Stores the values that the operation reads, and runs it once, which opens its connections.
+    async fn prepare(&mut self) -> Result<()> {
+        match self.operation {
+            Operation::Get | Operation::Scan => {
+                self.client.put("", self.name.as_bytes(), &self.value).await?
+            }
+            Operation::ReadInTransaction => {
+                let mut txn = self.client.begin().await?;
+                txn.put(&self.name, &self.value);
+                txn.commit().await?;
+            }
+            _ => {}
+        }
+        self.run().await
+    }
+
+    async fn run(&mut self) -> Result<()> {
+        self.runs += 1;
+        let (client, value) = (&mut self.client, &self.value);
+        let (key, new_key) = (self.name.as_bytes(), format!("{} {}", self.name, self.runs).into_bytes());
+        match self.operation {
+            Operation::Get => ensure!(client.get("", key).await?.unwrap() == value),
+            Operation::Scan => ensure!(client.scan("", key, b"", 1).await?[0].1 == value),
+            Operation::Put => client.put("", &new_key, value).await?,
+            Operation::CompareAndSwap => ensure!(client.compare_and_swap("", &new_key, None, value).await?.0),
+            Operation::ReadInTransaction => ensure!(client.begin().await?.get(key).await?.unwrap() == value),
+            Operation::Commit | Operation::LockAndCommit => {
+                let mut txn = client.begin().await?;
+                if let Operation::LockAndCommit = self.operation {
+                    txn.set_one_phase_commit(false);
+                    txn.get_for_update(&new_key).await?;
+                }
+                txn.put(&new_key, value);
+                txn.commit().await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Runs all cases on the cluster of `scheduler` after `start_fault`, and returns their failures.
+async fn run_cases(fault: &str, scheduler: &str, start_fault: impl FnOnce()) -> Vec<String> {
+    use Operation::*;
+    let mut cases = Vec::new();
+    for timeout in [SHORT_TIMEOUT, Options::default().timeout] {
+        for operation in [Get, Scan, Put, CompareAndSwap, ReadInTransaction, Commit, LockAndCommit] {
+            for bytes in VALUE_BYTES {
+                let client =
+                    Client::connect(scheduler, Options { timeout, ..Options::default() }).await.unwrap();
+                let name = format!("{fault}, {operation:?} of {bytes} bytes, timeout {timeout:?}");
+                cases.push(Case { name, operation, value: vec![7; bytes], client, runs: 0 });
+            }
+        }
+    }
+    let prepare =
+        async |case: &mut Case| until(&case.name.clone(), async || case.prepare().await.is_ok()).await;
+    join_all(cases.iter_mut().map(prepare)).await;
+    start_fault();
+    // A NAT forgets only a connection that is idle.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let run = async |case: &mut Case| case.run().await.err().map(|error| format!("{}: {error}", case.name));
+    join_all(cases.iter_mut().map(run)).await.into_iter().flatten().collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_operation_survives_every_fault_at_a_short_and_at_the_default_timeout() {
+    let mut failures = Vec::new();
+    // The last column says whether the connections to the store and to the scheduler die.
+    for (fault, bytes_per_second, dies) in [
+        ("slow link", Some(SLOW_BYTES_PER_SECOND), [false, false]),
+        ("dead connection to the store", None, [true, false]),
+        ("dead connections to both servers", None, [true, true]),
+    ] {
+        let store = Proxy::start(bytes_per_second).await;
+        let cluster = Cluster::start_with(1, |config| store.configure(config)).await;
+        let scheduler = Proxy::start_for(cluster.scheduler_addr(), None).await;
+        let dying = [&store, &scheduler].into_iter().zip(dies).filter(|(_, dies)| *dies);
+        failures
+            .extend(run_cases(fault, &scheduler.addr, || dying.for_each(|(proxy, _)| proxy.silence())).await);
+        tokio::join!(store.close(), scheduler.close());
+        cluster.stop().await;
+    }
+    let site = block_in_place(|| Site::start(3, "--manual"));
+    let freeze_leader = || {
+        let peers = site.json("region list").unwrap()[0]["peers"].take();
+        let leader =
+            &peers.as_array().unwrap().iter().find(|peer| peer["role"] == "leader").unwrap()["store"];
+        site.signal(&format!("store{leader}"), Signal::STOP);
+    };
+    failures.extend(run_cases("frozen leader", site.address(2379), freeze_leader).await);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
