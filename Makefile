@@ -34,7 +34,7 @@ HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BAS
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4 project5
 
-.PHONY: help course $(PARTS) watch debug fixcheck progress handin update demo filesystem playground docs fix test
+.PHONY: help course $(PARTS) watch debug fixcheck progress handin update standalone demo filesystem playground docs fix test
 
 help:
 	@echo 'The course:'
@@ -72,6 +72,8 @@ help:
 	@echo '  make update               merges corrections to the course; UPSTREAM=address'
 	@echo ''
 	@echo 'The system:'
+	@echo '  make standalone           one store without Raft, which needs only part 1;'
+	@echo '                            DIR=path'
 	@echo '  make demo                 starts a local cluster and kills a store;'
 	@echo '                            it then runs until Ctrl-C, unless ONCE=1;'
 	@echo '                            ETCD=1 starts three schedulers and kills one;'
@@ -107,6 +109,12 @@ handin:
 
 update:
 	@sh labs/update $(if $(UPSTREAM),"$$UPSTREAM")
+
+# With both packages, these programs are the same build as those of the demo.
+standalone:
+	@$(RUN_CARGO) build --profile=quick $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
+	@exec sh labs/run --profile=quick --package=tinyscheduler-server $(PROGRAMS) tinykv-server tinykv-server \
+		--standalone --path "$${DIR:-target/standalone}" $(FLAGS)
 
 demo:
 	@$(RUN_CARGO) build --profile=quick $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins

@@ -3,12 +3,13 @@
 mod compact;
 mod keys;
 mod locks;
+mod output;
 mod region;
 mod status;
 mod stores;
 mod tls;
 
-use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -22,8 +23,9 @@ use runtime::units::Unit;
 
 use crate::inspect::{clear_corruption_mark, inspect};
 use crate::key_format::show_or_set;
-use crate::show::Printer;
+use crate::show::{Printer, is_broken_pipe};
 use crate::tuning;
+use output::Output;
 
 /// Reads, writes and administers a cluster, and inspects stopped stores.
 ///
@@ -33,10 +35,11 @@ use crate::tuning;
 #[derive(Parser)]
 #[command(name = "tinykv-ctl", max_term_width = 108)]
 struct Flags {
-    /// Address of the scheduler, or a comma-separated list of addresses
+    /// Address of the scheduler, or a comma-separated list of addresses. For get, put, delete, cas and scan,
+    /// it may also be that of a standalone store
     #[arg(
         long, short = 'u', alias = "pd", env = "TINYKV_SCHEDULER", default_value = DEFAULT_SCHEDULER, global = true,
-        help_heading = ONLINE
+        visible_alias = "standalone", help_heading = ONLINE
     )]
     scheduler: String,
     /// Column family: default, lock or write
@@ -123,32 +126,18 @@ enum Command {
 pub fn main() -> ExitCode {
     let flags = cli::parse::<Flags>();
     runtime::disk::create_files_privately();
-    // These commands may have work left when they print, or their exit status is their result.
-    let must_finish = matches!(
-        flags.command,
-        Command::Txn
-            | Command::Recover(_)
-            | Command::Compact(_)
-            | Command::Status(_)
-            | Command::Locks(locks::Command::Resolve { .. })
-    );
+    // These commands handle a closed pipe themselves, or must not act unseen.
+    let needs_reader = matches!(flags.command, Command::Txn | Command::Recover(_));
     let outcome = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(anyhow::Error::from)
         .and_then(|runtime| runtime.block_on(run(flags)))
-        .and_then(|code| Ok(io::stdout().flush().map(|()| code)?));
+        .and_then(|code| Ok(Output { ignores_closed_pipe: true }.flush().map(|()| code)?));
     match outcome {
         Ok(code) => code,
         // The reader of the output, such as `head`, has closed the pipe.
-        Err(error)
-            if !must_finish
-                && error
-                    .downcast_ref::<io::Error>()
-                    .is_some_and(|error| error.kind() == ErrorKind::BrokenPipe) =>
-        {
-            ExitCode::SUCCESS
-        }
+        Err(error) if !needs_reader && is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("tinykv-ctl: {error:#}");
             ExitCode::from(2)
@@ -157,7 +146,12 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(flags: Flags) -> Result<ExitCode> {
-    let mut printer = Printer::new(std::io::stdout().lock(), flags.json);
+    // These commands may have work left when they print, or their exit status is their result.
+    let ignores_closed_pipe = matches!(
+        flags.command,
+        Command::Compact(_) | Command::Status(_) | Command::Locks(locks::Command::Resolve { .. })
+    );
+    let mut printer = Printer::new(Output { ignores_closed_pipe }, flags.json);
     let timeout = Duration::from_secs(flags.timeout);
     let security = || flags.tls.load(&flags.scheduler);
     let options = Options { timeout, ..Options::default() };
@@ -197,7 +191,8 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             return status::run(&args, pd, &mut printer).await;
         }
         Command::Key(command) => {
-            return keys::run(command, &mut connect().await?, &flags.cf, &mut printer).await;
+            let mut client = Client::connect_raw(&flags.scheduler, options, security()?).await?;
+            return keys::run(command, &mut client, &flags.cf, &mut printer).await;
         }
         Command::Txn => {
             let (client, is_script) = (connect().await?, !io::stdin().is_terminal());

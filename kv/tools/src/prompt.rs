@@ -9,6 +9,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use client::{Client, Transaction};
 use runtime::text::readable;
 
+use crate::show::is_broken_pipe;
+
 /// The maximum number of pairs that one scan prints.
 const SCAN_LIMIT: usize = 100;
 
@@ -21,6 +23,14 @@ commit            makes all writes visible atomically
 rollback          discards the transaction
 quit              exits
 Quote text with spaces. "a b\n" processes escapes, and 'a b\n' is taken as typed."#;
+
+/// The state between two commands.
+#[derive(Default)]
+struct Session {
+    open: Option<Transaction>,
+    /// Whether the open transaction has writes, which are lost unless it commits.
+    has_writes: bool,
+}
 
 /// Reads and runs a user's commands until `quit` or the end of the input.
 ///
@@ -37,45 +47,67 @@ pub(crate) async fn run_lines(
     out: &mut impl Write,
     is_script: bool,
 ) -> Result<()> {
+    let mut session = Session::default();
+    let result = run_session(client, &mut session, input, out, is_script).await;
+    // A reader such as `head` may end a script early, unless that loses a write.
+    let only_reads = |line: String| !words::is_write(&line);
+    let is_unread = is_script && result.as_ref().is_err_and(is_broken_pipe);
+    if is_unread && !session.has_writes && input.lines().all(|line| line.is_ok_and(only_reads)) {
+        return Ok(());
+    }
+    result
+}
+
+async fn run_session(
+    client: &Client,
+    session: &mut Session,
+    input: &mut impl BufRead,
+    out: &mut impl Write,
+    is_script: bool,
+) -> Result<()> {
     writeln!(
         out,
         "commands: begin, get, put, delete, scan, commit, rollback, quit. Type `help` for details"
     )?;
-    let mut txn = None;
     for number in 1u64.. {
-        write!(out, "{}> ", if txn.is_some() { "txn" } else { "" })?;
+        write!(out, "{}> ", if session.open.is_some() { "txn" } else { "" })?;
         out.flush()?;
         let mut line = String::new();
         if input.read_line(&mut line).with_context(|| format!("cannot read line {number}"))? == 0 {
             writeln!(out)?;
             break;
         }
-        match run_command(client, &mut txn, line.trim_start_matches('\u{feff}'), out).await {
+        match run_command(client, session, line.trim_start_matches('\u{feff}'), out).await {
             Ok(ControlFlow::Continue(())) => {}
             Ok(ControlFlow::Break(())) => break,
+            Err(error) if is_broken_pipe(&error) => return Err(error),
             Err(error) if is_script => {
-                bail!("line {number}: {error:#}{}", if txn.is_some() { "; rolled back" } else { "" })
+                bail!("line {number}: {error:#}{}", if session.open.is_some() { "; rolled back" } else { "" })
             }
             Err(error) => writeln!(out, "{error:#}")?,
         }
     }
-    if txn.is_some() {
-        ensure!(!is_script, "the script ends without `commit` or `rollback`; rolled back");
+    if session.open.is_some() {
+        ensure!(
+            !(is_script && session.has_writes),
+            "the script ends without `commit` or `rollback`; rolled back"
+        );
         writeln!(out, "rolled back")?;
     }
     Ok(())
 }
 
-/// Runs the command in `line`. `open` is the open transaction, if there is one. Breaks after `quit`.
+/// Runs the command in `line`. Breaks after `quit`.
 async fn run_command(
     client: &Client,
-    open: &mut Option<Transaction>,
+    Session { open, has_writes }: &mut Session,
     line: &str,
     out: &mut impl Write,
 ) -> Result<ControlFlow<()>> {
     let words = words::split(line)?;
     let Some((command, args)) = words.split_first() else { return Ok(ControlFlow::Continue(())) };
     let not_open = || anyhow!("no transaction is open: start one with `begin`");
+    *has_writes |= words::is_write(line);
     match (readable(command).as_str(), args) {
         ("begin", []) => {
             ensure!(open.is_none(), "a transaction is already open: end it with `commit` or `rollback`");
@@ -91,6 +123,7 @@ async fn run_command(
         ("scan", [] | [_] | [_, _]) => scan(open.as_mut().ok_or_else(not_open)?, args, out).await?,
         ("commit", []) => {
             let commit_ts = open.take().ok_or_else(not_open)?.commit().await?;
+            *has_writes = false;
             client.wait_for_cleanup().await;
             let done = if commit_ts == 0 {
                 "committed, without writes".to_owned()
@@ -101,6 +134,7 @@ async fn run_command(
         }
         ("rollback", []) => {
             open.take().ok_or_else(not_open)?.rollback().await;
+            *has_writes = false;
             writeln!(out, "rolled back")?;
         }
         ("quit" | "exit", []) => return Ok(ControlFlow::Break(())),

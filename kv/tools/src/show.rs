@@ -1,7 +1,7 @@
 //! The output of `tinykv-ctl`: one line of text or one JSON object per item. In both, keys and values are
 //! text with escapes ([`runtime::text`]).
 
-use std::io::{Result, Write};
+use std::io::{self, Result, Write};
 
 use client::pd::RegionInfo;
 use proto::metapb::{Region, Store, StoreState};
@@ -231,6 +231,11 @@ pub(crate) fn faults_json(region: &RegionHealth) -> Value {
 
 #[doc(hidden)]
 pub use self::RegionCounts as Share;
+
+/// Returns whether `error` says that the reader of the output has closed the pipe.
+pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+}
 
 #[cfg(test)]
 mod tests {

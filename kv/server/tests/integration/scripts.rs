@@ -45,6 +45,43 @@ fn the_first_error_of_a_script_rolls_back_and_fails() {
 }
 
 #[test]
+fn a_script_that_loses_no_write_succeeds() {
+    let mut site = start();
+    let script =
+        "# It's a comment.\nbegin # So's this.\nput #a #fff # A colour.\ncommit\n  #\nbegin\nget #a\n";
+    assert_contains(&site.run_with_input("tinykv-ctl txn", script).unwrap(), &["> #fff\n"]);
+    site.ctl("status");
+    for command in ["status", "--json status", "scan", "compact", "locks resolve", r"txn <<<$'begin\nget a'"]
+    {
+        let closed_output = format!(
+            "set -o pipefail; rm -f closed
+            {{ until [ -e closed ]; do sleep 0.05; done; tinykv-ctl {command}; }} | {{ exec <&-; touch closed; }}"
+        );
+        site.run(&closed_output).expect(command);
+    }
+    site.run("set -o pipefail; for n in $(seq 30); do tinykv-ctl status | grep -q healthy; done").unwrap();
+}
+
+#[test]
+fn the_raw_commands_work_on_a_standalone_store() {
+    let mut site = start();
+    let server =
+        "tinykv-server --config store.toml --standalone --path alone --addr 127.0.0.1:20162 --status-addr ''";
+    site.spawn("alone", server);
+    for command in ["put a 1", "put b 2", "cas a 3 --expect 1", "delete b"] {
+        site.ctl(&format!("--standalone 127.0.0.1:20162 {command}"));
+    }
+    site.kill("alone");
+    site.spawn("alone", server);
+    assert_eq!(site.ctl("-u 127.0.0.1:20162 scan"), "a\t3\n");
+    assert_contains(&site.run("tinykv-ctl -u 127.0.0.1:20162 txn").unwrap_err(), &["is a standalone store"]);
+    assert_contains(
+        &site.run("tinykv-ctl -u 127.0.0.1:20161 get a").unwrap_err(),
+        &["is a store of a cluster"],
+    );
+}
+
+#[test]
 fn text_is_stored_as_it_is_quoted() {
     let mut site = start();
     let lines = [r#"put a "Ada \"L\"\x21""#, r"put b 'C:\temp\new'", r#"put c {"it's":1}"#, "put 'd e' ''"];

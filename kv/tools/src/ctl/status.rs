@@ -32,10 +32,7 @@ pub(super) async fn run<W: Write>(args: &Args, pd: Result<Pd>, printer: &mut Pri
             ("unknown", vec![format!("  {problem}")], object)
         }
     };
-    let printed = printer.print(format!("cluster: {state}\n{}", lines.join("\n")), object);
-    // The exit status must describe the cluster even if a reader such as `head` has closed the pipe.
-    printed
-        .or_else(|error| if error.kind() == std::io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;
+    printer.print(format!("cluster: {state}\n{}", lines.join("\n")), object)?;
     Ok(ExitCode::from(match state {
         "healthy" => 0,
         "degraded" => 1,

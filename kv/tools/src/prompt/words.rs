@@ -6,10 +6,11 @@
 use anyhow::{Context, Result, ensure};
 use runtime::text::parse;
 
-/// Returns the words of `line`. A word in single quotes is taken as typed, and the others may have escapes.
+/// Returns the words of `line`, without its comment. A word in single quotes is taken as typed, and the others may
+/// have escapes.
 pub(super) fn split(line: &str) -> Result<Vec<Vec<u8>>> {
     let (mut words, mut rest) = (Vec::new(), line.trim());
-    while !rest.is_empty() {
+    while !rest.is_empty() && !is_comment(&words, rest) {
         let quote = rest.chars().next().filter(|first| ['"', '\''].contains(first));
         let (word, after) = match quote {
             Some(quote) => {
@@ -25,6 +26,23 @@ pub(super) fn split(line: &str) -> Result<Vec<Vec<u8>>> {
         rest = after.trim_start();
     }
     Ok(words)
+}
+
+/// Returns whether `line` has a command that changes a key.
+pub(super) fn is_write(line: &str) -> bool {
+    split(line).is_ok_and(|words| matches!(words.first().map(Vec::as_slice), Some(b"put" | b"delete")))
+}
+
+/// Returns whether `rest`, which follows `words`, is a comment. Keys and values may start with `#` too, so a comment
+/// begins only where the command takes no further argument.
+fn is_comment(words: &[Vec<u8>], rest: &str) -> bool {
+    let arguments_max = match words.first().map(Vec::as_slice) {
+        None => return rest.starts_with('#'),
+        Some(b"put" | b"scan") => 2,
+        Some(b"get" | b"delete") => 1,
+        Some(_) => 0,
+    };
+    words.len() > arguments_max && rest.split_whitespace().next() == Some("#")
 }
 
 /// Returns the parts of `text` before and after the first `quote` that is not escaped.
