@@ -105,8 +105,8 @@ init-course:
 publish:
 	@$(GRADER) publish $(COURSE_FLAG) $(FLAGS) $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
 
-# With these packages and a test, the crates have the same features as in `make test`, and are not built again.
-TESTED := --workspace --exclude book
+# With these packages and a test, the crates have the same features as in `make ci`, and are not built again.
+TESTED := --workspace $(addprefix --exclude ,book tinykv-raft tinykv-kv tinykv-percolator tinykv-scheduler)
 BUILT := "$${CARGO_TARGET_DIR:-target}"/debug
 GRADINGS := $(RUN_CARGO) test --no-run $(TESTED) --test grading
 GRADING := cargo test -q $(TESTED) --test grading -- --nocapture
@@ -166,10 +166,9 @@ check-part:
 	@$(STAFF) sample part $(call need,PART,make check-part needs PART=2ac or another part)
 	@$(STAFF) pages
 
-# The tests of tinykv-kv are left out as in `faults`.
 check-options:
-	$(RUN_CARGO) test --no-run $(TESTED) --exclude tinykv-kv --test integration
-	UPDATE_GOLDEN=1 cargo test -q $(TESTED) --exclude tinykv-kv --test integration configuration::
+	$(RUN_CARGO) test --no-run $(TESTED) --test integration
+	UPDATE_GOLDEN=1 cargo test -q $(TESTED) --test integration configuration::
 
 # Checks that each planted bug fails its part. `bugs` also reports which tests catch it.
 bugs-caught:
@@ -258,10 +257,9 @@ limits:
 		$(if $(REGIONS),--regions "$$REGIONS")
 
 # Crosses faults with features on real processes, and prints the table. ONLY=hung,frozen/backup chooses cells.
-# The tests of tinykv-kv are slow to build, and enable no feature that the others lack.
 faults:
-	$(RUN_CARGO) test --no-run $(TESTED) --exclude tinykv-kv --test integration
-	CELLS="$${ONLY:-all}" cargo test -q $(TESTED) --exclude tinykv-kv --test integration -- --nocapture faults::
+	$(RUN_CARGO) test --no-run $(TESTED) --test integration
+	CELLS="$${ONLY:-all}" cargo test -q $(TESTED) --test integration -- --nocapture faults::
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
@@ -331,14 +329,10 @@ bugs-shard: bugs-caught
 CHECKS := env $(addprefix -u ,$(INPUTS) FLAGS MAKEFLAGS MAKELEVEL)
 
 # Each crate is built only once here, so incremental compilation would cost time and disk space.
-test ci test-full check-options: export CARGO_INCREMENTAL := 0
+ci test-full check-options: export CARGO_INCREMENTAL := 0
 
-# The program that runs the steps is a part of the tests' own build. Bash reports the time that this part takes.
 test ci:
-	@echo 'Building the runner of `make $@`.'
-	@TIMEFORMAT='  runner, %0R s, %0U + %0S s of CPU time' bash -c \
-		'time $(RUN_CARGO) build --profile test $(TESTED) --bin lab-staff --test mutants'
-	@$(CHECKS) $(BUILT)/lab-staff $@
+	@$(CHECKS) $(STAFF) $@
 
 test-full:
 	@$(CHECKS) $(STAFF) test-full $(if $(SHARD),--shard="$$SHARD") $(if $(ONLY),--only="$$ONLY") $(FLAGS)

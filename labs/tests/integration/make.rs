@@ -22,7 +22,7 @@ fn run(program: &str, arguments: &[&str], cargo: &str) -> Output {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let mut command = Command::new(program);
     command.args(arguments).current_dir(TREE).env("CARGO", script(folder.path(), "cargo", cargo));
-    // Under `make test`, the outer make's flags are in the environment.
+    // Under `make ci`, the outer make's flags are in the environment.
     command.env_remove("MAKEFLAGS").env_remove("MAKELEVEL").output().expect("it starts")
 }
 

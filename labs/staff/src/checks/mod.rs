@@ -39,18 +39,33 @@ pub struct FullOptions {
 
 /// Runs `make test`, and returns the exit status.
 pub fn test(root: &Path) -> Result<u8> {
-    run_tier(&Runner::new(root, "test")?, steps::workspace_tests(), steps::course_checks())
+    let status = run_tier(
+        &Runner::new(root, "test")?,
+        steps::builds(),
+        steps::workspace_tests(),
+        steps::course_checks(),
+    )?;
+    println!(
+        "`make ci` adds the tests of the servers, clients and course tools, all seeds of the\n\
+         simulations, the lints, the book and the manual's commands. See docs/src/testing.md."
+    );
+    Ok(status)
 }
 
 /// Runs `make ci`, and returns the exit status.
 pub fn ci(root: &Path) -> Result<u8> {
-    run_tier(&Runner::new(root, "ci")?, steps::ci_workspace_checks(), steps::ci_course_checks())
+    run_tier(
+        &Runner::new(root, "ci")?,
+        steps::ci_builds(),
+        steps::ci_workspace_checks(),
+        steps::ci_course_checks(),
+    )
 }
 
-/// Builds the workspace, and then runs the steps `tests` and `concurrent` side by side.
-fn run_tier(runner: &Runner, tests: Vec<Step>, concurrent: Vec<Step>) -> Result<u8> {
+/// Runs the steps `builds`, and then the steps `tests` and `concurrent` side by side.
+fn run_tier(runner: &Runner, builds: Vec<Step>, tests: Vec<Step>, concurrent: Vec<Step>) -> Result<u8> {
     let mut outcomes = Vec::new();
-    for step in steps::builds() {
+    for step in builds {
         let outcome = runner.run(&step)?;
         let passed = outcome.passed;
         outcomes.push(outcome);

@@ -12,35 +12,63 @@ use crate::{levels, matrix};
 /// The shell command that builds and runs `lab-staff`, the command-line tool for the course's maintainers.
 const STAFF: &str = "sh labs/run --profile=quick staff lab-staff";
 
-/// The folder of the programs that the step `build` writes. `labs/run` would build them again, because a single
-/// package has fewer features enabled.
+/// The folder of the programs that the step `build` of `make ci` writes. `labs/run` would build them again, because
+/// a single package has fewer features enabled.
 const BUILT: &str = "\"${CARGO_TARGET_DIR:-target}\"/debug";
+/// The folder of the unoptimised programs.
+const BUILT_QUICKLY: &str = "\"${CARGO_TARGET_DIR:-target}\"/quick";
 
-/// Returns the first steps of `make test` and `make ci`. They run in order, and the first failure ends the run.
+/// Cargo's options for the tests of the core packages. Optimising these tests would take longer than running them.
+const CORE: &str = "--profile quick -p tinykv-raft -p tinykv-kv -p tinykv-scheduler -p tinykv-percolator";
+/// Cargo's options that exclude those packages, except the scheduler, and the book's builder.
+const OTHERS: &str =
+    "--workspace --exclude book --exclude tinykv-raft --exclude tinykv-kv --exclude tinykv-percolator";
+
+/// Returns the first steps of `make test`. They run in order, and the first failure ends the run.
 pub fn builds() -> Vec<Step> {
-    let command = "sh labs/cargo build --profile test --workspace --exclude book --bins --tests --examples";
-    vec![Step::new("build", command)]
+    let suites = "-p raft-tests -p cluster-tests -p client-tests";
+    vec![
+        Step::new("build", format!("sh labs/cargo test --no-run {CORE} --lib --test integration")),
+        Step::new("build-suites", format!("sh labs/cargo build --profile quick {suites} --bins")),
+    ]
 }
 
-/// Returns the step of `make test` that runs the unit tests and the quick integration tests.
+/// Returns the step of `make test` that runs the tests of the core packages.
 pub fn workspace_tests() -> Vec<Step> {
-    vec![Step::new("tests", "sh labs/staff/run-tests quick")]
+    let command =
+        format!("cargo test -q --no-fail-fast {CORE} --lib --test integration -- --skip sick_stores::");
+    vec![Step::new("tests", command)]
 }
 
 /// Returns the steps of `make test` that run concurrently with the workspace's tests.
 pub fn course_checks() -> Vec<Step> {
     vec![
-        at_low_priority("manifests", &format!("{BUILT}/lab-staff check")),
-        at_low_priority("course-sample", &format!("{BUILT}/lab-staff sample few-seeds {BUILT}")),
+        at_low_priority("pages", &format!("{BUILT_QUICKLY}/lab-staff pages --check")),
+        at_low_priority(
+            "course-sample",
+            &format!("{BUILT_QUICKLY}/lab-staff sample few-seeds {BUILT_QUICKLY}"),
+        ),
     ]
 }
 
-/// Returns the steps of `make ci` that use the profile `test`.
+/// Returns the first step of `make ci`, which the others need.
+pub(super) fn ci_builds() -> Vec<Step> {
+    let targets = "--exclude tinykv-scheduler --bins --tests --examples";
+    vec![Step::new("build", format!("sh labs/cargo build --profile test {OTHERS} {targets}"))]
+}
+
+/// Returns the steps of `make ci` that run the remaining tests, or use the profile `test`.
 pub(super) fn ci_workspace_checks() -> Vec<Step> {
     let doc = "env RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps";
+    // This reuses the build of `make test`, which is incremental.
+    let test_core = format!("env -u CARGO_INCREMENTAL cargo test -q {CORE}");
     vec![
         Step::new("format", "cargo fmt --all --check"),
-        Step::new("slow-tests", "sh labs/staff/run-tests slow"),
+        Step::new("slow-tests", format!("cargo test -q --no-fail-fast {OTHERS} --exclude tinykv-scheduler")),
+        at_low_priority("placement", &format!("cargo test -q {OTHERS} --test placement")),
+        at_low_priority("sick-stores", &format!("{test_core} --test integration sick_stores::")),
+        at_low_priority("doc-tests", &format!("{test_core} --doc")),
+        at_low_priority("manifests", &format!("{BUILT}/lab-staff check")),
         at_low_priority(
             "clippy",
             "sh labs/cargo clippy --profile test --workspace --all-targets -- -D warnings",
@@ -78,11 +106,7 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
         staff("feedback", "feedback"),
-        Step::new(
-            "scenarios",
-            "cargo test --workspace --exclude book --exclude tinykv-kv --test integration \
-             planted:: -- --ignored",
-        ),
+        Step::new("scenarios", format!("cargo test {OTHERS} --test integration planted:: -- --ignored")),
         staff("checkpoints", "sample checkpoints"),
         staff("guided-trees", "sample trees"),
         staff("sealed-trees", "sample trees --sealed"),

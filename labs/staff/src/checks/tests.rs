@@ -92,6 +92,24 @@ fn the_shards_together_have_every_step_once() {
     assert!(select_steps(all, &options("1/1", "no such step")).is_err());
 }
 
+/// The steps select the core's test programs by name, so they would miss a new one.
+#[test]
+fn a_step_runs_each_test_program_of_the_core() {
+    let steps = [steps::workspace_tests(), steps::ci_workspace_checks()].concat();
+    for package in ["raft", "kv", "kv/percolator", "scheduler"] {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(package).join("tests");
+        for path in fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()) {
+            let is_program = labs::syntax::is_rust(&path) || path.join("main.rs").exists();
+            let option = format!("--test {}", path.file_stem().unwrap().display());
+            assert!(
+                !is_program || steps.iter().any(|step| step.command.contains(&option)),
+                "{}",
+                path.display()
+            );
+        }
+    }
+}
+
 #[test]
 fn the_name_of_a_step_selects_only_that_step() {
     let names = |only| -> Vec<String> {
