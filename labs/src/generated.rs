@@ -4,6 +4,7 @@ use anyhow::{Result, bail, ensure};
 
 const BEGIN: &str = "<!-- begin generated";
 const END: &str = "<!-- end generated -->";
+const EXCERPT: &str = " <!-- excerpt -->";
 
 /// The kind of a generated block.
 #[derive(Clone, Copy)]
@@ -60,13 +61,14 @@ pub fn without_blocks(page: &str) -> Result<String> {
 /// Returns `page` with the text of its generated blocks, but without their markers and the comments that request
 /// them.
 pub fn without_markers(page: &str) -> String {
+    let page = page.replace(&format!("{EXCERPT}\n\n{BEGIN}"), &format!("\n\n{BEGIN}"));
     let mut text = String::new();
     let mut lines = page.lines().filter(|line| !is_marker(line)).peekable();
     while let Some(line) = lines.next() {
         if request(line).is_some() {
             lines.next_if(|next| next.is_empty());
         } else {
-            text.extend([excerpt_caption(line).unwrap_or(line), "\n"]);
+            text.extend([line, "\n"]);
         }
     }
     text
@@ -79,7 +81,7 @@ pub(crate) fn request(line: &str) -> Option<&str> {
 
 /// Returns the rest of `line` if it ends with the request for an excerpt.
 pub(crate) fn excerpt_caption(line: &str) -> Option<&str> {
-    line.trim_end().strip_suffix(" <!-- excerpt -->")
+    line.trim_end().strip_suffix(EXCERPT)
 }
 
 fn is_marker(line: &str) -> bool {

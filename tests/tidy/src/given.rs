@@ -44,7 +44,12 @@ fn holes(manifest: &str) -> Vec<String> {
 /// ends a paragraph.
 fn prose(file: &File) -> String {
     if !file.path.ends_with(".rs") {
-        return file.text.clone();
+        // The table of a task repeats doc comments, which are checked in their own files.
+        return file
+            .text
+            .split_inclusive("\n\n")
+            .filter(|text| !text.starts_with("| function | section |"))
+            .collect();
     }
     let doc = |line: &str| {
         let line = line.trim();

@@ -21,7 +21,7 @@ fn comments_do_not_change_how_a_page_renders() {
 /// Returns the words and the structure that a reader of `markdown` sees.
 fn rendered(markdown: &str) -> Vec<String> {
     let events = Parser::new_ext(markdown, Options::ENABLE_TABLES).map(|event| match event {
-        Event::Start(Tag::HtmlBlock) | Event::End(_) => String::new(),
+        Event::Start(Tag::HtmlBlock) => " ".to_owned(),
         Event::Start(tag) => format!(" {:?} ", tag.to_end()),
         Event::Html(html) | Event::InlineHtml(html) => html.into_string(),
         Event::Text(text) | Event::Code(text) => text.replace('<', "&lt;"),
@@ -58,7 +58,7 @@ fn no_command_has_a_comment() {
             let Event::Start(Tag::CodeBlock(kind)) = event else { continue };
             let is_command = |line: &&str| {
                 matches!(&kind, CodeBlockKind::Fenced(language) if ["sh", "bash"].contains(&&**language))
-                    || ["$ ", "cargo ", "make ", "tinykv-"].iter().any(|start| line.starts_with(start))
+                    || ["$ ", "cargo ", "make ", "tinykv-ctl "].iter().any(|start| line.starts_with(start))
             };
             let block = file.text[range].replace("\\\n", "");
             let commands = block.lines().map(str::trim).filter(is_command);
