@@ -6,10 +6,13 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::generated::{self, Block};
+use crate::generated;
 use crate::manifest::{Course, Hole, Part};
 use crate::syntax::Crates;
 use crate::tasks::{self, Task, Tasks};
+
+/// The start of the comments that request the generated text of a task.
+const TASK_REQUEST: &str = "<!-- generated: task ";
 
 /// Returns the HTML comment that serves as a placeholder in a book chapter. It is later replaced with a table
 /// of the functions that students must write in `part`.
@@ -32,48 +35,64 @@ pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<S
 
 /// Does the work of [`expand`] for a page without generated blocks, and marks the text that it adds.
 pub(crate) fn insert_tasks(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<String> {
-    let mark = mark(&part.id);
-    let Some((before, after)) = page.split_once(&mark) else { return Ok(page.to_owned()) };
-    let after = after.split_once('\n').map_or("", |(_, after)| after);
-    let tasks = Tasks::of(part)?;
-    let mut sections = after.split("\n## ");
-    let rest = sections.next().unwrap_or_default();
-    let Some(lengths) = sections_per_task(&tasks, sections.clone()) else {
-        return Ok(format!("{before}{mark}\n{}{after}", Block::Text.with(&table(root, crates, part)?)));
+    let (tasks, mark) = (Tasks::of(part)?, mark(&part.id));
+    let divided = match tasks.numbered().next() {
+        None => None,
+        Some(_) if page.contains(TASK_REQUEST) => Some(page.to_owned()),
+        Some(_) => divide_into_tasks(page, &mark, &tasks),
     };
-    let mut text =
-        format!("{before}{mark}\n{}{rest}", Block::Text.with(&overview(root, crates, part, &tasks)?));
-    for ((number, task), length) in tasks.numbered().zip(lengths) {
-        let table = table_of(root, crates, part, holes_of(part, task))?;
-        text += &Block::TaskStart.with(&format!("## Task {number}: {}\n\n{table}", task.title));
-        for section in sections.by_ref().take(length) {
-            let handout = format!("{}#{}", part.handout, anchor(section));
-            let own = tasks.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
-            let others = task.candidates.get(&anchor(section)).into_iter().flatten().map(String::as_str);
-            text += &subsection(section, &Vec::from_iter(own.chain(others)));
+    let Some(page) = divided else {
+        let generate = |line: &str| (line.trim() == mark).then(|| table(root, crates, part)).transpose();
+        return generated::insert_blocks(&without_tasks(page), generate);
+    };
+    generated::insert_blocks(&name_functions(&page, part, &tasks), |line| {
+        for (number, task) in tasks.numbered() {
+            if line.trim() == task_request(number, "functions") {
+                return table_of(root, crates, part, holes_of(part, task)).map(Some);
+            }
+            if line.trim() == task_request(number, "command") {
+                let later = task.later.as_ref().map_or(String::new(), |later| format!(" {later}"));
+                return Ok(Some(format!("**Run** `{}`.{later}", tasks::command(part, number))));
+            }
         }
-        let later = task.later.as_ref().map_or(String::new(), |later| format!(" {later}"));
-        text += &Block::TaskEnd.with(&format!("**Run** `{}`.{later}", tasks::command(part, number)));
-    }
-    Ok(sections.fold(text, |text, section| text + "\n## " + section))
+        (line.trim() == mark).then(|| overview(root, crates, part, &tasks, &page)).transpose()
+    })
 }
 
-/// Returns the number of `sections` in each task. A section that no task lists, such as an instructor's note, stays
-/// with the one before it. Returns `None` if there are no tasks, or if their sections are missing or out of order.
-fn sections_per_task<'a>(tasks: &Tasks, mut sections: impl Iterator<Item = &'a str>) -> Option<Vec<usize>> {
-    let (mut lengths, mut previous) = (vec![0; tasks.numbered().count()], 0);
-    for (index, (_, task)) in tasks.numbered().enumerate() {
+fn task_request(number: usize, what: &str) -> String {
+    format!("{TASK_REQUEST}{number} {what} -->")
+}
+
+/// Adds the headings and requests of `tasks` to a `page` that has none yet. Returns `None` unless their sections
+/// follow the `mark` in order.
+fn divide_into_tasks(page: &str, mark: &str, tasks: &Tasks) -> Option<String> {
+    let (before, after) = page.split_once(mark)?;
+    let mut sections = after.split("\n## ");
+    let mut text = format!("{before}{mark}{}", sections.next()?);
+    for (number, task) in tasks.numbered() {
+        let _ = write!(text, "\n## Task {number}: {}\n\n{}\n", task.title, task_request(number, "functions"));
         for listed in &task.sections {
-            lengths[previous] += sections.position(|section| anchor(section) == *listed)?;
-            lengths[index] += 1;
-            previous = index;
+            let section = sections.next().filter(|section| anchor(section) == *listed)?;
+            let _ = write!(text, "\n### {}", section.replace("\n###", "\n####"));
         }
+        let _ = write!(text, "\n{}\n", task_request(number, "command"));
     }
-    (!lengths.is_empty()).then_some(lengths)
+    Some(sections.fold(text, |text, section| text + "\n## " + section))
 }
 
-/// Returns a table of the `tasks`, with their files and the size of the reference solution in `crates`.
-fn overview(root: &Path, crates: &Crates, part: &Part, tasks: &Tasks) -> Result<String> {
+/// Removes the headings of the tasks, for a level that has none. Their sections move one level up.
+fn without_tasks(page: &str) -> String {
+    let mut sections = page.split("\n## ");
+    let first = sections.next().unwrap_or_default().to_owned();
+    sections.fold(first, |text, section| match section.split_once('\n') {
+        Some((_, body)) if body.contains(TASK_REQUEST) => text + &body.replace("\n###", "\n##"),
+        _ => text + "\n## " + section,
+    })
+}
+
+/// Returns a table of the `tasks`, with their files and the size of the reference solution in `crates`. It links
+/// to their headings on the `page`, which an instructor may have edited.
+fn overview(root: &Path, crates: &Crates, part: &Part, tasks: &Tasks, page: &str) -> Result<String> {
     // At the open level, `part` does not list these.
     let helpers = Course::load(root)?.part(&part.id)?.drops.clone();
     let mut text = String::from(
@@ -104,30 +123,41 @@ fn overview(root: &Path, crates: &Crates, part: &Part, tasks: &Tasks) -> Result<
         }
         let lines = code.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//"));
         let (title, files, lines) = (&task.title, files.join(", "), lines.count().next_multiple_of(5));
-        let _ = write!(
-            text,
-            "\n| [{number}: {title}](#task-{number}-{}) | {files} | about {lines} |",
-            anchor(title)
-        );
+        let section =
+            page.split("\n## ").find(|section| section.contains(&task_request(number, "functions")));
+        let target = section.map(anchor).unwrap_or_default();
+        let _ = write!(text, "\n| [{number}: {title}](#{target}) | {files} | about {lines} |");
     }
     Ok(text)
 }
 
 /// Returns the anchor of `section`, whose first line is its title.
 fn anchor(section: &str) -> String {
-    section.lines().next().unwrap_or_default().to_lowercase().replace(' ', "-")
+    let title = section.lines().next().unwrap_or_default().trim().to_lowercase().replace(' ', "-");
+    title.replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "")
 }
 
-/// Returns `section` one level deeper, with the names of its `functions` before its questions and hints.
-fn subsection(section: &str, functions: &[&str]) -> String {
-    let mut text = format!("\n### {}", section.replace("\n###", "\n####"));
-    let last = text.rfind("\n###").unwrap_or_default();
-    let at = text[last..].find("\n\n<details>").map_or(text.len(), |at| last + at + 1);
-    if !functions.is_empty() {
-        let advice = format!("If a report cites this section, look at `{}`.", functions.join("`, `"));
-        text.insert_str(at, &Block::Text.with(&advice));
+/// Adds the names of its functions to each section of `tasks`, before its last questions and hints.
+fn name_functions(page: &str, part: &Part, tasks: &Tasks) -> String {
+    let mut sections = Vec::from_iter(page.split("\n### ").map(str::to_owned));
+    for section in sections.iter_mut().skip(1) {
+        let anchor = anchor(section);
+        let Some((_, task)) = tasks.numbered().find(|(_, task)| task.sections.contains(&anchor)) else {
+            continue;
+        };
+        let handout = format!("{}#{anchor}", part.handout);
+        let own = tasks.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
+        let names =
+            Vec::from_iter(own.chain(task.candidates.get(&anchor).into_iter().flatten().map(String::as_str)));
+        let end = section.find(&format!("\n{TASK_REQUEST}")).unwrap_or(section.len());
+        let last = section[..end].rfind("\n###").unwrap_or_default();
+        let at = section[last..end].find("\n\n<details>").map_or(end, |at| last + at + 1);
+        if !names.is_empty() && section[..at].ends_with('\n') {
+            let advice = format!("If a report cites this section, look at `{}`.", names.join("`, `"));
+            section.insert_str(at, &generated::block(&advice));
+        }
     }
-    text
+    sections.join("\n### ")
 }
 
 fn holes_of<'a>(part: &'a Part, task: &'a Task) -> impl Iterator<Item = &'a Hole> {
@@ -228,6 +258,15 @@ mod tests {
                     "{command}: sections are out of order"
                 );
                 assert!(page.contains(&format!("](#task-{number}-")), "{command}: not in the overview");
+                assert!(
+                    section.starts_with(&format!("Task {number}: {}", task.title)),
+                    "{command}: another title"
+                );
+                let mut anchors = section.split("\n### ").map(anchor);
+                assert!(
+                    task.sections.iter().all(|listed| anchors.any(|found| found == *listed)),
+                    "{command}"
+                );
                 for name in &task.functions {
                     assert!(section.contains(&format!("| [`{name}`]")), "{command}: no section has {name}");
                 }

@@ -35,7 +35,12 @@ impl Excerpt {
     pub fn code_block(&self) -> String {
         let indent = indent_of(&self.code);
         let lines = Vec::from_iter(self.code.lines().map(|line| line.strip_prefix(indent).unwrap_or(line)));
-        format!("```{}\n{}\n```\n", if is_rust(&self.file) { "rust" } else { "text" }, lines.join("\n"))
+        let fence = if self.code.contains("```") { "````" } else { "```" };
+        format!(
+            "{fence}{}\n{}\n{fence}\n",
+            if is_rust(&self.file) { "rust" } else { "text" },
+            lines.join("\n")
+        )
     }
 
     /// Fails if students get `page`, and the code overlaps a function that they must write or a helper that their

@@ -3,7 +3,9 @@
 //! | request on a page | generated below it |
 //! |---|---|
 //! | a line with a link that ends in `<!-- excerpt -->` | the linked item, or the whole file |
-//! | `<!-- generated: holes 2aa -->` | the part's tasks and functions |
+//! | `<!-- generated: holes 2aa -->` | the list of the part's tasks, or of its functions |
+//! | `<!-- generated: task 1 functions -->` | the table of that task's functions |
+//! | `<!-- generated: task 1 command -->` | the command that tests it |
 //! | `<!-- generated: rules -->` | the checkers' rules |
 //! | `<!-- generated: file PATH -->` | a Markdown file that another command wrote |
 //! | `<!-- generated: summary PATH -->` | the same without its last table |
@@ -16,9 +18,9 @@ pub mod links;
 
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
-use crate::generated::{self, Block};
+use crate::generated::{self, insert_blocks};
 pub use crate::generated::{without_blocks, without_markers};
 use crate::manifest::Course;
 use crate::syntax::Crates;
@@ -67,16 +69,6 @@ pub(crate) fn complete_for_students(
     Ok(without_markers(&text))
 }
 
-/// Inserts a block below each line of `text` for which `generate` returns one.
-fn insert_blocks(text: &str, generate: impl Fn(&str) -> Result<Option<String>>) -> Result<String> {
-    let mut done = String::new();
-    for line in text.lines() {
-        done.extend([line, "\n"]);
-        done.extend(generate(line).with_context(|| line.to_owned())?.map(|block| Block::Text.with(&block)));
-    }
-    Ok(done)
-}
-
 /// Returns the text that `line` requests, unless it requests none or the tasks of a part.
 fn requested_text(root: &Path, line: &str, read: ReadFile<'_>) -> Result<Option<String>> {
     let Some(request) = generated::request(line) else {
@@ -91,7 +83,7 @@ fn requested_text(root: &Path, line: &str, read: ReadFile<'_>) -> Result<Option<
         Err(_) => format!("*There is no `{path}` in this tree.*"),
     };
     Ok(match request.split_once(' ') {
-        Some(("holes", _)) => None,
+        Some(("holes" | "task", _)) => None,
         Some(("file", path)) => Some(report(path)),
         Some(("summary", path)) => Some(summary(&report(path)).to_owned()),
         None if request == "rules" => Some(rules::sections(root)?),

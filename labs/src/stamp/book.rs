@@ -1,11 +1,11 @@
 //! Adapts the Markdown pages to a student tree: to its level, its code and the pages that it lacks.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result};
 
 use super::level::OpenLevel;
-use super::tree::{Content, Files};
+use super::tree::{self, Content, Files};
 use super::{Stamper, links, passages};
 use crate::manifest::Part;
 use crate::{holes, pages};
@@ -14,6 +14,17 @@ use crate::{holes, pages};
 const OLD_BUILDER: &str = "docs/builder/src/excerpts.rs";
 
 impl Stamper {
+    /// Warns about each page that students will get incomplete, for example because it shows a renamed function.
+    pub(super) fn warn_of_incomplete_pages(&self) -> Result<()> {
+        let names = tree::names_of_course(&self.root, &self.settings.leave_out)?;
+        for page in names.iter().filter(|file| is_page(file)) {
+            if let Err(error) = pages::refresh(&self.root, page, &self.read(page)?) {
+                anstream::eprintln!("warning: {} is incomplete: {error:#}", page.display());
+            }
+        }
+        Ok(())
+    }
+
     /// Removes the passages of the other level, and the generated blocks, which describe the reference tree and
     /// may be stale.
     pub(super) fn select_passages(&self, files: &mut Files) -> Result<()> {
@@ -48,14 +59,17 @@ impl Stamper {
     }
 }
 
+fn is_page(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "md")
+}
+
 fn is_chapter(page: &Path, part: &Part) -> bool {
     page == Path::new(pages::FOLDER).join(&part.handout)
 }
 
 /// Replaces each Markdown file with the result of `rewrite`, which gets its path, its text and all files.
 fn rewrite_pages(files: &mut Files, rewrite: impl Fn(&Path, &str, &Files) -> Result<String>) -> Result<()> {
-    let is_page = |file: &&PathBuf| file.extension().is_some_and(|extension| extension == "md");
-    for page in Vec::from_iter(files.keys().filter(is_page).cloned()) {
+    for page in Vec::from_iter(files.keys().filter(|file| is_page(file)).cloned()) {
         let rewritten = || rewrite(&page, std::str::from_utf8(&files[&page].bytes)?, files);
         let text = rewritten().with_context(|| format!("in {}", page.display()))?;
         files.insert(page, Content::new(text));

@@ -45,6 +45,7 @@ impl Stamper {
             anstream::println!("Left out {}, because {why}.", leaks::printable(&file.display().to_string()));
             self.settings.leave_out.push(file.display().to_string());
         }
+        self.warn_of_incomplete_pages()?;
         Ok(self)
     }
 

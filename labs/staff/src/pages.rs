@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use labs::pages;
 use labs::stamp::tree;
 
@@ -15,6 +15,7 @@ pub fn run(root: &Path, check_only: bool) -> Result<u8> {
             continue;
         }
         let (name, text) = (page.display(), labs::read_text(root.join(&page))?);
+        ensure!(!text.contains("\n<<<<<<< "), "{name} has a merge conflict: resolve it first");
         let current = pages::refresh(root, &page, &text).with_context(|| format!("in {name}"))?;
         if current.lines().eq(text.lines()) {
             continue;

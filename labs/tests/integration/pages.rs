@@ -73,12 +73,13 @@ fn students_get_current_pages_from_a_stale_course_and_never_its_committed_code()
     let (chapter, walkthrough) = ("docs/src/2a-election.md", "docs/src/walkthrough-raft.md");
     let (course, _) = edited_course(|files| {
         replace(files, "raft/src/role.rs", "enum RoleState {", "enum RoleState {\n    // An edit.");
-        replace(files, chapter, "\n### Terms\n", "\n### A note\n\nText.\n\n### Terms\n");
+        replace(files, chapter, "\n### Terms\n", "\nA note.\n\n### Terms\n");
+        replace(files, chapter, "\n## Task 4: ", "\n## Task 4 (due Friday): ");
         replace(files, "labs/stamp.toml", &format!("{walkthrough:?},"), "");
     });
     let (stamper, from) = (Stamper::new(course.path()).unwrap(), Open::From("1".into()));
     let (files, _) = stamper.files(&from).unwrap();
-    for expected in ["// An edit.", "\n### A note\n", "\n## Task 4: "] {
+    for expected in ["// An edit.", "|\n\nA note.\n\n### Terms\n", "(due Friday)", "](#task-4-due-friday-"] {
         assert_eq!(text(&files, chapter).matches(expected).count(), 1, "{expected}");
     }
     assert!(text(&files, walkthrough).contains("todo!(\"2aa: raft::election::Raft::campaign\")"));
