@@ -47,7 +47,8 @@ pub struct Options {
     /// The timeout for one operation, including all retries. For an operation with many requests, such as a
     /// large commit, it starts again whenever one of them succeeds. The last attempt gets at least two
     /// seconds, even if it ends after the timeout. A dead connection is replaced after about half of it, but after
-    /// one second at the earliest and seven at the latest.
+    /// one second at the earliest and seven at the latest. A link that needs a fifth of it for 16 KiB may be
+    /// taken for dead.
     pub timeout: Duration,
     /// The timeout for a single attempt. The default is an hour, so that a slow request can use all of
     /// `timeout`. An attempt also ends when its connection fails, or its region has a new leader.
@@ -138,7 +139,8 @@ impl Client {
         Ok(Client::new(Pd::connect_or_find_standalone(address, security).await?, options))
     }
 
-    /// Creates a client that uses the existing scheduler connection `pd`.
+    /// Creates a client that uses the existing scheduler connection `pd`. With a timeout below ten seconds, it
+    /// opens another, on which it sends pings more often.
     pub fn new(pd: Pd, options: Options) -> Client {
         let pd = pd.for_timeout(options.timeout);
         Client {

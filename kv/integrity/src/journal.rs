@@ -16,6 +16,7 @@ use std::path::Path;
 use xxhash_rust::xxh3::xxh3_64;
 
 const BATCH_HEADER_BYTES: usize = 13;
+const BATCH_FOOTER_BYTES: usize = 13;
 const ITEM_HEADER_BYTES: usize = 21;
 const TRAILER: [u8; 4] = *b"FJL\x03";
 /// fjall panics at this sequence number.
@@ -38,7 +39,7 @@ impl Journal {
     pub fn read(id: u64, path: &Path) -> io::Result<Journal> {
         let mut bytes = read_without_padding(path)?;
         let (mut intact_bytes, mut last_seqno) = (0, None);
-        while let Some((seqno, length)) = parse_batch(&bytes[intact_bytes..])
+        while let Ok((seqno, length)) = parse_batch(&bytes[intact_bytes..])
             && Some(seqno) > last_seqno
             && seqno < SEQNO_LIMIT
         {
@@ -54,20 +55,16 @@ impl Journal {
 
     /// Returns whether no crash can have left this tail. `synced` is the value of the sync mark.
     pub fn is_damaged(&self, synced: Option<u64>) -> bool {
-        // The batch is whole, so only a sequence number is wrong. No checksum covers those.
-        if parse_batch(&self.tail).is_some() {
-            return true;
-        }
-        // One wrong bit is allowed, because the damage may be in the last trailer.
-        let is_trailer = |word: &[u8]| (little_endian(word) ^ little_endian(&TRAILER)).count_ones() <= 1;
+        // If the batch is whole, a sequence number is wrong. No checksum covers those.
+        let Err(flaw) = parse_batch(&self.tail) else { return true };
         let trailers =
-            self.tail.windows(TRAILER.len()).zip(TRAILER.len()..).filter(|(word, _)| is_trailer(word));
+            self.tail.windows(TRAILER.len()).zip(TRAILER.len()..).filter(|(word, _)| *word == TRAILER);
         let mut batch_ends = trailers.map(|(_, end)| end).peekable();
-        // The file was only cut short.
-        if batch_ends.peek().is_none() {
+        // A wrong length also leads past the end of the file, but leaves the trailer.
+        if matches!(flaw, Flaw::Truncated) && batch_ends.peek().is_none() {
             return false;
         }
-        let next_intact = batch_ends.find_map(|at| Some((at, parse_batch(&self.tail[at..])?.0)));
+        let next_intact = batch_ends.find_map(|at| Some((at, parse_batch(&self.tail[at..]).ok()?.0)));
         match (synced, self.last_seqno) {
             (Some(synced), Some(last)) => last < synced,
             (Some(0), None) => false,
@@ -88,18 +85,28 @@ impl Journal {
     }
 }
 
-/// Returns the sequence number and the length of the batch at the start of `bytes`, if it is intact.
-fn parse_batch(bytes: &[u8]) -> Option<(u64, usize)> {
-    let header = bytes.get(..BATCH_HEADER_BYTES).filter(|header| header[0] == 1)?;
-    let mut end = BATCH_HEADER_BYTES;
+/// The reason why a batch is not intact.
+enum Flaw {
+    Truncated,
+    Invalid,
+}
+
+/// Returns the sequence number and the length of the batch at the start of `bytes`.
+fn parse_batch(bytes: &[u8]) -> Result<(u64, usize), Flaw> {
+    let record = |tag: u8, at: usize, length: usize| match bytes.get(at..at + length) {
+        Some(record) if record[0] == tag => Ok(record),
+        Some(_) => Err(Flaw::Invalid),
+        None => Err(Flaw::Truncated),
+    };
+    let (header, mut end) = (record(1, 0, BATCH_HEADER_BYTES)?, BATCH_HEADER_BYTES);
     for _ in 0..little_endian(&header[1..5]) {
-        let item = bytes.get(end..end + ITEM_HEADER_BYTES).filter(|item| item[0] == 2)?;
+        let item = record(2, end, ITEM_HEADER_BYTES)?;
         let (key_bytes, value_bytes) = (little_endian(&item[11..13]), little_endian(&item[17..]));
         end += ITEM_HEADER_BYTES + (key_bytes + value_bytes) as usize;
     }
-    let checksum = xxh3_64(bytes.get(BATCH_HEADER_BYTES..end)?).to_le_bytes();
-    let rest = bytes[end..].strip_prefix(&[3])?.strip_prefix(&checksum)?.strip_prefix(&TRAILER)?;
-    Some((seqno_of(header)?, bytes.len() - rest.len()))
+    let (checksum, trailer) = record(3, end, BATCH_FOOTER_BYTES)?[1..].split_at(8);
+    let is_intact = trailer == TRAILER && little_endian(checksum) == xxh3_64(&bytes[BATCH_HEADER_BYTES..end]);
+    seqno_of(header).filter(|_| is_intact).map(|seqno| (seqno, end + BATCH_FOOTER_BYTES)).ok_or(Flaw::Invalid)
 }
 
 fn seqno_of(batch: &[u8]) -> Option<u64> {

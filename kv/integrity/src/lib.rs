@@ -13,7 +13,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use journal::Journal;
-pub use sync_mark::SyncMark;
+pub use sync_mark::{Overwritten, SyncMark};
 
 /// Checks the closed database in the directory `db`, and removes the torn tail of its journal. The caller must
 /// hold the directory's lock.
@@ -24,22 +24,24 @@ pub fn check(db: &Path) -> io::Result<SyncMark> {
     check_keyspaces(db)?;
     let mut journals = list_journals(db)?;
     let (id, path) = journals.pop().ok_or_else(|| corrupt("the database's journal is missing".to_owned()))?;
-    // fjall syncs a journal before it starts the next one.
+    let mut last_sealed = None;
+    // fjall fills and syncs a journal before it starts the next one.
     for (id, path) in journals {
         let sealed = Journal::read(id, &path)?;
-        if sealed.has_tail() {
+        if sealed.has_tail() || sealed.intact_bytes == 0 {
             return Err(damaged(id, &sealed));
         }
+        last_sealed = sealed.last_seqno;
     }
     let (active, synced) = (Journal::read(id, &path)?, sync_mark::read(db));
     if active.is_damaged(synced) {
         return Err(damaged(id, &active));
     }
-    if active.last_seqno.zip(synced).is_some_and(|(last, synced)| last < synced) {
+    if active.last_seqno.or(last_sealed).zip(synced).is_some_and(|(last, synced)| last < synced) {
         log::warn!(
-            "{} ends before its last synced write, so writes are lost. Either it was copied from a running server, or \
-             the disk has lost its end",
-            path.display()
+            "the journal in {} ends before its last synced write, so writes are lost. Either it was copied \
+             from a running server, or its end was deleted",
+            db.display()
         );
     }
     let file = File::options().write(true).open(&path)?;

@@ -1,5 +1,6 @@
 //! The file `synced`, which says how far a database's journal has reached the disk.
 
+use std::fmt;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -18,38 +19,64 @@ pub struct SyncMark {
     written: Option<u64>,
 }
 
+/// The error for a mark that another program has changed, as `cp` does when it restores a copy of the database.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Overwritten;
+
+impl fmt::Display for Overwritten {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("another program has overwritten the files of the open database")
+    }
+}
+
+impl std::error::Error for Overwritten {}
+
 impl SyncMark {
     /// Starts the mark of the database in the directory `db` at `seqno`, which is 0 for a new database.
     ///
     /// # Errors
     /// An existing mark cannot be replaced.
     pub fn create(db: &Path, seqno: u64) -> io::Result<SyncMark> {
-        let file =
-            match File::options().read(true).write(true).create(true).truncate(true).open(db.join(FILE)) {
-                Err(error) if db.join(FILE).exists() => return Err(error),
-                opened => opened.ok(),
-            };
-        // fjall may use the numbers above `seqno` again, so the old value must not return after a power failure.
-        file.as_ref().map(File::sync_all).transpose()?;
-        let mut mark = SyncMark { file, written: None };
-        mark.advance(seqno)?;
+        let path = db.join(FILE);
+        // The old file may belong to root, after `sudo tinykv-ctl inspect`. Its value must not return after a power
+        // failure, because fjall may use the numbers above `seqno` again.
+        if path.exists() {
+            fs::remove_file(&path).and_then(|()| File::open(db)?.sync_all())?;
+        }
+        let mut mark = SyncMark { file: File::create_new(path).ok(), written: None };
+        mark.write(seqno);
+        _ = mark.file.as_ref().map(File::sync_all);
         Ok(mark)
     }
 
     /// Records that a batch is synced. `seqno` is the database's next sequence number from just before its commit.
     ///
     /// # Errors
-    /// Another program has overwritten the file, as `cp` does when it restores a copy of the database.
-    pub fn advance(&mut self, seqno: u64) -> io::Result<()> {
-        let Some(file) = &self.file else { return Ok(()) };
-        let mut found = encode(0);
-        if self.written.is_some() && file.read_at(&mut found, 0).is_ok() && decode(&found) != self.written {
-            return Err(io::Error::other("another program has overwritten the files of the open database"));
+    /// As [`SyncMark::check`].
+    pub fn advance(&mut self, seqno: u64) -> Result<(), Overwritten> {
+        self.check().map(|()| self.write(seqno))
+    }
+
+    /// Checks that the file still has the last value that was written.
+    ///
+    /// # Errors
+    /// It has another value.
+    pub fn check(&self) -> Result<(), Overwritten> {
+        let (Some(file), Some(written), mut found) = (&self.file, self.written, [0; 16]) else {
+            return Ok(());
+        };
+        if file.read_at(&mut found, 0).is_ok() && found != encode(written) {
+            Err(Overwritten)
+        } else {
+            Ok(())
         }
-        if Some(seqno) > self.written {
+    }
+
+    fn write(&mut self, seqno: u64) {
+        if let Some(file) = self.file.as_ref().filter(|_| Some(seqno) > self.written) {
             self.written = file.write_all_at(&encode(seqno), 0).is_ok().then_some(seqno);
         }
-        Ok(())
     }
 }
 

@@ -58,7 +58,7 @@ impl OpenDirectory {
         let fixed = fixed.into_iter().collect::<Result<_>>()?;
         let entries = fs::read_dir(path.join("keyspaces"))?.flatten().map(|entry| entry.path());
         let keyspaces = entries.filter(|entry| entry.is_dir()).map(|keyspace| (keyspace, 0)).collect();
-        let mut files = DatabaseFiles { path: path.to_owned(), journal: None, keyspaces };
+        let mut files = DatabaseFiles { path: path.to_owned(), journal: None, journal_bytes: 0, keyspaces };
         files.check()?;
         Ok(OpenDirectory { fixed, database: Some(Mutex::new(files)) })
     }
@@ -102,6 +102,8 @@ struct DatabaseFiles {
     path: PathBuf,
     /// The newest journal, with its number.
     journal: Option<(u64, OpenFile)>,
+    /// The length of that journal, which only another program reduces.
+    journal_bytes: u64,
     /// The directory of each keyspace, with the number of its *version*, the file that lists its tables.
     keyspaces: Vec<(PathBuf, u64)>,
 }
@@ -127,6 +129,12 @@ impl DatabaseFiles {
     }
 
     fn check_journal(&mut self) -> Result<()> {
+        if let Some((_, journal)) = &self.journal
+            && let Ok(metadata) = journal.file.metadata()
+        {
+            ensure!(metadata.len() >= self.journal_bytes, LostFile(journal.path.clone()));
+            self.journal_bytes = metadata.len();
+        }
         // fjall deletes a journal only after it has created the next one, which the later listing then has.
         let checked = self.journal.iter().try_for_each(|(_, journal)| journal.check());
         let Ok(entries) = fs::read_dir(&self.path) else { return Ok(()) };
@@ -135,6 +143,7 @@ impl DatabaseFiles {
         match entries.flatten().filter_map(number).max() {
             Some(newest) if self.journal.as_ref().is_none_or(|(known, _)| newest > *known) => {
                 if let Ok(journal) = OpenFile::open(self.path.join(format!("{newest}.jnl"))) {
+                    self.journal_bytes = journal.file.metadata().map_or(0, |metadata| metadata.len());
                     self.journal = Some((newest, journal));
                 }
                 Ok(())
@@ -163,6 +172,7 @@ mod tests {
             // Like a denied permission, a loop of links is an error that says nothing about the file.
             ("mv keyspaces away; ln -s keyspaces keyspaces", false),
             ("cp 5.jnl copy; mv copy 5.jnl", true),
+            (": >5.jnl", true),
             ("mv 5.jnl 4.jnl", true),
             (r"cd keyspaces/1; touch v1; printf '\1\0\0\0\0\0\0\0' >current", true),
             ("rm keyspaces/1/current", true),
@@ -172,7 +182,7 @@ mod tests {
         ] {
             let dir = tempfile::tempdir().unwrap();
             let sh = |script| Command::new("sh").args(["-ec", script]).current_dir(&dir).status().unwrap();
-            let create = r"mkdir -p keyspaces/1; touch version lock 5.jnl keyspaces/1/v2
+            let create = r"mkdir -p keyspaces/1; touch version lock keyspaces/1/v2; echo batch >5.jnl
                 printf '\2\0\0\0\0\0\0\0' >keyspaces/1/current";
             assert!(sh(create).success());
             let directory = OpenDirectory::of_database(dir.path()).unwrap();

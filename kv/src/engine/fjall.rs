@@ -304,6 +304,13 @@ impl Engine for FjallEngine {
     /// callers that write. So this function calls fjall's `persist`, which counts as a write, in a mode that
     /// adds no data.
     fn check_health(&self) -> Result<()> {
+        // A running sync holds the lock, and checks the mark itself.
+        if let Ok(Err(error)) = self.0.sync_mark.try_lock().map(|mark| mark.check()) {
+            return Err(Error::Corrupt {
+                place: self.0.directory.path().display().to_string(),
+                what: error.to_string(),
+            });
+        }
         if let Some(why) = self.0.failure.get() {
             return Err(Error::Other(why.clone()));
         }
@@ -382,7 +389,7 @@ impl EngineInner {
         self.poison_if_failed(self.db.persist(PersistMode::SyncData))?;
         // The background thread syncs too. This call writes nothing, and fails if that thread has failed.
         self.poison_if_failed(self.db.persist(PersistMode::Buffer))?;
-        self.poison_if_failed(sync_mark.advance(seqno).map_err(fjall::Error::from))
+        self.poison_if_failed(sync_mark.advance(seqno).map_err(|error| io::Error::other(error).into()))
     }
 
     /// Returns the sequence number below which no snapshot reads a replaced entry or table.

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::{Parser, Subcommand};
-use client::pd::Pd;
+use client::pd::{self, Pd};
 use client::{Client, Options};
-use runtime::tls::Expiry;
+use runtime::tls::{Expiry, Security};
 use runtime::units::Unit;
 
 use crate::inspect::{clear_corruption_mark, inspect};
@@ -35,13 +35,15 @@ use output::Output;
 #[derive(Parser)]
 #[command(name = "tinykv-ctl", max_term_width = 108)]
 struct Flags {
-    /// Address of the scheduler, or a comma-separated list of addresses. For get, put, delete, cas and scan,
-    /// it may also be that of a standalone store
+    /// Address of the scheduler, or a comma-separated list of addresses
     #[arg(
         long, short = 'u', alias = "pd", env = "TINYKV_SCHEDULER", default_value = DEFAULT_SCHEDULER, global = true,
-        visible_alias = "standalone", help_heading = ONLINE
+        help_heading = ONLINE
     )]
     scheduler: String,
+    /// Address of a standalone store, for get, put, delete, cas and scan
+    #[arg(long, value_name = "ADDRESS", global = true, help_heading = ONLINE)]
+    standalone: Option<String>,
     /// Column family: default, lock or write
     #[arg(long, default_value = "default", global = true, help_heading = ONLINE)]
     cf: String,
@@ -124,7 +126,12 @@ enum Command {
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    let flags = cli::parse::<Flags>();
+    let mut flags = cli::parse::<Flags>();
+    flags.scheduler = flags.standalone.clone().unwrap_or(flags.scheduler);
+    if matches!(flags.command, Command::Inspect { .. } | Command::Unhalt { .. }) {
+        // Only the first program that opens a database can warn that the end of its journal is lost.
+        runtime::program::init_log(log::LevelFilter::Warn);
+    }
     runtime::disk::create_files_privately();
     // These commands handle a closed pipe themselves, or must not act unseen.
     let needs_reader = matches!(flags.command, Command::Txn | Command::Recover(_));
@@ -191,7 +198,8 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             return status::run(&args, pd, &mut printer).await;
         }
         Command::Key(command) => {
-            let mut client = Client::connect_raw(&flags.scheduler, options, security()?).await?;
+            let mut client =
+                connect_raw(&flags.scheduler, flags.standalone.is_some(), options, security()?).await?;
             return keys::run(command, &mut client, &flags.cf, &mut printer).await;
         }
         Command::Txn => {
@@ -211,4 +219,19 @@ async fn run(flags: Flags) -> Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Connects for a raw command. `is_standalone` says that the user expects a standalone store at `address`.
+async fn connect_raw(
+    address: &str,
+    is_standalone: bool,
+    options: Options,
+    security: Security,
+) -> Result<Client> {
+    match Client::connect_raw(address, options, security).await {
+        Err(pd::Error::Unavailable { why, .. }) if is_standalone => {
+            bail!("no standalone store responds at {address}: {why}")
+        }
+        connected => Ok(connected?),
+    }
 }

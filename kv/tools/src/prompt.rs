@@ -50,12 +50,18 @@ pub(crate) async fn run_lines(
     let mut session = Session::default();
     let result = run_session(client, &mut session, input, out, is_script).await;
     // A reader such as `head` may end a script early, unless that loses a write.
-    let only_reads = |line: String| !words::is_write(&line);
-    let is_unread = is_script && result.as_ref().is_err_and(is_broken_pipe);
-    if is_unread && !session.has_writes && input.lines().all(|line| line.is_ok_and(only_reads)) {
-        return Ok(());
+    let only_reads = |line: String| !words::may_write(&line);
+    match result {
+        Err(error) if is_script && is_broken_pipe(&error) => {
+            let loses_nothing = !session.has_writes && input.lines().all(|line| line.is_ok_and(only_reads));
+            ensure!(
+                loses_nothing,
+                "{error:#}: the script has stopped, and its remaining writes are not committed"
+            );
+            Ok(())
+        }
+        result => result,
     }
-    result
 }
 
 async fn run_session(
@@ -107,7 +113,7 @@ async fn run_command(
     let words = words::split(line)?;
     let Some((command, args)) = words.split_first() else { return Ok(ControlFlow::Continue(())) };
     let not_open = || anyhow!("no transaction is open: start one with `begin`");
-    *has_writes |= words::is_write(line);
+    *has_writes |= words::may_write(line);
     match (readable(command).as_str(), args) {
         ("begin", []) => {
             ensure!(open.is_none(), "a transaction is already open: end it with `commit` or `rollback`");

@@ -190,12 +190,14 @@ impl Durable for Disk {
             }
         }
         let seqno = self.database.supervisor.seqno.get();
-        let committed = batch.commit().and_then(|()| Ok(self.sync_mark.advance(seqno)?));
+        let committed =
+            batch.commit().map_err(anyhow::Error::from).and_then(|()| Ok(self.sync_mark.advance(seqno)?));
         committed.with_context(|| format!("cannot write to {}", self.path.display()))
     }
 
     fn probe(&mut self) -> Result<Option<u64>> {
         self.directory.check()?;
+        self.sync_mark.check()?;
         // This also fails if the database's background thread has failed.
         let synced = self.database.persist(PersistMode::SyncData);
         synced.with_context(|| format!("cannot write to {}", self.path.display()))?;

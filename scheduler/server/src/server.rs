@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use integrity::Overwritten;
 use rpc::controlpb::conditions_server::ConditionsServer;
 use rpc::controlpb::deadlocks_server::DeadlocksServer;
 use rpc::controlpb::monitoring_server::MonitoringServer;
@@ -178,7 +179,7 @@ async fn run_unreplicated(leadership: Arc<Leadership>, mut stopped: watch::Recei
     let outcome = tokio::select! {
         _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
         why = leadership.ended() => match leadership.storage_error() {
-            Some(error) if error.is::<LostFile>() => Err(permanent(anyhow!(why))),
+            Some(error) if error.is::<LostFile>() || error.is::<Overwritten>() => Err(permanent(anyhow!(why))),
             _ => Err(anyhow!(why)),
         },
     };

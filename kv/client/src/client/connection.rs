@@ -94,7 +94,7 @@ impl Connection {
 
     /// Sends `request` to the store, and waits at most `timeout` for the response.
     pub(super) async fn send(&self, request: Request, timeout: Duration) -> Result<Response, Failure> {
-        let Request { body, is_read } = request;
+        let Request { body, is_read, .. } = request;
         let response = async {
             match body {
                 Body::Batched(command) => self.send_batched(command, is_read).await,

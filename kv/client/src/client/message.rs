@@ -11,11 +11,15 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 /// Maximum size in bytes of a request on the shared stream. A larger one is sent as a unary RPC, so that it
 /// does not delay others.
 const BATCHED_BYTES_MAX: usize = 16 << 10;
+/// Maximum size in bytes of a request that fits into one packet.
+const SMALL_BYTES_MAX: usize = 1 << 10;
 
 /// A request to a store.
 pub(super) struct Request {
     pub(super) body: Body,
     pub(super) is_read: bool,
+    /// Whether the request may occupy a slow link for long.
+    pub(super) is_large: bool,
 }
 
 /// The contents of a request, in the form in which it is sent.
@@ -35,15 +39,11 @@ pub(super) enum Response {
 
 impl Request {
     pub(super) fn new<C: Call>(call: C) -> Request {
-        let command = if call.encoded_len() > BATCHED_BYTES_MAX { Err(call) } else { call.into_command() };
+        let bytes = call.encoded_len();
+        let command = if bytes > BATCHED_BYTES_MAX { Err(call) } else { call.into_command() };
         let body =
             command.map_or_else(|call| Body::Unary(C::PATH, call.encode_to_vec().into()), Body::Batched);
-        Request { body, is_read: C::IS_READ }
-    }
-
-    /// Returns whether the request may occupy a slow link for long.
-    pub(super) fn is_large(&self) -> bool {
-        matches!(&self.body, Body::Unary(_, message) if message.len() > BATCHED_BYTES_MAX)
+        Request { body, is_read: C::IS_READ, is_large: bytes > SMALL_BYTES_MAX }
     }
 }
 

@@ -102,9 +102,10 @@ impl Router {
             let store_id = route.peer.store_id;
             // A ping waits behind a large request, and closing a connection makes the outcome of its writes
             // unknown. Those requests therefore keep the long keepalive, and a read tests their connection first.
-            let is_costly_to_abort = !is_repeatable || request.is_large();
-            let keepalive = if is_costly_to_abort { Keepalive::STORE } else { self.keepalive };
-            if is_costly_to_abort && self.has_idle_connection((store_id, keepalive)) {
+            let keepalive =
+                if is_repeatable && !request.is_large { self.keepalive } else { Keepalive::STORE };
+            let needs_test = !is_repeatable || keepalive != self.keepalive;
+            if needs_test && self.has_idle_connection((store_id, keepalive)) {
                 let _ = self.probe(key, route.clone(), keepalive).await;
             }
             let sent = tokio::select! {

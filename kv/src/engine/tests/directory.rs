@@ -170,5 +170,6 @@ fn an_open_engine_notices_a_deleted_table_and_overwritten_files() {
     fs::remove_dir_all(engine.keyspace_of(Cf::Default).path().join("tables")).unwrap();
     assert!(matches!(engine.check_health(), Err(Error::Corrupt { .. })));
     copy_directory(&copy, &path);
+    assert!(engine.check_health().unwrap_err().to_string().contains("overwritten"));
     assert!(engine.sync().unwrap_err().to_string().contains("overwritten"));
 }

@@ -99,11 +99,13 @@ fn a_flipped_bit_is_also_found_without_a_sync_mark() {
 
 #[test]
 fn a_hole_in_synced_data_is_corrupt() {
-    let image = Image::new(20, 20, &[7; 100]);
+    let image = Image::new(4, 4, &[7; 700]);
     for sector in 0..image.journal.len() / SECTOR_BYTES {
         let mut journal = image.journal.clone();
         journal[sector * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
         assert_eq!(image.open("0.jnl", &journal), None, "sector {sector}");
+        journal[sector * SECTOR_BYTES..].fill(0xa5);
+        assert_eq!(image.open("0.jnl", &journal), None, "garbage from sector {sector} on");
     }
 }
 

@@ -28,9 +28,10 @@ pub(super) fn split(line: &str) -> Result<Vec<Vec<u8>>> {
     Ok(words)
 }
 
-/// Returns whether `line` has a command that changes a key.
-pub(super) fn is_write(line: &str) -> bool {
-    split(line).is_ok_and(|words| matches!(words.first().map(Vec::as_slice), Some(b"put" | b"delete")))
+/// Returns whether `line` changes a key, or may be a mistyped command that would.
+pub(super) fn may_write(line: &str) -> bool {
+    let harmless = ["begin", "get", "scan", "commit", "rollback", "help", "quit", "exit"].map(str::as_bytes);
+    !split(line).is_ok_and(|words| words.first().is_none_or(|command| harmless.contains(&&command[..])))
 }
 
 /// Returns whether `rest`, which follows `words`, is a comment. Keys and values may start with `#` too, so a comment

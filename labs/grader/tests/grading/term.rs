@@ -188,6 +188,11 @@ fn a_tree_of_release_db97552a_keeps_its_points_and_can_be_updated() {
 }
 
 #[test]
+fn a_tree_of_release_fb1d24d4_keeps_its_points_and_can_be_updated() {
+    grade_and_update("fb1d24d4");
+}
+
+#[test]
 fn an_open_tree_of_release_db97552a_keeps_its_helpers_and_points() {
     let shell = Shell::new();
     if !can_grade("no old tree was graded") || !shell.check_out("db97552a") {
