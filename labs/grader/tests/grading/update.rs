@@ -34,6 +34,7 @@ fn a_correction_reaches_every_kind_of_tree_and_no_work_is_lost() {
         ),
         ("archive", copy("archive")),
         ("template", format!("{}; cd template; git init -q; commit", copy("template"))),
+        ("sha256", format!("{}; cd sha256; git init -q --object-format=sha256; commit", copy("sha256"))),
         (
             "term/labs/tinykv",
             format!("{}; cd term; add essay.md essay; git init -q; commit", copy("term/labs/tinykv")),
@@ -54,7 +55,7 @@ fn a_correction_reaches_every_kind_of_tree_and_no_work_is_lost() {
     shell.run(".", PUBLISH, "pushed to origin/main");
     shell.run(".", PUBLISH, "already has the current release");
     for (folder, _) in &students {
-        shell.run(folder, "make -s update", "is updated");
+        shell.run(folder, "GIT_DEFAULT_HASH=sha256 make -s update", "is updated");
         let election = shell.read(&format!("{folder}/{ELECTION}"));
         assert!(election.starts_with("//! Corrected.") && election.ends_with("\n// My work.\n"), "{folder}");
         shell.run(
