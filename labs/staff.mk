@@ -143,7 +143,7 @@ GIT_AS_COURSE := git -c user.name=course -c user.email=course@example.invalid
 
 lab:
 	@$(STAFF) stamp --from $(call need,FROM,make lab needs FROM=part) $(if $(LEVEL),--level "$$LEVEL") $(if $(SEALED),--sealed) $(call need,OUT,make lab needs OUT=dir)
-	$(if $(GIT),@cd "$$OUT" && git init -q && git add -A && $(GIT_AS_COURSE) commit -q -m 'as handed out')
+	$(if $(GIT),@cd "$$OUT" && GIT_DEFAULT_HASH=sha1 git init -q && git add -A && $(GIT_AS_COURSE) commit -q -m 'as handed out')
 
 verify:
 	cargo fmt --all --check
