@@ -4,7 +4,7 @@
 //! Student trees and the grader read the same file, so both apply the same choices. The comments in
 //! `course.toml`, at the root of the repository, document each key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -53,7 +53,7 @@ pub struct CourseConfig {
     pub require_current_tests: bool,
 }
 
-/// The keys of `course.toml`. [`CourseConfig`] lacks the added tests, because programs construct it by its fields.
+/// The keys of `course.toml`. [`CourseConfig`] lacks the last two, because programs construct it by its fields.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Keys {
@@ -63,6 +63,7 @@ struct Keys {
     upstream: Option<String>,
     require_current_tests: bool,
     test: Vec<AddedTest>,
+    public_solutions: Vec<String>,
 }
 
 /// Returns the text of `course.toml` in the folder `root`, which is empty if the file does not exist.
@@ -84,6 +85,36 @@ pub fn added_tests(root: &Path) -> Result<Vec<AddedTest>> {
         added_tests::check(&test).map(|()| test)
     };
     parse(&read(root)?).with_context(|| format!("in {FILE}"))
+}
+
+/// Returns the paths of the holes and helpers whose solutions `course.toml` in the folder `root` declares to be public.
+pub(crate) fn public_solutions<'a>(root: &Path, course: &'a Course) -> Result<BTreeSet<&'a str>> {
+    let Keys { public_solutions, .. } = toml::from_str(&read(root)?).with_context(|| format!("in {FILE}"))?;
+    let mut paths = BTreeSet::new();
+    for name in &public_solutions {
+        paths.extend(
+            solutions_named(course, name).with_context(|| format!("in `public_solutions` of {FILE}"))?,
+        );
+    }
+    Ok(paths)
+}
+
+/// Returns the paths that `name` stands for. It names a part, a group of parts, or the end of one function's path.
+fn solutions_named<'a>(course: &'a Course, name: &str) -> Result<Vec<&'a str>> {
+    let paths = |part: &'a Part| {
+        part.holes.iter().map(|hole| &*hole.path).chain(part.drops.iter().map(|gone| &*gone.path))
+    };
+    if let Ok((_, parts)) = course.target(name) {
+        return Ok(parts.into_iter().flat_map(paths).collect());
+    }
+    let is_named = |path: &&str| *path == name || path.ends_with(&format!("::{name}"));
+    let found = Vec::from_iter(course.parts.iter().flat_map(paths).filter(is_named));
+    ensure!(
+        !found.is_empty(),
+        "`{name}` is neither a part nor a function that students write: name one as in `2aa` or `Raft::campaign`"
+    );
+    ensure!(found.len() == 1, "`{name}` is ambiguous: write one of {}", found.join(", "));
+    Ok(found)
 }
 
 /// Returns the names of the tests of `part` in the tree at `root`, with the added ones and without the part's id.
@@ -119,7 +150,7 @@ impl CourseConfig {
     }
 
     fn parse(text: &str, course: &Course) -> Result<CourseConfig> {
-        let Keys { parts, dropped_tests, weights, upstream, require_current_tests, test } =
+        let Keys { parts, dropped_tests, weights, upstream, require_current_tests, test, .. } =
             toml::from_str(text)?;
         let config = CourseConfig { parts, dropped_tests, weights, upstream, require_current_tests };
         for name in config.parts.iter().flatten() {

@@ -99,7 +99,8 @@ impl Secrets {
         ensure!(
             leaks.is_empty(),
             "nothing was written, because students must not get these files:\n{}\nDelete them, or move them out \
-             of the course's folders. An editor deletes its swap file when you close it",
+             of the course's folders. An editor deletes its swap file when you close it. To release a solution, \
+             name its part or its function under `public_solutions` in course.toml",
             leaks.join("\n")
         );
         Ok(())
