@@ -45,6 +45,18 @@ impl Stamper {
             anstream::println!("Left out {}, because {why}.", leaks::printable(&file.display().to_string()));
             self.settings.leave_out.push(file.display().to_string());
         }
+        let own = BTreeSet::from_iter(tree::names_of_course(&self.root, &[])?);
+        let others = self.tracked.iter().flatten().filter(|file| {
+            !own.contains(*file)
+                && !tree::left_out(file, &self.settings.leave_out)
+                && self.root.join(file).is_file()
+        });
+        for top in BTreeSet::from_iter(others.filter_map(|file| file.iter().next())) {
+            anstream::println!(
+                "Left out {}, because it is not in the course's folders. To hand it out, move it into docs.",
+                leaks::printable(&top.to_string_lossy())
+            );
+        }
         Ok(self)
     }
 
@@ -60,7 +72,7 @@ impl Stamper {
     }
 
     /// Returns the code that the students of the tree `files` must not get: the hidden tests, and the solutions of
-    /// the parts that `open` leaves unsolved or that are obfuscated.
+    /// the parts that `open` leaves unsolved or that are obfuscated, unless `course.toml` makes them public.
     ///
     /// # Errors
     /// A file of the course cannot be read.
@@ -69,8 +81,16 @@ impl Stamper {
         let is_secret = |part: &&Part| {
             self.is_sealed || self.is_skipped(part) || unsolved.iter().any(|open| open.id == part.id)
         };
+        let (public, mut released) =
+            (config::public_solutions(&self.root, &self.course)?, BTreeMap::<_, Vec<u64>>::new());
+        for path in &public {
+            let Place { file, body: Some(body), .. } = self.crates.locate(path)? else { continue };
+            let trigrams = leaks::trigrams(self.read(&file)?[body].as_bytes());
+            released.entry(file).or_default().extend(trigrams);
+        }
         let given_in = |file: &Path| -> HashSet<u64> {
-            files.get(file).into_iter().flat_map(|given| leaks::trigrams(&given.bytes)).collect()
+            let given = files.get(file).into_iter().flat_map(|given| leaks::trigrams(&given.bytes));
+            given.chain(released.get(file).into_iter().flatten().copied()).collect()
         };
         // The withheld code of each file, and the trigrams of its given code.
         let mut withheld = BTreeMap::<PathBuf, (String, HashSet<u64>)>::new();
@@ -90,6 +110,9 @@ impl Stamper {
         for (file, text) in
             self.sources()?.into_iter().filter(|(file, _)| self.level.is_some() || !files.contains_key(file))
         {
+            if self.has_public_helpers(&file, &public) {
+                continue;
+            }
             let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
             withheld.insert(file.clone(), (code.to_owned(), given_in(&file)));
         }
@@ -98,6 +121,14 @@ impl Stamper {
             secrets.add_hidden_test(&test.file(), &self.read(&test.file())?);
         }
         Ok(secrets)
+    }
+
+    /// Returns whether `file` is in the crate of a part that is `public` as a whole. Its solution needs the helpers there.
+    fn has_public_helpers(&self, file: &Path, public: &BTreeSet<&str>) -> bool {
+        let module = self.crates.module_of(file).unwrap_or_default();
+        let is_public = |part: &&Part| part.holes.iter().all(|hole| public.contains(&*hole.path));
+        let mut holes = self.course.parts.iter().filter(is_public).flat_map(|part| &part.holes);
+        holes.any(|hole| hole.path.split("::").next() == module.split("::").next())
     }
 }
 

@@ -101,3 +101,33 @@ fn a_copy_of_a_hidden_test_is_recognised_unless_the_test_is_almost_empty() {
     assert_eq!(secrets.find_in(whole.as_bytes()).unwrap(), "holds the hidden test tests/added/whole.rs");
     assert_eq!(secrets.find_in(empty.as_bytes()), None);
 }
+
+#[test]
+fn only_the_solutions_that_the_course_names_are_public() {
+    let place = tempfile::tempdir().unwrap();
+    tree::write(&tree::of_course(&root(), &[]).unwrap(), place.path(), false).unwrap();
+    let release = |names| {
+        std::fs::write(place.path().join("course.toml"), format!("public_solutions = {names}")).unwrap()
+    };
+    release("['1', '2aa', '5', 'Raft::handle_append']");
+    let guided = Stamper::new(place.path()).unwrap();
+    let solved = guided.files(&Open::AllBut(["1", "2aa", "5"].map(str::to_owned).into())).unwrap().0;
+    let mut secrets = secrets(&guided);
+    secrets.check(Path::new(""), &solved).unwrap();
+    for part in &guided.course().parts {
+        for hole in &part.holes {
+            let place = guided.crates().locate(&hole.path).unwrap();
+            let is_guarded =
+                secrets.find_in(guided.read(&place.file).unwrap()[place.item].as_bytes()).is_some();
+            let is_public = ["1", "2aa", "5"].contains(&&*part.id) || hole.path.ends_with("::handle_append");
+            assert!(
+                is_guarded != is_public || !is_public && place.body.unwrap().len() < 100,
+                "{}",
+                hole.path
+            );
+        }
+    }
+    release("['Raft::campain']");
+    let error = guided.secrets(&Open::AllBut(Vec::new()), &solved).err().unwrap();
+    assert!(format!("{error:#}").contains("neither a part nor a function"));
+}
