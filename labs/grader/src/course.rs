@@ -28,6 +28,9 @@ use crate::{book, preflight};
 const PLATFORMS: &str = "labs/grader/platforms";
 /// The unsolved trees of the first two releases.
 const FROZEN_TREES: [&str; 2] = ["labs/grader/releases/03cb27d.zip", "labs/grader/releases/50af263.zip"];
+/// The files that a release does not add to a student tree that lacks them. The instructor may have deleted them, and
+/// students may have written their own.
+const OPTIONAL_FILES: [&str; 3] = [".vscode/settings.json", ".github/workflows/grade.yml", ".gitlab-ci.yml"];
 
 /// A function that receives the course's root and the student tree, and adds files to the tree.
 type Finish = fn(&Path, &mut Files);
@@ -121,8 +124,12 @@ fn update(root: &Path, part: Option<&str>, out: &Path, finish: Finish) -> Result
         preflight::check(root, &release.students)?;
     }
     finish(root, &mut release.students);
+    // After a conflict in either repository, nothing is pushed.
     for (folder, files) in release.trees(out) {
-        Repository::open(&folder)?.publish(files)?;
+        Repository::open(&folder)?.commit(files)?;
+    }
+    for (folder, _) in release.trees(out) {
+        Repository::at(&folder).push()?;
         if folder == out.join("grader") {
             pack_for_gradescope(root, out)?;
         }
@@ -171,10 +178,8 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<(Relea
     } else {
         regenerate_student_tree(root, level, &mark, out)?
     };
-    // Students who did not get this file may have written their own, with which it would conflict.
-    let settings = Path::new(".vscode/settings.json");
-    if !tree.join(settings).exists() {
-        release.students.remove(settings);
+    for file in OPTIONAL_FILES.iter().filter(|file| !tree.join(file).exists()) {
+        release.students.remove(Path::new(file));
     }
     for folder in Vec::from_iter(release.trees(out).into_iter().map(|(folder, _)| folder)) {
         Repository::at(&folder).check_before_release(&mut release.secrets)?;

@@ -2,10 +2,9 @@
 # result is feedback only: the owner of a project can change this file, so the instructor's own grading is what counts.
 #
 # The grader is the public project `grader` in the top-level group. Group variables named GRADER (a URL to
-# clone), PART (such as 2b) and TESTS (`all`, to grade each push in full) override these defaults.
+# clone), PART (such as 2b) and TESTS (`all`, to grade each push in full) override the defaults.
 variables:
   GRADER: "$CI_SERVER_URL/$CI_PROJECT_ROOT_NAMESPACE/grader.git"
-  PART: "{{part}}"
   TESTS: unit
   # In seconds. Tests that have not run by then score 0.
   TIME_LIMIT: "3000"
@@ -21,10 +20,13 @@ grade:
     - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH
       changes: ["raft/**/*", "kv/**/*", "scheduler/**/*", ".gitlab-ci.yml"]
   cache:
-    key: grader-$PART-$TESTS
+    key:
+      prefix: grader-$PART-$TESTS
+      files: [labs/graded-part]
     paths: [.grader]
     when: always
   script:
+    - PART=${PART:-$(tr -d '[:space:]' <labs/graded-part)}
     # The grader is cloned outside the submission, because cargo reads configuration from parent directories.
     # GitLab caches only paths inside the project, so the builds and the downloaded crates are moved out and back.
     - grader="$CI_PROJECT_DIR.grader" && rm -rf "$grader" && git clone -q --depth 1 "$GRADER" "$grader"

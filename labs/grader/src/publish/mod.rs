@@ -17,6 +17,8 @@ use labs::stamp::MARK;
 use labs::stamp::tree::{self, Files};
 use labs::submission::handout::{self, Mark};
 
+use crate::gradebook::plain;
+
 /// The prefix of the subject line of every release commit. Publishing searches for it to find the previous
 /// release, which becomes the new commit's parent.
 const SUBJECT: &str = "Publish release";
@@ -33,7 +35,12 @@ impl<'a> Repository<'a> {
     pub fn open(folder: &'a Path) -> Result<Repository<'a>> {
         let repository = Repository(folder);
         if !folder.join(".git").exists() {
-            repository.git(&["init", "-q", "--initial-branch=main"])?;
+            // Every server and every version of git can read SHA-1 repositories.
+            run(repository.command().env("GIT_DEFAULT_HASH", "sha1").args([
+                "init",
+                "-q",
+                "--initial-branch=main",
+            ]))?;
         }
         if repository.git(&["rev-parse", "--verify", "HEAD"]).is_err() {
             // macOS leaves these files in folders, and changes them later.
@@ -64,6 +71,12 @@ impl<'a> Repository<'a> {
     /// # Errors
     /// The release conflicts with the instructor's own commits, or git fails.
     pub fn publish(&self, files: &Files) -> Result<()> {
+        self.commit(files)?;
+        self.push()
+    }
+
+    /// Commits `files` as a new release, and merges it.
+    pub(crate) fn commit(&self, files: &Files) -> Result<()> {
         let folder = self.0.display();
         let mark = files.get(Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes)).unwrap_or_default();
         let subject = format!("{SUBJECT} {}", mark.release.unwrap_or_default());
@@ -75,7 +88,7 @@ impl<'a> Repository<'a> {
             say(format!("{folder} already has the current release."));
         } else {
             let commit = self.git(&["commit-tree", &tree, "-p", &parent, "-m", &subject])?;
-            self.git(&["merge", "--ff", "-m", "Merge the new release", &commit]).with_context(|| {
+            self.merge(&commit).with_context(|| {
                 format!(
                     "the release conflicts with your changes in {folder}: resolve the merge conflict there, \
                      commit, and publish again"
@@ -83,6 +96,29 @@ impl<'a> Repository<'a> {
             })?;
             say(format!("{folder}: committed {changed} changed files."));
         }
+        Ok(())
+    }
+
+    /// Merges `release`. A file that the instructor has deleted stays deleted, even if the release changes it.
+    fn merge(&self, release: &str) -> Result<()> {
+        let Err(error) = self.git(&["merge", "--ff", "-m", "Merge the new release", release]) else {
+            return Ok(());
+        };
+        let status = self.git(&["status", "--porcelain", "-z", "--untracked-files=no"])?;
+        let deleted = Vec::from_iter(status.split('\0').filter_map(|entry| entry.strip_prefix("DU ")));
+        for file in &deleted {
+            self.git(&["--literal-pathspecs", "rm", "-q", "--", file])?;
+            say(format!("{}: {} stays deleted.", self.0.display(), plain(file)));
+        }
+        if deleted.is_empty() || !self.git(&["ls-files", "--unmerged"])?.is_empty() {
+            return Err(error);
+        }
+        self.git(&["commit", "-q", "-m", "Merge the new release"]).map(drop)
+    }
+
+    /// Pushes the branch if it tracks a remote one.
+    pub(crate) fn push(&self) -> Result<()> {
+        let folder = self.0.display();
         match self.git(&["rev-parse", "--abbrev-ref", "@{upstream}"]) {
             Ok(remote) => {
                 self.git(&["push", "-q"])

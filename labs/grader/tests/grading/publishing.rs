@@ -173,3 +173,32 @@ fn a_course_that_cannot_be_graded_is_not_published() {
         shell.run("instructor", "git checkout -q .; git clean -fdq", "");
     }
 }
+
+#[test]
+fn the_next_part_and_a_released_solution_are_published_without_touching_the_workflow() {
+    let shell = course();
+    shell.run("course/students", "git rm -q .gitlab-ci.yml clippy.toml; commit", "");
+    shell.run(
+        "instructor",
+        "add SYLLABUS.md weeks; add clippy.toml '# New.'; add roster.csv ann; add grades/a a; add repos/a a; \
+         cp raft/src/election.rs docs/solution.rs; commit",
+        "",
+    );
+    assert_refused(&shell, "under `public_solutions`");
+    shell.run("instructor", "add course.toml \"public_solutions = ['2a', '3a']\"; commit", "");
+    let output = shell.run(".", &format!("{PUBLISH} PART=2ab"), "Left out SYLLABUS.md");
+    assert_eq!(output.matches("Left out").count(), 1, "{output}");
+    shell.run(
+        "course/students",
+        "test ! -e .gitlab-ci.yml; test ! -e clippy.toml; test -e docs/solution.rs; \
+         git diff --exit-code origin/main@{1} origin/main -- .github; git show origin/main:labs/graded-part",
+        "2ab",
+    );
+
+    // A real conflict stops the release before anything is pushed.
+    shell.run("course/students", "add rustfmt.toml '# One.'; commit", "");
+    shell.run("instructor", "add rustfmt.toml '# Another.'; commit", "");
+    let before = shell.run("server-grader", "git rev-parse main", "");
+    shell.refuse(".", PUBLISH, "conflicts with your changes");
+    shell.run("server-grader", "git rev-parse main", &before);
+}

@@ -37,7 +37,8 @@ fn a_course_begins_with_all_that_its_platforms_need() {
         assert!(out.join(&file).is_file(), "the course lacks {}", file.display());
     }
     let workflow = fs::read_to_string(out.join("students/.github/workflows/grade.yml")).unwrap();
-    assert!(workflow.contains("PART: ${{ vars.PART || '2aa' }}"), "{workflow}");
+    assert!(!workflow.contains("2aa"), "{workflow}");
+    assert_eq!(fs::read_to_string(out.join("students/labs/graded-part")).unwrap(), "2aa\n");
 
     // Gradescope expects these two scripts at the top of the archive, and executes them.
     let mut archive = zip::ZipArchive::new(File::open(out.join("gradescope.zip")).unwrap()).unwrap();

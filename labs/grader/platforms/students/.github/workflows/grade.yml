@@ -24,7 +24,6 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     env:
-      PART: ${{ vars.PART || '{{part}}' }}
       TESTS: ${{ github.event_name == 'workflow_dispatch' && 'all' || vars.TESTS || 'unit' }}
       # In seconds. Tests that have not run by then score 0.
       TIME_LIMIT: 1800
@@ -38,6 +37,11 @@ jobs:
           repository: ${{ vars.GRADER || format('{0}/grader', github.repository_owner) }}
           path: grader
           persist-credentials: false
+      # The part is not in this file, because a student's token may lack the right to push a changed workflow.
+      - name: choose the part
+        env:
+          CHOSEN: ${{ vars.PART }}
+        run: echo "PART=${CHOSEN:-$(tr -d '[:space:]' <submission/labs/graded-part)}" >>"$GITHUB_ENV"
       # The key has the content of all code, so that each published correction is built once and not for each push.
       - uses: actions/cache/restore@v6
         id: cache
