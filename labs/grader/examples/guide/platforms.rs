@@ -27,6 +27,8 @@ type Platform = fn(Machine, &Machine) -> Result<String>;
 /// followed the guide. The platforms' disks are created below `place`.
 pub fn check(place: &Path, instructor: &Machine) -> Result<()> {
     let result = instructor.read("desk/tinykv/alice.json")?;
+    // The sample submission comes from `make lab`, which writes no files for the platforms.
+    fs::write(instructor.disk.join("desk/alice/labs/graded-part"), format!("{PART}\n"))?;
     let platforms: [(&str, Platform); 3] = [("github", github), ("gitlab", gitlab), ("docker", docker)];
     let mut faults = Vec::new();
     for (name, platform) in platforms {
@@ -55,7 +57,7 @@ pub fn check(place: &Path, instructor: &Machine) -> Result<()> {
 fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
     let workflow = instructor.yaml("desk/course/students/.github/workflows/grade.yml")?;
     for (name, value) in
-        [("PART", PART), ("GITHUB_WORKSPACE", "/runner"), ("GITHUB_STEP_SUMMARY", "/tmp/summary")]
+        [("GITHUB_ENV", "/tmp/env"), ("GITHUB_WORKSPACE", "/runner"), ("GITHUB_STEP_SUMMARY", "/tmp/summary")]
     {
         runner.set(name, value);
     }
@@ -66,6 +68,11 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
             (Some(script), _) => {
                 let misses_points = step["name"].as_str() == Some("grade");
                 runner.expect("/runner", script, misses_points.into(), "")?;
+                let exported = runner.read("tmp/env").unwrap_or_default();
+                exported
+                    .lines()
+                    .filter_map(|line| line.split_once('='))
+                    .for_each(|(name, is)| runner.set(name, is));
             }
             (_, Some("actions/checkout")) => {
                 let is_own = step["with"]["repository"].is_badvalue();
@@ -93,7 +100,6 @@ fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
     let pipeline = instructor.yaml("desk/course/students/.gitlab-ci.yml")?;
     runner.take(instructor, "desk/alice", "builds/alice")?;
     runner.take(instructor, "desk/course/grader", "server")?;
-    runner.set("PART", PART);
     runner.set("GRADER", "file:///server");
     runner.set("CI_PROJECT_DIR", "/builds/alice");
     for (script, status) in [("script", 1), ("after_script", 0)] {
