@@ -111,10 +111,11 @@ impl<'a> Run<'a> {
     fn grade(&mut self, download: &Download, roster: Option<Roster>) -> Result<()> {
         download.skipped.iter().for_each(|(name, why)| say(format!("skipped {}: {why}", plain(name))));
         let progress = Progress::new(download.with_code().count());
+        let is_git = !download.timelines.is_empty();
         class::record_run(self.out, &self.target, download, roster, |book, submission, path| {
             progress.begin(&submission.name);
-            let outcome =
-                grade(self.grader, book, submission, path, &progress).map_err(|error| format!("{error:#}"));
+            let outcome = grade(self.grader, book, submission, path, is_git, &progress)
+                .map_err(|error| format!("{error:#}"));
             match &outcome {
                 Ok(None) => progress.end("already graded", false),
                 Ok(Some(points)) => progress.end(points, true),
@@ -182,19 +183,23 @@ pub fn summarize(scores: &Scores, out: &Path) {
     }
 }
 
-/// Grades one submission and returns its points as text, or `None` if its stored result is still current.
+/// Grades one submission and returns its points as text, or `None` if its stored result is still current. A
+/// submission that `is_commit` also takes the result of equal code.
 fn grade(
     grader: &mut Grader,
     book: &mut Gradebook,
     submission: &Submission,
     path: &Path,
+    is_commit: bool,
     progress: &Progress,
 ) -> Result<Option<String>> {
     if let Some(error) = &submission.error {
         bail!("{error}");
     }
     let digest = grader.turn_to(path)?;
-    if book.has(&submission.name, &digest) {
+    if book.has(&submission.name, &digest)
+        || is_commit && book.reuse(&submission.name, &digest, &grader.seeds)?
+    {
         return Ok(None);
     }
     // A failure for lack of memory or disk space may be temporary, so it is retried once.

@@ -16,7 +16,7 @@ use crate::key::Seeds;
 
 /// The newest version of the output folder's format that this grader can read. The format includes how
 /// results are signed.
-pub(crate) const VERSION: i64 = 4;
+pub(crate) const VERSION: i64 = 5;
 /// The file in the grader's output folder whose `version` key gives the version of that folder's format. An
 /// output folder without this file has version 1.
 pub(crate) const VERSION_FILE: &str = "class.toml";
@@ -188,7 +188,7 @@ impl Gradebook {
     ) -> Result<()> {
         let status = Standing::of(graded)
             .context("one of the course's correctness checks failed with an internal error")?;
-        let mut grade = Grade {
+        let grade = Grade {
             submission: plain(name),
             target: graded.target.clone(),
             points: graded.points,
@@ -197,9 +197,26 @@ impl Gradebook {
             digest: digest.to_owned(),
             seal: String::new(),
         };
+        self.store(grade, json, seeds)
+    }
+
+    /// Gives the submission `name` a copy of a correctly signed result with this `digest`, if there is one. Returns
+    /// whether there is.
+    pub(crate) fn reuse(&mut self, name: &str, digest: &str, seeds: &Seeds) -> Result<bool> {
+        let equal = self.grades().filter(|grade| grade.digest == digest);
+        let found = equal
+            .filter_map(|grade| Some((grade.clone(), self.result(grade).ok()?)))
+            .find(|(grade, json)| grade.sealed(seeds, json) == grade.seal);
+        let Some((original, json)) = found else { return Ok(false) };
+        self.store(Grade { submission: plain(name), ..original }, &json, seeds)?;
+        Ok(true)
+    }
+
+    fn store(&mut self, mut grade: Grade, json: &str, seeds: &Seeds) -> Result<()> {
         grade.seal = grade.sealed(seeds, json);
-        let is_taken =
-            self.grades_of(name).any(|other| other.target != grade.target && !self.is_in_subfolder(other));
+        let is_taken = self
+            .grades_of(&grade.submission)
+            .any(|other| other.target != grade.target && !self.is_in_subfolder(other));
         let file = self.folder.join(if is_taken { subfolder_file(&grade) } else { self.file(&grade) });
         let parent = file.parent().unwrap_or(&self.folder);
         std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;

@@ -1,5 +1,6 @@
 //! The `grader` command, with which instructors grade submissions.
 
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -284,7 +285,21 @@ fn read(file: &Path) -> Result<String> {
     std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
 }
 
+/// Replaces this process with a shell that runs the grader as its child, if that is possible.
+///
+/// Process 1 of a container receives only the signals that it handles. The shell handles them by exiting, which ends all
+/// processes of the container.
+fn run_below_shell() {
+    let script = r#"trap 'exit 129' HUP; trap 'exit 130' INT; trap 'exit 143' TERM; exec 3<&0; "$@" <&3 3<&- & wait $!"#;
+    let Ok(grader) = std::env::current_exe() else { return };
+    let mut shell = std::process::Command::new("sh");
+    let _ = shell.args(["-c", script, "grader"]).arg(grader).args(std::env::args_os().skip(1)).exec();
+}
+
 fn main() -> ExitCode {
+    if std::process::id() == 1 {
+        run_below_shell();
+    }
     // Parsing deeply nested student code needs a large stack.
     match labs::submission::scan::parser_thread().spawn(grade) {
         Ok(thread) => thread.join().unwrap_or(ExitCode::from(3)),
@@ -382,6 +397,7 @@ fn grade_class(
     }
     match collection {
         Some(collection) => {
+            roster.iter().try_for_each(|file| collection.check_addresses(file))?;
             grade_all::grade_collection(&mut how.grader()?, &collection, students, compare, out)
         }
         None => grade_all::grade_and_compare(&mut how.grader()?, &download, students, compare, out),

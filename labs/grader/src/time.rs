@@ -111,7 +111,16 @@ impl Time {
     }
 
     pub fn next_minute(self) -> Time {
-        Time { civil: self.civil.saturating_add(jiff::Span::new().minutes(1)), ..self }
+        self.plus_minutes(1)
+    }
+
+    pub fn plus_minutes(self, minutes: i64) -> Time {
+        Time { civil: self.civil.saturating_add(jiff::Span::new().minutes(minutes)), ..self }
+    }
+
+    /// Returns the number of seconds since the start of 1970.
+    pub fn unix_seconds(self) -> i64 {
+        self.seconds() - Time::at(Timestamp::UNIX_EPOCH, &TimeZone::UTC).seconds()
     }
 
     /// Returns [`Time::seconds`] in whole minutes.

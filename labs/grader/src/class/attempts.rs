@@ -79,7 +79,7 @@ impl<'a> Attempt<'a> {
                 details,
                 time: given.or(first).or(collected.first().copied()),
                 given_time: given,
-                timeline: ledger.timeline(target, name),
+                timeline: ledger.timelines.get(target, name),
                 last_time: given.or(last).or(first).or(collected.last().copied()),
                 correction: rows(name).find(|row| !row.students.is_empty()),
                 is_ordered_by_run: ledger.is_ordered_by_run(record),
@@ -108,6 +108,11 @@ impl<'a> Attempt<'a> {
     /// Returns the name of the submission that stands for the repository of this commit, if it is a collected one.
     pub fn repository(&self) -> Option<&'a str> {
         self.details?.repository.as_deref()
+    }
+
+    /// Returns whether this is a collected repository or one of its commits.
+    pub fn is_collected(&self) -> bool {
+        self.timeline.is_some() || self.repository().is_some()
     }
 
     /// Returns the name of the folder or archive in which the submission was found.

@@ -1,11 +1,14 @@
 //! Computes the gradebook cells of one student: the raw points of each part, the late penalty and the result.
 
-use std::collections::BTreeSet;
+use std::collections::HashMap;
+
+use labs::manifest::Course;
 
 use super::attempts::{Attempt, latest};
 use super::choice::{Choice, Submissions};
-use super::commits::Selector;
+use super::commits::{Counted, Selector};
 use super::policy::{OVERRIDES, Override, Points, SUBMISSIONS};
+use super::repositories::{Caveat, Outcome};
 use super::schedule::{Exceptions, Schedule};
 use crate::report::Problem;
 use crate::time::Time;
@@ -39,6 +42,19 @@ pub struct Cell {
     pub choices: Vec<(usize, Choice)>,
     /// The collected commits whose results the cell needs, each with the index of its assignment.
     pub needed_commits: Vec<(usize, String)>,
+    /// The collected commit that gives the points, if one does.
+    pub commit: Option<CountedCommit>,
+    /// The caveats about that commit, each with the names of the submissions that it concerns.
+    pub caveats: Vec<(Caveat, String)>,
+}
+
+/// The commit that gives the points of a cell.
+pub struct CountedCommit {
+    /// The commit's name as a submission.
+    pub name: String,
+    /// The commit's id, branch and time, for the student.
+    pub description: String,
+    pub late_days: u32,
 }
 
 /// An assignment, as one student's cells need it.
@@ -51,6 +67,7 @@ pub struct Target<'a> {
 /// Everything that the cells of one student depend on.
 pub struct StudentContext<'a> {
     pub student: usize,
+    pub course: &'a Course,
     pub exceptions: &'a Exceptions<'a>,
     pub targets: Vec<Target<'a>>,
 }
@@ -67,9 +84,10 @@ struct Version<'a> {
     late_days: Result<u32, String>,
     /// Whether the submission counts in its own assignment.
     is_chosen: bool,
+    commit: Option<Counted<'a>>,
 }
 
-/// The submissions that may count for one part. Of each collected repository, that is at most one commit.
+/// The submissions that may count for one part. They include at most one collected commit for each assignment.
 #[derive(Default)]
 struct Candidates<'a> {
     versions: Vec<Version<'a>>,
@@ -77,6 +95,9 @@ struct Candidates<'a> {
     needed_commits: Vec<(usize, String)>,
     /// The entries for "Needs action" about the repositories.
     notes: Vec<String>,
+    caveats: Vec<(Caveat, String)>,
+    /// The last collection of each of the student's repositories, by the index of the assignment.
+    collected: HashMap<usize, Vec<Time>>,
 }
 
 /// The student's work on one part.
@@ -108,20 +129,32 @@ impl Days {
 }
 
 impl StudentContext<'_> {
-    /// Returns the student's cell in each of `columns`. The free late days are used in the order of the
-    /// deadlines, once for all parts that are due together.
-    pub fn cells(&self, columns: &[Column]) -> Vec<Cell> {
-        let due = |column| self.due(column, &self.work(column, &self.candidates(column, 0)));
-        let mut order: Vec<_> = columns.iter().map(due).zip(0..).collect();
+    /// Returns the indices of `columns` in the order of their deadlines, in groups that are due together.
+    pub fn by_deadline(&self, columns: &[Column]) -> Vec<Vec<usize>> {
+        let mut order: Vec<_> = columns.iter().map(|column| self.due(column)).zip(0..).collect();
         order.sort_unstable();
+        order
+            .chunk_by(|one, other| one.0 == other.0)
+            .map(|group| group.iter().map(|(_, n)| *n).collect())
+            .collect()
+    }
+
+    /// Returns the student's cell in each of `columns`. The free late days are used in the order of the
+    /// deadlines, once for all parts that are due together. `late_days_max` returns the number of late days after
+    /// which commits are disregarded, for the index of a column.
+    pub fn cells(&self, columns: &[Column], late_days_max: &dyn Fn(usize) -> u32) -> Vec<Cell> {
         let mut cells: Vec<Cell> = columns.iter().map(|_| Cell::default()).collect();
         let (mut free, mut unsettled) = (Days::exactly(self.exceptions.policy.free_late_days), Vec::new());
-        for together in order.chunk_by(|one, other| one.0 == other.0) {
+        for together in self.by_deadline(columns) {
             let (mut used, earlier) = (Days::exactly(0), unsettled.join(", "));
-            for (_, n) in together {
-                let found = self.candidates(&columns[*n], free.most);
+            for n in &together {
+                let found = self.candidates(&columns[*n], free.most, late_days_max(*n));
                 let work = self.work(&columns[*n], &found);
-                let (mut cell, days) = self.cell(&columns[*n], &work, &found.versions, free, &earlier);
+                let (mut cell, days) = self.cell(&columns[*n], &work, &found, free, &earlier);
+                if let Work::Graded { latest, .. } = work {
+                    cell.commit = latest.counted_commit();
+                }
+                cell.caveats = found.caveats;
                 cell.remarks.extend(found.notes.into_iter().map(|note| (Some(Problem::Review), note)));
                 (cell.choices, cell.needed_commits) = (found.choices, found.needed_commits);
                 if let Some(row) = self.exceptions.overrides.get(&(self.student, &*columns[*n].part)) {
@@ -151,39 +184,44 @@ impl StudentContext<'_> {
         names.map(|name| self.exceptions.schedule(self.student, &column.part, name))
     }
 
-    /// Returns the minute of the class's deadline for `work`.
-    fn due(&self, column: &Column, work: &Work<'_>) -> Option<i64> {
+    /// Returns the minute of the class's deadline for the student's work on `column`.
+    fn due(&self, column: &Column) -> Option<i64> {
         let minute = |schedule: &Schedule<'_>| Some(schedule.deadline?.due.minutes());
-        match work {
-            Work::Graded { dated, .. } => minute(&dated.schedule),
-            Work::Unknown(_) | Work::Missing => self.schedules(column).filter_map(|own| minute(&own)).min(),
+        if column.targets.len() > 1
+            && let Work::Graded { dated, .. } = self.work(column, &self.candidates(column, 0, u32::MAX))
+        {
+            return minute(&dated.schedule);
         }
+        self.schedules(column).filter_map(|own| minute(&own)).min()
     }
 
     /// Returns the candidates for `column` of a student who has at most `free_days` free late days left.
-    fn candidates(&self, column: &Column, free_days: u32) -> Candidates<'_> {
+    fn candidates(&self, column: &Column, free_days: u32, late_days_max: u32) -> Candidates<'_> {
         let (mut found, part) = (Candidates::default(), &*column.part);
         for target in column.targets.iter().copied() {
             let Target { name, submissions, .. } = self.targets[target];
-            let (own, schedule) = (submissions.shared_with(self.student), || {
-                self.exceptions.schedule(self.student, part, name)
-            });
-            let (mut eligible, mut doubt) = (BTreeSet::new(), None);
-            for (index, attempt) in own.into_iter().map(|index| (index, &submissions.attempts[index])) {
-                let Some(timeline) = attempt.timeline else {
-                    eligible.extend(attempt.repository().is_none().then_some(index));
-                    continue;
-                };
-                let schedule = &schedule();
-                let selection =
-                    Selector { submissions, repository: attempt, timeline, part, schedule, free_days }
-                        .select();
-                eligible.extend(selection.counted);
-                doubt = doubt.or(selection.doubt);
-                found.notes.extend(selection.notes);
-                found.needed_commits.extend(selection.needed.into_iter().map(|commit| (target, commit)));
+            let (student, course) = (self.student, self.course);
+            let schedule = || self.exceptions.schedule(student, part, name);
+            let Outcome { repositories, selection, caveats } = Selector {
+                submissions,
+                student,
+                part,
+                course,
+                schedule: &schedule(),
+                free_days,
+                late_days_max,
             }
-            let choice = match doubt {
+            .choose();
+            let mut eligible = submissions.shared_with(student);
+            eligible.retain(|n| !submissions.attempts[*n].is_collected());
+            eligible.extend(selection.counted.map(|counted| counted.index));
+            found.notes.extend(selection.notes);
+            found.caveats.extend(caveats);
+            for n in &repositories {
+                found.collected.entry(target).or_default().extend(submissions.graphs[n].timeline.collected());
+            }
+            found.needed_commits.extend(selection.needed.into_iter().map(|commit| (target, commit)));
+            let choice = match selection.doubt {
                 Some(doubt) => {
                     // Another commit may count, so the late days are unknown too.
                     eligible.clear();
@@ -201,6 +239,7 @@ impl StudentContext<'_> {
                     late_days: schedule.late_days(attempt),
                     schedule,
                     is_chosen: choice.counted_submissions.iter().flatten().any(|n| *n == index),
+                    commit: selection.counted.filter(|counted| counted.index == index),
                 });
             }
             found.choices.push((target, choice));
@@ -257,20 +296,21 @@ impl StudentContext<'_> {
         &self,
         column: &Column,
         work: &Work<'_>,
-        versions: &[Version<'_>],
+        found: &Candidates<'_>,
         free: Days,
         unsettled: &str,
     ) -> (Cell, Days) {
+        let versions = &found.versions;
         let (latest, dated, earned) = match work {
             Work::Unknown(remark) => {
                 let remarks = Vec::from_iter(remark.clone().map(|(problem, text)| (Some(problem), text)));
                 return (Cell { remarks, ..Cell::default() }, self.possible_days(column, versions));
             }
-            Work::Missing => return self.cell_without_submission(column, free),
+            Work::Missing => return self.cell_without_submission(column, found, free),
             Work::Graded { latest, dated, earned } => (*latest, *dated, *earned),
         };
         let mut cell = Cell { target: Some(latest.target), ..Cell::of(round(earned * column.weight)) };
-        if let Some(why) = self.why_unfinished(column, latest, earned, free) {
+        if let Some(why) = self.why_unfinished(column, found, latest, earned, free) {
             return (cell.emptied(why), Days::UNKNOWN);
         }
         if versions.iter().any(|other| other.is_chosen && other.earned != latest.earned) {
@@ -333,13 +373,14 @@ impl StudentContext<'_> {
     fn why_unfinished(
         &self,
         column: &Column,
+        found: &Candidates<'_>,
         version: &Version<'_>,
         earned: f64,
         free: Days,
     ) -> Option<String> {
         let is_clone = version.attempt.details.is_some_and(|details| details.is_clone);
         let is_untouched = self.targets[version.target].submissions.is_untouched(version.index, &column.part);
-        let (mut times, advice) = self.download_times(version.target);
+        let (mut times, advice) = self.download_times(found, version.target);
         if is_untouched || is_clone && earned == 0.0 {
             return version.schedule.why_still_open(free.most, &times, &advice);
         }
@@ -350,15 +391,10 @@ impl StudentContext<'_> {
 
     /// Returns the times up to which the downloads for the assignment `target` have all work of the student, and the
     /// advice for the case that they are too early.
-    fn download_times(&self, target: usize) -> (Vec<Time>, String) {
-        let Target { name, submissions, download_times } = self.targets[target];
-        let own = submissions.shared_with(self.student).into_iter();
-        let timelines =
-            own.filter_map(|n| submissions.attempts[n].timeline).filter(|timeline| !timeline.is_retired);
-        if let Some(oldest) =
-            timelines.map(|timeline| timeline.collected).min_by_key(|time| time.map(Time::seconds))
-        {
-            return (Vec::from_iter(oldest), "collect and grade again after that".to_owned());
+    fn download_times(&self, found: &Candidates<'_>, target: usize) -> (Vec<Time>, String) {
+        let Target { name, download_times, .. } = self.targets[target];
+        if let Some(collected) = found.collected.get(&target) {
+            return (collected.clone(), "collect and grade again after that".to_owned());
         }
         let advice = format!(
             "grade a download from after that, and add a row to {SUBMISSIONS} with the part {}, the download's name \
@@ -368,9 +404,9 @@ impl StudentContext<'_> {
         (download_times.to_vec(), advice)
     }
 
-    fn cell_without_submission(&self, column: &Column, free: Days) -> (Cell, Days) {
+    fn cell_without_submission(&self, column: &Column, found: &Candidates<'_>, free: Days) -> (Cell, Days) {
         let mut schedules =
-            self.schedules(column).zip(column.targets.iter().map(|n| self.download_times(*n)));
+            self.schedules(column).zip(column.targets.iter().map(|n| self.download_times(found, *n)));
         match schedules.find_map(|(own, (times, advice))| own.why_still_open(free.most, &times, &advice)) {
             Some(why) => {
                 (Cell { remarks: vec![(Some(Problem::Missing), why)], ..Cell::default() }, Days::UNKNOWN)
@@ -393,6 +429,14 @@ impl StudentContext<'_> {
 }
 
 impl Version<'_> {
+    fn counted_commit(&self) -> Option<CountedCommit> {
+        let Counted { node, late_days, .. } = self.commit?;
+        let branch = node.branch.map_or("the default branch".to_owned(), |name| format!("the branch {name}"));
+        let time = self.schedule.local(self.attempt.time?);
+        let description = format!("commit {} of {branch}, from {time}", node.commit.short_id());
+        Some(CountedCommit { name: self.attempt.name.to_owned(), description, late_days })
+    }
+
     /// Returns the highest percentage of the part's weight that this version may give with `free` days left.
     fn best_percent(&self, free: u32) -> f64 {
         self.earned.unwrap_or(1.0)
@@ -448,6 +492,7 @@ impl Cell {
         };
         let warning = format!("the override of {points} is more than the part's weight of {weight}");
         self.remarks = Vec::from_iter((points > weight).then_some((Some(Problem::Review), warning)));
+        self.caveats.clear();
         (self.penalty, self.final_points) = (None, Some(points));
         (self.is_overridden, self.is_excused) = (true, row.points == Points::Excused);
         self.adjustment = Some(format!("{verb} by the instructor: {}", row.reason));

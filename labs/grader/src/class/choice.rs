@@ -1,13 +1,15 @@
 //! Chooses the submission that counts for each student in one assignment, or finds why that is not possible.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use anyhow::Context;
 
 use super::attempts::{Attempt, latest};
 use super::download_times::key;
+use super::memberships::Memberships;
 use super::owners::{Assignment, Owners};
 use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS};
+use crate::download::graph::Graph;
 use crate::formats::result::{Report, Status};
 use crate::gradebook::{Grade, Gradebook, Standing};
 use crate::intake::UNUSED_CODE;
@@ -25,6 +27,11 @@ pub struct Submissions<'a> {
     /// The result of each submission.
     pub entries: Vec<Entry>,
     pub assignment: Assignment,
+    /// The commits of each collected repository, by the index of its submission.
+    pub graphs: HashMap<usize, Graph<'a>>,
+    pub memberships: Memberships<'a>,
+    /// The students for whom `submissions.csv` chooses a commit, by the commit's name.
+    chosen_commits: HashMap<&'a str, Vec<usize>>,
     /// The students with the teams that they had for this assignment.
     students: Vec<Student>,
     /// Each student's own submissions.
@@ -66,13 +73,16 @@ impl<'a> Submissions<'a> {
         students: Vec<Student>,
         policy: &Policy,
     ) -> Self {
+        let mut chosen_commits = HashMap::new();
         // A commit belongs to the students of its repository, which also has the problems in matching them.
         for (n, name) in
             attempts.iter().enumerate().filter_map(|(n, attempt)| Some((n, attempt.repository()?)))
         {
             let repository = attempts.binary_search_by_key(&name, |attempt| attempt.name);
             let students = repository.map(|m| assignment.owners[m].students.clone()).unwrap_or_default();
-            assignment.owners[n] = Owners { students, ..Owners::default() };
+            let named =
+                std::mem::replace(&mut assignment.owners[n], Owners { students, ..Owners::default() });
+            chosen_commits.extend(attempts[n].correction.map(|_| (attempts[n].name, named.students)));
         }
         let target = attempts.first().map(|attempt| attempt.target);
         let ignored =
@@ -93,7 +103,11 @@ impl<'a> Submissions<'a> {
         }
         teams_with_code.remove("");
         let entries = attempts.iter().map(|attempt| entry(book, attempt)).collect();
+        let graphs = (0..).zip(&attempts).filter_map(|(n, attempt)| Some((n, Graph::new(attempt.timeline?))));
         Submissions {
+            graphs: graphs.collect(),
+            memberships: Memberships::new(&attempts, &assignment, policy),
+            chosen_commits,
             attempts,
             entries,
             assignment,
@@ -123,6 +137,11 @@ impl<'a> Submissions<'a> {
 
     pub fn is_ignored(&self, name: &str) -> bool {
         self.ignored.contains(name)
+    }
+
+    /// Returns whether the instructor has chosen the `commit` with this name for `student`.
+    pub fn is_chosen_for(&self, commit: &str, student: usize) -> bool {
+        self.chosen_commits.get(commit).is_some_and(|students| students.contains(&student))
     }
 
     /// Returns the students who get credit for the submission `n`, with their partners.
@@ -268,15 +287,9 @@ impl<'a> Submissions<'a> {
                 })
             };
             let matters = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
-            let is_counted = |student: &usize| {
-                choices
-                    .get(*student)
-                    .is_some_and(|choice| choice.counted_submissions.iter().flatten().any(|m| *m == n))
-            };
+            let is_counted = |choice: &Choice| choice.counted_submissions.iter().flatten().any(|m| *m == n);
             // The entry of a student whose points are unknown names the commit.
-            if attempt.record.has_code
-                && (attempt.repository().is_none() || self.team_of(n).iter().any(is_counted))
-            {
+            if attempt.record.has_code && (attempt.repository().is_none() || choices.iter().any(is_counted)) {
                 let entry = &self.entries[n];
                 let has_failed = |(problem, why): &(Problem, String)| {
                     *problem == Problem::NotGraded && !why.starts_with(OUTDATED)
@@ -309,12 +322,25 @@ impl<'a> Submissions<'a> {
         tests.peek().is_some() && tests.all(|test| test.status == Status::NotImplemented)
     }
 
+    /// Returns whether a test of `part` has reached an unwritten function in the submission `n`.
+    pub fn calls_unwritten_code(&self, n: usize, part: &str) -> bool {
+        let mut tests = self.entries[n].grade().into_iter().flat_map(|(_, report)| &report.tests);
+        tests.any(|test| test.part() == part && test.status == Status::NotImplemented)
+    }
+
+    /// Returns whether the submission `n` does not compile or is rejected.
+    pub fn has_run_no_tests(&self, n: usize) -> bool {
+        self.entries[n]
+            .grade()
+            .is_some_and(|(grade, _)| matches!(grade.status, Standing::Broken | Standing::Refused))
+    }
+
     /// Returns the fraction of the points of `part` that the submission `n` has earned, if it is known.
     pub fn earned_fraction(&self, n: usize, part: &str) -> Option<f64> {
-        let (grade, report) = self.entries[n].grade()?;
+        let (_, report) = self.entries[n].grade()?;
         match report.parts.iter().find(|points| points.part == part) {
             Some(points) => Some(f64::from(points.points) / f64::from(points.max.max(1))),
-            None => matches!(grade.status, Standing::Broken | Standing::Refused).then_some(0.0),
+            None => self.has_run_no_tests(n).then_some(0.0),
         }
     }
 }

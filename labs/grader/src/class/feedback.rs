@@ -44,6 +44,11 @@ pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<()> {
                     td { (cell.adjustment.as_deref().unwrap_or_default()) }
                 } }
             }
+            @for (column, cell) in cells() {
+                @if let Some(commit) = &cell.commit {
+                    p { (column.part) " was graded at " (commit.description) "." }
+                }
+            }
         };
         let is_final = !columns.is_empty() && cells().all(|(_, cell)| cell.final_points.is_some());
         let page = is_final

@@ -5,15 +5,15 @@
 //! compatible with earlier releases.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::download_times::DownloadVersion;
 use super::enrolment::{Enrolment, History};
+use super::timelines::Timelines;
 use crate::download::names::{shorten, split_copy_number};
-use crate::download::timeline::Timeline;
 use crate::download::worksheet::{Grant, Grants, Worksheet};
 use crate::download::{Details, Download, Origin, Platform, SUPERSEDED, Submission};
 use crate::formats::put;
@@ -27,8 +27,6 @@ use crate::time::Time;
 /// The name of `class.toml`, a file in the grader's output folder. The file stores the roster, the origin of
 /// each submission, and the version of the folder's format.
 pub const FILE: &str = VERSION_FILE;
-/// The folder with the [`Timeline`]s of each assignment. They are too long to be saved after each submission.
-const TIMELINES: &str = "commits";
 
 /// The contents of `class.toml`: the roster, and the origin of each graded submission.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -59,9 +57,9 @@ pub struct Ledger {
     pub(super) graded_tests: BTreeMap<String, TestVersion>,
     /// The tests that the course had at the last command, by assignment.
     pub(super) current_tests: BTreeMap<String, TestVersion>,
-    /// The collected repositories, by assignment and name.
+    /// The collected repositories. They are too long to be saved after each submission.
     #[serde(skip)]
-    timelines: BTreeMap<String, BTreeMap<String, Timeline>>,
+    pub(crate) timelines: Timelines,
     /// The extensions from Moodle's worksheets, by assignment.
     grants: BTreeMap<String, Grants>,
     /// Whether the roster was replaced after the file was read.
@@ -170,13 +168,11 @@ impl Ledger {
                 versions.entry(source.clone()).or_insert_with(|| vec![DownloadVersion::default()]);
             }
         }
-        for target in ledger.targets.keys() {
-            let file = timelines_file(out, target);
-            if file.exists() {
-                let timelines = serde_json::from_str(&labs::read_text(&file)?);
-                let damaged = || format!("cannot read {}: delete it and grade again", file.display());
-                ledger.timelines.insert(target.clone(), timelines.with_context(damaged)?);
-            }
+        for (target, Target { submissions, .. }) in &ledger.targets {
+            let students = |name: &str| {
+                submissions.get(name).map(|own| own.origin.submitters.clone()).unwrap_or_default()
+            };
+            ledger.timelines.load(out, target, students)?;
         }
         ledger.version = VERSION;
         Ok(ledger)
@@ -235,21 +231,6 @@ impl Ledger {
     /// Returns the time by which an earlier release has dated the download `source`.
     pub(super) fn estimated_download_time(&self, target: &str, source: &str) -> Option<Time> {
         self.downloads.get(target)?.get(source).copied()
-    }
-
-    pub(super) fn timeline(&self, target: &str, name: &str) -> Option<&Timeline> {
-        self.timelines.get(target)?.get(name)
-    }
-
-    /// Stores the timelines of the collected repositories in `download` for `target`, in the folder `out`.
-    pub(super) fn save_timelines(&mut self, out: &Path, target: &str, download: &Download) -> Result<()> {
-        if download.timelines.is_empty() {
-            return Ok(());
-        }
-        let timelines = self.timelines.entry(target.to_owned()).or_default();
-        timelines.extend(download.timelines.clone());
-        std::fs::create_dir_all(out.join(TIMELINES))?;
-        put(&timelines_file(out, target), &serde_json::to_string(timelines)?)
     }
 
     /// Records the points of the results in `book` that the changed files of `download` will replace.
@@ -468,10 +449,6 @@ impl Ledger {
     pub fn save(&self, out: &Path) -> Result<()> {
         put(&out.join(FILE), &toml::to_string(self)?)
     }
-}
-
-fn timelines_file(out: &Path, target: &str) -> PathBuf {
-    out.join(TIMELINES).join(format!("{}.json", target.replace(['/', '.'], "_")))
 }
 
 /// Returns whether `new` is in the place of `old`, and no time shows that it was submitted separately.

@@ -10,10 +10,14 @@
 //! | `attempts` | orders a student's submissions in time |
 //! | `owners` | assigns submissions to students |
 //! | `roster_change` | keeps those assignments when the roster is replaced |
-//! | `commits` | chooses the commit of a collected repository |
+//! | `timelines` | remembers what each collection of a class on git has seen |
+//! | `memberships` | finds the repositories that a student had for a part |
+//! | `candidates`, `commits` | find the commits of a repository that may count, and choose one |
+//! | `repositories` | decides between the repositories of rosters that disagree |
 //! | `choice` | chooses the submission that counts |
 //! | `schedule` | finds each student's deadlines, and counts late days |
 //! | `cells` | computes the raw points, the penalty and the result of each part |
+//! | `trades` | reports free late days that a commit has wasted |
 //! | [`scores`] | combines these steps |
 //! | `export` | formats the CSV files |
 //! | `feedback` | writes a page for each student |
@@ -22,6 +26,7 @@
 //! All of them follow one rule: a cell is either right, or empty with an entry under "Needs action".
 
 mod attempts;
+mod candidates;
 mod cells;
 mod choice;
 mod commits;
@@ -30,12 +35,16 @@ mod enrolment;
 mod export;
 mod feedback;
 pub mod ledger;
+mod memberships;
 mod owners;
 pub mod page;
 mod policy;
+mod repositories;
 mod roster_change;
 mod schedule;
 pub mod scores;
+mod timelines;
+mod trades;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -162,7 +171,7 @@ pub fn record_run(
     ledger.update_roster(roster);
     ledger.remember_replaced_points(target, &download, &book);
     ledger.begin(target, &download);
-    ledger.save_timelines(out, target, &download)?;
+    ledger.timelines.save(out, target, &download.timelines)?;
     // If the run is interrupted, a result for other files of the same name must not count.
     for (submission, _) in download.with_code() {
         ledger.finish(&submission.name, &download.source, Err(INTERRUPTED.to_owned()));

@@ -18,6 +18,8 @@ use crate::roster::{Student, TEAM_MAX};
 pub struct Owners {
     /// The students who get credit for the submission, as indices into the roster.
     pub students: Vec<usize>,
+    /// The students whom each submitter stands for. Empty if the instructor has named the students.
+    pub by_submitter: Vec<Vec<usize>>,
     /// One message for each submitter who could not be identified.
     pub problems: Vec<String>,
     /// The students whom an ambiguous submitter may stand for.
@@ -149,7 +151,13 @@ fn find_owners(attempt: &Attempt<'_>, matches: Vec<Match>, history: &History, po
                 }
             }
         }
+        owners.by_submitter.push(found.students.clone());
         owners.students = union(owners.students, found.students);
+        // A former student of a repository may be a row that has since been corrected.
+        let latest = attempt.timeline.and_then(|timeline| timeline.latest());
+        if latest.is_some_and(|latest| latest.members.iter().all(|member| member.student != *by)) {
+            continue;
+        }
         owners.candidates.extend(found.candidates);
         owners.problems.extend(found.problem);
         owners.notes.extend(found.note);
@@ -203,7 +211,7 @@ pub fn match_by_submitters(
                     students.len() - 1
                 }));
             }
-            owners
+            Owners { by_submitter: owners.students.iter().map(|n| vec![*n]).collect(), ..owners }
         };
         owners.push(attempts.iter().map(of).collect());
     }

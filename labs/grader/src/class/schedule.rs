@@ -118,6 +118,18 @@ impl Schedule<'_> {
         earlier.all(|row| time.is_past(row.due, 1, self.policy.zone.as_ref()))
     }
 
+    /// Returns whether `time` is after the deadline of a part that is due after this one.
+    pub fn is_after_later_deadline(&self, time: Time) -> bool {
+        let own = self.deadline.map_or(i64::MAX, |row| row.due.minutes());
+        let mut later = self.policy.deadlines.iter().filter(|row| row.due.minutes() > own);
+        later.any(|row| time.is_past(row.due, 0, self.policy.zone.as_ref()))
+    }
+
+    /// Returns the number of minutes from the deadline of the whole class to `time`, if there is a deadline.
+    pub fn minutes_after_deadline(&self, time: Time) -> Option<i64> {
+        Some(time.minutes() - self.deadline?.due.minutes())
+    }
+
     /// Returns the percentage of the points that `days` late days cost if `free` days are left.
     pub fn penalty_percent(&self, days: u32, free: u32) -> f64 {
         (f64::from(days.saturating_sub(free)) * self.percent_per_day()).min(100.0)

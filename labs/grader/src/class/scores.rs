@@ -1,6 +1,6 @@
 //! Computes the gradebook of a class from its results and the instructor's policy.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use anyhow::Result;
 use labs::config::CourseConfig;
@@ -124,8 +124,11 @@ impl Class {
                 submissions,
                 download_times: &times[n],
             });
-            let context = StudentContext { student, exceptions: &exceptions, targets: targets.collect() };
-            let cells = context.cells(&columns).into_iter().zip(&columns);
+            let context =
+                StudentContext { student, course, exceptions: &exceptions, targets: targets.collect() };
+            let mut cells = context.cells(&columns, &|_| u32::MAX);
+            context.report_trades(&columns, &mut cells);
+            let cells = cells.into_iter().zip(&columns);
             cells.filter(|(_, column)| !column.targets.is_empty()).map(|(cell, _)| cell).collect()
         };
         let mut cells: Vec<Vec<Cell>> = (0..students.len()).map(cells_of).collect();
@@ -157,6 +160,7 @@ impl Class {
             class.add_sheet(sheet, choices);
         }
         class.explain_cells();
+        class.report_caveats();
         Ok(class)
     }
 
@@ -202,6 +206,26 @@ impl Class {
             }
         }
         self.scores.targets.push(sheet);
+    }
+
+    /// Adds one entry for each caveat of each part.
+    fn report_caveats(&mut self) {
+        for (n, column) in self.columns.iter().enumerate() {
+            let mut students = BTreeMap::<_, Vec<String>>::new();
+            for (row, cells) in self.scores.rows.iter().zip(&self.cells) {
+                for (caveat, names) in cells[n].caveats.iter().filter(|_| cells[n].final_points.is_some()) {
+                    let target = cells[n].target.unwrap_or(column.targets[0]);
+                    students
+                        .entry((target, *caveat))
+                        .or_default()
+                        .push(format!("{} ({names})", row.student.title()));
+                }
+            }
+            for ((target, caveat), students) in students {
+                let entry = review(&format!("part {}", column.part), caveat.entry(&students.join("; ")));
+                self.scores.targets[target].actions.push(entry);
+            }
+        }
     }
 
     /// Adds the remarks and actions that concern single cells.
@@ -318,7 +342,9 @@ fn assign_owners<'a>(
         let students = former.clone().unwrap_or_else(|| roster.students.clone());
         let assignment = owners::match_by_roster(&students, &history, &attempts, policy)?;
         let is_same = |now: Assignment| now == assignment;
+        // The collections say who had a repository.
         if former.is_some()
+            && !attempts.iter().all(Attempt::is_collected)
             && !owners::match_by_roster(&roster.students, &history, &attempts, policy).is_ok_and(is_same)
         {
             let what = "this assignment keeps the teams of the roster that it was graded with: to change \

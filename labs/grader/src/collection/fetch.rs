@@ -3,22 +3,29 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use labs::report::text::{count, say};
 
 use super::mirror::Mirror;
 use super::record::{self, Record};
+use super::remote::{Remote, identity};
 use crate::download::Submitter;
+use crate::download::timeline::{Member, Sighting};
 use crate::formats::result::cut;
 use crate::gradebook::plain;
 use crate::roster::{Roster, Student};
 use crate::table::words;
+use crate::time::Time;
 
 /// The number of repositories that are fetched at a time.
 const JOBS: usize = 8;
 /// The maximum length of git's error message in a record, in characters.
-const ERROR_CHARS_MAX: usize = 300;
+const ERROR_CHARS_MAX: usize = 400;
+/// The interval at which a repository is named while it is being fetched.
+const SLOW: Duration = Duration::from_secs(15);
 
 /// Fetches the repository of each student in the CSV file `roster` into `folder`. A student's address is in the
 /// roster's column `repository`, or else follows from `pattern`, in which `{login}`, `{github}`, `{id}` and `{team}`
@@ -37,9 +44,12 @@ pub fn collect(roster: &Path, pattern: Option<&str>, folder: &Path) -> Result<u8
          as in REPOSITORY='git@github.com:my-course/tinykv-{{login}}.git'",
         roster.display()
     );
-    record::create_folder(folder)?;
-    let mut records = record::read_all(folder)?;
-    update_records(&mut records, &students, &addresses);
+    let (mut records, remote) = (record::open_for_writing(folder)?, Remote::new(folder));
+    // A collection is identified by its second.
+    if record::last_collection(&records).is_some_and(|last| last.seconds() == Time::now().seconds()) {
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    let members = update_records(&mut records, &students, &addresses);
     for (name, record) in records.iter().filter(|(_, record)| record.is_retired) {
         record.save(folder, name)?;
     }
@@ -47,7 +57,10 @@ pub fn collect(roster: &Path, pattern: Option<&str>, folder: &Path) -> Result<u8
     let (all, done) = (records.len(), AtomicU64::new(0));
     let progress = progress::Progress::new("collecting", all as u64);
     let failed = labs::parallel::map(records.into_iter(), JOBS, |(name, mut record)| {
-        let outcome = fetch(&Mirror::of(folder, &name), &mut record);
+        let report = |text: &str| progress.suspend(|| say(format!("{name}: {}", plain(text))));
+        let mirror = Mirror::of(folder, &name);
+        let outcome =
+            report_if_slow(&report, || fetch(&mirror, &remote, &mut record, &members[&name], &report));
         record.save(folder, &name)?;
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
         progress.update(done, "");
@@ -85,70 +98,125 @@ fn fill_in(pattern: &str, student: &Student) -> Result<String> {
     Ok(address)
 }
 
-/// Gives each address of the roster a record with its students, and retires the other records.
-fn update_records(records: &mut BTreeMap<String, Record>, students: &[Student], addresses: &[String]) {
+/// Gives each address of the roster a record, and retires the other records. Returns the students of each record.
+fn update_records(
+    records: &mut BTreeMap<String, Record>,
+    students: &[Student],
+    addresses: &[String],
+) -> BTreeMap<String, Vec<Member>> {
     let are_team = |one: usize, other: usize| {
         let team = &students[one].team;
         one == other
             || students[one].partners.contains(&other)
             || !team.is_empty() && *team == students[other].team
     };
-    let mut by_address = BTreeMap::<&str, Vec<usize>>::new();
-    addresses.iter().enumerate().for_each(|(n, address)| by_address.entry(address).or_default().push(n));
-    // A student without an address gets a record with an error, unless a teammate has one.
-    let is_alone = |n: &usize| !(0..students.len()).any(|m| are_team(*n, m) && !addresses[m].is_empty());
-    let alone = by_address.remove("").into_iter().flatten().filter(is_alone).map(|n| ("", vec![n]));
-    let groups = Vec::from_iter(by_address.into_iter().chain(alone));
-    records.values_mut().for_each(|record| record.is_retired = true);
-    for (address, members) in groups {
-        let is_known = |record: &Record| record.address == address && !record.collections.is_empty();
-        let known = records.iter().find(|(_, record)| is_known(record)).map(|(name, _)| name.clone());
-        let name = known.unwrap_or_else(|| unused_name(records, &students[members[0]], members.len() > 1));
-        let record = records.entry(name).or_default();
-        (record.address, record.is_retired) = (address.to_owned(), false);
-        record.has_unrelated_students = !members.iter().all(|n| are_team(members[0], *n));
-        record.students = members.iter().map(|n| submitter(&students[*n])).collect();
+    // A student without an address joins a teammate who has one, or else gets a record with an error.
+    let mut groups = BTreeMap::<_, (usize, Vec<usize>)>::new();
+    for n in 0..students.len() {
+        let owner =
+            [n].into_iter().chain(0..students.len()).find(|m| are_team(n, *m) && !addresses[*m].is_empty());
+        let key = owner.map(|owner| identity(&addresses[owner])).ok_or(n);
+        groups.entry(key).or_insert((owner.unwrap_or(n), Vec::new())).1.push(n);
     }
+    records.values_mut().for_each(|record| record.is_retired = true);
+    let known: BTreeMap<_, _> =
+        records.iter().map(|(name, record)| (identity(&record.address), name.clone())).collect();
+    let mut groups = Vec::from_iter(
+        groups.into_iter().map(|(key, group)| (key.ok().and_then(|key| known.get(&key)), group)),
+    );
+    // Known repositories come first, so that a new one does not take their records.
+    groups.sort_by_key(|(name, _)| name.is_none());
+    let mut members = BTreeMap::new();
+    for (name, (owner, group)) in &groups {
+        let is_shared = group.iter().filter(|n| !addresses[**n].is_empty()).count() > 1;
+        let name = name.cloned().unwrap_or_else(|| unused_name(records, &students[*owner], is_shared));
+        let record = records.entry(name.clone()).or_default();
+        (record.address, record.is_retired) = (addresses[*owner].clone(), false);
+        let is_unrelated = !group.iter().all(|n| are_team(*owner, *n));
+        let member = |n: &usize| Member {
+            lacks_address: n != owner && addresses[*n].is_empty(),
+            is_unrelated,
+            ..member(students, *n)
+        };
+        members.insert(name, group.iter().map(member).collect());
+    }
+    members
 }
 
-/// Returns a name for a new repository of `student`, which is safe as a file name. A record that has collected
-/// nothing may be replaced.
+/// Returns a name for a new repository of `student`, which is safe as a file name. The student's record of an address
+/// that has never worked is used again.
 fn unused_name(records: &BTreeMap<String, Record>, student: &Student, is_shared: bool) -> String {
+    let is_unused =
+        |old: &Record| old.is_retired && old.collections.is_empty() && old.has_had(&submitter(student));
     let texts =
         [if is_shared { &*student.team } else { "" }, &student.login, &student.github, student.title()];
     let mut name =
         texts.map(|text| words(text).join("-")).into_iter().find(|name| !name.is_empty()).unwrap_or_default();
     name.truncate(60);
-    let is_free = |name: &String| {
-        !name.is_empty()
-            && name != "collection"
-            && records.get(name).is_none_or(|record| record.is_retired && record.collections.is_empty())
-    };
+    let is_free =
+        |name: &String| !name.is_empty() && name != "collection" && records.get(name).is_none_or(is_unused);
     let numbered = (2..).map(|n| format!("{name}_{n}"));
     [name.clone()].into_iter().chain(numbered).find(is_free).unwrap_or_default()
 }
 
-fn submitter(student: &Student) -> Submitter {
+pub fn submitter(student: &Student) -> Submitter {
     let Student { name, id, login, email, github, .. } = student.clone();
     Submitter { name, id, login: if login.is_empty() { github } else { login }, email, label: String::new() }
 }
 
+/// Returns the student `n` with the team that the roster names.
+fn member(students: &[Student], n: usize) -> Member {
+    let student = &students[n];
+    let team = student.partners.iter().chain([&n]).filter(|_| !student.partners.is_empty());
+    let mut partners =
+        Vec::from_iter(team.map(|m| format!("{} ({})", students[*m].title(), students[*m].login)));
+    partners.sort();
+    Member {
+        student: submitter(student),
+        team: Some(student.team.to_lowercase()),
+        partners: partners.join("; "),
+        ..Member::default()
+    }
+}
+
+/// Calls `fetch`, and calls `report` at intervals until it returns.
+fn report_if_slow<T>(report: &(dyn Fn(&str) + Sync), fetch: impl FnOnce() -> T) -> T {
+    std::thread::scope(|scope| {
+        let (_running, finished) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            for n in (1..).take_while(|_| finished.recv_timeout(SLOW) == Err(RecvTimeoutError::Timeout)) {
+                report(&format!("still fetching after {} s", n * SLOW.as_secs()));
+            }
+        });
+        fetch()
+    })
+}
+
 /// Fetches the repository of `record` into `mirror`, adds the outcome to the record, and describes it.
-fn fetch(mirror: &Mirror, record: &mut Record) -> String {
-    let fetched = match record.address.as_str() {
-        "" => Err(anyhow::anyhow!("the roster gives no address")),
-        address => mirror.fetch(address, &record.collections),
+fn fetch(
+    mirror: &Mirror,
+    remote: &Remote,
+    record: &mut Record,
+    members: &[Member],
+    report: &dyn Fn(&str),
+) -> String {
+    let fetch = || {
+        ensure!(!record.address.is_empty(), "the roster gives no address");
+        let previous = record.collections.last().and_then(|sighting| sighting.head.as_deref());
+        let sighting = mirror.fetch(remote, &record.address, previous, report)?;
+        Ok((mirror.count_new(&sighting, &record.collections)?, sighting))
     };
-    let fetched = match fetched {
-        Ok(fetched) => fetched,
-        Err(error) => {
-            let error = record.error.insert(cut(&plain(&format!("{error:#}")), ERROR_CHARS_MAX));
-            return format!("cannot be fetched: {error}");
+    match fetch() {
+        Ok((new, sighting)) => {
+            let rewritten = if sighting.is_rewritten { ", in a rewritten history" } else { "" };
+            record.error = None;
+            record.collections.push(Sighting { members: members.to_vec(), ..sighting });
+            format!("{}{rewritten}", count(new, "new commit", "new commits"))
         }
-    };
-    let new = count(fetched.sighting.new_commits.len(), "new commit", "new commits");
-    let rewritten = if fetched.sighting.is_rewritten { ", in a rewritten history" } else { "" };
-    (record.error, record.other_branches) = (None, fetched.other_branches);
-    record.collections.push(fetched.sighting);
-    format!("{new}{rewritten}")
+        Err(error) => {
+            record.failures.push(Sighting { members: members.to_vec(), ..Sighting::at(Time::now()) });
+            let error = record.error.insert(cut(&plain(&format!("{error:#}")), ERROR_CHARS_MAX));
+            format!("cannot be fetched: {error}")
+        }
+    }
 }

@@ -2,31 +2,41 @@
 //!
 //! ```text
 //!   collection.toml   the version of the folder's format
-//!   jdoe.toml         the address and the students of one repository, and what each collection saw
+//!   jdoe.toml         the address of one repository, and the branches and students that each collection saw
 //!   jdoe.git/         its commits, including those that a rewritten history has dropped
 //! ```
 //!
 //! | file | what it does |
 //! |---|---|
 //! | `record` | the contents of `jdoe.toml` |
-//! | `mirror` | runs git |
+//! | `git`, `remote` | run git, locally and against a server |
+//! | `mirror` | fetches into `jdoe.git`, and exports its commits |
+//! | `commits` | finds the parts that each commit works on |
 //! | `fetch` | `make collect` |
 //!
 //! [`Collection`] offers `grade-all` the commits that the gradebook needs.
 
+mod commits;
 mod fetch;
+mod git;
 mod mirror;
 mod record;
+mod remote;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 
-use crate::class;
+use crate::class::{self, ledger::Ledger};
+use crate::download::graph::Graph;
+use crate::download::timeline::Timeline;
 use crate::download::{COLLECTION_FILE, Download};
+use crate::gradebook::{Gradebook, plain};
+use crate::roster::Roster;
+use commits::CommitReader;
 pub use fetch::collect;
 use mirror::Mirror;
 use record::Record;
@@ -36,6 +46,14 @@ pub struct Collection {
     folder: PathBuf,
     /// The record of each repository, by its name.
     records: BTreeMap<String, Record>,
+}
+
+/// A repository of the collection, with all that the gradebook knows about it.
+#[derive(Default)]
+struct Repository<'a> {
+    timeline: Timeline,
+    /// The name of the mirror that has each commit. Other commits were collected into another folder.
+    mirrors: BTreeMap<String, &'a str>,
 }
 
 impl Collection {
@@ -50,11 +68,31 @@ impl Collection {
         Ok(Some(Collection { records: record::read_all(folder)?, folder: folder.canonicalize()? }))
     }
 
+    /// Warns of each collected student whose address in the file `roster` has not been collected for that student.
+    ///
+    /// # Errors
+    /// The roster is invalid.
+    pub fn check_addresses(&self, roster: &Path) -> Result<()> {
+        let (Roster { students }, addresses) = Roster::read_with_addresses(roster)?;
+        for (student, address) in students.iter().zip(addresses).filter(|(_, address)| !address.is_empty()) {
+            let submitter = fetch::submitter(student);
+            let own = self.records.values().filter(|record| record.has_had(&submitter));
+            let known = Vec::from_iter(own.map(|record| remote::identity(&record.address)));
+            if !known.is_empty() && !known.contains(&remote::identity(&address)) {
+                let name = plain(student.title());
+                anstream::eprintln!(
+                    "grader: warning: the new address of {name} counts only after `make collect`"
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Calls `grade` with downloads of commits, until the gradebook in `out` has all that it needs for the
     /// assignment `target`, such as `project2aa`. `grade` must record its results in `out`.
     ///
     /// The first download only lists the repositories. The second has each student's last commit before the
-    /// deadline. The others have later commits, for the students who could still gain points with them.
+    /// deadline. The others have further candidates, for the students who could still gain points with them.
     ///
     /// # Errors
     /// `grade` fails, or one of the instructor's files in `out` is invalid.
@@ -66,8 +104,9 @@ impl Collection {
         mut grade: impl FnMut(&Download) -> Result<()>,
     ) -> Result<()> {
         let (mut offered, mut wanted) = (BTreeSet::new(), BTreeSet::new());
+        let repositories = self.repositories(out, target, course)?;
         loop {
-            grade(&self.download(&wanted)?)?;
+            grade(&self.download(&repositories, &wanted)?)?;
             offered.append(&mut wanted);
             wanted = &class::needed_commits(out, target, course, config)? - &offered;
             if wanted.is_empty() {
@@ -86,29 +125,68 @@ impl Collection {
         target: &str,
         (course, config): (&Course, &CourseConfig),
     ) -> Result<Download> {
-        self.download(&class::needed_commits(out, target, course, config)?)
+        self.download(
+            &self.repositories(out, target, course)?,
+            &class::needed_commits(out, target, course, config)?,
+        )
     }
 
-    /// Returns a download that lists all repositories, and has the files of the commits with the names `wanted`.
-    fn download(&self, wanted: &BTreeSet<String>) -> Result<Download> {
-        ensure!(
-            !self.records.is_empty(),
-            "{} has no repositories: run `make collect`",
-            self.folder.display()
-        );
+    /// Reads the repositories, and adds the evidence in the output folder `out`. Returns them by their names there.
+    fn repositories(
+        &self,
+        out: &Path,
+        target: &str,
+        course: &Course,
+    ) -> Result<BTreeMap<String, Repository<'_>>> {
+        let last = record::last_collection(&self.records)
+            .with_context(|| format!("{} has no repositories: run `make collect`", self.folder.display()))?;
+        let mut known = Ledger::open(out, &Gradebook::open(out)?)?.timelines;
+        let (mut reader, mut repositories) =
+            (CommitReader::new(course), BTreeMap::<_, Repository<'_>>::new());
+        let progress = progress::Progress::new("reading repositories", self.records.len() as u64);
+        for (stem, record) in &self.records {
+            progress.update(repositories.len() as u64, stem.clone());
+            let Record { address, collections, failures, error, .. } = record.clone();
+            let address = remote::identity(&address);
+            let mut timeline =
+                Timeline { address, collections, failures, error, graded: vec![last], ..Timeline::default() };
+            if timeline.latest().is_none() {
+                continue;
+            }
+            match reader.read(&Mirror::of(&self.folder, stem), &timeline.collections) {
+                Ok(commits) => timeline.commits = commits,
+                Err(error) => timeline.damage = Some(format!("{error:#}")),
+            }
+            let mirrors = Vec::from_iter(timeline.commits.iter().map(|commit| (commit.id.clone(), &**stem)));
+            let (name, timeline) = known.add(target, stem, timeline);
+            let repository = repositories.entry(name).or_default();
+            repository.timeline = timeline;
+            repository.mirrors.extend(mirrors);
+        }
+        Ok(repositories)
+    }
+
+    /// Returns a download that lists all `repositories`, and has the files of the commits with the names `wanted`.
+    fn download(
+        &self,
+        repositories: &BTreeMap<String, Repository<'_>>,
+        wanted: &BTreeSet<String>,
+    ) -> Result<Download> {
         let mut download = Download::of_repositories(&self.folder);
         let folder = download.temporary_folder()?;
         let progress = progress::Progress::new("reading commits", wanted.len() as u64);
-        for (name, record) in &self.records {
-            let (timeline, mirror) = (record.timeline(name), Mirror::of(&self.folder, name));
-            let commits = BTreeMap::from_iter(timeline.commits.iter().map(|commit| (&commit.name, commit)));
-            for commit in commits.into_values().filter(|commit| wanted.contains(&commit.name)) {
-                progress.update(download.with_code().count() as u64, commit.name.clone());
-                let file = folder.join(format!("{}.tar", commit.name));
-                let exported = mirror.export(&commit.id, &file).context("cannot read the commit");
-                download.add_commit(name, &record.students, commit, file, exported.err());
+        for (name, Repository { timeline, mirrors }) in repositories {
+            let students = timeline.students();
+            for node in Graph::new(timeline).nodes {
+                let (id, commit) = (&node.commit.id, node.commit.name(name));
+                let Some(mirror) = mirrors.get(id).filter(|_| wanted.contains(&commit)) else { continue };
+                let file = folder.join(format!("{commit}.tar"));
+                progress.update(download.with_code().count() as u64, commit);
+                let exported =
+                    Mirror::of(&self.folder, mirror).export(id, &file).context("cannot read the commit");
+                download.add_commit(name, &students, &node, file, exported.err());
             }
-            download.add_repository(name, &record.students, timeline);
+            download.add_repository(name, &students, timeline.clone());
         }
         Ok(download)
     }

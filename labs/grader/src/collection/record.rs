@@ -1,4 +1,4 @@
-//! The record of one repository: its address, its students, and the commits that each collection saw.
+//! The record of one repository: its address, and the branches and students that each collection saw.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,13 +6,14 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::download::timeline::{Commit, Timeline};
+use super::mirror::Mirror;
+use crate::download::timeline::{Member, Sighting};
 use crate::download::{COLLECTION_FILE, Submitter};
 use crate::formats::put;
 use crate::time::Time;
 
 /// The newest version of the folder's format that this grader can read.
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 
 /// The contents of [`COLLECTION_FILE`].
 #[derive(Serialize, Deserialize)]
@@ -25,29 +26,20 @@ struct Header {
 #[serde(default)]
 pub struct Record {
     pub address: String,
-    /// Whether the roster no longer has this address. The collected commits still count.
+    /// Whether the roster of the last collection lacked this address.
     pub is_retired: bool,
-    /// Whether the students share the repository, although the roster does not make them a team.
-    pub has_unrelated_students: bool,
     /// The reason why the last collection failed, if it did.
     pub error: Option<String>,
-    /// The branches with commits that the default branch lacks.
-    pub other_branches: Vec<String>,
-    pub students: Vec<Submitter>,
     /// The successful collections, oldest first.
     pub collections: Vec<Sighting>,
-}
-
-/// What one collection saw on the default branch.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Sighting {
-    pub time: Time,
-    /// The newest commit, or `None` if the repository was empty.
-    pub head: Option<String>,
-    /// Whether the head of the previous collection is no longer in the history.
-    pub is_rewritten: bool,
-    /// The commits that no earlier collection saw, oldest first, each with the date that it claims.
-    pub new_commits: Vec<(String, Time)>,
+    /// The failed collections, oldest first.
+    pub failures: Vec<Sighting>,
+    /// In format 1, the students of the last collection.
+    #[serde(skip_serializing)]
+    students: Vec<Submitter>,
+    /// In format 1, whether `students` are not one team.
+    #[serde(skip_serializing)]
+    has_unrelated_students: bool,
 }
 
 impl Record {
@@ -56,53 +48,54 @@ impl Record {
         put(&folder.join(format!("{name}.toml")), &toml::to_string(self)?)
     }
 
-    /// Returns the commits of the repository `name`, with the evidence about their times.
-    pub fn timeline(&self, name: &str) -> Timeline {
-        let mut timeline = Timeline {
-            error: self.error.clone(),
-            is_retired: self.is_retired,
-            has_unrelated_students: self.has_unrelated_students,
-            other_branches: self.other_branches.clone(),
-            ..Timeline::default()
-        };
-        let mut newest: Option<Time> = None;
-        for Sighting { time: seen, is_rewritten, new_commits, .. } in &self.collections {
-            if *is_rewritten {
-                timeline.rewritten.push(*seen);
-                newest = None;
-            }
-            for (id, date) in new_commits {
-                // A clock that is ahead does not make a commit later than the collection that saw it.
-                let time = std::cmp::min_by_key(*date, *seen, |time| time.seconds());
-                let is_later = |other: &Time| other.seconds() > time.seconds();
-                timeline.commits.push(Commit {
-                    name: format!("{name}@{}", &id[..id.floor_char_boundary(10)]),
-                    id: id.clone(),
-                    time,
-                    seen: *seen,
-                    missed: timeline.collected.filter(is_later),
-                    later_ancestor: newest.filter(is_later),
-                });
-                newest = newest.filter(is_later).or(Some(time));
-            }
-            timeline.collected = Some(*seen);
+    /// Returns whether the roster of any collection has given the repository to `student`.
+    pub fn has_had(&self, student: &Submitter) -> bool {
+        self.collections
+            .iter()
+            .chain(&self.failures)
+            .flat_map(|own| &own.members)
+            .any(|own| own.student == *student)
+    }
+
+    /// Completes a record of format 1, which kept the students and the branches only of the last collection. `last`
+    /// is the time of that collection.
+    fn upgrade(&mut self, mirror: &Mirror, last: Time) {
+        if let Some(latest) = self.collections.last_mut() {
+            // Reading the commits reports a damaged mirror.
+            latest.branches = mirror.branches().unwrap_or_default();
         }
-        timeline
+        self.error.take_if(|_| self.is_retired);
+        self.failures.extend(self.error.is_some().then(|| Sighting::at(last)));
+        if let Some(latest) = self.failures.last_mut().or(self.collections.last_mut()) {
+            latest.members = Member::without_teams(&self.students, self.has_unrelated_students);
+        }
     }
 }
 
-/// Makes `folder` a collection, unless it is one.
-pub fn create_folder(folder: &Path) -> Result<()> {
-    if folder.join(COLLECTION_FILE).exists() {
-        return Ok(());
-    }
+/// Returns the time at which any of `records` was last collected, with or without success.
+pub fn last_collection(records: &BTreeMap<String, Record>) -> Option<Time> {
+    let all = records.values().flat_map(|record| record.collections.iter().chain(&record.failures));
+    all.map(|sighting| sighting.time).max_by_key(|time| time.seconds())
+}
+
+/// Makes `folder` a collection of the current format, and returns its records.
+pub fn open_for_writing(folder: &Path) -> Result<BTreeMap<String, Record>> {
     std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    let is_new = std::fs::read_dir(folder)?.next().is_none();
     ensure!(
-        std::fs::read_dir(folder)?.next().is_none(),
+        is_new || folder.join(COLLECTION_FILE).exists(),
         "{} holds other files: choose a new or empty folder, or one that `make collect` wrote",
         folder.display()
     );
-    put(&folder.join(COLLECTION_FILE), &toml::to_string(&Header { version: VERSION })?)
+    let records = if is_new { BTreeMap::new() } else { read_all(folder)? };
+    put(&folder.join(COLLECTION_FILE), &toml::to_string(&Header { version: VERSION })?)?;
+    for (name, record) in records.iter().filter(|(_, record)| !record.students.is_empty()) {
+        if let Some(latest) = record.collections.last().filter(|latest| !latest.branches.is_empty()) {
+            Mirror::of(folder, name).keep(latest)?;
+        }
+        record.save(folder, name)?;
+    }
+    Ok(records)
 }
 
 /// Reads the records of the collection in `folder`, by the names of their repositories.
@@ -127,6 +120,10 @@ pub fn read_all(folder: &Path) -> Result<BTreeMap<String, Record>> {
             name.to_owned(),
             toml::from_str(&labs::read_text(&file)?).with_context(|| damaged(&file))?,
         );
+    }
+    let last = last_collection(&records).or(Time::of_file(&file)).unwrap_or_else(Time::now);
+    for (name, record) in records.iter_mut().filter(|(_, record)| !record.students.is_empty()) {
+        record.upgrade(&Mirror::of(folder, name), last);
     }
     Ok(records)
 }

@@ -2,6 +2,7 @@
 
 mod content;
 mod gradescope;
+pub(crate) mod graph;
 mod group;
 mod layout;
 pub(crate) mod names;

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use super::timeline::{Commit, Timeline};
+use super::graph::Node;
+use super::timeline::Timeline;
 use super::{Details, Download, Origin, Platform, Submission, Submitter};
 
 impl Download {
@@ -13,25 +14,25 @@ impl Download {
 
     /// Adds the repository `name` as a submission without files, which stands for its `timeline`.
     pub(crate) fn add_repository(&mut self, name: &str, students: &[Submitter], timeline: Timeline) {
-        let name = submission_name(name);
+        let name = name.to_owned();
         self.timelines.insert(name.clone(), timeline);
         self.add_collected(Submission::new(origin(students), name, None), Details::default());
     }
 
-    /// Adds a `commit` of the repository `name`. Its files are in the archive `file`, unless there is an `error`.
+    /// Adds the commit `node` of the repository `name`. Its files are in the archive `file`, unless there is an `error`.
     pub(crate) fn add_commit(
         &mut self,
         name: &str,
         students: &[Submitter],
-        commit: &Commit,
+        node: &Node<'_>,
         file: PathBuf,
         error: Option<anyhow::Error>,
     ) {
-        let submission = Submission::new(origin(students), commit.name.clone(), Some(file));
+        let submission = Submission::new(origin(students), node.commit.name(name), Some(file));
         let details = Details {
-            content: commit.id.clone(),
-            time: Some(commit.time),
-            repository: Some(submission_name(name)),
+            content: node.commit.id.clone(),
+            time: Some(node.time),
+            repository: Some(name.to_owned()),
             is_clone: true,
             ..Details::default()
         };
@@ -46,10 +47,6 @@ impl Download {
         self.details.insert(name.clone(), Details { name, sources, ..details });
         self.submissions.push(submission);
     }
-}
-
-fn submission_name(repository: &str) -> String {
-    format!("{repository}.git")
 }
 
 fn origin(students: &[Submitter]) -> Origin {

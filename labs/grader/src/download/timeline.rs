@@ -1,41 +1,165 @@
-//! The commits of a collected repository, with the evidence about when each was pushed.
+//! The evidence about a collected repository: its commits, when they were there, and whose repository it was.
+
+use std::collections::{BTreeMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::origin::Submitter;
 use crate::time::Time;
 
-/// The history of one repository's default branch over all collections.
+/// The history of one repository over all collections.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Timeline {
-    /// The commits in the order in which they were seen, parents first.
+    /// The address without its protocol and credentials. Empty if it is unknown.
+    pub address: String,
+    /// The commits of all branches, parents first.
     pub commits: Vec<Commit>,
-    /// The time of the last successful collection.
-    pub collected: Option<Time>,
+    /// The successful collections, oldest first.
+    pub collections: Vec<Sighting>,
+    /// The failed collections, oldest first. They have members, but no commits.
+    pub failures: Vec<Sighting>,
     /// The reason why the last collection failed, if it did.
     pub error: Option<String>,
-    /// The times of the collections that found the history rewritten.
-    pub rewritten: Vec<Time>,
-    /// The branches with commits that the default branch lacks.
-    pub other_branches: Vec<String>,
-    /// Whether the roster no longer has the repository's address.
-    pub is_retired: bool,
-    /// Whether the repository's students are not a team in the roster.
-    pub has_unrelated_students: bool,
+    /// The reason why the collected commits could not be read, if they could not.
+    pub damage: Option<String>,
+    /// For each run of `grade-all` on the assignment, the time of the last collection in its folder.
+    pub graded: Vec<Time>,
+    /// The branches whose commits are missing here, because release 0.5.0 did not read them.
+    pub unread_branches: Vec<String>,
 }
 
 /// One commit.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Commit {
-    /// The commit's name as a submission, such as `jdoe@1a2b3c4d5e`.
-    pub name: String,
     pub id: String,
-    /// The date that the commit claims, or `seen` if that is earlier.
+    pub parents: Vec<String>,
+    /// The date that the commit claims, in seconds since 1970.
+    pub date: i64,
+    /// A hash of the files that can affect a grade. Empty if there are none.
+    pub code: String,
+    /// The parts whose holes differ from the first parent's, each with the change in its number of unwritten holes.
+    pub edits: BTreeMap<String, i32>,
+}
+
+/// The state of a repository at one collection.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Sighting {
     pub time: Time,
-    /// The time of the first collection that had the commit.
-    pub seen: Time,
-    /// The time of the last collection that lacked the commit, if that is after `time`.
-    pub missed: Option<Time>,
-    /// The latest date of an ancestor, if that is after `time`.
-    pub later_ancestor: Option<Time>,
+    /// The last commit of the default branch, if there is one.
+    pub head: Option<String>,
+    /// Whether the default branch has lost the head of the previous collection.
+    pub is_rewritten: bool,
+    /// The last commit of each branch, by the branch's name.
+    #[serde(default)]
+    pub branches: BTreeMap<String, String>,
+    /// The students to whom the roster gave the repository. Empty if they were not recorded.
+    #[serde(default)]
+    pub members: Vec<Member>,
+}
+
+/// A student of a repository, as the roster of one collection described the student.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    pub student: Submitter,
+    /// The team's name in lowercase, which may be empty. Release 0.5.0 recorded none.
+    pub team: Option<String>,
+    /// A text that all partners have in common. Empty without partners.
+    pub partners: String,
+    /// Whether only a teammate has the repository's address.
+    pub lacks_address: bool,
+    /// Whether the repository's students are not one team.
+    pub is_unrelated: bool,
+}
+
+impl Member {
+    /// Converts the `students` that release 0.5.0 has recorded.
+    pub fn without_teams(students: &[Submitter], is_unrelated: bool) -> Vec<Member> {
+        students
+            .iter()
+            .cloned()
+            .map(|student| Member { student, is_unrelated, ..Member::default() })
+            .collect()
+    }
+}
+
+impl Sighting {
+    /// Returns a collection at `time` that has seen nothing.
+    pub fn at(time: Time) -> Sighting {
+        Sighting { time, head: None, is_rewritten: false, branches: BTreeMap::new(), members: Vec::new() }
+    }
+
+    /// Returns the last commit of each branch, starting with the default branch.
+    pub fn tips(&self) -> impl Iterator<Item = &String> {
+        self.head.iter().chain(self.branches.values())
+    }
+
+    /// Returns the name of a branch that ends at `commit`.
+    pub fn branch_at(&self, commit: &str) -> Option<&str> {
+        let names = self.branches.iter().filter(|(_, tip)| *tip == commit).map(|(name, _)| name.as_str());
+        names.min_by_key(|name| !["main", "master"].contains(name))
+    }
+}
+
+impl Commit {
+    /// Returns the commit's name as a submission, such as `jdoe@1a2b3c4d5e` in the `repository` `jdoe.git`.
+    pub fn name(&self, repository: &str) -> String {
+        format!("{}@{}", repository.trim_end_matches(".git"), self.short_id())
+    }
+
+    pub fn short_id(&self) -> &str {
+        &self.id[..self.id.floor_char_boundary(10)]
+    }
+}
+
+impl Timeline {
+    /// Returns the successful collections, and then the failed ones.
+    pub fn sightings(&self) -> impl Iterator<Item = &Sighting> {
+        self.collections.iter().chain(&self.failures)
+    }
+
+    /// Returns the last collection, which may have failed.
+    pub fn latest(&self) -> Option<&Sighting> {
+        self.sightings().max_by_key(|sighting| sighting.time.seconds())
+    }
+
+    /// Returns the time of the last successful collection.
+    pub fn collected(&self) -> Option<Time> {
+        self.collections.last().map(|sighting| sighting.time)
+    }
+
+    /// Returns all students who have ever had the repository.
+    pub fn students(&self) -> Vec<Submitter> {
+        let mut students = Vec::new();
+        for Member { student, .. } in self.sightings().flat_map(|sighting| &sighting.members) {
+            if !students.contains(student) {
+                students.push(student.clone());
+            }
+        }
+        students
+    }
+
+    /// Adds the commits and the collections of `other`, which describes the same repository.
+    pub fn merge(&mut self, other: &Timeline) {
+        let last = |timeline: &Timeline| timeline.latest().map(|sighting| sighting.time.seconds());
+        if last(other) > last(self) {
+            self.error.clone_from(&other.error);
+        }
+        let known: HashSet<String> = self.commits.iter().map(|commit| commit.id.clone()).collect();
+        self.commits.extend(other.commits.iter().filter(|commit| !known.contains(&commit.id)).cloned());
+        for (own, others) in
+            [(&mut self.collections, &other.collections), (&mut self.failures, &other.failures)]
+        {
+            for new in others {
+                match own.iter_mut().find(|old| old.time == new.time) {
+                    Some(old) if old.members.is_empty() => old.members.clone_from(&new.members),
+                    Some(_) => {}
+                    None => own.push(new.clone()),
+                }
+            }
+            own.sort_by_key(|sighting| sighting.time.seconds());
+        }
+    }
 }

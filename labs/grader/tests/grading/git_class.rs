@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use labs::stamp::{Open, Stamper};
 use labs::submission::handout;
 
 use crate::shell::Shell;
@@ -44,7 +45,7 @@ fn cells(shell: &Shell) -> String {
 /// Commits the tree of `student` with a date that is `hours` from now, and pushes it.
 fn push(shell: &Shell, student: &str, script: &str, hours: i64) {
     let date = format!("export GIT_COMMITTER_DATE=\"$(($(date +%s) + {hours} * 3600)) +0000\"");
-    shell.run(student, &format!("{date}; {script}; commit; git push -q ../server/{student}.git main"), "");
+    shell.run(student, &format!("{date}; {script}; commit; git push -q ../server/{student}.git HEAD"), "");
 }
 
 /// Creates and publishes a course with the guide's visible test and a hidden one.
@@ -160,4 +161,49 @@ fn of_the_platforms_only_gradescope_runs_hidden_tests() {
     let class =
         "staff grade-all PART=2aa SUBMISSIONS=$PLACE/class OUT=$PLACE/grades COURSE=$PLACE/course/grader";
     shell.refuse(".", class, "lacks the hidden tests");
+}
+
+#[test]
+fn finished_work_keeps_its_points_wherever_it_is() {
+    let shell = Shell::new();
+    if !can_grade("no class with branches was graded") {
+        return;
+    }
+    for (part, folder) in [("2aa", "template"), ("2ab", "solved")] {
+        Stamper::new(&root()).unwrap().stamp(&Open::From(part.into()), &shell.path(folder), false).unwrap();
+    }
+    let due = (jiff::Timestamp::now() - jiff::SignedDuration::from_hours(30)).strftime("%Y-%m-%d %H:%M:59Z");
+    write(&shell.path("grades/deadlines.csv"), &format!("part,due,penalty_per_day\n2aa,{due},10%"));
+    let students = ["ahead", "helper", "branch", "team"];
+    write(&shell.path("roster.csv"), &format!("login\n{}", students.join("\n")));
+    for student in students {
+        shell.run(
+            ".",
+            &format!("git init -q --bare -b main server/{student}.git; cp -R template {student}"),
+            "",
+        );
+        push(&shell, student, "git init -qb main", -100);
+    }
+    let solve = "cp ../solved/raft/src/*.rs raft/src";
+    ["ahead", "helper", "team"].iter().for_each(|student| push(&shell, student, solve, -50));
+    // These functions of 2ab call others that are unwritten.
+    push(
+        &shell,
+        "ahead",
+        "change raft/src/replication.rs '// 2ab: yours' '// 2ab: yours\nself.log.append(entries);'",
+        -40,
+    );
+    push(&shell, "helper", "add raft/src/replication.rs 'fn next_batch() { unwritten() }'", -40);
+    push(&shell, "branch", &format!("git checkout -qb elections; {solve}"), -50);
+    let pull = "git -c user.name=a -c user.email=a@example.invalid pull -q --no-rebase --no-commit ../server/team.git";
+    push(&shell, "team", &format!("git reset -q --hard HEAD~; add README.md names; commit; {pull}"), 0);
+    let commands = format!(
+        "export GIT_DEFAULT_HASH=sha256; staff collect {CLASS} REPOSITORY=\"$PLACE/server/{{login}}.git\"; \
+         staff grade-all PART=2aa {CLASS} OUT=$PLACE/grades"
+    );
+    // The four equal solutions are graded once.
+    let output = shell.run(".", &commands, "graded 4 submissions");
+    assert_eq!((cells(&shell).as_str(), output.contains("needs action")), ("90,90,90,90", false), "{output}");
+    assert!(output.contains(": 46/90"), "{output}");
+    assert!(shell.read("grades/feedback/project2aa/branch.html").contains("of the branch elections"));
 }

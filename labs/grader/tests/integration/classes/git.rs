@@ -37,7 +37,44 @@ impl Term {
 
     /// Adds a commit to the branch `main` of `student`. It is dated `seconds`, and earns `percent` of the points.
     pub fn push(&self, student: &str, seconds: i64, percent: u32) -> &Term {
-        self.push_files(student, "main", seconds, &[("raft/src/election.rs", &format!("// earns {percent}"))])
+        self.push_to(student, "main", seconds, percent)
+    }
+
+    /// Does what [`Term::push`] does, on `branch`.
+    pub fn push_to(&self, student: &str, branch: &str, seconds: i64, percent: u32) -> &Term {
+        self.push_files(student, branch, seconds, &[("raft/src/election.rs", &format!("// earns {percent}"))])
+    }
+
+    /// Creates or moves a `branch` of `student`, so that it ends at `commit`.
+    pub fn branch(&self, student: &str, branch: &str, commit: &str) -> &Term {
+        self.git(student, &["update-ref", &format!("refs/heads/{branch}"), commit], "");
+        self
+    }
+
+    /// Pushes a merge of two branches to `main`. It is dated `seconds`, and earns `percent` of the points.
+    pub fn merge(&self, student: &str, [first, second]: [&str; 2], seconds: i64, percent: u32) -> &Term {
+        let code = format!("// earns {percent}");
+        let script = format!(
+            "commit refs/heads/main\ncommitter a <a@x> {seconds} +0000\ndata 0\nfrom {first}^0\nmerge {second}^0\n\
+             M 644 inline raft/src/election.rs\ndata {}\n{code}\n",
+            code.len()
+        );
+        self.git(student, &["fast-import", "--quiet"], &script);
+        self
+    }
+
+    /// Replaces the roster. In its text, `@red` stands for the address of the repository `red`.
+    pub fn enrol(&self, roster: &str) -> &Term {
+        self.put("roster.csv", roster.replace('@', &self.path("server/").display().to_string()))
+    }
+
+    /// Exchanges the folder of the collected repositories with that of a second assistant.
+    pub fn switch_folders(&self) -> &Term {
+        for (from, to) in [("repos", "moving"), ("second", "repos"), ("moving", "second")] {
+            std::fs::create_dir_all(self.path(from)).unwrap();
+            std::fs::rename(self.path(from), self.path(to)).unwrap();
+        }
+        self
     }
 
     /// Adds a commit that is dated `seconds` and changes `files` to a `branch` of `student`.
@@ -62,9 +99,10 @@ impl Term {
         let records = std::fs::read_dir(self.path("repos")).unwrap().map(|entry| entry.unwrap().path());
         for file in records.filter(|file| file.is_file()) {
             let mut record: toml::Table = std::fs::read_to_string(&file).unwrap().parse().unwrap();
-            let has_failed = record.contains_key("error") || record.get("is_retired") == Some(&true.into());
-            let last = record.get_mut("collections").and_then(|all| all.as_array_mut()?.last_mut());
-            if let Some(last) = last.filter(|_| !has_failed) {
+            let list = if record.contains_key("error") { "failures" } else { "collections" };
+            let is_retired = record.get("is_retired") == Some(&true.into());
+            let last = record.get_mut(list).and_then(|all| all.as_array_mut()?.last_mut());
+            if let Some(last) = last.filter(|_| !is_retired) {
                 last["time"] = jiff::Timestamp::from_second(seconds).unwrap().to_string().into();
                 std::fs::write(file, record.to_string()).unwrap();
             }

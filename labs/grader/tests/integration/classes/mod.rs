@@ -1,7 +1,9 @@
 //! Tests for bulk downloads, rosters and gradebooks. None of them runs a compiler.
 
+mod candidates;
 mod changes;
 mod downloads;
+mod evidence;
 mod generated;
 mod git;
 mod gradebooks;
@@ -10,6 +12,7 @@ mod platforms;
 mod policies;
 mod repositories;
 mod rosters;
+mod servers;
 mod stub;
 mod terms;
 

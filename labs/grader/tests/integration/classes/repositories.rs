@@ -9,26 +9,26 @@ use crate::classes::stub::Term;
 const SOLVED: (&str, &str) = ("raft/src/election.rs", "// earns 100");
 
 /// Returns a term of the `students`, in which 2aa is due on the 6th. Each has the template since the 1st.
-fn class(students: &[&str], free_days: u32) -> Term {
+pub fn class(students: &[&str], free_days: u32) -> Term {
     let term = term(&format!("login\n{}", students.join("\n")), free_days);
     students.iter().for_each(|student| _ = term.push(student, noon(1), 0));
     term
 }
 
 /// Grades 2aa, and returns the cells.
-fn graded(term: &Term) -> String {
+pub fn graded(term: &Term) -> String {
     term.grade_commits("2aa");
     term.cells()
 }
 
 #[track_caller]
-fn assert_only_entry(term: &Term, text: &str) {
+pub fn assert_only_entry(term: &Term, text: &str) {
     let entries = term.entries();
     assert!(matches!(&entries[..], [only] if only.contains(text)), "{entries:#?}");
 }
 
-/// Returns the name of the last commit of `student` that is graded.
-fn commit_name(term: &Term, student: &str) -> String {
+/// Returns the name of the first commit that the entry for `student` names.
+pub fn commit_name(term: &Term, student: &str) -> String {
     let entry = term.entries().into_iter().find(|entry| entry.starts_with(student)).unwrap();
     entry.split(' ').find(|word| word.contains('@')).unwrap().to_owned()
 }
@@ -66,10 +66,11 @@ fn the_best_of_each_days_last_commit_counts() {
     term.push("ann", noon(7), 50).push("ann", noon(8), 100).push("ann", noon(11), 100);
     term.push("bo", noon(6), 90).push("bo", noon(10), 100);
     term.push("cy", noon(5), 100).push("cy", after(6) - 1, 70).collect(after(12));
-    assert_eq!((graded(&term), term.entries()), ("90, 90, 70".into(), vec![]));
+    assert_eq!(graded(&term), "90, 90, 70");
+    assert_only_entry(&term, "part 2aa: no collection was near the deadline");
     // The commit that now counts has never been graded.
     assert_eq!(term.put("out/extensions.csv", "student,part,days\nbo,2aa,4").cells(), "90, ?, 70");
-    assert_only_entry(&term, "run `grade-all` again");
+    term.says("run `grade-all` again");
     assert_eq!(graded(&term), "90, 100, 70");
 }
 
@@ -137,8 +138,7 @@ fn branches_and_empty_repositories_are_understood() {
     term.push_files("ann", "trunk", noon(5), &[SOLVED]);
     term.push("bo", noon(1), 0).push_files("bo", "solution", noon(5), &[SOLVED]);
     term.git("cy", &["rev-parse"], "");
-    assert_eq!((term.collect(after(6)), graded(&term)), (0, "100, ?, 0".into()));
-    term.says("its branch `solution` has other commits");
+    assert_eq!((term.collect(after(6)), graded(&term)), (0, "100, 100, 0".into()));
 }
 
 #[test]
@@ -147,10 +147,12 @@ fn a_shared_repository_counts_for_each_member_by_their_own_deadline() {
     let address = term.path("server/ann.git").display().to_string();
     term.put("roster.csv", format!("login,team,repository\nann,Red,{address}\nbo,Red,{address}"));
     term.put("out/extensions.csv", "student,part,days\nbo,2aa,2");
+    term.collect(after(6));
     term.push("ann", noon(8), 100).collect(after(8));
     assert_eq!((graded(&term), term.entries()), ("80, 100".into(), vec![]));
-    term.put("roster.csv", format!("login,repository\nann,{address}\nbo,{address}")).collect(after(9));
-    assert_eq!(graded(&term), "80, 100");
+    term.put("roster.csv", format!("login,repository\nann,{address}\nbo,{address}")).collect(after(20));
+    term.grade_commits("2ac");
+    assert_eq!(term.cells(), "80 100, 100 100");
     term.says("no team in the roster");
 }
 
@@ -191,7 +193,7 @@ fn mistakes_in_collecting_name_their_cause() {
         assert!(error.contains(cause), "{error}");
     }
     assert!(!folder.exists());
-    term.put("repos/collection.toml", "version = 2");
+    term.put("repos/collection.toml", "version = 3");
     let error = grader::collection::Collection::open(&folder).err().unwrap().to_string();
     assert!(error.contains("use a newer grader"), "{error}");
 }

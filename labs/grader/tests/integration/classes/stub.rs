@@ -205,15 +205,22 @@ fn grade(
     match intake::open(path, &RELEASES.first) {
         Ok((sources, notes)) => {
             let text = String::from_utf8_lossy(sources.get("raft/src/election.rs").unwrap_or_default());
-            let points = corrected(text.trim_start_matches("// earns ").parse().unwrap_or(0), corrections);
-            if text == TEMPLATE {
+            let stated = |start: &str| text.lines().find_map(|line| line.strip_prefix(start)?.parse().ok());
+            let points = |part: &str| {
+                corrected(
+                    stated(&format!("// {part} earns ")).or(stated("// earns ")).unwrap_or(0),
+                    corrections,
+                )
+            };
+            if text == TEMPLATE || text.contains("todo!()") {
                 let name = format!("{}::test", target.trim_start_matches("project"));
                 result["tests"] = json!([{ "name": name, "about": "", "handout": "", "status": "not-implemented",
                     "points": 0, "max": 100, "seeds": 0 }]);
             }
             let parts = COURSE.target(target).unwrap().1.into_iter();
-            result["parts"] =
-                parts.map(|part| json!({ "part": part.id, "points": points, "max": 100 })).collect();
+            result["parts"] = parts
+                .map(|part| json!({ "part": part.id, "points": points(&part.id), "max": 100 }))
+                .collect();
             result["notes"] = json!(notes);
         }
         Err(error) => {

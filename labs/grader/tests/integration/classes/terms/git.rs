@@ -62,6 +62,8 @@ struct Work {
     commits: Vec<(i64, u32)>,
     /// The number of `commits` that have been collected.
     collected: usize,
+    /// The number of `commits` at each rewriting of the history.
+    rewritten: Vec<usize>,
     has_backdated: bool,
 }
 
@@ -91,6 +93,7 @@ impl Run {
                 if matches!(step, Step::Rewrite { .. }) {
                     term.git(STUDENTS[student], &["update-ref", "-d", "refs/heads/main"], "");
                     work.commits.truncate(work.collected);
+                    work.rewritten.push(work.collected);
                 }
                 term.push(STUDENTS[student], now, points);
                 work.commits.push((self.hour, points));
@@ -134,7 +137,8 @@ impl Run {
             let late_days = |hour: i64| ((hour - DUE).div_euclid(24) + 1 - self.extensions[student]).max(0);
             let commits = &work.commits[..work.collected];
             let is_last_of_day = |n: &usize| {
-                commits.get(n + 1).is_none_or(|next| late_days(next.0) > late_days(commits[*n].0))
+                work.rewritten.contains(&(n + 1))
+                    || commits.get(n + 1).is_none_or(|next| late_days(next.0) > late_days(commits[*n].0))
             };
             let value = |(hour, points): (i64, u32)| {
                 i64::from(corrected(points, *corrections))

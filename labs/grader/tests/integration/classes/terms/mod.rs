@@ -3,6 +3,7 @@
 
 mod files;
 mod git;
+mod histories;
 mod model;
 
 use grader::report::{Action, Problem};

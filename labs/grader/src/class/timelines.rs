@@ -1,0 +1,153 @@
+//! Stores the evidence about collected repositories in the output folder. Evidence is only ever added.
+//!
+//! Each assignment has its own file, so that its cells change only when it is graded again.
+
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::download::Submitter;
+use crate::download::timeline::{Commit, Member, Sighting, Timeline};
+use crate::formats::put;
+use crate::time::Time;
+
+const FOLDER: &str = "repositories";
+/// The folder in which format 4 stored the default branches.
+const FORMAT_4_FOLDER: &str = "commits";
+
+/// The timelines by assignment, and by the name of the repository's submission. A repository has the same name in all
+/// assignments.
+#[derive(Debug, Default)]
+pub struct Timelines(BTreeMap<String, BTreeMap<String, Timeline>>);
+
+impl Timelines {
+    /// Reads the timelines of `target` from the output folder `out`. `students` returns the submitters of a repository.
+    pub fn load(
+        &mut self,
+        out: &Path,
+        target: &str,
+        students: impl Fn(&str) -> Vec<Submitter>,
+    ) -> Result<()> {
+        let mut timelines = read(&file(out, FOLDER, target))?;
+        if timelines.is_empty() {
+            let old: BTreeMap<String, DefaultBranch> = read(&file(out, FORMAT_4_FOLDER, target))?;
+            let last = old.values().filter_map(|branch| branch.collected).max_by_key(|time| time.seconds());
+            for (name, branch) in old {
+                let timeline = branch.upgrade(&students(&name), last.unwrap_or_else(Time::now));
+                timelines.insert(name, timeline);
+            }
+        }
+        self.0.insert(target.to_owned(), timelines);
+        Ok(())
+    }
+
+    pub fn get(&self, target: &str, name: &str) -> Option<&Timeline> {
+        self.0.get(target)?.get(name)
+    }
+
+    /// Adds `timeline` to the evidence for `target`, together with all stored evidence about the same repository.
+    /// Returns the name of the repository's submission, which is usually `stem.git`, and the completed timeline.
+    pub fn add(&mut self, target: &str, stem: &str, mut timeline: Timeline) -> (String, Timeline) {
+        let name = self.name_for(stem, &timeline);
+        self.0.values().filter_map(|all| all.get(&name)).for_each(|stored| timeline.merge(stored));
+        timeline.graded.extend(self.get(target, &name).into_iter().flat_map(|stored| &stored.graded));
+        timeline.graded.sort_by_key(|time| time.seconds());
+        timeline.graded.dedup();
+        self.0.entry(target.to_owned()).or_default().insert(name.clone(), timeline.clone());
+        (name, timeline)
+    }
+
+    fn name_for(&self, stem: &str, new: &Timeline) -> String {
+        let mut stored = self.0.values().flatten();
+        if let Some((name, _)) = stored.find(|(_, old)| !new.address.is_empty() && old.address == new.address)
+        {
+            return name.clone();
+        }
+        let students = new.students();
+        // Format 4 has no addresses, and an address that has never worked identifies nothing.
+        let is_same = |old: &Timeline| match old.collections.last() {
+            Some(last) => old.address.is_empty() && new.collections.iter().any(|own| own.time == last.time),
+            None => old.students().iter().all(|student| students.contains(student)),
+        };
+        let mut names = [format!("{stem}.git")].into_iter().chain((2..).map(|n| format!("{stem}_{n}.git")));
+        names.find(|name| self.0.values().filter_map(|all| all.get(name)).all(is_same)).unwrap_or_default()
+    }
+
+    /// Stores `timelines` for `target` in the output folder `out`. [`Timelines::add`] must have completed them.
+    pub fn save(&mut self, out: &Path, target: &str, timelines: &BTreeMap<String, Timeline>) -> Result<()> {
+        if timelines.is_empty() {
+            return Ok(());
+        }
+        let stored = self.0.entry(target.to_owned()).or_default();
+        stored.extend(timelines.clone());
+        std::fs::create_dir_all(out.join(FOLDER))?;
+        put(&file(out, FOLDER, target), &serde_json::to_string(stored)?)
+    }
+}
+
+fn file(out: &Path, folder: &str, target: &str) -> PathBuf {
+    out.join(folder).join(format!("{}.json", target.replace(['/', '.'], "_")))
+}
+
+fn read<T: DeserializeOwned>(file: &Path) -> Result<BTreeMap<String, T>> {
+    if !file.exists() {
+        return Ok(BTreeMap::new());
+    }
+    serde_json::from_str(&labs::read_text(file)?).with_context(|| {
+        format!("cannot read {}: restore it, or delete it and grade each collection again", file.display())
+    })
+}
+
+/// A repository in format 4.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct DefaultBranch {
+    /// The first parents, in the order in which they were seen.
+    commits: Vec<SeenCommit>,
+    collected: Option<Time>,
+    error: Option<String>,
+    rewritten: Vec<Time>,
+    other_branches: Vec<String>,
+    is_retired: bool,
+    has_unrelated_students: bool,
+}
+
+#[derive(Deserialize)]
+struct SeenCommit {
+    id: String,
+    time: Time,
+    seen: Time,
+    missed: Option<Time>,
+}
+
+impl DefaultBranch {
+    /// Returns the same evidence as a timeline. `last` is the time of the class's last collection.
+    fn upgrade(self, students: &[Submitter], last: Time) -> Timeline {
+        let times = self.commits.iter().flat_map(|commit| commit.missed.into_iter().chain([commit.seen]));
+        let mut times = Vec::from_iter(times.chain(self.collected));
+        times.sort_by_key(|time| time.seconds());
+        times.dedup();
+        let mut timeline =
+            Timeline { unread_branches: self.other_branches, graded: vec![last], ..Timeline::default() };
+        let (mut head, mut known) = (None, HashSet::new());
+        for time in times {
+            let is_rewritten = self.rewritten.contains(&time);
+            head.take_if(|_| is_rewritten);
+            for SeenCommit { id, time, .. } in self.commits.iter().filter(|commit| commit.seen == time) {
+                let (parents, date) = (Vec::from_iter(head.replace(id.clone())), time.unix_seconds());
+                let commit = Commit { id: id.clone(), parents, date, code: id.clone(), ..Commit::default() };
+                timeline.commits.extend(known.insert(id).then_some(commit));
+            }
+            timeline.collections.push(Sighting { head: head.clone(), is_rewritten, ..Sighting::at(time) });
+        }
+        timeline.error = self.error.filter(|_| !self.is_retired);
+        timeline.failures.extend(timeline.error.is_some().then(|| Sighting::at(last)));
+        if let Some(latest) = timeline.failures.last_mut().or(timeline.collections.last_mut()) {
+            latest.members = Member::without_teams(students, self.has_unrelated_students);
+        }
+        timeline
+    }
+}

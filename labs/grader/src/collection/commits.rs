@@ -1,0 +1,198 @@
+//! Reads the commits of a mirror, and finds the parts whose holes each of them edits.
+//!
+//! The code is searched as text, because a commit need not compile, and a class has too many commits to parse.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::BufRead as _;
+
+use anyhow::{Context, Result, ensure};
+use labs::manifest::Course;
+
+use super::git;
+use super::mirror::Mirror;
+use crate::download::timeline::{Commit, Sighting};
+
+/// The maximum number of commits in a repository.
+const COMMITS_MAX: usize = 20_000;
+/// The files that can affect a grade: sources, the description of the release, and archives.
+const CODE: [&str; 9] =
+    ["*.rs", "*stamped.toml", "*.zip", "*.tar", "*gz", "*bz2", "*xz", "*zst", ":(exclude)target"];
+
+/// A file's path, and the id of its contents.
+type Blob = (String, String);
+
+/// The holes of one part in some files.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct Holes {
+    /// The exclusive or of the hashes of their code.
+    hash: u128,
+    unwritten: i32,
+}
+
+/// Reads the commits of the repositories of one class.
+pub struct CommitReader<'a> {
+    /// The part and the function's name of each hole, by the end of its file's path, such as `raft/src/log.rs`.
+    holes: BTreeMap<String, Vec<(&'a str, &'a str)>>,
+    /// The holes in each file that was read, by part. All repositories start with the same files.
+    files: HashMap<Blob, Vec<(&'a str, Holes)>>,
+}
+
+impl<'a> CommitReader<'a> {
+    pub fn new(course: &'a Course) -> CommitReader<'a> {
+        let mut holes = BTreeMap::<_, Vec<_>>::new();
+        for part in &course.parts {
+            for (owner, function) in part.holes.iter().filter_map(|hole| hole.path.rsplit_once("::")) {
+                let modules = owner.split("::").take_while(|name| name.starts_with(char::is_lowercase));
+                let module = Vec::from_iter(modules).join("/").replacen('/', "/src/", 1);
+                for file in [format!("{module}.rs"), format!("{module}/mod.rs")] {
+                    holes.entry(file).or_default().push((&*part.id, function));
+                }
+            }
+        }
+        CommitReader { holes, files: HashMap::new() }
+    }
+
+    /// Returns the commits that the `collections` have seen in `mirror`, parents first.
+    pub fn read(&mut self, mirror: &Mirror, collections: &[Sighting]) -> Result<Vec<Commit>> {
+        let tips = BTreeSet::from_iter(collections.iter().flat_map(Sighting::tips));
+        if tips.is_empty() {
+            return Ok(Vec::new());
+        }
+        let list = ["rev-list", "--timestamp", "--parents", "--date-order", "--reverse", "--stdin"];
+        let list = git::text(mirror.command().args(list), &lines(tips))?;
+        let mut commits = Vec::from_iter(list.lines().filter_map(parse_commit));
+        ensure!(commits.len() <= COMMITS_MAX, "it has more than {COMMITS_MAX} commits");
+        let changes = changed_files(mirror, &commits)?;
+        self.read_files(mirror, changes.iter().flatten().map(|(blob, _)| blob))?;
+        let mut codes = HashMap::<String, u128>::new();
+        for (commit, changes) in commits.iter_mut().zip(changes) {
+            let mut code = commit.parents.first().and_then(|parent| codes.get(parent)).copied().unwrap_or(0);
+            let mut edits = BTreeMap::<&str, Holes>::new();
+            for (blob, sign) in changes {
+                code ^= hash(&format!("{} {}", blob.0, blob.1));
+                for (part, holes) in self.files.get(&blob).into_iter().flatten() {
+                    let sum = edits.entry(part).or_default();
+                    *sum = Holes {
+                        hash: sum.hash ^ holes.hash,
+                        unwritten: sum.unwritten + sign * holes.unwritten,
+                    };
+                }
+            }
+            codes.insert(commit.id.clone(), code);
+            commit.code = if code == 0 { String::new() } else { format!("{code:x}") };
+            edits.retain(|_, difference| *difference != Holes::default());
+            commit.edits =
+                edits.into_iter().map(|(part, holes)| (part.to_owned(), holes.unwritten)).collect();
+        }
+        Ok(commits)
+    }
+
+    /// Returns the holes of `file`. The course's tree may be in any folder of the repository.
+    fn holes_in(&self, file: &str) -> Option<&Vec<(&'a str, &'a str)>> {
+        let mut ends = std::iter::successors(Some(file), |path| Some(path.split_once('/')?.1));
+        ends.find_map(|end| self.holes.get(end))
+    }
+
+    fn read_files<'b>(&mut self, mirror: &Mirror, blobs: impl Iterator<Item = &'b Blob>) -> Result<()> {
+        let new = blobs.filter(|blob| !self.files.contains_key(*blob) && self.holes_in(&blob.0).is_some());
+        let new = BTreeSet::from_iter(new);
+        let ids = lines(new.iter().map(|(_, id)| id));
+        let output = git::bytes(mirror.command().args(["cat-file", "--batch=%(objectsize)"]), &ids)?;
+        let mut rest = &output[..];
+        for blob in new {
+            let mut size = String::new();
+            rest.read_line(&mut size)?;
+            // A line break follows the contents.
+            let bytes = size.trim_end().parse().ok().and_then(|size: usize| rest.split_off(..size + 1));
+            let text = String::from_utf8_lossy(bytes.with_context(|| format!("git cannot read {}", blob.0))?);
+            let holes = find_holes(&text, self.holes_in(&blob.0).map_or(&[], Vec::as_slice));
+            self.files.insert(blob.clone(), holes);
+        }
+        Ok(())
+    }
+}
+
+fn parse_commit(line: &str) -> Option<Commit> {
+    let mut words = line.split(' ').map(str::to_owned);
+    let (date, id) = (words.next()?.parse().unwrap_or(i64::MAX), words.next()?);
+    Some(Commit { id, date, parents: words.collect(), ..Commit::default() })
+}
+
+/// Returns the files that each of `commits` adds to its first parent, with the sign 1, and those that it removes, with
+/// the sign -1. A changed file is removed and added.
+fn changed_files(mirror: &Mirror, commits: &[Commit]) -> Result<Vec<Vec<(Blob, i32)>>> {
+    let pair =
+        |own: &Commit| own.parents.first().map_or(own.id.clone(), |parent| format!("{} {parent}", own.id));
+    let diff = ["diff-tree", "--stdin", "-r", "-z", "--root", "--always", "--no-renames", "--"];
+    let output = git::text(mirror.command().args(diff).args(CODE), &lines(commits.iter().map(pair)))?;
+    let (mut fields, mut changes) = (output.split_terminator('\0'), Vec::<Vec<_>>::new());
+    while let Some(field) = fields.next() {
+        let words = Vec::from_iter(field.trim_start_matches(':').split(' '));
+        let ([old_mode, new_mode, old, new, _], Some(own)) = (&words[..], changes.last_mut()) else {
+            changes.push(Vec::new());
+            continue;
+        };
+        let file = fields.next().unwrap_or_default();
+        for (mode, id, sign) in [(old_mode, old, -1), (new_mode, new, 1)] {
+            // The other modes are those of absent files, links and submodules.
+            own.extend(mode.starts_with("100").then(|| ((file.to_owned(), (*id).to_owned()), sign)));
+        }
+    }
+    ensure!(changes.len() == commits.len(), "git cannot compare its commits");
+    Ok(changes)
+}
+
+/// Returns the part and the state of each function in `text` that is one of `holes`. Comments and spaces do not count.
+fn find_holes<'a>(text: &str, holes: &[(&'a str, &str)]) -> Vec<(&'a str, Holes)> {
+    let (mut lines, mut found) =
+        (text.lines().map(|line| line.split("//").next().unwrap_or_default()), Vec::new());
+    while let Some(first) = lines.next() {
+        let name = first.split_once("fn ").and_then(|(_, rest)| rest.split(['(', '<']).next());
+        let Some((part, _)) = holes.iter().find(|(_, function)| name == Some(function)) else { continue };
+        let (mut code, mut opened, mut closed) = (String::new(), 0, 0);
+        for line in [first].into_iter().chain(&mut lines) {
+            code.extend(line.split_ascii_whitespace());
+            (opened, closed) = (opened + line.matches('{').count(), closed + line.matches('}').count());
+            if closed >= opened && (opened > 0 || code.ends_with(';')) {
+                break;
+            }
+        }
+        let unwritten = code.contains(&format!("todo!(\"{part}:")).into();
+        found.push((*part, Holes { hash: hash(&code), unwritten }));
+    }
+    found
+}
+
+fn hash(text: &str) -> u128 {
+    let mut bytes = [0; 16];
+    blake3::Hasher::new().update(text.as_bytes()).finalize_xof().fill(&mut bytes);
+    u128::from_le_bytes(bytes)
+}
+
+fn lines(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+    items.into_iter().map(|item| format!("{item}\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use labs::stamp::{Stamper, edit};
+
+    use super::*;
+
+    #[test]
+    fn writing_any_hole_is_an_edit_of_its_part_alone() {
+        let stamper = Stamper::new(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap();
+        let reader = CommitReader::new(stamper.course());
+        for (part, hole) in
+            stamper.course().parts.iter().flat_map(|part| part.holes.iter().map(move |hole| (part, hole)))
+        {
+            let (file, opening) = stamper.open_hole(part, hole).unwrap();
+            let (solved, holes) =
+                (stamper.read(&file).unwrap(), reader.holes_in(file.to_str().unwrap()).expect(&hole.path));
+            let unsolved = find_holes(&edit::apply_formatted(&solved, &[opening]).unwrap(), holes);
+            let pairs = unsolved.into_iter().zip(find_holes(&solved, holes)).filter(|(old, new)| old != new);
+            let edits = Vec::from_iter(pairs.map(|((part, old), _)| (part, old.unwritten == 1)));
+            assert_eq!(edits, [(&*part.id, hole.stub.is_none())], "{}", hole.path);
+        }
+    }
+}

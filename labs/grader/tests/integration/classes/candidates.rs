@@ -1,0 +1,219 @@
+//! A class on git: finished work keeps its points, wherever it is in the history.
+
+use std::collections::BTreeMap;
+
+use crate::classes::changes::term;
+use crate::classes::git::{after, noon};
+use crate::classes::repositories::{assert_only_entry, class, commit_name, graded};
+use crate::classes::stub::{COURSE, Term};
+
+const ELECTION: &str = "raft/src/election.rs";
+const README: (&str, &str) = ("README.md", "Our names");
+
+/// Pushes a commit that earns `percent`, and in which a function of 2ab has `body` below the course's comment.
+fn push_2ab(term: &Term, student: &str, seconds: i64, percent: u32, body: &str) {
+    let function = format!("fn append_entries() {{\n    // 2ab: yours\n    {body}\n}}");
+    let files = [(ELECTION, &*format!("// earns {percent}")), ("raft/src/replication.rs", &function)];
+    term.push_files(student, "main", seconds, &files);
+}
+
+#[test]
+fn work_on_a_later_part_costs_nothing() {
+    let term = class(&["ann", "bo", "cy"], 0);
+    for (student, commits) in [
+        ("ann", [(0, ""), (100, ""), (50, "a()"), (40, "b()")]),
+        // Bo looks ahead before 2aa is finished.
+        ("bo", [(0, ""), (20, "a()"), (100, "a()"), (50, "b()")]),
+        // Cy changes 2aa itself for the worse.
+        ("cy", [(0, ""), (100, ""), (70, ""), (50, "a()")]),
+    ] {
+        (2..)
+            .zip(commits)
+            .for_each(|(day, (percent, body))| push_2ab(&term, student, noon(day), percent, body));
+    }
+    term.collect(after(6));
+    assert_eq!((graded(&term), term.entries()), ("100, 100, 70".into(), vec![]));
+}
+
+#[test]
+fn a_first_commit_is_tried_unless_it_is_the_template() {
+    let term = term("login\nann\nbo", 0);
+    let holes = &COURSE.part("2aa").unwrap().holes;
+    for (student, unwritten, percent) in [("ann", 1, 80), ("bo", holes.len(), 0)] {
+        let mut files = BTreeMap::from([(ELECTION.to_owned(), format!("// earns {percent}"))]);
+        for path in holes[..unwritten].iter().map(|hole| Vec::from_iter(hole.path.split("::"))) {
+            let function = format!("\nfn {}() {{ todo!(\"2aa: \") }}", path[path.len() - 1]);
+            files.entry(format!("raft/src/{}.rs", path[1])).or_default().push_str(&function);
+        }
+        term.push_files(
+            student,
+            "main",
+            noon(2),
+            &Vec::from_iter(files.iter().map(|(file, text)| (&**file, &**text))),
+        );
+        push_2ab(&term, student, noon(3), 40, "a()");
+    }
+    term.collect(after(6));
+    assert_eq!((term.grade_commits("2aa"), term.cells()), (2 + 1, "80, 40".into()));
+}
+
+#[test]
+fn a_call_of_an_unwritten_function_is_later_work_wherever_it_is() {
+    let term = class(&["ann"], 0);
+    term.push("ann", noon(2), 100).push("ann", noon(3), 90);
+    for day in [4, 5] {
+        term.push_files("ann", "main", noon(day), &[(ELECTION, &format!("// earns 50\ntodo!() // {day}"))]);
+    }
+    term.collect(after(6));
+    assert_eq!((term.grade_commits("2aa"), term.cells()), (3, "90".into()));
+}
+
+#[test]
+fn finished_work_counts_on_any_branch() {
+    let term = class(&["ann", "bo", "cy"], 0);
+    term.push("ann", noon(3), 40).branch("ann", "<b>", "main").push_to("ann", "<b>", noon(5), 100);
+    term.push("bo", noon(5), 40).push_to("bo", "master", noon(4), 100);
+    term.push("cy", noon(4), 100).push_to("cy", "other", noon(5), 40).collect(after(6));
+    term.git("ann", &["update-ref", "-d", "refs/heads/<b>"], "");
+    term.collect(after(7));
+    assert_eq!(
+        (term.grade_commits("2aa"), term.cells(), term.entries()),
+        (5, "100, 100, 100".into(), vec![])
+    );
+    let id = &term.read("server/bo.git/refs/heads/master")[..10];
+    assert!(term.read("out/feedback/project2aa/bo.html").contains(&format!("{id} of the branch master")));
+    assert!(term.read("out/feedback/project2aa/ann.html").contains("of the branch &lt;b&gt;"));
+}
+
+#[test]
+fn a_solution_that_a_late_pull_has_made_a_second_parent_is_punctual() {
+    let term = class(&["ann"], 0);
+    term.push("ann", noon(2), 40).branch("ann", "laptop", "main").push("ann", noon(4), 100);
+    term.push_files("ann", "laptop", noon(8), &[README]).merge("ann", ["laptop", "main"], noon(8), 100);
+    term.git("ann", &["update-ref", "-d", "refs/heads/laptop"], "");
+    term.collect(after(8));
+    assert_eq!((graded(&term), term.entries()), ("100".into(), vec![]));
+}
+
+#[test]
+fn both_sides_of_a_merge_that_loses_points_are_tried() {
+    let term = class(&["ann", "bo"], 0);
+    for (student, sides) in [("ann", ["main", "other"]), ("bo", ["other", "main"])] {
+        term.branch(student, "other", "main").push(student, noon(3), 100).push_to(
+            student,
+            "other",
+            noon(4),
+            20,
+        );
+        term.merge(student, sides, noon(5), 50);
+    }
+    term.collect(after(6));
+    assert_eq!(graded(&term), "100, 100");
+}
+
+#[test]
+fn a_clock_that_is_ahead_gives_an_entry_instead_of_a_penalty() {
+    let term = class(&["ann"], 0);
+    term.push("ann", noon(7), 100).collect(after(6) + 300);
+    assert_eq!(graded(&term), "?");
+    assert_only_entry(&term, "its clock was wrong");
+    assert_eq!(term.date("2aa", &commit_name(&term, "ann"), "2025-10-06 20:00").cells(), "100");
+}
+
+#[test]
+fn free_days_that_gain_less_than_they_cost_give_an_entry() {
+    let term = class(&["ann", "bo", "cy"], 3);
+    term.push("ann", noon(6), 99).push("bo", noon(6), 50).push("cy", noon(6), 99).collect(after(6));
+    let push = |student, day, percent| {
+        let code = format!("// earns 100\n// 2ac earns {percent}");
+        term.push_files(student, "main", noon(day), &[(ELECTION, &code)]);
+    };
+    // Without free days, Cy's late work on 2ac cannot win, so that Cy has no penalty.
+    [("ann", 0), ("bo", 0), ("cy", 80)].into_iter().for_each(|(student, percent)| push(student, 9, percent));
+    term.collect(after(20));
+    ["ann", "bo", "cy"].into_iter().for_each(|student| push(student, 23, 100));
+    term.collect(after(24));
+    term.grade_commits("2aa");
+    term.grade_commits("2ac");
+    assert_eq!((term.cells(), term.entries().len()), ("100 70, 100 70, 100 80".into(), 2));
+    term.says("2aa would have 99 instead of 100, and 2ac would have 100 instead of 70");
+    term.put(
+        "out/submissions.csv",
+        format!("part,submission,student\n2aa,{},ann", commit_name(&term, "ann")),
+    );
+    assert_eq!(term.cells(), "99 100, 100 70, 100 80");
+    assert_only_entry(&term, "2ac would have 100 instead of 80");
+}
+
+#[test]
+fn equal_code_is_graded_once_and_other_code_up_to_a_limit() {
+    let term = class(&["ann", "bo"], 0);
+    term.push("ann", noon(2), 50);
+    for n in 1..12 {
+        let (branch, time) = (&format!("try-{n}"), noon(3) + i64::from(n));
+        term.branch("ann", branch, "main").push_files("ann", branch, time, &[README]);
+        term.push_to("bo", branch, time, n);
+    }
+    term.collect(after(6));
+    assert_eq!((term.grade_commits("2aa"), term.cells()), (1 + 10, "50, ?".into()));
+    assert_only_entry(&term, "more than 10 versions");
+    term.put("out/submissions.csv", format!("part,submission,student\n2aa,{},bo", commit_name(&term, "bo")));
+    assert_eq!((term.cells(), term.entries()), ("50, 11".into(), vec![]));
+}
+
+#[test]
+fn a_branch_from_after_the_deadline_does_not_make_an_old_commit_count() {
+    let term = class(&["ann"], 0);
+    term.push("ann", noon(4), 100).push("ann", noon(5), 70).collect(after(6));
+    term.branch("ann", "lucky", "main~").collect(after(7));
+    assert_eq!(graded(&term), "70");
+}
+
+/// Each student merges two branches. A fifth of the class ends with 80%, and each tenth has one further habit.
+#[test]
+fn an_ordinary_class_with_branches_needs_few_entries_and_gradings() {
+    let students = Vec::from_iter((0..60).map(|n| format!("s{n:02}")));
+    let term = term(&format!("login\n{}", students.join("\n")), 0);
+    let mut expected = Vec::new();
+    for (n, who) in students.iter().enumerate() {
+        let percent = if n < 12 { 80 } else { 100 };
+        push_2ab(&term, who, noon(1), 0, "");
+        for (day, branch, percent) in [(2, "timers", 30), (3, "votes", 60)] {
+            term.branch(who, branch, "main").push_to(who, branch, noon(day), percent);
+            term.push_files(who, "main", noon(day), &[README]).merge(
+                who,
+                ["main", branch],
+                noon(day),
+                percent,
+            );
+        }
+        term.branch(who, "laptop", "main");
+        match n % 10 {
+            0 => push_2ab(term.push(who, noon(5), percent), who, noon(6), 50, "a()"),
+            1 => _ = term.push_to(who, "laptop", noon(5), percent),
+            2 => {}
+            _ => _ = term.push(who, noon(if n == 59 { 8 } else { 5 }), percent),
+        }
+        expected.push(if n % 10 == 2 { percent * 9 / 10 } else { percent }.to_string());
+    }
+    term.collect(after(6));
+    for (n, who) in students.iter().enumerate() {
+        let percent = if n < 12 { 80 } else { 100 };
+        match n % 10 {
+            2 => _ = term.push(who, noon(7), percent),
+            3 => {
+                term.push_files(who, "laptop", noon(7), &[README]);
+                term.merge(who, ["laptop", "main"], noon(7), percent);
+            }
+            4 | 5 => push_2ab(&term, who, noon(7), 50, "a()"),
+            _ => {}
+        }
+    }
+    // One clock was ahead, and one student amends a pushed commit.
+    expected[59] = "?".into();
+    term.branch("s58", "main", "main~").push("s58", noon(7), 100).collect(after(9));
+    let (gradings, entries) = (term.grade_commits("2aa"), term.entries());
+    println!("{gradings} gradings, and these entries: {entries:#?}");
+    assert_eq!((term.cells(), entries.len()), (expected.join(", "), 2));
+    assert!(gradings <= 2 * students.len(), "{gradings}");
+}

@@ -1,0 +1,136 @@
+//! A class on git: a later collection, roster or folder erases nothing that an earlier one has proved.
+
+use crate::classes::git::{after, noon};
+use crate::classes::repositories::{assert_only_entry, class, graded};
+use crate::classes::root;
+use crate::classes::stub::Term;
+
+const TEAMS: &str = "login,team,repository\nann,Red,@red\nbo,Red,@red\ncy,Blue,@blue\ndi,Blue,@blue";
+const SWAPPED: &str = "login,team,repository\nann,Red,@red\nbo,Blue,@blue\ncy,Red,@red\ndi,Blue,@blue";
+
+#[test]
+fn a_change_of_teams_leaves_earlier_parts_unchanged() {
+    for rosters in [
+        [TEAMS, SWAPPED],
+        [
+            "login,repository\nann,@red\nbo,@red\ncy,@blue\ndi,@blue",
+            "login,repository\nann,@red\nbo,@blue\ncy,@red\ndi,@blue",
+        ],
+        // Bo and Cy have repositories of their own, which they do not use.
+        [
+            "login,partner,repository\nann,bo,@red\nbo,,\ncy,,\ndi,cy,@blue",
+            "login,partner,repository\nann,cy,@red\nbo,,\ncy,,\ndi,bo,@blue",
+        ],
+        // Without a login, they have no address.
+        [
+            "name,team,repository\nAnn,Red,@red\nBo,Red,\nCy,Blue,\nDi,Blue,@blue",
+            "name,team,repository\nAnn,Red,@red\nBo,Blue,\nCy,Red,\nDi,Blue,@blue",
+        ],
+    ] {
+        let term = class(&["red", "blue", "bo", "cy"], 0);
+        term.put("out/policy.toml", "teams = true\ntime_zone = 'UTC'");
+        term.enrol(rosters[0]).push("red", noon(5), 100).push("blue", noon(5), 40).collect(after(6));
+        assert_eq!(graded(&term), "100, 100, 40, 40");
+        term.enrol(rosters[1]).push("red", noon(19), 90).push("blue", noon(19), 70).collect(after(20));
+        term.grade_commits("2ac");
+        for roster in [rosters[0], rosters[1]] {
+            assert_eq!(graded(term.enrol(roster)), "100 90, 100 70, 40 90, 40 70", "{roster}");
+        }
+        assert_only_entry(&term, "keep the repositories");
+    }
+}
+
+#[test]
+fn without_deadlines_a_part_keeps_the_teams_of_its_first_grading() {
+    let term = class(&["red", "blue"], 0);
+    term.put("out/deadlines.csv", "").enrol(TEAMS).push("red", noon(5), 100).collect(after(6));
+    term.grade_commits("2aa");
+    term.enrol(SWAPPED).collect(after(20));
+    term.grade_commits("2ac");
+    assert_eq!(graded(&term), "100 100, 100 0, 0 100, 0 0");
+}
+
+#[test]
+fn a_change_of_teams_around_a_missed_collection_needs_a_decision() {
+    let term = class(&["red", "blue"], 0);
+    term.enrol(TEAMS).push("red", noon(3), 100).push("blue", noon(3), 40).collect(after(3));
+    term.enrol(SWAPPED).collect(after(20));
+    assert_eq!(graded(&term), "100, ?, ?, 40");
+    term.put("out/submissions.csv", "part,submission,student\n2aa,red.git,ann; bo\n2aa,blue.git,cy; di");
+    assert_eq!((term.cells(), term.entries()), ("100, 100, 40, 40".into(), vec![]));
+}
+
+#[test]
+fn a_wrong_address_no_longer_counts_once_it_is_corrected() {
+    let term = class(&["ann", "bo", "cy", "template"], 0);
+    ["ann", "bo", "cy"].iter().for_each(|student| _ = term.push(student, noon(4), 60));
+    term.push("other", noon(5), 100).enrol("login,repository\nann,@other\nbo,@template\ncy,@typo");
+    assert_eq!((term.collect(after(6)), graded(&term)), (3, "100, 0, ?".into()));
+    term.enrol("login\nann\nbo\ncy").collect(after(7));
+    assert_eq!(graded(&term), "?, 60, 60");
+    term.says("the rosters disagree");
+    term.put("out/submissions.csv", "part,submission,student\n2aa,ann_2.git,ann");
+    assert_eq!(term.cells(), "60, 60, 60");
+    assert_only_entry(&term, "on time only by the dates of their commits: bo (");
+}
+
+#[test]
+fn a_renamed_repository_or_one_for_the_next_part_changes_no_cell() {
+    let term = class(&["ann", "bo"], 0);
+    term.push("ann", noon(5), 80).push("bo", noon(5), 80).collect(after(6));
+    std::fs::rename(term.path("server/ann.git"), term.path("server/renamed.git")).unwrap();
+    term.push("next", noon(8), 0).enrol("login,repository\nann,@renamed\nbo,@next").collect(after(8));
+    assert_eq!(graded(&term), "80, 80");
+}
+
+#[test]
+fn a_second_folder_adds_to_the_evidence_of_the_first() {
+    let term = class(&["ann", "bo"], 0);
+    term.push("ann", noon(5), 100).collect(after(6));
+    assert_eq!(graded(&term), "100, 0");
+    term.branch("ann", "main", "main~").push("ann", noon(10), 100).push("bo", noon(5), 100);
+    term.switch_folders().collect(after(10));
+    assert_eq!(graded(&term), "100, ?");
+    assert_eq!(graded(term.switch_folders()), "100, ?");
+}
+
+#[test]
+fn the_roster_of_one_section_does_not_affect_the_other() {
+    for has_own_folder in [true, false] {
+        // Both sections have a team of this name.
+        let (header, one, two) =
+            ("login,team,repository", "\nann,Red,@one\nbo,Red,@one", "\ncy,Red,@two\ndi,Red,@two");
+        let term = class(&["one", "two"], 0);
+        term.enrol(&[header, one].concat()).push("one", noon(3), 40).collect(after(3));
+        term.grade_commits("2aa");
+        let switch = || if has_own_folder { term.switch_folders() } else { &term };
+        term.push("one", noon(5), 100).push("two", noon(5), 70);
+        switch().enrol(&[header, two].concat()).collect(after(6));
+        assert_eq!(graded(term.enrol(&[header, one, two].concat())), "?, ?, 70, 70");
+        switch().enrol(&[header, one].concat()).collect(after(6) + 60);
+        assert_eq!(graded(term.enrol(&[header, one, two].concat())), "100, 100, 70, 70");
+    }
+}
+
+/// In the fixture, Bo and Cy have swapped teams after 2aa was graded. Ed was late, Flo has finished on another
+/// branch, and Gus has backdated a commit.
+#[test]
+fn a_collection_and_a_gradebook_of_release_fb1d24d4_keep_their_evidence() {
+    let term = Term::new("");
+    let fixture = std::fs::File::open(root().join("labs/grader/tests/golden/git-fb1d24d4.tar.gz")).unwrap();
+    tar::Archive::new(flate2::read::GzDecoder::new(fixture)).unpack(term.path("")).unwrap();
+    let before = term.read("out/gradebook.csv");
+    for _ in ["version 4", "version 5"] {
+        assert_eq!(term.cells(), "100, 100, 40, 40, 80, 40, ?");
+        assert_eq!(term.read("out/gradebook.csv"), before);
+    }
+    // That release has kept only the branches of its last collection, so the time of Flo's work is not proved.
+    assert_eq!(graded(&term), "100, 100, 40, 40, 80, ?, ?");
+    for name in ["red", "blue", "ed", "flo", "gus"] {
+        let file = format!("repos/{name}.toml");
+        term.put(&file, term.read(&file).replace("server/", &term.path("server/").display().to_string()));
+    }
+    assert_eq!(term.enrol(&format!("{SWAPPED}\ned,,\nflo,,\ngus,,")).collect(after(21)), 0);
+    assert_eq!(graded(&term), "100, 100, 40, 40, 80, ?, ?");
+    assert_eq!(term.read("repos/collection.toml"), "version = 2\n");
+}

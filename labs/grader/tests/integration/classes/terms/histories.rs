@@ -1,0 +1,305 @@
+//! Generates terms in which teams use branches, merges, rebases and wrong clocks, and change their members, while two
+//! assistants collect and grade. The oracle bounds each cell by what was really on the server at each hour. It looks
+//! neither at the dates of commits nor at their parents.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::RngSeed;
+
+use crate::classes::changes::term;
+use crate::classes::git::at;
+use crate::classes::stub::Term;
+
+const STUDENTS: [&str; 4] = ["ann", "bob", "cyd", "dee"];
+const TEAMS: [&str; 2] = ["red", "blue"];
+const BRANCHES: [&str; 3] = ["main", "feature", "master"];
+/// Each part, with the first hour after its deadline.
+const PARTS: [(&str, i64); 2] = [("2aa", 6 * 24), ("2ac", 20 * 24)];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Edit {
+    Work,
+    Readme,
+    /// Writes a function of 3a, which halves the points.
+    LaterPart,
+    Amend,
+    /// Merges the next branch, whose last commit is the second parent.
+    Merge,
+    /// Merges the next branch, whose last commit is the first parent.
+    Pull,
+    Rebase,
+    DeleteBranch,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Push {
+        team: usize,
+        branch: usize,
+        edit: Edit,
+        points: u32,
+        clock_error: i64,
+    },
+    /// Collects all teams, or only one.
+    Collect {
+        only: Option<usize>,
+    },
+    SwitchAssistant,
+    Grade,
+}
+
+/// The time around one deadline.
+#[derive(Clone, Debug)]
+struct Period {
+    swaps_members: bool,
+    before: Vec<Step>,
+    /// The collection at the deadline, unless it is missed.
+    at_deadline: Option<Step>,
+    after: Vec<Step>,
+}
+
+fn period() -> impl Strategy<Value = Period> {
+    use Edit::{Amend, DeleteBranch, LaterPart, Merge, Pull, Readme, Rebase, Work};
+    let steps = || {
+        let edit =
+            select(&[Work, Work, Work, Readme, LaterPart, Amend, Merge, Pull, Rebase, DeleteBranch][..]);
+        let step = (0..20, select(&[0, 0, 1][..]), select(&[0, 0, 1, 2][..]), edit, 1..=5u32);
+        let step = step.prop_map(|(kind, team, branch, edit, fifths)| {
+            let push = |clock_error| Step::Push { team, branch, edit, points: fifths * 20, clock_error };
+            match kind {
+                0 => Step::Collect { only: None },
+                1 => Step::Collect { only: Some(team) },
+                2 => Step::SwitchAssistant,
+                3 => Step::Grade,
+                4 => push(60),
+                5 | 6 => push(-60),
+                _ => push(0),
+            }
+        });
+        proptest::collection::vec(step, 3..10)
+    };
+    (any::<bool>(), steps(), 0..8usize, steps()).prop_map(|(swaps_members, before, kind, after)| Period {
+        swaps_members,
+        before,
+        at_deadline: (kind != 7).then_some(Step::Collect { only: (kind == 6).then_some(1) }),
+        after,
+    })
+}
+
+#[derive(Clone, Default)]
+struct Commit {
+    /// The hour at which the commit has reached the server.
+    pushed: i64,
+    points: [u32; 2],
+    /// The points before the work on a later part, if that is the last work.
+    finished: [u32; 2],
+    later_edits: u32,
+    parents: Vec<usize>,
+}
+
+#[derive(Default)]
+struct Server {
+    commits: Vec<Commit>,
+    branches: BTreeMap<usize, usize>,
+    has_wrong_clock: bool,
+}
+
+/// The truth about a part whose deadline has passed.
+struct Deadline {
+    teams: [usize; 4],
+    /// For each team, the points of the best branch at the deadline, if the team was collected then.
+    proved: [Option<u32>; 2],
+    /// Each student's last cell without an entry.
+    cells: [f64; 4],
+}
+
+struct Run {
+    term: Term,
+    hour: i64,
+    teams: [usize; 4],
+    servers: [Server; 2],
+    deadlines: Vec<Deadline>,
+    /// The students who have changed teams.
+    movers: BTreeSet<usize>,
+}
+
+impl Run {
+    fn apply(&mut self, step: Step, part: usize) -> Result<(), TestCaseError> {
+        match step {
+            Step::Push { team, branch, edit, points, clock_error } => {
+                if let Some(commit) = self.edit(team, branch, edit, (part, points)) {
+                    self.push(team, branch, commit, clock_error);
+                }
+            }
+            Step::Collect { only } => _ = self.enrol(only).collect(at(self.hour)),
+            Step::SwitchAssistant => _ = self.enrol(None).switch_folders().collect(at(self.hour)),
+            Step::Grade => self.grade()?,
+        }
+        self.hour += 5;
+        Ok(())
+    }
+
+    fn enrol(&self, only: Option<usize>) -> &Term {
+        let students =
+            STUDENTS.iter().zip(self.teams).filter(|(_, team)| only.is_none_or(|only| only == *team));
+        let rows = students.map(|(student, team)| format!("\n{student},{0},@{0}", TEAMS[team]));
+        self.term.enrol(&format!("login,team,repository{}", String::from_iter(rows)))
+    }
+
+    /// Returns the commit that `edit` makes, if it makes one. A new branch starts at `main`.
+    fn edit(
+        &mut self,
+        team: usize,
+        branch: usize,
+        edit: Edit,
+        (part, points): (usize, u32),
+    ) -> Option<Commit> {
+        let Server { commits, branches, .. } = &mut self.servers[team];
+        let [tip, other] = [branch, (branch + 1) % 2].map(|n| *branches.get(&n).unwrap_or(&branches[&0]));
+        let mut commit = Commit { parents: vec![tip], ..commits[tip].clone() };
+        match edit {
+            Edit::DeleteBranch if branch > 0 => {
+                branches.remove(&branch)?;
+                self.term.git(
+                    TEAMS[team],
+                    &["update-ref", "-d", &format!("refs/heads/{}", BRANCHES[branch])],
+                    "",
+                );
+                return None;
+            }
+            Edit::Readme | Edit::DeleteBranch => return Some(commit),
+            Edit::LaterPart => {
+                let points = commit.points.map(|points| points / 2);
+                return Some(Commit { points, later_edits: commit.later_edits + 1, ..commit });
+            }
+            Edit::Amend => commit.parents.clone_from(&commits[tip].parents),
+            Edit::Merge if tip != other => commit.parents = vec![tip, other],
+            Edit::Pull if tip != other => commit.parents = vec![other, tip],
+            Edit::Rebase => commit.parents = vec![other],
+            Edit::Work | Edit::Merge | Edit::Pull => {}
+        }
+        if edit != Edit::Rebase {
+            commit.points[part] = points;
+        }
+        let later_edits = commit.parents.first().map_or(0, |parent| commits[*parent].later_edits);
+        Some(Commit { finished: commit.points, later_edits, ..commit })
+    }
+
+    fn push(&mut self, team: usize, branch: usize, commit: Commit, clock_error: i64) {
+        let (server, name, date) = (&mut self.servers[team], BRANCHES[branch], at(self.hour + clock_error));
+        let mark = server.commits.len() + 1;
+        let mut script =
+            format!("commit refs/heads/{name}\nmark :{mark}\ncommitter a <a@x> {date} +0000\ndata 0\n");
+        for (word, parent) in ["from", "merge"].iter().zip(&commit.parents) {
+            script += &format!("{word} :{}\n", parent + 1);
+        }
+        let Commit { points: [first, second], later_edits, .. } = commit;
+        let code = format!(
+            "// 2aa earns {first}\n// 2ac earns {second}\nfn has_unapplied_conf_change() {{ {later_edits} }}"
+        );
+        for (file, text) in [("raft/src/election.rs", code), ("README.md", mark.to_string())] {
+            script += &format!("M 644 inline {file}\ndata {}\n{text}\n", text.len());
+        }
+        let marks = self.term.path(TEAMS[team]).display().to_string();
+        let marks = [format!("--import-marks-if-exists={marks}"), format!("--export-marks={marks}")];
+        self.term.git(TEAMS[team], &["fast-import", "--quiet", "--force", &marks[0], &marks[1]], &script);
+        server.branches.insert(branch, server.commits.len());
+        server.commits.push(Commit { pushed: self.hour, ..commit });
+        server.has_wrong_clock |= clock_error != 0;
+    }
+
+    fn pass_deadline(&mut self, part: usize, collection: Option<Step>) -> Result<(), TestCaseError> {
+        self.hour = PARTS[part].1;
+        let proved = [0, 1].map(|team| {
+            let Server { commits, branches, .. } = &self.servers[team];
+            let is_collected =
+                matches!(collection, Some(Step::Collect { only }) if only.is_none_or(|only| only == team));
+            branches.values().map(|tip| commits[*tip].finished[part]).max().filter(|_| is_collected)
+        });
+        self.deadlines.push(Deadline { teams: self.teams, proved, cells: [0.0; 4] });
+        collection.into_iter().chain([Step::Grade]).try_for_each(|step| self.apply(step, part))
+    }
+
+    /// Grades the parts that are due, and checks their cells.
+    fn grade(&mut self) -> Result<(), TestCaseError> {
+        if self.deadlines.is_empty() {
+            return Ok(());
+        }
+        PARTS[..self.deadlines.len()].iter().for_each(|(part, _)| _ = self.enrol(None).grade_commits(part));
+        let scores = self.term.rewrite().unwrap();
+        for (part, deadline) in self.deadlines.iter_mut().enumerate() {
+            for (student, name) in STUDENTS.iter().enumerate() {
+                let (team, actions) = (deadline.teams[student], &scores.targets[part].actions);
+                let (server, proved) = (&self.servers[team], deadline.proved[team]);
+                let has_entry =
+                    |text: &str| actions.iter().any(|own| own.who == *name && own.what.contains(text));
+                let context = format!("{name} in {} at hour {}: {actions:#?}", PARTS[part].0, self.hour);
+                let Some(cell) = scores.rows[student].values[part] else {
+                    let has_reason = proved.is_none()
+                        || server.has_wrong_clock
+                        || has_entry("more than 10")
+                        || has_entry("on the folder");
+                    prop_assert!(has_entry("") && has_reason, "empty for {context}");
+                    continue;
+                };
+                if proved.is_none() && (server.has_wrong_clock || self.movers.contains(&student)) {
+                    continue;
+                }
+                // Between two collections, a wrong clock can hide late days, but never the first.
+                let days_max = if server.has_wrong_clock { 1 } else { 10 };
+                let value = |commit: &Commit| {
+                    let days = ((commit.pushed - PARTS[part].1).div_euclid(24) + 1).clamp(0, days_max);
+                    f64::from(commit.points[part]) * (10 - days) as f64 / 10.0
+                };
+                let most = server.commits.iter().map(value).fold(0.0, f64::max);
+                let least = proved.map_or(0.0, |points| deadline.cells[student].max(points.into()));
+                prop_assert!(
+                    (least..=most).contains(&cell),
+                    "{cell} is not in {least}..={most} for {context}"
+                );
+                // The last commit of a late day is known only when that day is over.
+                deadline.cells[student] =
+                    if self.hour <= PARTS[part].1 + 5 { cell } else { deadline.cells[student] };
+            }
+        }
+        Ok(())
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 12,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        max_shrink_iters: 100,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn punctual_work_keeps_its_points_and_late_work_is_never_punctual(periods in [period(), period()]) {
+        let mut run = Run {
+            term: term("", 0),
+            hour: 0,
+            teams: [0, 0, 1, 1],
+            servers: Default::default(),
+            deadlines: Vec::new(),
+            movers: BTreeSet::new(),
+        };
+        (0..TEAMS.len()).for_each(|team| run.push(team, 0, Commit::default(), 0));
+        run.apply(Step::Collect { only: None }, 0)?;
+        for (part, period) in periods.into_iter().enumerate() {
+            run.hour = PARTS[part].1 - 48;
+            if period.swaps_members {
+                run.teams.swap(1, 2);
+                run.movers.extend([1, 2]);
+            }
+            period.before.into_iter().try_for_each(|step| run.apply(step, part))?;
+            run.pass_deadline(part, period.at_deadline)?;
+            period.after.into_iter().try_for_each(|step| run.apply(step, part))?;
+        }
+        run.apply(Step::Collect { only: None }, 1)?;
+        run.grade()?;
+    }
+}
