@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use verdict::{Layers, TestKind};
 
 use super::checksum;
-use super::selftest::{cause, judge, patience};
+use super::selftest::{catches, cause};
 use super::switchable::{self, Injection, Kind, SwitchableBuild};
 use labs::grade::build::Effort;
-use labs::grade::{Options, Silent, TestResult, run_part};
+use labs::grade::{Options, TestResult};
 use labs::manifest::Part;
 use labs::parallel::{self, lock};
 use labs::report::scorecard::short;
@@ -238,16 +238,13 @@ fn all_rows(
 
 fn test_bug(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, sure: bool) -> Result<Row> {
     let part = stamper.course().part(&bug.part)?;
-    let options =
-        |kind| Options { kinds: vec![kind], limit: Some(patience(kind)), jobs: 1, ..Options::bare() };
-    let (_, exact) =
-        run_part(part, switchable.with(bug, part), stamper.course(), &options(TestKind::Unit), &Silent)?;
-    let failed = exact.into_iter().filter(|result| result.points < result.info.points);
-    let exact: Vec<String> = failed.map(|result| short(&result.info.name).to_string()).collect();
+    let options = |kind| Options { kinds: vec![kind], jobs: 1, ..Options::bare() };
+    let failed = catches(stamper, part, switchable.with(bug, part), &options(TestKind::Unit))?;
+    let exact: Vec<String> = failed.iter().map(|result| short(&result.info.name).to_string()).collect();
     let seeds = (!exact.is_empty()).then_some(GLANCE);
     let first = |kind, layers, base_seed, test| -> Result<Option<Hit>> {
         let options = Options { layers, base_seed, test, seeds, stop_early: true, ..options(kind) };
-        Ok(judge(stamper, part, switchable.with(bug, part), &options)?.first.as_ref().map(Hit::of))
+        Ok(catches(stamper, part, switchable.with(bug, part), &options)?.first().map(Hit::of))
     };
     let random = first(TestKind::Simulation, Layers::ALL, 1, None)?;
     let alone = |(_, layers): &(&str, Layers)| {

@@ -8,9 +8,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use verdict::TestKind;
 
+use super::planted;
 use super::shard::Shard;
 use super::switchable::{self, Injection, Kind, Only, SwitchableBuild};
 use labs::grade::build::{self, Build, Effort};
+use labs::grade::run::Runner;
 use labs::grade::untouched::Untouched;
 use labs::grade::worker::Program;
 use labs::grade::{self, Options, Silent, Status, TestResult, run_part};
@@ -42,6 +44,33 @@ pub fn judge(stamper: &Stamper, part: &Part, program: Program, options: &Options
     Ok(Verdict { failed: failed.len(), first: failed.into_iter().next(), all_open })
 }
 
+/// Returns the tests of `part` that catch the planted bug or mutant which `program` has switched on.
+///
+/// # Errors
+/// A test's process has died, for example at its time limit, and the reference solution does not pass that test
+/// with the same `options` either.
+pub(crate) fn catches(
+    stamper: &Stamper,
+    part: &Part,
+    program: Program,
+    options: &Options,
+) -> Result<Vec<TestResult>> {
+    let reference = Runner::new(planted::alive(program.clone(), 0), stamper.course(), options, &|_, _, _| ());
+    let (_, mut results) = run_part(part, program, stamper.course(), options, &Silent)?;
+    results.retain(|result| result.status != Status::Passed);
+    for result in results.iter().filter(|result| result.status == Status::Crashed) {
+        let control = reference.test(&result.info)?;
+        ensure!(
+            control.status == Status::Passed,
+            "{} catches nothing, because the reference solution fails it too ({}). Repeat the command on an \
+             idle machine, or raise the test's limit",
+            result.info.name,
+            cause(&control)
+        );
+    }
+    Ok(results)
+}
+
 /// Returns the reason why a test failed: the unimplemented function that it called, the way its process
 /// ended, or the violated rule.
 pub fn cause(result: &TestResult) -> String {
@@ -53,8 +82,8 @@ pub fn cause(result: &TestResult) -> String {
     }
 }
 
-/// Returns the CPU time after which a test of this kind is assumed to be in an endless loop. Correct code
-/// needs far less.
+/// Returns the CPU time after which a test of this kind is assumed to be in an endless loop. A long unit
+/// test needs more, so reaching this limit does not show that a test catches a bug.
 pub fn patience(kind: TestKind) -> Duration {
     Duration::from_secs(if kind == TestKind::Unit { 1 } else { 30 })
 }
@@ -98,7 +127,7 @@ pub(crate) fn check_injections_are_caught(
         let mut by = None;
         for options in &looks {
             if by.is_none() {
-                by = judge(stamper, part, switchable.with(injection, part), options)?.first;
+                by = catches(stamper, part, switchable.with(injection, part), options)?.into_iter().next();
             }
         }
         tell(injection, by.as_ref());
@@ -165,7 +194,7 @@ pub(crate) fn unfair_results(
 fn unfairness(convention: &str, result: &TestResult) -> Option<String> {
     let (name, points) = (&result.info.name, result.info.points);
     let finding = result.failure.as_ref().and_then(|failure| failure.findings.first());
-    if name != convention {
+    if !convention.split(", ").any(|test| test == name) {
         let loses = || format!("fails {name} ({}), which costs {points} points", cause(result));
         (result.status != Status::Passed).then(loses)
     } else if !finding.is_some_and(|finding| finding.promised.starts_with(CONVENTION)) {

@@ -27,7 +27,8 @@
 //!
 //! A variant has `why_legal` instead of `misconception`. It sets `only = "random"` if the unit tests do not
 //! apply to it. It needs `part` only if it changes no hole. If it departs from a convention, `convention` is
-//! the full name of the one test that it fails.
+//! the full name of the one test that it fails. A variant that combines several departures lists one test for
+//! each, separated by `, `.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

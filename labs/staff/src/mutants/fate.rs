@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use verdict::TestKind;
 
 use super::mutant::Mutant;
-use crate::selftest::{cause, judge, patience};
+use crate::selftest::{catches, cause};
 use labs::grade::worker::Program;
 use labs::grade::{Options, TestResult};
 use labs::manifest::Part;
@@ -168,16 +168,15 @@ impl MutantRunner<'_> {
             jobs: 1,
             stop_early: true,
             topics: vec![self.topic.clone()],
-            limit: Some(patience(kind)),
             ..Options::bare()
         };
-        let verdict = judge(self.stamper, part, program.clone(), &options)?;
+        let failed = catches(self.stamper, part, program.clone(), &options)?;
         let kill = |by: TestResult| Kill {
             part: part.id.clone(),
             test: short(&by.info.name).into(),
             kind,
             by: cause(&by),
         };
-        Ok(verdict.first.map(kill))
+        Ok(failed.into_iter().next().map(kill))
     }
 }
