@@ -119,7 +119,11 @@ fn task_results(tasks: &Tasks, tests: &BTreeMap<String, Option<&TestResult>>) ->
 /// The tree cannot be read.
 pub fn partial_run(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<Vec<String>> {
     if graded.whole {
-        return parts.iter().filter_map(|part| next_step(root, part, graded).transpose()).take(1).collect();
+        return parts
+            .iter()
+            .filter_map(|part| next_step(root, course, part, graded).transpose())
+            .take(1)
+            .collect();
     }
     let mut lines = Vec::new();
     for part in parts {
@@ -142,14 +146,14 @@ pub fn partial_run(root: &Path, course: &Course, parts: &[&Part], graded: &Grade
             Some((number, _)) => format!("run `{}`", tasks::command(part, number)),
             None => format!("run `make {target}`"),
         };
-        lines.push(next_step(root, part, graded)?.unwrap_or(format!("Next: {work}.")));
+        lines.push(next_step(root, course, part, graded)?.unwrap_or(format!("Next: {work}.")));
     }
     Ok(lines)
 }
 
 /// Returns the line that says what to write or fix in the first task of `part` that has a test which did not
 /// pass. The tests of later tasks do not count, because they may fail until those are written.
-fn next_step(root: &Path, part: &Part, graded: &Graded) -> Result<Option<String>> {
+fn next_step(root: &Path, course: &Course, part: &Part, graded: &Graded) -> Result<Option<String>> {
     let tasks = Tasks::of(part)?;
     let mut unmet = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
     // A part is finished without its optional tests.
@@ -169,9 +173,13 @@ fn next_step(root: &Path, part: &Part, graded: &Graded) -> Result<Option<String>
     let unwritten = reached.filter(is_earlier).or(holes.first().map(|hole| &hole.path)).or(reached);
     // An unwritten stub makes tests fail, whereas a `todo!` only stops them.
     let has_bug = unmet.iter().any(|test| test.has_failed()) && holes.iter().all(|hole| hole.stub.is_none());
-    let work = unwritten
-        .filter(|_| !has_bug)
-        .map_or("fix the first failure".to_owned(), |path| format!("write {path}"));
+    let work = unwritten.filter(|_| !has_bug).map_or("fix the first failure".to_owned(), |path| match course
+        .hole(path)
+        .filter(|(of, _)| of.order > part.order)
+    {
+        Some((later, _)) => format!("avoid the call of {path}, which you write only in part {}", later.id),
+        None => format!("write {path}"),
+    });
     let command = task.map_or(format!("make {}", part.target()), |number| tasks::command(part, number));
     Ok(Some(format!("Next: {work}, then run `{command}`.")))
 }

@@ -29,6 +29,7 @@ pub use observer::{Silent, Watch};
 pub use options::{Options, WIDEST};
 pub use programs::program;
 pub use queue::{PartResults, run_parts};
+pub(crate) use result::task_of;
 pub use result::{Graded, Missing, Size, Status, TestResult};
 pub use selection::Selection;
 pub(crate) use stages::Simulate;

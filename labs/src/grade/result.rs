@@ -7,6 +7,7 @@ use verdict::{Cost, Failure, FailureKind, Hang, Plan, TestInfo};
 
 use super::build::CompileErrors;
 use crate::submission::Note;
+use crate::tasks::Tasks;
 
 /// The outcome of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -99,6 +100,12 @@ pub struct TestResult {
     pub plan_file: Option<PathBuf>,
     /// The HTML file with the diagram of the run.
     pub trace_file: Option<PathBuf>,
+}
+
+/// Returns the number of the task that has the test `info` at the guided level.
+pub(crate) fn task_of(info: &TestInfo) -> Option<usize> {
+    let (part, name) = info.name.split_once("::")?;
+    Tasks::listed(part).ok()?.of_test(name)
 }
 
 impl TestResult {

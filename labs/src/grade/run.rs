@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use verdict::{Cost, Evidence, Failure, Job, Plan, Record, Run, TestInfo, TestKind, Trace};
 
+use super::result::task_of;
 use super::worker::{self, Ending, Limits, Program};
 use super::{Options, Status, TestResult};
 use crate::manifest::Course;
@@ -350,6 +351,8 @@ fn supervise(
     stop: &dyn Fn() -> bool,
     passed: &mut dyn FnMut(u64),
 ) -> Result<WorkerReport> {
+    let program = &mut program.clone();
+    program.env.extend(task_of(info).map(|task| (verdict::TASK_VARIABLE.into(), task.to_string())));
     let mut said = WorkerReport::default();
     let outcome = permit.run(program, job, limits, stop, |record| match record {
         Record::Passed { cost } => said.verdict = Some(Verdict::Passed(cost)),

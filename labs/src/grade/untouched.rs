@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::result::task_of;
 use super::{Missing, Status, TestResult};
 use crate::manifest::{Course, Hole, Part};
 use crate::syntax::Crates;
+use crate::tasks::Tasks;
 
 /// The functions that the student must write but has not edited yet, by part.
 #[derive(Clone, Debug, Default)]
@@ -24,8 +26,8 @@ struct OpenPart {
     /// functions, which the test results name as an example of what is missing.
     all: Option<Missing>,
     /// The unwritten functions that have a placeholder body instead of `todo!`, so that calling them does not
-    /// panic.
-    stubbed_functions: Vec<Missing>,
+    /// panic. Each path comes with the number of its task.
+    stubbed_functions: Vec<(String, Option<usize>)>,
     /// Whether a function still has its `todo!`.
     has_todo: bool,
 }
@@ -40,10 +42,13 @@ impl Untouched {
             let missing =
                 |hole: &Hole| Missing { path: hole.path.clone(), handout: course.handout_of(&hole.path) };
             let mut open = OpenPart { all: part.holes.first().map(missing), ..OpenPart::default() };
+            let tasks = Tasks::of(part).ok();
             for hole in &part.holes {
                 let body = body_text(&crates, &hole.path).unwrap_or_else(|| "touched".into());
                 match &hole.stub {
-                    Some(stub) if body == stub.trim() => open.stubbed_functions.push(missing(hole)),
+                    Some(stub) if body == stub.trim() => open
+                        .stubbed_functions
+                        .push((hole.path.clone(), tasks.as_ref().and_then(|tasks| tasks.of_hole(hole)))),
                     _ if body == format!("todo!(\"{}\")", part.label(&hole.path)) => open.has_todo = true,
                     _ => open.all = None,
                 }
@@ -67,7 +72,7 @@ impl Untouched {
     ///
     /// If the student has not started the test's course part, the test counts as not implemented. Otherwise,
     /// a failed test gets a list of possible causes: the unwritten functions that have a dummy body instead
-    /// of `todo!`, and so do not panic.
+    /// of `todo!`, and so do not panic. Those of later tasks are left out, because the test does not need them.
     pub fn correct(&self, result: &mut TestResult) {
         let part = result.info.name.split("::").next().unwrap_or_default();
         let Some(open) = self.parts.get(part) else { return };
@@ -79,7 +84,8 @@ impl Untouched {
                 *result = TestResult { status: Status::NotImplemented, missing, ..TestResult::new(&info) };
             }
             (None, Status::Failed) => {
-                result.inert = open.stubbed_functions.iter().map(|hole| hole.path.clone()).collect();
+                let due = open.stubbed_functions.iter().filter(|(_, task)| *task <= task_of(&result.info));
+                result.inert = due.map(|(path, _)| path.clone()).collect();
             }
             (None, Status::Passed | Status::Crashed) => {}
         }

@@ -2,8 +2,7 @@
 
 use verdict::{Finding, TestKind};
 
-use crate::grade::TestResult;
-use crate::tasks::Tasks;
+use crate::grade::{TestResult, task_of};
 
 /// The layer of the findings of unit tests.
 const UNIT: &str = "exact";
@@ -30,8 +29,7 @@ pub(super) fn group_by_reason(tests: &[TestResult]) -> Vec<Vec<&TestResult>> {
     let mut failed = Vec::from_iter(tests.iter().filter(|test| test.has_failed()));
     failed.sort_by_cached_key(|test| {
         let part = tests.iter().position(|other| other.target() == test.target());
-        let task =
-            test.info.name.split_once("::").and_then(|(id, name)| Tasks::listed(id).ok()?.of_test(name));
+        let task = task_of(&test.info);
         (test.info.kind != TestKind::Unit, part, task, !failed_in_basic_step(test) || !test.inert.is_empty())
     });
     let mut groups: Vec<Vec<&TestResult>> = Vec::new();

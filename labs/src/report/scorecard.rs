@@ -27,6 +27,8 @@ const BEAT: Duration = Duration::from_millis(250);
 /// all earlier tests. If a failure has waited this long, a short notice about it is printed ahead of its
 /// turn.
 const HOLD_MAX: Duration = Duration::from_millis(500);
+/// How long slow tests may hold back the first report.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(5);
 /// Minimum number of free columns for printing a test's description on the same line as its name.
 const BESIDE: usize = 36;
 
@@ -52,6 +54,15 @@ struct State {
     deferred_failures: Vec<(String, Instant)>,
     /// The names of the failed tests whose reports were printed before the run had ended.
     explained_tests: Vec<String>,
+    /// Set in a student's own run, until a report has been printed.
+    first_report: Option<FirstReport>,
+}
+
+/// The failures that wait for the first report of a run.
+struct FirstReport {
+    options: Options,
+    failures: Vec<TestResult>,
+    first_failed_at: Option<Instant>,
 }
 
 impl Scorecard {
@@ -70,6 +81,7 @@ impl Scorecard {
             running: Vec::new(),
             deferred_failures: Vec::new(),
             explained_tests: Vec::new(),
+            first_report: None,
         }));
         let weak = Arc::downgrade(&state);
         std::thread::spawn(move || refresh_progress_periodically(&weak));
@@ -82,6 +94,8 @@ impl Scorecard {
         let is_verbose = std::env::var_os("VERBOSE").is_some_and(|value| !value.is_empty() && value != "0");
         let is_selective = options.test.is_some() || options.seed.is_some() || options.plan.is_some();
         let scorecard = Scorecard::new();
+        lock(&scorecard.0).first_report =
+            Some(FirstReport { options: options.clone(), failures: Vec::new(), first_failed_at: None });
         if std::io::stdout().is_terminal() && !is_verbose && !is_selective {
             lock(&scorecard.0).topics = Some(Topics::default());
         }
@@ -91,7 +105,9 @@ impl Scorecard {
     /// Returns the explanations of the failures in `graded`, like [`explain::failures`], but without those
     /// that this scorecard has already printed.
     pub fn failures(&self, graded: &Graded, options: &Options) -> String {
-        explain::other_failures(graded, options, &lock(&self.0).explained_tests)
+        let mut state = lock(&self.0);
+        state.first_report = None;
+        explain::other_failures(graded, options, &state.explained_tests)
     }
 
     fn with_state(&self, print: impl FnOnce(&mut State)) {
@@ -125,7 +141,23 @@ impl State {
         }
     }
 
+    /// Explains the most basic failure so far, if slow tests have held its report back for too long.
+    fn print_overdue_report(&mut self) {
+        let is_overdue =
+            |first: &mut FirstReport| first.first_failed_at.is_some_and(|at| at.elapsed() > REPORT_DELAY_MAX);
+        let Some(first) = self.first_report.take_if(is_overdue) else { return };
+        let Some((_, report)) = explain::first_failure(&first.failures, &first.options) else { return };
+        self.clear();
+        anstream::eprintln!(
+            "{report}\n{}",
+            paint(FAINT, "This is an early report. Other tests are still running.")
+        );
+    }
+
     fn print_progress(&mut self) {
+        if !self.running.is_empty() {
+            self.print_overdue_report();
+        }
         while self.deferred_failures.first().is_some_and(|(_, since)| since.elapsed() > HOLD_MAX) {
             self.clear();
             eprintln!(
@@ -175,6 +207,10 @@ impl Watch for Scorecard {
         state.running.retain(|(name, ..)| *name != result.info.name);
         if result.has_failed() {
             state.deferred_failures.push((result.info.name.clone(), Instant::now()));
+            if let Some(first) = &mut state.first_report {
+                first.first_failed_at.get_or_insert_with(Instant::now);
+                first.failures.push(result.clone());
+            }
         }
     }
 
@@ -195,6 +231,7 @@ impl Watch for Scorecard {
     fn unit_tests_done(&self, results: &[TestResult], options: &Options) {
         let Some((name, report)) = explain::first_failure(results, options) else { return };
         self.with_state(|state| {
+            state.first_report = None;
             state.explained_tests.push(name.into());
             say(report);
             say(paint(FAINT, "Start with this failure. The slower tests are running now."));
@@ -205,6 +242,7 @@ impl Watch for Scorecard {
     fn hung(&self, result: &TestResult, options: &Options) {
         self.with_state(|state| {
             state.running.clear();
+            state.first_report = None;
             state.explained_tests.push(result.info.name.clone());
             say(format!("\n{}", explain::failure(result, options)));
             say(paint(FAINT, "The remaining tests were not run, because they may hang too."));
@@ -222,6 +260,8 @@ impl Watch for Scorecard {
         let mut state = lock(&self.0);
         state.clear();
         state.running.clear();
+        // All tests have finished, and a shrunk run makes a better report.
+        state.first_report = None;
         state.running.extend((done < of).then(|| ("shrinking failures".into(), done as u64, of as u64)));
     }
 }

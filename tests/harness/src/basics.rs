@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 
-use verdict::{Failure, FailureKind};
+use verdict::{Failure, FailureKind, TASK_VARIABLE};
 
 use crate::evidence::{self, Mode};
 use crate::exact::{self, Check};
@@ -18,6 +18,7 @@ use crate::suite::{Suites, Test};
 #[derive(Debug)]
 pub struct Basic {
     part: &'static str,
+    task: usize,
     section: &'static str,
     check: fn() -> Check,
 }
@@ -32,7 +33,12 @@ impl Basic {
     /// `check` takes the step in the simplest possible scenario, and must accept every correct solution.
     /// The report cites `section` if the code under test panics in it.
     pub const fn new(part: &'static str, section: &'static str, check: fn() -> Check) -> Basic {
-        Basic { part, section, check }
+        Basic { part, task: 1, section, check }
+    }
+
+    /// Names the task of its part after which this step works, so that it never explains a test of an earlier task.
+    pub const fn in_task(self, task: usize) -> Basic {
+        Basic { task, ..self }
     }
 
     /// Declares that the running test depends on this step.
@@ -76,7 +82,9 @@ fn find_cause(
         return failure;
     }
     let position = |part: &str| suites.parts.iter().position(|(other, _)| *other == part);
-    let mut used = used.into_iter().filter(|basic| position(basic.part) <= position(test.part));
+    let task = std::env::var(TASK_VARIABLE).ok().and_then(|task| task.parse().ok()).unwrap_or(usize::MAX);
+    let mut used =
+        used.into_iter().filter(|basic| (position(basic.part), basic.task) <= (position(test.part), task));
     let run = |basic: &Basic| match panics::catch(|| exact::run(&test.full_name(), test.about, basic.check)) {
         Ok(result) => result.err().map(|cause| *cause),
         Err(panic) if panic.not_implemented().is_some() || panic.is_ours() => None,

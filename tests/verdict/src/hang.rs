@@ -49,6 +49,9 @@ pub struct Hang {
 impl Hang {
     /// The rule that a hang violates, as [`Finding::rule`] names it.
     pub const RULE: &str = "hang";
+    /// The requirement of unit tests that a store violates if all its calls return, but it never runs out of work.
+    pub const BECOMES_IDLE: &str =
+        "after an event, a store becomes idle once everything that the event caused is done";
 
     /// Returns the violation in a report, in which `seen` describes this hang.
     pub fn finding(&self, seen: String) -> Finding {

@@ -43,6 +43,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
+/// The environment variable that tells a worker the number of the chapter's task to which its test belongs.
+pub const TASK_VARIABLE: &str = "TINYKV_TASK";
+
 /// The task of a worker process that runs graded tests. This is the only message that the supervisor
 /// (`lab grade`) sends to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]

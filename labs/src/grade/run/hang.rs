@@ -45,6 +45,13 @@ impl Runner<'_> {
             Some(Verdict::Failed(failure)) => Hang::from_failure(failure),
             _ => None,
         };
+        if let Some(Verdict::Failed(failure)) = &mut said.verdict
+            && let Some(spin) =
+                failure.findings.first_mut().filter(|first| first.promised == Hang::BECOMES_IDLE)
+            && !self.has_hung.swap(true, Ordering::Relaxed)
+        {
+            spin.rule = Hang::RULE.to_owned();
+        }
         if let Some(hang) = &hang {
             let what = if hang.is_blocked { "is blocked" } else { "kept running for seconds" };
             said.verdict = Some(Verdict::Died(format!("did not finish: a call into your code {what}")));

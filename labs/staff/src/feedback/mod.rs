@@ -11,6 +11,7 @@ mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use verdict::{TestInfo, TestKind};
@@ -66,10 +67,14 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
         let trial = Trial { course, build, changed, part, tasks, tests };
         problems += trial.follow_chapter()?;
         let bugs = build.of(Kind::Bug).filter(|bug| bug.part == part.id);
-        let failures = parallel::map(bugs, Options::bare().jobs, |bug| Ok((bug, trial.first_failure(bug)?)))?;
-        reviews.extend(
-            failures.iter().map(|(bug, first)| book.review(&bug.id, &changed[&bug.number], first.as_ref())),
-        );
+        reviews.extend(parallel::map(bugs, Options::bare().jobs, |bug| {
+            let began = Instant::now();
+            let first = trial.first_failure(bug)?;
+            let seconds = began.elapsed().as_secs_f64();
+            let mut review = book.review(&bug.id, &changed[&bug.number], first.as_ref());
+            review.seconds = seconds;
+            Ok(review)
+        })?);
         std::fs::write(root.join(FILE), serde_json::to_vec_pretty(&reviews)?)
             .with_context(|| format!("cannot write {FILE}"))?;
     }
@@ -91,6 +96,9 @@ fn summarize(all: &[Review]) -> bool {
         share(useful, own.len()),
         candidates as f64 / own.len().max(1) as f64
     );
+    if let Some(slowest) = own.iter().max_by(|a, b| a.seconds.total_cmp(&b.seconds)) {
+        println!("reports: the slowest took {:.1} s without the build, for {}", slowest.seconds, slowest.bug);
+    }
     100 * useful >= USEFUL_PERCENT_MIN * own.len()
 }
 
@@ -172,13 +180,17 @@ impl Trial<'_> {
         self.build.without(program, &Vec::from_iter(unwritten.map(|hole| hole.path.as_str())))
     }
 
-    /// Returns the first failure in the task of `bug`, or else in its part.
+    /// Returns the first failure in a tree that is solved only up to the first task that catches `bug`.
     fn first_failure(&self, bug: &Injection) -> Result<Option<TestResult>> {
         let run = |task| self.first_unmet(self.build.with(bug, self.part), task);
-        let task = self.task_of(bug);
-        // Reaching an unwritten function does not reveal a bug.
-        let first = run(task)?.filter(TestResult::has_failed);
-        if first.is_some() || task.is_none() { Ok(first) } else { run(None) }
+        let tasks = self.tasks.numbered().map(|(number, _)| Some(number));
+        for task in tasks.filter(|task| *task >= self.task_of(bug)) {
+            // Reaching an unwritten function does not reveal a bug.
+            if let Some(first) = run(task)?.filter(TestResult::has_failed) {
+                return Ok(Some(first));
+            }
+        }
+        run(None)
     }
 
     /// Prints and counts the legal variants that do not pass the task with this `number`.

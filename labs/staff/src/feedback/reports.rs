@@ -15,7 +15,9 @@ use labs::stamp::Stamper;
 /// The assessment of the first report of one planted bug.
 #[derive(Default, Serialize)]
 pub struct Review {
-    bug: String,
+    pub bug: String,
+    /// The elapsed time of the tests up to the report, which ran one at a time.
+    pub seconds: f64,
     test: String,
     seen: String,
     read: String,
