@@ -56,6 +56,11 @@ impl Promise {
         Promise { section, text, why }
     }
 
+    /// Returns true: a requirement without a [scope](crate::scope) is enforced wherever it is checked.
+    pub fn is_enforced(&self) -> bool {
+        true
+    }
+
     /// Returns a violation of this requirement. `seen` describes the observed behavior.
     pub fn broken(&self, seen: String) -> Fail {
         Fail { promised: self.text.to_owned(), seen, section: self.section, why: self.why.to_owned() }
@@ -71,11 +76,11 @@ impl Fail {
 }
 
 /// Fails the test with a violation of `promise` unless the condition holds:
-/// `ensure!(promise, condition, "what was seen")`.
+/// `ensure!(promise, condition, "what was seen")`. The promise may be [`Scoped`](crate::scope::Scoped).
 #[macro_export]
 macro_rules! ensure {
     ($promise:expr, $condition:expr, $($seen:tt)+) => {
-        if !$condition {
+        if (!$condition, $promise.is_enforced()) == (true, true) {
             return Err($promise.broken(format!($($seen)+)));
         }
     };
@@ -83,6 +88,12 @@ macro_rules! ensure {
 
 thread_local! {
     static MEASURED: RefCell<Cost> = RefCell::default();
+    /// The full name of the running test.
+    static RUNNING: RefCell<String> = RefCell::default();
+}
+
+pub(crate) fn is_running(full_name: &str) -> bool {
+    RUNNING.with_borrow(|running| running == full_name)
 }
 
 /// Adds `cost` to the current unit test's resource usage, which is shown with the student's grade.
@@ -97,6 +108,7 @@ pub fn measure(cost: Cost) {
 /// The failure report, if the test violates a requirement.
 pub fn run(full_name: &str, about: &str, body: fn() -> Check) -> Result<Cost, Box<Failure>> {
     MEASURED.set(Cost { runs: 1, ..Cost::default() });
+    RUNNING.set(full_name.to_owned());
     story::forget();
     let raised = |payload: Box<dyn Any + Send>| {
         payload.downcast().map_or_else(|panic| resume_unwind(panic), |fail| Err(*fail))

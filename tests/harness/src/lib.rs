@@ -11,6 +11,7 @@
 //!   worker        receives a job from the supervisor and responds with records
 //!    └── suite    the list of tests and their points; proof: self-tests of that list
 //!         ├── exact, story       unit tests and their event log
+//!         ├── scope              the tests that a shared requirement may fail
 //!         ├── basics             traces a failed unit test back to a basic step
 //!         └── simulation         the interface that a simulated world implements
 //!              ├── judge, audit, shrink, record    verdict, determinism check, shrinking, event log
@@ -52,6 +53,7 @@ pub mod record;
 pub mod rewording;
 pub mod rng;
 pub mod rule;
+pub mod scope;
 pub mod shrink;
 pub mod simulation;
 pub mod slab;

@@ -82,6 +82,11 @@ pub fn of_the_list(suites: &Suites) {
 /// then runs again with the recorded values in place of the implementation. It must pass again, and use all
 /// of the values.
 pub fn of_exact_tests(suites: &Suites) {
+    let unenforced = crate::scope::never_enforced(|| run_and_replay_unit_tests(suites));
+    assert!(unenforced.is_empty(), "the tests that own these requirements never check them: {unenforced:#?}");
+}
+
+fn run_and_replay_unit_tests(suites: &Suites) {
     for test in suites.all() {
         let (Body::Exact(body) | Body::Long(body) | Body::Real(body)) = test.body else { continue };
         let name = test.full_name();

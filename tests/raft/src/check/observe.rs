@@ -188,14 +188,15 @@ pub fn update_view(
             view.log.push(core.log_term(index).unwrap_or_default());
         }
     }
-    if let Input::ApplyConfChange(_, change) = input
-        && !view.group.voters.contains(change.node_id)
-    {
-        // If the peer rejoins, the leader starts tracking it from scratch.
-        view.leader_record.matched.clear(change.node_id);
-    }
     if let Input::ApplyConfChange(_, change) = input {
         view.leader_record.ticks_since_sent.clear(change.node_id);
+    }
+    // A transfer may end, or even begin and end, in the call that sends `MsgTimeoutNow`.
+    let target = requested_transferee(input, pre.term).filter(|_| post.transferee == NONE);
+    for target in [pre.transferee, post.transferee].into_iter().chain(target) {
+        if pre.role == Role::Leader && view.is_caught_up(target, post) {
+            view.leader_record.caught_up = view.leader_record.caught_up.with(target);
+        }
     }
     if pre.transferee != post.transferee {
         view.timers.since_transfer_start = 0;
@@ -203,15 +204,6 @@ pub fn update_view(
     if post.role == Role::Leader {
         if post.commit > pre.commit {
             view.commit_voters = view.group.voters;
-        }
-        if post.transferee != NONE && view.leader_record.acked.get(post.transferee) >= post.last.index {
-            view.leader_record.caught_up = view.leader_record.caught_up.with(post.transferee);
-        }
-        if let Input::Step(message) = input
-            && message.msg_type() == MessageType::MsgAppendResponse
-            && let Some(progress) = core.progress(message.from)
-        {
-            view.leader_record.matched.raise_to(message.from, progress.matched);
         }
     } else if post.commit > pre.commit {
         view.commit_voters = PeerSet::default();
@@ -280,4 +272,15 @@ pub fn hash_message_header(message: &Message) -> u64 {
     let Message { msg_type, to, term, index, log_term, commit, .. } = *message;
     let parts: [Term; 6] = [msg_type as u64, to, term, index, log_term, commit];
     parts.iter().fold(u64::from(message.reject), |digest, &part| mix(digest ^ part))
+}
+
+/// Returns the requested transfer target, if `input` is a transfer request to a peer in `term`.
+pub fn requested_transferee(input: Input<'_>, term: Term) -> Option<u64> {
+    match input {
+        Input::TransferLeader(target) => Some(target),
+        Input::Step(message) if message.msg_type() == MessageType::MsgTransferLeader => {
+            (message.term == term).then_some(message.from)
+        }
+        _ => None,
+    }
 }

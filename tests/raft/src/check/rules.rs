@@ -111,8 +111,8 @@ rules! {
     TRANSFER "R24" Contract "relation" "thesis §3.10, 3a-membership.md#transfer" "leadership is transferred to a voter that is up to date"
         promised "a leader starts a transfer when it is asked to, only to the requested voter, and rejects \
                   proposals meanwhile. It sends TimeoutNow only to that voter, and only when the voter has the \
-                  whole log. A transfer ends within two election timeouts, but not because of a proposal or a \
-                  response"
+                  whole log. A transfer ends within two election timeouts, but no proposal or response ends it \
+                  while that voter lags"
         why "a target that lacks entries deposes the leader without winning; a transfer that ends too easily \
              never completes in a busy group; one that never ends blocks all writes"
     READY "R25" Contract "relation" "2a-rawnode.md#ready" "Ready returns everything once, in order, without gaps"
@@ -122,8 +122,9 @@ rules! {
         why "an item that is returned twice is written, sent or applied twice; an item that is omitted is \
              lost or never applied"
     ELECTION_TIMER "R26" Contract "relation" "§5.2, 2a-election.md#timers" "the election timer fires within its range"
-        promised "a follower campaigns once it has neither received a message from its leader nor granted a \
-                  vote for a random number of ticks: at least election_ticks, and at most four times as many"
+        promised "a follower campaigns once it has received no message from its leader for a random number \
+                  of ticks: at least election_ticks, and at most four times as many. A new term or a granted \
+                  vote may restart the count"
         why "followers that campaign too early depose a healthy leader; followers that never campaign leave \
              the group without a leader; equal timeouts cause repeated split votes"
     MAJORITY "R27" Safety "relation" "§5.2, 2a-election.md#campaign" "a leader has a majority of votes"
@@ -140,8 +141,8 @@ rules! {
         why "a vote that was not requested, or is left over from an older term, can complete two majorities \
              or block elections forever"
     STEP_DOWN "R30" Contract "relation" "figure 4, 2a-election.md#roles" "a leader leads until it learns of a higher term"
-        promised "a leader stays leader of its term until it sees a higher one (or loses its quorum, or is removed), and never \
-                  campaigns"
+        promised "a leader stays leader of its term until it sees a higher one (or loses its quorum, is \
+                  removed, or sends TimeoutNow), and never campaigns"
         why "a leader that steps down unnecessarily makes the group unavailable until the next election \
              ends"
     LEADER_KNOWN "R31" Contract "relation" "§5.2, 2a-election.md#terms" "leader_id names the leader of the current term"
@@ -172,7 +173,7 @@ rules! {
              has at those indexes"
     PROGRESS "R38" Safety "relation" "figure 2, 2a-replication.md#responses" "the match index reflects only acknowledgements"
         promised "a leader's `matched` for a peer is at most the index that the peer acknowledged in the \
-                  current term, and never decreases"
+                  current term"
         why "the commit index is computed from the match indexes: a guess, or a value from an earlier term, \
              commits entries that are not replicated"
     PROPOSAL "R39" Contract "relation" "2a-replication.md#append" "a proposal is appended or rejected"

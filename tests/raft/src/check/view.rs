@@ -149,8 +149,6 @@ pub struct LeaderRecord {
     pub acked: PerPeer,
     /// The peers that were fully caught up while they were the target of a leader transfer.
     pub caught_up: PeerSet,
-    /// The highest match index that the leader has reported for each peer.
-    pub matched: PerPeer,
     /// For each peer, the number of ticks since the leader last sent it a message that only leaders send,
     /// such as a heartbeat or an append.
     pub ticks_since_sent: PerPeer,
@@ -240,6 +238,11 @@ pub struct PeerView {
 }
 
 impl PeerView {
+    /// Returns whether `peer` is a voter that has acknowledged the whole log of this leader, which has `status`.
+    pub fn is_caught_up(&self, peer: u64, status: &Status) -> bool {
+        self.group.voters.contains(peer) && self.leader_record.acked.get(peer) >= status.last.index
+    }
+
     /// Returns the index of a committed but unapplied membership change in the peer's log, if any.
     pub fn unapplied_conf_change(&self) -> Option<Index> {
         let waits = |&index: &Index| self.now.applied < index && index <= self.now.commit;

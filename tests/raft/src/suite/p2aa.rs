@@ -80,6 +80,6 @@ pub static EXTENSIONS: &[Test] = &[
     exact(PART, "heartbeat_context_comes_back", points(1, 0), READ_INDEX, "a heartbeat response echoes the heartbeat's context", roles::heartbeat_context_comes_back),
     exact(PART, "pre_votes_come_once_a_timeout", points(1, 0), PRE_VOTE, "a peer that gets no responses requests pre-votes at most once per election timeout", modes::pre_votes_come_once_a_timeout),
     exact(PART, "pre_candidate_follows_the_leader", points(1, 0), PRE_VOTE, "a pre-candidate becomes a follower when it receives a heartbeat of its own term", modes::pre_candidate_follows_the_leader),
-    exact(PART, "new_leader_has_its_full_time", points(1, 0), CHECK_QUORUM, "with check-quorum, a new leader waits a full election timeout for responses", modes::new_leader_has_its_full_time),
+    exact(PART, "new_leader_has_its_full_time", points(1, 0), CHECK_QUORUM, "with check-quorum, a new leader waits a full election timeout for responses, and then steps down", modes::new_leader_has_its_full_time),
     exact(PART, "heartbeats_carry_their_context", points(1, 0), LEASES, "with leases, the heartbeats of each tick carry a new context", modes::heartbeats_carry_their_context),
 ];

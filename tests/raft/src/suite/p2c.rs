@@ -27,7 +27,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "newer_snapshot_is_not_lost", 1, RESTORE, "a snapshot that arrives while another is being installed is not lost", installing::newer_snapshot_is_not_lost),
     long(PART, "snapshot_counts_as_log", 1, RESTORE, "in elections, a snapshot's last index and term count as part of the log", installing::snapshot_counts_as_log),
     exact(PART, "snapshot_makes_a_follower", 1, RESTORE, "a peer that receives a snapshot follows its sender, as it does for an append", installing::snapshot_makes_a_follower),
-    exact(PART, "old_snapshot_is_not_installed", 1, RESTORE, "a stale snapshot gets a response but is not installed", behind::old_snapshot_is_not_installed),
+    exact(PART, "old_snapshot_is_not_installed", 1, RESTORE, "a stale snapshot is not installed", behind::old_snapshot_is_not_installed),
     exact(PART, "matching_entries_behind_a_snapshot_are_kept", 1, RESTORE, "a follower keeps its later entries if its log contains the snapshot's last entry", behind::matching_entries_behind_a_snapshot_are_kept),
     exact(PART, "longer_log_that_differs_gives_way", 1, RESTORE, "a snapshot replaces a longer log that conflicts with it", behind::longer_log_that_differs_gives_way),
     exact(PART, "snapshot_of_an_older_term_changes_nothing", 1, RESTORE, "a snapshot message with an older term does not change the receiver's state", behind::snapshot_of_an_older_term_changes_nothing),

@@ -16,7 +16,7 @@ use raft::{
 use super::logged::{self, LoggedCall};
 use super::model_follower::ModelFollower;
 use super::msg::{self, at};
-use super::{Check, Promise, ensure, story};
+use super::{Check, Promise, Scoped, ensure, story};
 use crate::check::timeout_ticks_max;
 use crate::core::{Core, CoreApi};
 use crate::disk::{Disk, chain};
@@ -35,47 +35,53 @@ const STORM: usize = 5_000;
 /// > Creates a peer from the persisted state in `storage`.
 ///
 /// > A peer that is about to join a group starts with a membership that lacks it, or with an empty one.
-const STARTS: Promise = Promise::new(
+const STARTS: Scoped = Promise::new(
     "raft::raft::Raft::new, 2a-election.md#start",
     "a peer starts from the state in its storage",
     "a store that restarts could not recover its peers",
-);
+)
+.needed();
 /// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
 /// > Each message and committed entry appears in exactly one `Ready`.
-const QUIET: Promise = Promise::new(
+const QUIET: Scoped = Promise::new(
     "2a-rawnode.md#ready",
     "after an event, has_ready() becomes false once all of the event's output has been returned",
     "the store would spin on this peer forever",
-);
+)
+.needed();
 /// > An idle group should exchange only heartbeats and their responses.
-const SETTLES: Promise = Promise::new(
+const SETTLES: Scoped = Promise::new(
     "§5.3, 2a-replication.md#flow-control",
     "on a network that delivers everything, an exchange of messages terminates",
     "peers that keep responding to each other saturate the network",
-);
+)
+.needed();
 /// > A follower or candidate campaigns when its election timer expires, and immediately on the local message
 /// > `MsgHup`. To campaign, a peer enters the next term, votes for itself, and sends a vote request to every
 /// > other voter.
-const CAMPAIGNS: Promise = Promise::new(
+const CAMPAIGNS: Scoped = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "a peer that is told to campaign raises its term by one and becomes candidate, or leader if it is alone",
     "without candidates there is never a leader",
-);
+)
+.needed();
 /// > It wins with a majority of all voters, not merely of those that responded.
-const WINS: Promise = Promise::new(
+const WINS: Scoped = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "a candidate becomes leader once a majority, itself included, has granted its vote",
     "the group would have no leader",
-);
+)
+.needed();
 /// > A follower that receives nothing from a leader for its election timeout starts an election, or
 /// > campaigns.
 ///
 /// > The other tests wait for up to `4 * election_ticks`.
-const TIMES_OUT: Promise = Promise::new(
+const TIMES_OUT: Scoped = Promise::new(
     "§5.2, 2a-election.md#timers",
     "a peer that receives no messages campaigns within 4 * election_ticks ticks",
     "a group whose leader has failed would be unavailable for too long",
-);
+)
+.needed();
 
 /// The Raft extensions that a unit test enables, out of those that a real store uses. Each variant also
 /// enables the extensions of the variants before it.
@@ -195,6 +201,13 @@ impl Setup {
 
     /// Starts the peer.
     pub fn start(self) -> Check<Peer> {
+        let mut peer = self.start_with_pending_work()?;
+        peer.handle_readys()?;
+        Ok(peer)
+    }
+
+    /// Starts the peer, but handles no `Ready`.
+    pub(super) fn start_with_pending_work(self) -> Check<Peer> {
         let mut disk = Disk::with_conf_state(self.members.clone());
         if self.snapshot_id.index > 0 {
             disk.install_snapshot(msg::snapshot_of(self.snapshot_id, &self.members));
@@ -249,9 +262,7 @@ impl Peer {
             Err(error) => return Err(STARTS.broken(format!("start failed: {error}"))),
         };
         let (applied, reads, outbox) = (Vec::new(), Vec::new(), Vec::new());
-        let mut peer = Peer { core, applied, reads, answer: Ok(()), api, config, outbox };
-        peer.handle_readys()?;
-        Ok(peer)
+        Ok(Peer { core, applied, reads, answer: Ok(()), api, config, outbox })
     }
 
     /// Returns the peer's id.
@@ -455,7 +466,9 @@ impl Peer {
         disk.crash(0);
         let applied = disk.view().applied.index;
         story::note(format!("peer {} crashes and restarts from its disk", config.id));
-        Peer::open(api, Config { applied, is_new: false, ..config }, disk)
+        let mut peer = Peer::open(api, Config { applied, is_new: false, ..config }, disk)?;
+        peer.handle_readys()?;
+        Ok(peer)
     }
 
     /// Exchanges messages with `models`, minimal correct followers, until the peer sends nothing more.
@@ -486,6 +499,20 @@ impl Peer {
         for _ in 0..intervals * self.config.heartbeat_ticks {
             self.tick(1)?;
             self.exchange_with(models)?;
+        }
+        Ok(())
+    }
+
+    /// Lets heartbeat intervals pass until the followers `models` have the leader's last entry, at most two for each
+    /// entry. A test whose subject is not the speed of replication uses this.
+    #[cfg(feature = "part-2ab")]
+    pub(super) fn catch_up(&mut self, models: &mut [ModelFollower]) -> Check {
+        let last = self.status().last;
+        for _ in 0..2 * last.index {
+            if models.iter().all(|model| model.last() == last) {
+                break;
+            }
+            self.exchange_for(1, models)?;
         }
         Ok(())
     }

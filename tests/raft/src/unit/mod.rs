@@ -50,4 +50,22 @@ mod situations;
 
 pub use harness::ensure;
 pub use harness::exact::{Check, Fail, Promise};
+#[cfg(feature = "fixtures")]
+use harness::scope::Scoped;
 pub use harness::story;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    #[test]
+    fn every_shared_promise_has_a_scope() {
+        let unit = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/unit");
+        let entries = [unit.join("situations"), unit].into_iter().flat_map(|of| fs::read_dir(of).unwrap());
+        for file in entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()) {
+            let is_unscoped = fs::read_to_string(&file).unwrap().contains(concat!(": Promise", " ="));
+            assert!(!is_unscoped, "{}: end each promise with `needed` or `owned_by`", file.display());
+        }
+    }
+}

@@ -5,28 +5,29 @@ use proto::eraftpb::{Entry, Message, MessageType};
 use raft::{Index, LogId, PeerId, Term};
 
 use super::msg::{self, at};
-use super::{Check, Promise, ensure};
+use super::{Check, Promise, Scoped, ensure};
 
 /// > A leader gives each proposed entry, even one without data, the next index and the current term, appends
 /// > it to its log, and sends it to all other members.
 ///
 /// > An append message (`MsgAppend`) carries entries, and identifies the entry just before them by `index`
 /// > and `log_term`.
-const CONTIGUOUS: Promise = Promise::new(
+const CONTIGUOUS: Scoped = Promise::new(
     "§5.3, 2a-replication.md#append",
     "the entries of an append have consecutive indexes that follow its previous entry. Their terms never \
      decrease and never exceed the leader's term",
     "a follower could not tell where the entries belong, and logs would diverge",
-);
+)
+.needed();
 /// > A leader has every entry that was committed in an earlier term (Leader Completeness, §5.4).
 ///
 /// > If two logs contain an entry with the same index and term, they are identical up to that entry (Log
 /// > Matching, §5.3).
-const SOUND_COMMIT: Promise = Promise::new(
+const SOUND_COMMIT: Scoped = Promise::new(
     "§5.3, 2a-replication.md#invariants-to-keep-in-mind",
     "two logs that hold an entry of the same index and term are equal up to it, and what is committed is never replaced",
     "a committed entry would be lost",
-);
+).needed();
 
 /// How helpful a test follower's hint is when it rejects an append. The hint tells the leader the index at
 /// which their logs may match.

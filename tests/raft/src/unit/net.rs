@@ -7,26 +7,27 @@ use proto::eraftpb::{Message, MessageType};
 use raft::{Index, PeerId, Role};
 
 use super::fixture::{Peer, Setup};
-use super::{Check, Promise, ensure, msg, story};
+use super::{Check, Promise, Scoped, ensure, msg, story};
 
 /// Maximum number of deliveries while a test waits for the group to become idle. The test fails beyond it,
 /// and no correct group reaches it.
 const STORM: usize = 20_000;
 
 /// > An idle group should exchange only heartbeats and their responses.
-const SETTLES: Promise = Promise::new(
+const SETTLES: Scoped = Promise::new(
     "§5.2, §5.3, 2a-replication.md#flow-control",
     "on a network that delivers everything, an exchange of messages terminates",
     "peers that keep responding to each other saturate the network",
-);
+)
+.needed();
 /// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
 ///
 /// > It wins with a majority of all voters, not merely of those that responded.
-const LEADS: Promise = Promise::new(
+const LEADS: Scoped = Promise::new(
     "§5.2, 2a-election.md#roles, 2a-election.md#campaign",
     "a candidate that reaches a majority of peers with logs no newer than its own becomes leader, and the others follow it",
     "the group would have no leader",
-);
+).needed();
 
 /// A group of peers.
 pub struct Net {
@@ -95,13 +96,19 @@ impl Net {
         self.dropped_types.clear();
     }
 
-    /// Delivers messages, in the order in which they were sent, until none is left.
+    /// Delivers messages, in the order in which they were sent, until none is left. Reports each delivered
+    /// snapshot to its sender, as a transport does.
     pub fn settle(&mut self) -> Check {
         let mut wire: std::collections::VecDeque<Message> = self.collect().into();
         for _ in 0..STORM {
             let Some(message) = wire.pop_front() else { return Ok(()) };
-            if let Some(peer) = self.peers.get_mut(&message.to) {
+            let (from, to, kind) = (message.from, message.to, message.msg_type());
+            if let Some(peer) = self.peers.get_mut(&to) {
                 peer.receive(message)?;
+            }
+            if let Some(sender) = self.peers.get_mut(&from).filter(|_| kind == MessageType::MsgSnapshot) {
+                sender.call().report_snapshot(to, raft::SnapshotStatus::Finish);
+                sender.handle_readys()?;
             }
             wire.extend(self.collect());
         }

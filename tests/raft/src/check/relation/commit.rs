@@ -103,7 +103,7 @@ fn commit_from_vote_message(case: &Transition<'_>) -> Option<u64> {
     holds.then_some(message.commit)
 }
 
-/// Checks that a leader's match index for a follower neither decreases nor exceeds what that follower has
+/// Checks that a leader's match index for a follower does not exceed what that follower has
 /// acknowledged in the current term.
 fn check_progress(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     if case.post.role != Role::Leader || case.pre.role != Role::Leader || case.pre.term != case.post.term {
@@ -123,13 +123,11 @@ fn check_progress(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
 
 fn check_match_index(settings: &RuleSettings, case: &Transition<'_>, peer: u64) -> Verdict {
     let Some(progress) = case.core.progress(peer) else { return Ok(()) };
-    let (acked, before) =
-        (case.view.leader_record.acked.get(peer), case.view.leader_record.matched.get(peer));
-    let holds = (before..=acked).contains(&progress.matched);
-    settings.ensure(holds, &rules::PROGRESS, case.id, || {
+    let acked = case.view.leader_record.acked.get(peer);
+    settings.ensure(progress.matched <= acked, &rules::PROGRESS, case.id, || {
         case.describe_failure(&format!(
-            "The leader's match index for peer {peer} is {} and was {before}. It must not decrease, or \
-             exceed index {acked}, which that peer has acknowledged in this term",
+            "The leader's match index for peer {peer} is {}, but that peer has acknowledged only index \
+             {acked} in this term",
             progress.matched
         ))
     })

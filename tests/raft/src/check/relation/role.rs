@@ -3,6 +3,7 @@
 use raft::{NONE, Role};
 
 use super::super::rules;
+use super::transfer::may_finish_transfer;
 use super::{RuleSettings, Transition, Verdict};
 use crate::check::peers::PeerSet;
 use crate::core::Input;
@@ -64,5 +65,5 @@ fn may_step_down(case: &Transition<'_>) -> bool {
         case.input,
         Input::Tick | Input::ApplyConfChange(..) | Input::Advance | Input::AdvanceApply(_)
     );
-    removed || by_itself
+    removed || by_itself || may_finish_transfer(case)
 }

@@ -29,7 +29,7 @@ pub fn check_election_timer(settings: &RuleSettings, case: &Transition<'_>) -> V
         return settings.ensure(timers.since_required_reset >= low, &rules::ELECTION_TIMER, case.id, || {
             case.describe_failure(&format!(
                 "The peer campaigned {} ticks after its election timer should have been reset (by a start, \
-                 a campaign, a granted vote or a message from its leader); election_ticks is {low}",
+                 a campaign or a message from its leader); election_ticks is {low}",
                 timers.since_required_reset
             ))
         });
@@ -79,8 +79,6 @@ pub fn update_timers(view: &mut PeerView, input: Input<'_>, pre: &Status, post: 
                     excuse |= of_leader;
                 }
                 MessageType::MsgRequestVote => {
-                    let voted = (pre.term, pre.vote) != (post.term, post.vote);
-                    reset = voted && post.vote == message.from;
                     excuse |= message.term == post.term && post.vote == message.from;
                 }
                 // These messages can start a campaign without any tick.

@@ -1,10 +1,10 @@
 //! Checks of leader transfer.
 
-use proto::eraftpb::MessageType;
-use raft::{NONE, PeerId, Role};
+use raft::{NONE, Role};
 
 use super::super::rules;
 use super::{RuleSettings, Transition, Verdict};
+use crate::check::observe::requested_transferee;
 use crate::core::Input;
 
 /// Checks the start, progress and end of a leader transfer.
@@ -53,7 +53,10 @@ pub fn check_transfer(settings: &RuleSettings, case: &Transition<'_>) -> Verdict
 fn check_transferee_change(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (before, after) = (case.pre.transferee, case.post.transferee);
     let voters = case.view.group.voters;
-    if let Some(requested) = requested_transferee(case) {
+    if after == NONE && may_finish_transfer(case) {
+        return Ok(());
+    }
+    if let Some(requested) = requested_transferee(case.input, case.pre.term) {
         let started = if requested != case.id && voters.contains(requested) { requested } else { NONE };
         let holds = after == started || (before != NONE && after == before);
         return settings.ensure(holds, &rules::TRANSFER, case.id, || {
@@ -75,13 +78,8 @@ fn check_transferee_change(settings: &RuleSettings, case: &Transition<'_>) -> Ve
     })
 }
 
-/// Returns the requested transfer target, if the call is a transfer request.
-fn requested_transferee(case: &Transition<'_>) -> Option<PeerId> {
-    match case.input {
-        Input::TransferLeader(target) => Some(target),
-        Input::Step(message) if message.msg_type() == MessageType::MsgTransferLeader => {
-            (message.term == case.pre.term).then_some(message.from)
-        }
-        _ => None,
-    }
+/// Returns whether the leader may send `MsgTimeoutNow` in this call, after which it need not keep waiting.
+pub fn may_finish_transfer(case: &Transition<'_>) -> bool {
+    let target = requested_transferee(case.input, case.pre.term).unwrap_or(case.pre.transferee);
+    case.view.is_caught_up(target, case.post)
 }

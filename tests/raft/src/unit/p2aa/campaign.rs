@@ -200,8 +200,6 @@ pub fn single_peer_leads_at_once() -> Check {
 }
 
 /// > It wins with a majority of all voters, not merely of those that responded.
-///
-/// > Once enough voters have rejected it to make a majority impossible, the candidate becomes a follower.
 const REFUSED: Promise = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "a rejected vote does not count for the candidate, whatever the number of responses",

@@ -94,15 +94,16 @@ const FULL_TIME: Promise = Promise::new(
     "leaders would be deposed before their first heartbeat can be answered",
 );
 
-/// > A peer restarts its timers when it becomes the leader, and when it stops being the leader.
-const DEPOSED: Promise = Promise::new(
-    "§5.2, 2a-election.md#roles",
-    "a deposed leader waits a full election timeout before it campaigns",
-    "the former leader would depose its successor at once",
+/// > Every `election_ticks`, a leader becomes a follower unless a majority of the voters, including itself,
+/// > has responded since the previous check.
+const STEPS_DOWN: Promise = Promise::new(
+    "thesis §6.2, 2a-extensions.md#check-quorum, 2a-election.md#timers",
+    "with check-quorum, a leader that gets no responses steps down",
+    "a leader that is cut off from the majority would keep its clients waiting forever",
 );
 
 /// Tests that a new leader's timer restarts when it wins, even if it wins late in its campaign, so that
-/// check-quorum gives it a full election timeout.
+/// check-quorum gives it a full election timeout, and that it then steps down.
 pub fn new_leader_has_its_full_time() -> Check {
     for waited in [0, ELECTION / 2, ELECTION - 1] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
@@ -118,13 +119,13 @@ pub fn new_leader_has_its_full_time() -> Check {
             "the leader was elected {waited} ticks after its campaign began; {ticks} ticks later, {}",
             peer.describe()
         );
-        peer.receive(msg::refuse(2, 1, 7))?;
-        peer.tick(ELECTION - 1)?;
-        let waits = peer.role() == Role::Follower && peer.term() == 7;
+        peer.tick(ELECTION + 1)?;
         ensure!(
-            DEPOSED,
-            waits,
-            "a message of term 7 deposed the leader; {ticks} ticks later, {}",
+            STEPS_DOWN,
+            peer.role() != Role::Leader,
+            "no follower has responded for {} ticks, but {}. Does sending heartbeats restart the timer of the \
+             quorum check?",
+            2 * ELECTION,
             peer.describe()
         );
     }

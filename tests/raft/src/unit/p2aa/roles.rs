@@ -5,7 +5,7 @@ use proto::eraftpb::MessageType::{MsgBeat, MsgHeartbeat, MsgHeartbeatResponse, M
 use raft::{PeerId, Role};
 
 use crate::unit::fixture::{ELECTION, Setup};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
 /// > follower.
@@ -112,7 +112,7 @@ pub fn leader_stays_leader() -> Check {
         8 * ELECTION,
         peer.describe()
     );
-    Ok(())
+    situations::only_owned(situations::check_campaigns_and_heartbeats)
 }
 
 /// > The follower restarts its election timer, and responds with a `MsgHeartbeatResponse`.

@@ -100,7 +100,7 @@ pub fn timeout_is_random() -> Check {
     situations::check_timeout_varies()
 }
 
-/// > The election timer restarts on these events, and on no others:
+/// > The election timer restarts on these events:
 ///
 /// > The peer receives a heartbeat, an append or a snapshot from the leader of the current term.
 const HEARS_LEADER: Promise = Promise::new(
@@ -134,7 +134,7 @@ pub fn heartbeat_restarts_the_wait() -> Check {
     Ok(())
 }
 
-/// > The election timer restarts on these events, and on no others:
+/// > The election timer restarts on these events:
 ///
 /// > The peer receives a heartbeat, an append or a snapshot from the leader of the current term.
 const NEW_LEADER: Promise = Promise::new(
@@ -165,16 +165,15 @@ pub fn new_leader_restarts_the_wait() -> Check {
             );
         }
     }
-    Ok(())
+    situations::only_owned(|| situations::check_election_timers(situations::CAMPAIGNERS))
 }
 
-/// > The election timer restarts on these events, and on no others:
-///
-/// > The peer grants a vote, which gives that candidate time to win.
+/// > By convention the timer also restarts when the peer grants a vote, which gives that candidate time to
+/// > win.
 const VOTED: Promise = Promise::new(
     "§5.2, figure 2, 2a-election.md#timers",
-    "a peer that gives its vote waits a whole election timeout for the outcome before it campaigns itself",
-    "voters would start rival elections before the winner can send its first heartbeat",
+    "by convention, a peer that gives its vote waits a whole election timeout before it campaigns itself",
+    "the voter could campaign before the winner has sent its first heartbeat",
 );
 
 /// Tests that granting a vote resets the election timer. The test lets a follower grant its vote just before
@@ -184,12 +183,6 @@ pub fn given_vote_restarts_the_wait() -> Check {
         let mut peer = follower(seed)?;
         peer.tick(ELECTION - 1)?;
         peer.receive(msg::vote(2, 1, 2, msg::at(0, 0)))?;
-        ensure!(
-            VOTED,
-            peer.status().vote == 2,
-            "candidate 2 requested a vote for term 2, and the peer had not voted yet; state now: {}",
-            peer.describe()
-        );
         peer.tick(ELECTION - 1)?;
         let waits = peer.role() == Role::Follower && peer.term() == 2;
         ensure!(
@@ -200,7 +193,8 @@ pub fn given_vote_restarts_the_wait() -> Check {
             peer.describe()
         );
     }
-    situations::check_election_timers(situations::FOLLOWERS)
+    situations::check_election_timers(situations::FOLLOWERS)?;
+    situations::only_owned(|| situations::check_election_timers(&[situations::Condition::Candidate]))
 }
 
 /// > So only a granted vote restarts the timer.
@@ -289,6 +283,7 @@ pub fn leader_sends_heartbeats() -> Check {
         for tick in 1..=rounds * interval {
             peer.tick(1)?;
             let sent = peer.take_messages_of_type(MsgHeartbeat);
+            sent.iter().try_for_each(|beat| peer.receive(msg::heartbeat_ok(beat.to, 1, beat.term)))?;
             for to in 2..=5 {
                 let beats = sent.iter().filter(|beat| beat.to == to as u64).count() as u32;
                 count[to] += beats;

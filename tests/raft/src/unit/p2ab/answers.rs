@@ -36,7 +36,7 @@ fn expect_progress(promise: Promise, peer: &Peer, follower: PeerId) -> Check<Pro
 /// > plus one.
 const NEVER_BACK: Promise = Promise::new(
     "§5.3, figure 2, 2a-replication.md#responses",
-    "matchIndex never decreases while a peer leads: a delayed, older response carries no new information",
+    "by convention, a delayed acknowledgement does not lower the match index",
     "the commit index would lag behind what is replicated, or entries would be resent unnecessarily",
 );
 
@@ -57,7 +57,7 @@ pub fn late_success_does_not_lower_match() -> Check {
             peer.describe()
         );
     }
-    Ok(())
+    situations::owned_in_replication(situations::Responses::Repeated)
 }
 
 /// > A rejection of an index at or below `matched` changes nothing.
@@ -100,7 +100,7 @@ pub fn late_refusal_changes_nothing() -> Check {
             );
         }
     }
-    Ok(())
+    situations::owned_in_replication(situations::Responses::Repeated)
 }
 
 /// > Responses from earlier terms are dropped, as you implemented in 2aa.
@@ -253,15 +253,15 @@ pub fn higher_answer_deposes() -> Check {
 /// > plus one.
 ///
 /// > A leader's `matched` index for a follower (the paper's `matchIndex`) never exceeds what that follower
-/// > has acknowledged in this term, and never decreases during the term.
+/// > has acknowledged in this term.
 const ANY_ORDER: Promise = Promise::new(
     "§5.3, figure 2, 2a-replication.md#responses, 2a-replication.md#invariants-to-keep-in-mind",
-    "in whatever order responses arrive, the match and commit indexes never decrease. The match index stays \
+    "in whatever order responses arrive, the commit index never decreases. The match index stays \
      below the next index, which is at most the leader's last index plus one",
     "the leader would send entries that do not exist, or commit entries that are not replicated",
 );
 
-/// Tests that match and commit indexes never decrease when responses are reordered. The test delivers the
+/// Tests that a leader's indexes stay valid when responses are reordered. The test delivers the
 /// responses of one correct follower, shuffled and duplicated. The follower's log only grows, and it rejects
 /// only indexes that it did not have yet.
 pub fn answers_in_any_order() -> Check {
@@ -272,8 +272,7 @@ pub fn answers_in_any_order() -> Check {
             draw = draw.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (draw >> 33) % bound
         };
-        let (mut held, mut told, mut before): (Index, Index, ProgressStatus) =
-            (1, 0, expect_progress(ANY_ORDER, &peer, 2)?);
+        let (mut held, mut told): (Index, Index) = (1, 0);
         let mut commit = 0;
         for _ in 0..60 {
             held = (held + below(2)).min(6);
@@ -294,7 +293,7 @@ pub fn answers_in_any_order() -> Check {
                  next index is {next}; state now: {}",
                 peer.describe()
             );
-            ensure!(ANY_ORDER, matched >= before.matched && peer.commit() >= commit, "{name}");
+            ensure!(ANY_ORDER, peer.commit() >= commit, "{name}");
             ensure!(
                 ANY_ORDER,
                 matched <= told && peer.commit() <= told,
@@ -306,7 +305,7 @@ pub fn answers_in_any_order() -> Check {
                 "the next index must exceed the match index and be at most 7, because the last index is 6; \
                  {name}"
             );
-            (before, commit) = (now, peer.commit());
+            commit = peer.commit();
         }
     }
     situations::responses_of_a_voter()

@@ -3,7 +3,7 @@
 use proto::eraftpb::MessageType::MsgHeartbeat;
 use raft::{Index, PeerId};
 
-use crate::unit::fixture::{Peer, Setup};
+use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg, situations};
@@ -390,7 +390,7 @@ const NOT_BEFORE: Promise = Promise::new(
 /// acknowledges at first.
 pub fn nothing_is_applied_before_it_is_committed() -> Check {
     let mut peer = leader(3, 3)?;
-    peer.tick(20)?;
+    peer.tick(2 * HEARTBEAT)?;
     let seen = msg::describe_entries(&peer.applied);
     ensure!(
         NOT_BEFORE,

@@ -171,7 +171,7 @@ pub fn small_gap_costs_little() -> Check {
     for (name, end) in ends {
         let ours = [&[1; SHARED][..], &[3; 4]].concat();
         let theirs = [&[1; SHARED][..], end].concat();
-        let log = |id, terms: &[Term]| Setup::bare(id, 3).log(terms).hard(3, 0, 0);
+        let log = |id, terms: &[Term]| Setup::bare(id, 3).log(terms).hard(3, 0, SHARED as u64 - 10);
         let mut net = Net::start([log(1, &ours), log(2, &ours), log(3, &theirs)])?;
         net.elect(1)?;
         net.run_heartbeats(1, 3)?;

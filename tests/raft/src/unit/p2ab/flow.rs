@@ -4,7 +4,7 @@ use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeat};
 
 use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > An append carries at most `max_message_bytes` of entry data, but always at least one entry if there is
 /// > one to send.
@@ -27,14 +27,13 @@ pub fn appends_respect_the_byte_limit() -> Check {
         let mut peer = setup.start()?;
         peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[1; 30])];
-        peer.exchange_with(&mut models)?;
+        peer.catch_up(&mut models)?;
         for model in &models {
             let caught_up = model.entries() == peer.disk_entries();
             ensure!(
                 BYTES,
                 caught_up,
-                "the message size limit is {limit} bytes; without any tick, follower {} has {} of 31 \
-                 entries; {}",
+                "the message size limit is {limit} bytes; follower {} has {} of 31 entries; {}",
                 model.id,
                 model.entries().len(),
                 msg::compare_entries(&peer.disk_entries(), model.entries())
@@ -51,7 +50,7 @@ pub fn appends_respect_the_byte_limit() -> Check {
             );
         }
     }
-    Ok(())
+    situations::owned_in_replication(situations::Responses::Once)
 }
 
 /// > At most `max_inflight_messages` appends with entries are in flight, and no more are sent once they total
@@ -123,7 +122,7 @@ pub fn unanswered_appends_are_limited() -> Check {
              intervals passed, but follower 2 has {held} of 21 entries"
         );
     }
-    Ok(())
+    situations::owned_in_replication(situations::Responses::Repeated)
 }
 
 /// > At most `max_inflight_messages` appends with entries are in flight, and no more are sent once they total
@@ -176,7 +175,7 @@ pub fn unanswered_bytes_are_limited() -> Check {
              of 21 entries"
         );
     }
-    Ok(())
+    situations::owned_in_replication(situations::Responses::Once)
 }
 
 /// > A response frees the slots of all appends that it acknowledges.

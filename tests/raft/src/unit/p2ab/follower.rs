@@ -1,10 +1,10 @@
 //! Tests of how a follower handles appends.
 
 use proto::eraftpb::Message;
-use proto::eraftpb::MessageType::MsgAppendResponse;
+use proto::eraftpb::MessageType::{MsgAppend, MsgAppendResponse};
 use raft::{Index, LogId, NONE, Term};
 
-use crate::unit::fixture::{Peer, Setup};
+use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::msg::{at, describe_log, ids};
 use crate::unit::situations::{self, Condition};
 use crate::unit::{Check, Promise, ensure, msg, story};
@@ -159,7 +159,8 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
 /// > `log_term` is the term of the follower's entry at `reject_hint`, or 0 if it has none there.
 const HONEST: Promise = Promise::new(
     "§5.3, 2a-replication.md#conflicts",
-    "the hint of a rejection is not below the last entry that the logs share, and names the term that the follower has there",
+    "by convention, the hint of a rejection is not below the last entry that the logs share, and names the \
+     term that the follower has there",
     "the leader would go back further than it must, and send again what the follower holds",
 );
 
@@ -181,7 +182,7 @@ pub fn refusal_hints_honestly() -> Check {
             let ours = log.get(hint.wrapping_sub(1) as usize).copied().unwrap_or(0);
             ensure!(
                 HONEST,
-                answer.reject && hint >= shared && answer.log_term == ours,
+                !answer.reject || (hint >= shared && answer.log_term == ours),
                 "a follower with the log {} received entries after {}@{} (index@term), and the logs match \
                  up to index {shared}; it responded {}",
                 describe_log(&ids(log)),
@@ -191,7 +192,7 @@ pub fn refusal_hints_honestly() -> Check {
             );
         }
     }
-    Ok(())
+    situations::only_owned(situations::check_some_appends)
 }
 
 /// > When a follower accepts an append, it deletes its first conflicting entry and all later ones, whether or
@@ -407,27 +408,37 @@ pub fn commit_never_falls() -> Check {
     Ok(())
 }
 
-/// > A heartbeat carries `min(matched, commit)`, and the follower commits up to that index.
+/// > If a message with a new commit index is lost, the next heartbeats, or the appends that their responses
+/// > trigger, deliver it.
 const BEAT_COMMIT: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
-    "a heartbeat raises the follower's commit index to the one that it carries",
+    "heartbeats, or the appends that their responses trigger, raise a follower's commit index",
     "followers would apply the last write only when a client writes again",
 );
 
-/// Tests that a heartbeat advances a follower's commit index. The test delivers heartbeats with increasing
-/// commit indexes.
+/// Tests that heartbeats advance a follower's commit index, directly or through the appends that they trigger.
+/// Both peers are the code under test, so it may choose either way.
 pub fn heartbeat_raises_the_commit() -> Check {
-    let mut peer = follower(&[1, 1, 1], 0)?;
-    for commit in [1, 3] {
-        peer.receive(msg::heartbeat(2, 1, 5, commit))?;
-        ensure!(
-            BEAT_COMMIT,
-            peer.commit() == commit,
-            "a heartbeat with commit index {commit} arrived; state now: {}",
-            peer.describe()
-        );
+    let (mut leader, mut peer) = (Setup::bare(2, 3).leader()?, Setup::bare(1, 3).log(&[1]).start()?);
+    leader.receive(msg::append_ok(1, 2, 1, 1))?;
+    leader.take_messages();
+    let mut uses_appends = false;
+    for _ in 0..4 * HEARTBEAT {
+        leader.tick(1)?;
+        for message in leader.take_messages().into_iter().filter(|message| message.to == 1) {
+            uses_appends |= msg::is(&message, MsgAppend);
+            peer.receive(message)?;
+        }
+        peer.take_messages().into_iter().try_for_each(|response| leader.receive(response))?;
     }
-    Ok(())
+    ensure!(
+        BEAT_COMMIT,
+        peer.commit() == leader.commit(),
+        "the announcement of commit index {} was lost; four heartbeats later, {}",
+        leader.commit(),
+        peer.describe()
+    );
+    if uses_appends { Ok(()) } else { situations::only_owned(situations::check_heartbeats) }
 }
 
 /// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
@@ -479,10 +490,9 @@ const APPLIED: Promise = Promise::new(
 /// twenty committed entries in batches of several sizes, while the state machine lags.
 pub fn committed_entries_are_given_once() -> Check {
     for limit in [1, 7, 8, 1 << 20] {
-        let mut setup = Setup::bare(1, 3).log(&[1; 20]);
+        let mut setup = Setup::bare(1, 3).log(&[1; 20]).hard(1, NONE, 20);
         setup.config.max_ready_bytes = limit;
-        let mut peer = setup.start()?;
-        peer.answer = peer.call().step(msg::heartbeat(2, 1, 1, 20));
+        let mut peer = setup.start_with_pending_work()?;
         let mut given: Vec<Index> = Vec::new();
         for _ in 0..24 {
             let ready = peer.call().ready();

@@ -74,7 +74,7 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
             );
         }
     }
-    Ok(())
+    situations::owned_in_elections()
 }
 
 /// > A leader gives each proposed entry, even one without data, the next index and the current term, appends

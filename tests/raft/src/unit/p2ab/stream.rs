@@ -5,7 +5,7 @@ use raft::ProgressState;
 
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Starts the peer that `setup` describes and makes it the leader of term 1. Returns it together with minimal
 /// test followers that have replicated its initial empty entry.
@@ -120,7 +120,8 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
             msg::describe_all(&sent)
         );
     }
-    late_probe_response_causes_no_broadcast()
+    late_probe_response_causes_no_broadcast()?;
+    situations::owned_in_replication(situations::Responses::Once)
 }
 
 /// Tests that a leader does not broadcast appends when a response leaves its commit index unchanged. Follower
@@ -170,5 +171,5 @@ pub fn appends_tell_the_commit() -> Check {
             );
         }
     }
-    Ok(())
+    situations::owned_in_replication(situations::Responses::Once)
 }

@@ -108,7 +108,7 @@ pub fn committed_entry_alone_is_news() -> Check {
     let mut setup = Setup::raw(1, 3).log(&[1, 1, 1]);
     setup.config.max_ready_bytes = 1;
     let mut peer = setup.start()?;
-    peer.answer = peer.call().step(msg::heartbeat(2, 1, 1, 3));
+    peer.answer = peer.call().step(msg::append(2, 1, 1, msg::at(3, 1), &[], 3));
     for index in 1..=3 {
         let what = format!(
             "3 entries are committed, and only {} of them were returned by earlier Readys",

@@ -103,7 +103,7 @@ pub fn slow_state_machine_is_not_buried() -> Check {
         let mut setup = Setup::raw(1, 3).log(&[1; 9]);
         setup.config.max_unapplied_bytes = limit;
         let mut peer = setup.start()?;
-        peer.answer = peer.call().step(msg::heartbeat(2, 1, 1, 9));
+        peer.answer = peer.call().step(msg::append(2, 1, 1, msg::at(9, 1), &[], 9));
         let (mut given, mut applied): (Vec<Index>, Index) = (Vec::new(), 0);
         while applied < 9 {
             for _ in 0..20 {

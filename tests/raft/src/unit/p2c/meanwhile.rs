@@ -1,6 +1,6 @@
 //! Tests of a leader's behavior while a snapshot is in flight, and of which peers may install a snapshot.
 
-use proto::eraftpb::MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgSnapshot};
+use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
 use proto::eraftpb::{ConfState, Message};
 use raft::{Role, SnapshotStatus};
 
@@ -169,7 +169,7 @@ pub fn late_report_changes_nothing() -> Check {
             peer.progress(2)
         );
     }
-    Ok(())
+    situations::owned_in_snapshots(situations::Responses::Once)
 }
 
 /// > If that entry has been compacted, the leader calls `Storage::snapshot()` and sends the result in a
@@ -221,15 +221,6 @@ pub fn snapshots_are_for_members() -> Check {
             "a snapshot at 10@3 (index@term) arrived, in whose membership the receiver 4 is a {name}; now \
              its log is {log} and its members are {known:?}; state now: {}",
             peer.describe()
-        );
-        let sent = peer.take_messages_of_type(MsgAppendResponse);
-        let told = sent.iter().any(|answer| !answer.reject && answer.index == if taken { 10 } else { 1 });
-        ensure!(
-            MEMBERS,
-            told,
-            "a snapshot at 10@3 (index@term) arrived, in whose membership the receiver 4 is a {name}; it \
-             sent {}",
-            msg::describe_all(&sent)
         );
     }
     situations::snapshots_for_a_learner()

@@ -7,7 +7,7 @@ use raft::SnapshotStatus;
 use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, describe_log};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Returns the leader of term 2 in a group of three. It has a snapshot up to index 5 and entries 6 to 8, all
 /// of term 1, and its own empty entry at index 9.
@@ -140,7 +140,7 @@ pub fn follower_within_the_log_gets_entries() -> Check {
             models[0].last().index
         );
     }
-    Ok(())
+    situations::owned_in_snapshots(situations::Responses::Once)
 }
 
 /// > Generating a snapshot takes time, and until it is done the storage returns
@@ -196,7 +196,7 @@ pub fn one_snapshot_at_a_time() -> Check {
         "a snapshot is still in flight, but within 8 heartbeat intervals the leader sent another: {}",
         msg::describe_all(&more)
     );
-    Ok(())
+    situations::owned_in_snapshots(situations::Responses::Repeated)
 }
 
 /// > The leader sends another snapshot when the follower next responds.
@@ -214,7 +214,7 @@ pub fn failed_snapshot_is_sent_again() -> Check {
     peer.call().report_snapshot(2, SnapshotStatus::Failure);
     peer.handle_readys()?;
     reject_until_snapshot(FAILED, &mut peer)?;
-    Ok(())
+    situations::owned_in_snapshots(situations::Responses::Once)
 }
 
 /// > The follower acknowledges the snapshot's index or a later one, or the caller calls
@@ -266,5 +266,5 @@ pub fn entries_follow_the_snapshot() -> Check {
             "follower 2 has 10 entries; the leader's match index for it is {matched:?}"
         );
     }
-    Ok(())
+    situations::owned_in_snapshots(situations::Responses::Once)
 }

@@ -129,7 +129,7 @@ pub fn change_takes_effect_when_applied() -> Check {
     let append = msg::append(2, 1, 1, msg::at(0, 0), &[], 0);
     follower.receive(proto::eraftpb::Message { entries: vec![entry], ..append })?;
     let before = follower.core.conf_state().voters;
-    follower.receive(msg::heartbeat(2, 1, 1, 1))?;
+    follower.receive(msg::append(2, 1, 1, msg::at(1, 1), &[], 1))?;
     let after = follower.core.conf_state().voters;
     let right = before == [1, 2, 3] && after == [1, 2, 3, 4];
     ensure!(

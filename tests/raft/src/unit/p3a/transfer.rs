@@ -42,13 +42,6 @@ pub fn caught_up_target_is_told_at_once() -> Check {
             "the transfer target 3 has the whole log; the leader sent {}",
             msg::describe_all(&told)
         );
-        let waits = peer.role() == Role::Leader && peer.term() == 1;
-        ensure!(
-            AT_ONCE,
-            waits,
-            "the transfer target 3 has not responded yet; state now: {}",
-            peer.describe()
-        );
     }
     Ok(())
 }
@@ -104,8 +97,15 @@ pub fn lagging_target_catches_up_first() -> Check {
 /// > The group accepts no writes during a transfer, so the transfer must not last forever.
 const NO_PROPOSALS: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
-    "a leader rejects proposals during a transfer, from the request until it learns of the new leader",
+    "a leader rejects proposals during a transfer, while the target catches up",
     "new entries would make the target's log stale again: under load the transfer never ends",
+);
+/// > After sending `MsgTimeoutNow`, the leader stays the leader and still rejects proposals
+const WAITS: Promise = Promise::new(
+    "3a-membership.md#transfer",
+    "by convention, a leader that has sent MsgTimeoutNow keeps leading and rejecting proposals until the \
+     transfer ends",
+    "a lost MsgTimeoutNow would cost an election, or a new entry would make the target lose its own",
 );
 
 /// Tests that a leader rejects proposals during a leader transfer. The test proposes during a transfer to a
@@ -115,9 +115,15 @@ pub fn no_proposals_during_a_transfer() -> Check {
     peer.propose("a")?;
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     request_transfer(&mut peer, 3)?;
-    for caught_up in [false, true] {
+    for (caught_up, promise) in [(false, NO_PROPOSALS), (true, WAITS)] {
         if caught_up {
             peer.receive(msg::append_ok(3, 1, 1, 2))?;
+            ensure!(
+                WAITS,
+                peer.role() == Role::Leader,
+                "the target 3 has not campaigned yet, but {}",
+                peer.describe()
+            );
         }
         peer.propose("b")?;
         let (refused, last) = (peer.answer.is_err(), peer.status().last.index);
@@ -127,7 +133,7 @@ pub fn no_proposals_during_a_transfer() -> Check {
             "the transfer target 3 is catching up"
         };
         ensure!(
-            NO_PROPOSALS,
+            promise,
             refused && last == 2,
             "{name}; a proposal returned {:?}, and the last index is {last}",
             peer.answer
@@ -135,7 +141,7 @@ pub fn no_proposals_during_a_transfer() -> Check {
         peer.propose_conf_change(&msg::add(4))?;
         let (refused, last) = (peer.answer.is_err(), peer.status().last.index);
         ensure!(
-            NO_PROPOSALS,
+            promise,
             refused && last == 2,
             "{name}; proposing a membership change returned {:?}, and the last index is {last}",
             peer.answer
@@ -229,6 +235,13 @@ const FORWARDED: Promise = Promise::new(
     "the application would have to find the leader before it can request a transfer",
 );
 
+/// > Only `MsgTimeoutNow` makes the transferee campaign, never the request itself.
+const NO_CAMPAIGN: Promise = Promise::new(
+    "3a-membership.md#transfer",
+    "a transfer request does not make a follower campaign",
+    "a follower that lacks entries would depose the leader, and then lose its election",
+);
+
 /// > It drops the request if it knows no leader.
 const NO_LEADER: Promise = Promise::new(
     "3a-membership.md#transfer",
@@ -236,7 +249,7 @@ const NO_LEADER: Promise = Promise::new(
     "the message would be addressed to a peer that does not exist",
 );
 
-/// > The election timer restarts on these events, and on no others:
+/// > No other message of the current term or an older one may restart it.
 const NO_RESET: Promise = Promise::new(
     "§5.2, 2a-election.md#timers",
     "a transfer request does not restart a follower's election timer",
@@ -257,6 +270,12 @@ pub fn follower_passes_the_request_on() -> Check {
             } else {
                 request_transfer(&mut peer, target)?;
             }
+            ensure!(
+                NO_CAMPAIGN,
+                (peer.role(), peer.term()) == (Role::Follower, 4),
+                "a follower in term 4 was asked for a transfer to {target}; now {}",
+                peer.describe()
+            );
             let passed = peer.take_messages_of_type(MsgTransferLeader);
             let whose = |message: &Message| (message.to, message.from, message.term);
             let right = passed.len() == 1 && whose(&passed[0]) == (2, target, 4);
@@ -265,12 +284,6 @@ pub fn follower_passes_the_request_on() -> Check {
                 right,
                 "a follower of leader 2 in term 4 was asked for a transfer to {target}; it sent {}",
                 msg::describe_all(&passed)
-            );
-            ensure!(
-                FORWARDED,
-                peer.role() == Role::Follower,
-                "a follower must only forward the request; state now: {}",
-                peer.describe()
             );
         }
     }

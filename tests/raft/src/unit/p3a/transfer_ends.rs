@@ -31,7 +31,14 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
         peer.receive(msg::append_ok(2, 1, 1, 2))?;
         peer.call().transfer_leader(3);
         peer.handle_readys()?;
-        peer.tick(2 * ELECTION)?;
+        // Stepping down ends the transfer too.
+        if caught_up && peer.role() != Role::Leader {
+            continue;
+        }
+        for _ in 0..2 * ELECTION {
+            peer.tick(1)?;
+            peer.receive(msg::heartbeat_ok(2, 1, 1))?;
+        }
         ensure!(
             GIVES_UP,
             peer.role() == Role::Leader && peer.term() == 1,
@@ -344,15 +351,6 @@ pub fn order_to_campaign_ends_the_lease() -> Check {
         peer.tick(1)?;
         peer.exchange_with(&mut models)?;
     }
-    let status = peer.status();
-    let given_up = status.role == Role::Leader && status.transferee == NONE;
-    ensure!(
-        NO_LEASE,
-        given_up,
-        "a transfer to follower 3, which does not respond, was requested {} ticks ago; state now: {}",
-        2 * ELECTION,
-        peer.describe()
-    );
     let age = peer.core.lease_age();
     ensure!(
         NO_LEASE,

@@ -13,7 +13,7 @@ use crate::core::{Core, CoreApi, Input};
 use crate::disk::Disk;
 use crate::host::{CallResult, Host};
 use crate::unit::fixture::is_empty;
-use crate::unit::{Check, Fail, Promise, ensure, kinds, logged, msg, story};
+use crate::unit::{Check, Fail, Promise, Scoped, ensure, kinds, logged, msg, story};
 
 /// The id of the peer under test.
 pub const ID: PeerId = 1;
@@ -21,61 +21,69 @@ pub const ID: PeerId = 1;
 const READYS_MAX: usize = 200;
 
 /// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
-const HAS_READY: Promise = Promise::new(
+const HAS_READY: Scoped = Promise::new(
     "2a-rawnode.md#ready",
     "has_ready() is true if and only if the next Ready has content",
     "the caller would miss work, or loop forever",
-);
+)
+.needed();
 /// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
 /// > even if the state machine has not finished the earlier ones.
-const APPLIES: Promise = Promise::new(
+const APPLIES: Scoped = Promise::new(
     "2a-replication.md#commit",
-    "a peer returns every committed entry, at most max_ready_bytes at a time, even while applying lags",
-    "the state machine would stall, or be overloaded",
-);
+    "a peer returns every committed entry, even while applying lags",
+    "the state machine would stall",
+)
+.needed();
 /// > When the caller reports them as persisted, they leave the tail. Entries that were appended in the
 /// > meantime stay in it.
-const WRITES_ONCE: Promise = Promise::new(
+const WRITES_ONCE: Scoped = Promise::new(
     "2a-replication.md#log",
     "entries leave the in-memory tail when they are reported as persisted, and not before",
     "an acknowledged entry would never reach the disk, or entries would be written again and again",
-);
+)
+.needed();
 /// > The `applied` index is the one that the caller last passed to `advance_apply`.
-const APPLIED: Promise = Promise::new(
+const APPLIED: Scoped = Promise::new(
     "2a-rawnode.md#advance",
     "advance does not change the applied index",
     "entries that the state machine has not applied could be compacted",
-);
+)
+.needed();
 /// > It is never returned for applying before it has been returned for writing, although both can happen in
 /// > the same `Ready`.
-const WRITTEN_FIRST: Promise = Promise::new(
+const WRITTEN_FIRST: Scoped = Promise::new(
     "2a-rawnode.md#advance",
     "an entry is returned for writing no later than for applying",
     "after a crash, the state machine would be ahead of the log",
-);
+)
+.needed();
 /// > The hard state and the soft state have not changed since the start.
 ///
 /// > Nothing is returned for writing, because the log is already on disk.
-const STARTS_QUIETLY: Promise = Promise::new(
+const STARTS_QUIETLY: Scoped = Promise::new(
     "2a-rawnode.md#restart",
     "the first Ready after a start contains only committed entries",
     "the caller would persist and report changes that did not happen",
-);
+)
+.needed();
 /// > It rejects local message types with an error, and changes nothing.
-const LOCAL: Promise = Promise::new(
+const LOCAL: Scoped = Promise::new(
     "2a-rawnode.md#step",
     "RawNode::step rejects local message types in every role, whatever their term",
     "a remote peer could make this one campaign or send heartbeats",
-);
+)
+.owned_by("2ac::local_messages_are_refused");
 
 /// > A peer grants at most one vote per term, first come, first served (§5.2).
 ///
 /// > A vote holds for the whole term, even if the candidate gives up.
-const ONE_VOTE: Promise = Promise::new(
+const ONE_VOTE: Scoped = Promise::new(
     "2a-election.md#votes",
     "a peer keeps its vote for the whole term, and grants it to no other candidate",
     "the term could have two leaders",
-);
+)
+.needed();
 
 /// Converts a violated rule of the checker into the failure of a unit test.
 fn violation_to_failure(violation: Violation) -> Fail {
@@ -316,13 +324,6 @@ impl Driver {
     /// Checks the committed entries of a `Ready` that has just been written.
     fn check_committed(&self, entries: &[Entry]) -> Check {
         let Some(last) = entries.last() else { return Ok(()) };
-        let bytes: u64 = entries.iter().map(|entry| entry.data.len() as u64).sum();
-        ensure!(
-            APPLIES,
-            entries.len() == 1 || bytes <= self.config.max_ready_bytes,
-            "peer {ID} returned {} at once, which have {bytes} bytes",
-            msg::describe_entries(entries)
-        );
         let is_written = self.host.disk().view().term(last.index) == Some(last.term);
         ensure!(
             WRITTEN_FIRST,

@@ -13,118 +13,142 @@ use crate::disk::Disk;
 use crate::unit::fixture::Setup;
 use crate::unit::kinds::is_from_leader;
 use crate::unit::msg::{self, at};
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Promise, Scoped, ensure};
 
 /// > Adopt that term, become a follower, and then handle the message. If the message is an append, a
 /// > heartbeat or a snapshot, its sender is the new leader. Otherwise the leader is not known yet.
-const HIGHER: Promise = Promise::new(
+const HIGHER: Scoped = Promise::new(
     "2a-election.md#terms",
     "a message with a higher term makes its receiver a follower in that term, of the sender if that is a \
      leader",
     "an outdated leader or candidate would carry on, or clients would be sent to the wrong peer",
-);
+)
+.needed();
 /// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
 /// > follower
 ///
 /// > Leader of `term`, or NONE if not known.
-const FOLLOWS: Promise = Promise::new(
+const FOLLOWS: Scoped = Promise::new(
     "2a-election.md#roles, raft::status::Status",
     "a peer that receives a message from the leader of its term follows that leader",
     "the peer would depose the leader, or could not tell clients who leads",
-);
+)
+.needed();
 /// > A leader ignores late vote responses and requests to campaign.
 ///
 /// > A single rejection does not end the campaign while a majority is still possible.
 ///
 /// > Leader of `term`, or NONE if not known.
-const KEEPS_ROLE: Promise = Promise::new(
+const KEEPS_ROLE: Scoped = Promise::new(
     "2a-election.md#roles, 2a-election.md#campaign, raft::status::Status",
-    "a vote request of the current term, or a response that decides no election, changes neither the role \
-     nor the known leader",
+    "a vote request of the current term, or a response that decides no election, does not change the \
+     role, and a response does not change the known leader",
     "a late or duplicated message would disturb a working group",
-);
+)
+.needed();
 /// > A peer grants at most one vote per term, first come, first served (§5.2). The candidate's log must also
 /// > be at least as up to date as the voter's (§5.4.1).
 ///
 /// > A peer decides on a request without consulting its membership
-const GRANTS: Promise = Promise::new(
+const GRANTS: Scoped = Promise::new(
     "2a-election.md#votes",
     "a peer that knows no leader grants its vote to the first candidate whose log is up to date",
     "a candidate that should win would lose",
-);
+)
+.needed();
 /// > The follower restarts its election timer, and responds with a `MsgHeartbeatResponse`.
-const HEARTBEAT: Promise = Promise::new(
+const HEARTBEAT: Scoped = Promise::new(
     "2a-election.md#heartbeats",
     "every heartbeat of the current leader gets a heartbeat response",
     "the leader would not notice that the follower is alive",
-);
+)
+.needed();
 /// > A follower always repeats a heartbeat's `context` in its response.
-const CONTEXT: Promise = Promise::new(
+const CONTEXT: Scoped = Promise::new(
     "2a-extensions.md#read-index",
     "a heartbeat response repeats the heartbeat's context",
     "the leader could not confirm reads",
-);
+)
+.needed();
 /// > The peer receives a heartbeat, an append or a snapshot from the leader of the current term.
-///
-/// > The peer grants a vote, which gives that candidate time to win.
-///
-/// > The peer stops being the leader.
-const RESTARTS: Promise = Promise::new(
+const RESTARTS: Scoped = Promise::new(
     "2a-election.md#timers",
-    "the election timer restarts on each message from the leader, on each new vote, and when a leader \
-     steps down",
+    "the election timer restarts on each message from the leader, and at the start of a campaign",
     "the peer would campaign against a leader or a candidate that has had no time",
-);
-/// > The election timer restarts on these events, and on no others:
-const RUNS_ON: Promise = Promise::new(
+)
+.needed();
+/// > By convention the timer also restarts when the peer grants a vote, which gives that candidate time to
+/// > win.
+const VOTED: Scoped = Promise::new(
+    "2a-election.md#timers",
+    "by convention, the election timer restarts on each new vote",
+    "the voter could campaign before the winner has sent its first heartbeat",
+)
+.owned_by("2aa::given_vote_restarts_the_wait");
+/// > The peer stops being the leader.
+const DEPOSED: Scoped = Promise::new(
+    "2a-election.md#timers",
+    "the election timer restarts when a leader steps down",
+    "the old leader could campaign before its successor has sent a heartbeat",
+)
+.owned_by("2aa::new_leader_restarts_the_wait");
+/// > No other message of the current term or an older one may restart it.
+const RUNS_ON: Scoped = Promise::new(
     "2a-election.md#timers",
     "a response, a rejected vote request or a message of an older term does not restart the election timer",
     "such messages could keep a group without a leader forever",
-);
+)
+.needed();
 /// > A follower that receives nothing from a leader for its election timeout starts an election, or
 /// > campaigns.
 ///
 /// > A peer that is not a voter of the group never campaigns, and its vote is not counted.
-const TIMES_OUT: Promise = Promise::new(
+const TIMES_OUT: Scoped = Promise::new(
     "2a-election.md#timers, 2a-election.md#campaign",
     "a voter that receives nothing campaigns within 4 * election_ticks ticks, and a learner never does",
     "a group would stay without a leader, or a learner would depose one",
-);
+)
+.needed();
 /// > It is drawn again for each term, and differently by each peer, even if all peers have the same seed.
-const DRAWN: Promise = Promise::new(
+const DRAWN: Scoped = Promise::new(
     "2a-election.md#timers",
     "the election timeout is drawn again for each term, also if the peer learns of the term from a leader",
     "two followers that once drew the same timeout would split the votes after every failure of a leader",
-);
+)
+.owned_by("2aa::timeout_is_random");
 /// > To campaign, a peer enters the next term, votes for itself, and sends a vote request to every other
 /// > voter.
-const ASKS: Promise = Promise::new(
+const ASKS: Scoped = Promise::new(
     "2a-election.md#campaign",
     "every campaign enters the next term and asks every other voter",
     "a candidate that could win would not",
-);
+)
+.needed();
 /// > It wins with a majority of all voters, not merely of those that responded. In a group of one, its own
 /// > vote is a majority.
 ///
 /// > A single rejection does not end the campaign while a majority is still possible.
-const WINS: Promise = Promise::new(
+const WINS: Scoped = Promise::new(
     "2a-election.md#campaign",
     "a candidate wins once a majority of the voters has granted its vote, whatever the other peers respond",
     "the group would have no leader",
-);
+)
+.needed();
 /// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
 /// > local message `MsgBeat`. Only leaders send heartbeats.
-const BEATS: Promise = Promise::new(
+const BEATS: Scoped = Promise::new(
     "2a-election.md#heartbeats",
     "a leader, and no other peer, sends every other member a heartbeat in each interval and on MsgBeat",
     "followers would campaign against a healthy leader",
-);
+)
+.needed();
 /// > It leads until it sees a higher term, even if it receives no messages.
-const LEADS_ON: Promise = Promise::new(
+const LEADS_ON: Scoped = Promise::new(
     "2a-election.md#roles",
     "without check-quorum, ticks never end a leadership",
     "the group would be unavailable during needless elections",
-);
+)
+.owned_by("2aa::leader_stays_leader");
 
 /// Delivers `message`, handles all `Ready`s, and checks the peer's term, role and vote. Returns all messages
 /// that the peer has sent, including those that were pending.
@@ -149,7 +173,10 @@ pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check<Vec<Mess
     } else if is_from_leader(kind) {
         ensure!(FOLLOWS, follows, "{}", seen());
     } else if before.role != Role::Candidate || kind != MsgRequestVoteResponse {
-        ensure!(KEEPS_ROLE, (after.role, after.leader_id) == (before.role, before.leader_id), "{}", seen());
+        // A voter may forget the leader until that leader's next message.
+        let keeps_leader =
+            after.leader_id == before.leader_id || (kind == MsgRequestVote && after.leader_id == NONE);
+        ensure!(KEEPS_ROLE, after.role == before.role && keeps_leader, "{}", seen());
     }
     if kind == MsgRequestVote {
         let mut votes = responses().filter(|sent| msg::is(sent, MsgRequestVoteResponse));
@@ -201,12 +228,11 @@ pub fn check_timer_resets(state: &Driver, messages: &[Message]) -> Check {
             let grants = sent.iter().any(|sent| msg::is(sent, MsgRequestVoteResponse) && !sent.reject);
             let is_deposed = before.role == Role::Leader && after.role != Role::Leader;
             let is_new_vote = grants && (after.term, after.vote) != (before.term, before.vote);
-            if is_new_vote
-                || is_deposed
-                || (is_from_leader(message.msg_type()) && message.term >= before.term)
-            {
+            let hears_leader = is_from_leader(message.msg_type()) && message.term >= before.term;
+            let resets = [(hears_leader, RESTARTS), (is_deposed, DEPOSED), (is_new_vote, VOTED)];
+            if let Some((_, promise)) = resets.iter().find(|(applies, _)| *applies) {
                 let ticks = ticks_until_campaign(peer, timeout - 1);
-                ensure!(RESTARTS, ticks.is_none(), "peer {ID} campaigns {} ticks later", ticks.unwrap_or(0));
+                ensure!(promise, ticks.is_none(), "peer {ID} campaigns {} ticks later", ticks.unwrap_or(0));
             } else if !grants && after == before && after.role != Role::Leader {
                 let undisturbed = ticks_until_campaign(&state, timeout_ticks_max(timeout));
                 // A peer may draw its timeout again without restarting the timer.
@@ -248,6 +274,9 @@ pub fn check_ticks_and_local_messages(state: &Driver) -> Check {
             for _ in 0..2 * election_ticks / heartbeat_ticks {
                 peer.tick(heartbeat_ticks)?;
                 ensure!(LEADS_ON, peer.is_leader(), "now {}", peer.describe());
+                if !peer.is_leader() {
+                    break;
+                }
                 check_heartbeats(peer, true)?;
             }
             Ok(())

@@ -8,88 +8,109 @@ use raft::{Index, NONE, Status};
 
 use super::driver::{Driver, ID};
 use super::{election, history};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, Scoped, ensure, msg};
 
 /// > A follower that has this preceding entry accepts the append. It responds with the last index that this
 /// > message proves to match, which is `index + entries.len()`.
-const ACCEPTS: Promise = Promise::new(
+const ACCEPTS: Scoped = Promise::new(
     "2a-replication.md#append",
     "a follower that has the entry before an append stores and acknowledges the append, even if it is late \
      or duplicated",
     "the leader could not commit, or would search for a match that it has already found",
-);
+)
+.needed();
 /// > A follower that does not have the preceding entry rejects the append.
 ///
 /// > `index` repeats the `index` of the rejected append.
 ///
 /// > A rejected append changes neither the follower's log nor its commit index.
-const REJECTS: Promise = Promise::new(
+const REJECTS: Scoped = Promise::new(
     "2a-replication.md#append, 2a-replication.md#conflicts",
     "a follower that lacks the entry before an append rejects it, and keeps its log and its commit index",
     "the logs would diverge, or the leader could not find where they match",
-);
+)
+.needed();
 /// > `log_term` is the term of the follower's entry at `reject_hint`
 ///
 /// > A valid hint is never below the last entry that the two logs share.
-const HINTS: Promise = Promise::new(
+const HINTS: Scoped = Promise::new(
     "2a-replication.md#conflicts",
-    "the hint of a rejection is not below the last shared entry, and has the term of the follower's entry",
+    "by convention, the hint of a rejection is not below the last shared entry, and has the term of the \
+     follower's entry",
     "the leader would send entries again that the follower already has",
-);
+)
+.owned_by("2ab::refusal_hints_honestly");
 /// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
-/// > the append, whichever is lower. A heartbeat carries `min(matched, commit)`, and the follower commits up
-/// > to that index.
-const COMMITS: Promise = Promise::new(
+/// > the append, whichever is lower.
+const COMMITS: Scoped = Promise::new(
     "2a-replication.md#commit",
-    "a follower adopts the commit index of a heartbeat, and that of an accepted append as far as the append \
-     reaches",
+    "a follower adopts the commit index of an accepted append, as far as the append reaches",
     "the follower would apply entries late, or never",
-);
+)
+.needed();
+/// > A heartbeat carries `min(matched, commit)`, and the follower commits up to that index.
+const HEARTBEAT_COMMITS: Scoped = Promise::new(
+    "2a-replication.md#commit",
+    "if heartbeats deliver the commit index, a peer adopts it in every state",
+    "the peer would apply the last write only when a client writes again",
+)
+.owned_by("2ab::heartbeat_raises_the_commit");
 /// > If its index is at or below the commit index, ignore it, and respond with the commit index.
 ///
 /// > If the snapshot lists this peer neither as a voter nor as a learner, ignore it in the same way.
-const IGNORES: Promise = Promise::new(
+const IGNORES: Scoped = Promise::new(
     "2c-snapshots.md#restore",
     "a snapshot that is stale, or that omits its receiver, changes neither the log nor the commit index nor \
      the membership",
     "the peer would move backwards",
-);
+)
+.needed();
 /// > Commit up to that entry, and keep the entries after it (§7).
-const KEEPS: Promise = Promise::new(
+const KEEPS: Scoped = Promise::new(
     "2c-snapshots.md#restore",
-    "a follower whose log has the snapshot's last entry commits it and keeps the later entries, persisted or \
-     not",
+    "a follower whose log has the snapshot's last entry keeps the later entries, persisted or not",
     "acknowledged entries could be lost",
-);
+)
+.needed();
+/// > Commit up to that entry, and keep the entries after it (§7).
+const SNAPSHOT_COMMITS: Scoped = Promise::new(
+    "2c-snapshots.md#restore",
+    "a follower whose log has the snapshot's last entry commits it",
+    "the follower would apply those entries only after the leader's next append",
+)
+.owned_by("2c-raft::matching_entries_behind_a_snapshot_are_kept");
 /// > Discard the whole log, adopt the snapshot's membership, commit the snapshot's index, and continue the
 /// > log after it.
 ///
 /// > Until more entries follow, the snapshot's last entry counts as the last entry of the log, including in
 /// > elections and after a restart.
-const RESTORES: Promise = Promise::new(
+const RESTORES: Scoped = Promise::new(
     "2c-snapshots.md#restore",
     "any other snapshot replaces the membership and the whole log, including entries that are not persisted \
      yet",
     "entries of a deposed leader would follow the snapshot, and the peer could vote for a candidate that \
      lacks committed entries",
-);
+)
+.needed();
 /// > Whether it installs the snapshot or not, the follower sends a `MsgAppendResponse` with the last index
 /// > that is now known to match the leader's log.
-const ACKNOWLEDGES: Promise = Promise::new(
+const ACKNOWLEDGES: Scoped = Promise::new(
     "2c-snapshots.md#restore",
-    "a follower responds to every snapshot with the last index that is known to match",
-    "the leader would send the snapshot again",
-);
+    "by convention, a follower responds to every snapshot with the last index that is known to match",
+    "the leader would send no entries until its caller reports the snapshot's outcome",
+)
+.owned_by("2c-raft::snapshot_is_answered");
 
 /// > A follower keeps no record of its requests, and treats every such response as a confirmed read.
 ///
 /// > The next `Ready` returns all confirmed reads in `read_states`, in order and only once, even if there is
 /// > no other work.
-const READS: Promise = Promise::new(
+const READS: Scoped = Promise::new(
     "2a-extensions.md#read-index",
     "a confirmed read is returned once, whatever other work is pending",
     "the read would never be served, or be served twice",
-);
+)
+.needed();
 
 /// The state of the peer just before a message.
 struct StateBefore {
@@ -116,7 +137,9 @@ pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check {
         _ if message.term < status.term => {}
         MsgAppend => check_append(peer, &before, message, &responses)?,
         MsgSnapshot => check_snapshot(peer, &before, message, &responses)?,
-        MsgHeartbeat => ensure!(COMMITS, peer.status().commit >= message.commit, "now {}", peer.describe()),
+        MsgHeartbeat => {
+            ensure!(HEARTBEAT_COMMITS, peer.status().commit >= message.commit, "now {}", peer.describe())
+        }
         _ => {}
     }
     peer.check_persisted()
@@ -177,7 +200,8 @@ fn check_snapshot(peer: &Driver, before: &StateBefore, message: &Message, respon
             seen()
         );
     } else if before.has_matching_entry {
-        ensure!(KEEPS, log == (before.status.last, id.index), "{}", seen());
+        ensure!(KEEPS, after.last == before.status.last, "{}", seen());
+        ensure!(SNAPSHOT_COMMITS, after.commit == id.index, "{}", seen());
     } else {
         // The checker compares the membership, in which the order of the peers does not matter.
         ensure!(

@@ -141,7 +141,7 @@ pub fn snapshots(peer: &Driver) -> Vec<Message> {
 }
 
 /// Returns vote requests for this term and the next, from candidates whose logs end near the log of `peer` or
-/// near its disk. Also returns an early and a late heartbeat of each leader.
+/// near its disk. Also returns the [`heartbeats`].
 pub fn votes_and_heartbeats(peer: &Driver) -> Vec<Message> {
     let status = peer.status();
     let ends =
@@ -154,11 +154,16 @@ pub fn votes_and_heartbeats(peer: &Driver) -> Vec<Message> {
     let next = lasts.iter().map(|&last| msg::vote(5, ID, status.term.max(last.term) + 1, last));
     let current =
         lasts.iter().filter(|last| last.term < status.term).map(|&last| msg::vote(6, ID, status.term, last));
+    next.chain(current).chain(heartbeats(peer)).collect()
+}
+
+/// Returns an early and a late heartbeat of each leader.
+pub fn heartbeats(peer: &Driver) -> Vec<Message> {
     let acknowledged = |term| peer.acknowledged.get(&term).copied().unwrap_or(0);
     let beats = leaders(peer).flat_map(|leader| {
         [2, leader.commit].map(|commit| heartbeat(leader.term, commit.min(acknowledged(leader.term))))
     });
-    next.chain(current).chain(beats).collect()
+    beats.collect()
 }
 
 /// Returns a sample of the appends, and all vote requests and heartbeats.

@@ -8,135 +8,181 @@ use super::driver::{Driver, ID};
 use super::election;
 use crate::core::Input;
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, Scoped, ensure, msg};
 
 /// > A successful response raises `matched` to the response's `index`
 ///
 /// > `next` stays above `matched`, and is at most the last index plus one.
-const TRACKS: Promise = Promise::new(
+const TRACKS: Scoped = Promise::new(
     "2a-replication.md#responses",
-    "a member's match index is the highest that it has acknowledged, and its next index is above that and \
+    "a member's match index covers its latest acknowledgement, and its next index is above that and \
      within the log",
     "entries would never be committed, or be sent again and again",
-);
+)
+.needed();
+/// > `matched` never decreases during a term.
+const NEVER_BACK: Scoped = Promise::new(
+    "2a-replication.md#responses",
+    "by convention, a member's match index is the highest that it has acknowledged",
+    "the leader would send entries again that the member has",
+)
+.owned_by("2ab::late_success_does_not_lower_match");
 /// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
 ///
 /// > The leader counts itself, so in a group of one it commits immediately.
-const COMMITS: Promise = Promise::new(
+const COMMITS: Scoped = Promise::new(
     "2a-replication.md#commit",
     "a leader commits an entry of its term once a majority of the voters has it, whatever the learners have",
     "clients would wait for a commit that is already possible",
-);
+)
+.needed();
 /// > The leader then checks whether it can commit more entries, and sends this follower any entries that it
 /// > still lacks.
 ///
 /// > A leader gives each proposed entry, even one without data, the next index and the current term, appends
 /// > it to its log, and sends it to all other members.
-const SENDS: Promise = Promise::new(
+const SENDS: Scoped = Promise::new(
     "2a-replication.md#responses, 2a-replication.md#append",
     "a member that has acknowledged all its appends is sent the next entries without waiting for a tick",
     "every entry would wait for a heartbeat",
-);
+)
+.needed();
 /// > A new leader immediately appends an empty entry of its own term, and sends it to all other members.
-const NO_OP: Promise = Promise::new(
+const NO_OP: Scoped = Promise::new(
     "2a-replication.md#append",
-    "after every election, the leader appends an entry of its term and sends it to all voters and learners",
+    "after every election, the leader appends an entry of its term",
     "earlier entries would not be committed until a client writes",
-);
+)
+.needed();
+/// > A new leader immediately appends an empty entry of its own term, and sends it to all other members.
+const NO_OP_SENT: Scoped = Promise::new(
+    "2a-replication.md#append",
+    "a new leader immediately sends its empty entry to all voters and learners",
+    "the first commit of each term would wait for a heartbeat",
+)
+.owned_by("2ab::new_leader_appends_an_empty_entry");
 /// > An append carries the leader's commit index
-const ANNOUNCES: Promise = Promise::new(
+const ANNOUNCES: Scoped = Promise::new(
     "2a-replication.md#commit",
     "every append carries the commit index",
     "the member would apply entries late",
-);
+)
+.owned_by("2ab::appends_tell_the_commit");
 /// > If a follower that may lack entries responds to a heartbeat, the leader sends it an append, even while
 /// > it waits in the Probe state or its window is full.
-const RESUMES: Promise = Promise::new(
+const RESUMES: Scoped = Promise::new(
     "2a-replication.md#flow-control",
     "a heartbeat response ends the pause of a member that may lack entries",
     "one lost message would stall replication",
-);
+)
+.owned_by("2ab::lost_appends_are_sent_again");
 /// > If the commit index did not change, the leader sends nothing to the other followers.
-const QUIET: Promise = Promise::new(
+const QUIET: Scoped = Promise::new(
     "2a-replication.md#responses",
     "an acknowledgement that commits nothing causes no message to other followers",
     "the number of messages would grow with the square of the group's size",
-);
+)
+.owned_by("2ab::answer_that_commits_nothing_is_no_news");
 /// > A rejection of an index at or below `matched` changes nothing.
 ///
 /// > If the network delivers a follower's rejection twice, the second copy must change nothing. A rejection
 /// > counts only if it refers to the append that the leader is currently trying, not to one that it has
 /// > already retried.
-const STALE: Promise = Promise::new(
+const STALE: Scoped = Promise::new(
     "2a-replication.md#responses, 2a-replication.md#conflicts",
     "a rejection of an append that was acknowledged or already retried does not change the follower's \
      progress",
     "late rejections would undo the leader's progress, or multiply its appends",
-);
+)
+.owned_by("2ab::late_refusal_changes_nothing");
 /// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
 /// > retries immediately.
-const RETRIES: Promise = Promise::new(
+const RETRIES: Scoped = Promise::new(
     "2a-replication.md#responses",
-    "when a voter or a learner rejects the latest append, the leader retries immediately and near the hint",
-    "each step back would cost a heartbeat interval, or resend entries that the member has",
-);
+    "when a voter or a learner rejects the latest append, the leader retries immediately",
+    "each step back would cost a heartbeat interval",
+)
+.owned_by("2ab::refused_append_is_tried_again_at_once");
+/// > the leader moves `next` back no further than the hint requires
+const NEAR: Scoped = Promise::new(
+    "2a-replication.md#responses",
+    "after a rejection, the leader goes back no further than the hint requires",
+    "the leader would send entries again that the member has",
+)
+.owned_by("2ab::leader_goes_back_no_further_than_needed");
 /// > It sends one append, and waits for the response.
 ///
 /// > At most `max_inflight_messages` appends with entries are in flight, and no more are sent once they total
 /// > `max_inflight_bytes`.
 ///
 /// > A response frees the slots of all appends that it acknowledges.
-const WINDOW: Promise = Promise::new(
+const WINDOW: Scoped = Promise::new(
     "2a-replication.md#flow-control",
-    "the unacknowledged appends to a member stay within the limits, and within one while it is probed",
+    "the unacknowledged appends to a member are at most max_inflight_messages, and one while it is probed",
     "a slow follower would be flooded",
-);
+)
+.owned_by("2ab::unanswered_appends_are_limited");
+/// > no more are sent once they total `max_inflight_bytes`.
+const WINDOW_BYTES: Scoped = Promise::new(
+    "2a-replication.md#flow-control",
+    "a member gets no more entries once its unacknowledged appends total max_inflight_bytes",
+    "a slow follower would be flooded",
+)
+.owned_by("2ab::unanswered_bytes_are_limited");
 /// > An append carries at most `max_message_bytes` of entry data, but always at least one entry if there is
 /// > one to send.
-const SIZE: Promise = Promise::new(
+const SIZE: Scoped = Promise::new(
     "2a-replication.md#flow-control",
     "an append with several entries carries at most max_message_bytes of data",
     "a message could be too large for the transport",
-);
+)
+.owned_by("2ab::appends_respect_the_byte_limit");
 /// > A follower whose next entry is still in the leader's log gets entries, and never a snapshot.
-const NEEDLESS: Promise = Promise::new(
+const NEEDLESS: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "a member whose next entry is in the log gets no snapshot",
     "snapshots are by far the largest messages",
-);
+)
+.owned_by("2c-raft::follower_within_the_log_gets_entries");
 /// > In this state, the leader sends the follower only heartbeats
 ///
 /// > Delayed responses to earlier appends do not end the state.
-const WAITS: Promise = Promise::new(
+const WAITS: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "until a snapshot is acknowledged or reported, its receiver gets only heartbeats",
     "the follower would reject the appends, and be sent another snapshot",
-);
+)
+.owned_by("2c-raft::one_snapshot_at_a_time");
 /// > The leader continues with the entries after the snapshot.
-const CONTINUES: Promise = Promise::new(
+const CONTINUES: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "once a snapshot has arrived, the receiver's next index is after it",
     "the follower would be sent the snapshot again",
-);
+)
+.owned_by("2c-raft::entries_follow_the_snapshot");
 /// > The leader sends another snapshot when the follower next responds.
 ///
 /// > Send nothing, and retry when the follower next responds.
-const RESENDS: Promise = Promise::new(
+const RESENDS: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "after a failed transfer, the leader sends another snapshot when the follower next responds",
     "the follower would catch up late, or never",
-);
+)
+.owned_by("2c-raft::failed_snapshot_is_sent_again");
 /// > A call of `report_snapshot` that comes after the follower's acknowledgement changes nothing.
-const LATE_REPORT: Promise = Promise::new(
+const LATE_REPORT: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "a report about a snapshot that the follower has acknowledged changes nothing",
     "replication to a healthy follower would pause",
-);
+)
+.owned_by("2c-raft::late_report_changes_nothing");
 
 /// What has passed between the leader and one member in the current term.
 #[derive(Clone, Default)]
 pub struct Link {
     acknowledged: Index,
+    /// The index in the acknowledgement that has arrived last.
+    last_acknowledged: Index,
     /// The highest index that an append or a delivered snapshot has covered.
     highest_sent_index: Index,
     /// The previous index of the latest append, while the leader must be waiting for its response.
@@ -203,7 +249,7 @@ impl Group {
         election::win_election(&mut self.leader)?;
         let (sent, status) = (self.handle_readys()?, self.leader.status());
         ensure!(NO_OP, status.last.term == status.term, "now {}", self.leader.describe());
-        self.members.iter().try_for_each(|member| self.check_sent(&NO_OP, member.model.id, &sent))
+        self.members.iter().try_for_each(|member| self.check_sent(&NO_OP_SENT, member.model.id, &sent))
     }
 
     /// Lets one heartbeat interval pass, after which the leader may assume that appends were lost.
@@ -278,6 +324,7 @@ impl Group {
         }
         if accepts {
             link.acknowledged = link.acknowledged.max(response.index);
+            link.last_acknowledged = response.index;
             link.has_installed_snapshot |= link.snapshot.take_if(|index| *index <= response.index).is_some();
         }
         self.route_messages(&sent)?;
@@ -354,10 +401,7 @@ impl Group {
             after.next == before.next && (after.state == before.state || before.state == ProgressState::Probe)
         } else if self.is_pipelining && before.state == ProgressState::Probe && response.index >= before.next
         {
-            // Any response may prompt the leader to retry a snapshot that was not ready.
-            let is_snapshot_due = !before.paused && before.next < self.leader.status().first_index;
-            (is_snapshot_due && after.state == ProgressState::Snapshot)
-                || (after == before && !(before.paused && replicates_to(response.from, sent)))
+            after == before && !(before.paused && replicates_to(response.from, sent))
         } else if old.probe_index == Some(response.index) {
             let may_match = |index: &Index| {
                 self.leader.core().log_term(*index).is_none_or(|term| term <= response.log_term)
@@ -368,7 +412,7 @@ impl Group {
                 || before.state != ProgressState::Probe
                 || after.state != ProgressState::Probe;
             ensure!(
-                RETRIES,
+                NEAR,
                 is_near || !self.is_pipelining,
                 "the logs may match at index {hinted}, but the progress is {after:?}"
             );
@@ -385,7 +429,7 @@ impl Group {
         Ok(())
     }
 
-    fn check_sent(&self, promise: &Promise, to: PeerId, sent: &[Message]) -> Check {
+    fn check_sent(&self, promise: &Scoped, to: PeerId, sent: &[Message]) -> Check {
         ensure!(
             promise,
             replicates_to(to, sent),
@@ -433,17 +477,18 @@ impl Group {
             let is_right = |now: ProgressStatus| {
                 // The next index has no use while a snapshot is in flight.
                 let is_in_log = (now.matched + 1..=status.last.index + 1).contains(&now.next);
-                now.matched == link.acknowledged && (is_in_log || now.state == ProgressState::Snapshot)
+                (link.last_acknowledged..=link.acknowledged).contains(&now.matched)
+                    && (is_in_log || now.state == ProgressState::Snapshot)
             };
-            ensure!(
-                TRACKS,
-                progress.is_some_and(is_right),
-                "member {} has acknowledged index {}, and its progress is {progress:?}",
-                model.id,
-                link.acknowledged
-            );
+            let (id, acknowledged) = (model.id, link.acknowledged);
+            let seen = || {
+                format!("member {id} has acknowledged index {acknowledged}, and its progress is {progress:?}")
+            };
+            ensure!(TRACKS, progress.is_some_and(is_right), "{}", seen());
+            let matched = progress.map_or(0, |now| now.matched);
+            ensure!(NEVER_BACK, matched == acknowledged, "{}", seen());
             self.is_pipelining |= progress.is_some_and(|now| now.state == ProgressState::Replicate);
-            stored.extend(voters.contains(&model.id).then_some(link.acknowledged));
+            stored.extend(voters.contains(&model.id).then_some(matched));
         }
         stored.sort_unstable();
         let index = stored[(stored.len() - 1) / 2];
@@ -499,9 +544,14 @@ impl Group {
             seen()
         );
         let (count, held) = (link.inflight.len(), link.inflight.iter().map(|(_, bytes)| bytes).sum::<u64>());
-        let fits =
-            count < if probes { 1 } else { config.max_inflight_messages } && held < config.max_inflight_bytes;
-        ensure!(WINDOW, fits, "{}, although {count} appends with {held} bytes were in flight", seen());
+        let fits = count < if probes { 1 } else { config.max_inflight_messages };
+        ensure!(WINDOW, fits, "{}, although {count} appends were in flight", seen());
+        ensure!(
+            WINDOW_BYTES,
+            held < config.max_inflight_bytes,
+            "{}, although {held} bytes were in flight",
+            seen()
+        );
         link.inflight.push((msg::end_of(message), bytes));
         Ok(())
     }

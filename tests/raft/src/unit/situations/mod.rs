@@ -3,6 +3,7 @@
 //! A check brings one peer into many states, and gives a copy of each state every message that a correct peer
 //! could have sent by then, however late, and a second time. Two things check each step. The checker of the
 //! simulations ([`crate::check`]) finds what a peer must not do, and the promises here find what it must do.
+//! Many tests share these checks, so each promise has a [scope](harness::scope).
 //!
 //! | module | contents |
 //! |---|---|
@@ -32,9 +33,11 @@ use driver::{Driver, ID};
 use states::{Conditions, Logs};
 
 pub(super) use election::{check_timeout_varies, votes_are_counted};
+pub(super) use harness::scope::only_owned;
 pub(super) use scripts::{
-    commits_in_other_groups, readys_of_a_leader, responses_keep_a_leader, responses_of_a_learner,
-    responses_of_a_voter, snapshots_for_a_learner, snapshots_for_a_voter,
+    Responses, commits_in_other_groups, owned_in_elections, owned_in_replication, owned_in_snapshots,
+    readys_of_a_leader, responses_keep_a_leader, responses_of_a_learner, responses_of_a_voter,
+    snapshots_for_a_learner, snapshots_for_a_voter,
 };
 pub(super) use states::{CAMPAIGNERS, Condition, FOLLOWERS, UNPERSISTED};
 
@@ -103,6 +106,27 @@ pub(super) fn check_append_timers() -> Check {
 /// Part 2ab: vote requests and heartbeats for a peer that has entries.
 pub(super) fn check_votes_and_heartbeats() -> Check {
     check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::votes_and_heartbeats)
+}
+
+/// Part 2ab: heartbeats for a peer that has entries.
+pub(super) fn check_heartbeats() -> Check {
+    check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::heartbeats)
+}
+
+/// Part 2ab: a sample of the appends, in every state.
+pub(super) fn check_some_appends() -> Check {
+    check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::some_appends)
+}
+
+/// Part 2c: every snapshot, as the first one, in a sample of the states.
+pub(super) fn check_some_snapshots() -> Check {
+    use Condition::{Candidate, Follower, Learner, Unpersisted};
+    check_messages_in_all_states(
+        Raw,
+        Logs::Entries,
+        &[&[Follower, Learner, Candidate, Unpersisted]],
+        history::snapshots,
+    )
 }
 
 /// Part 2ab: ticks, local messages and proposals for a peer that has entries.

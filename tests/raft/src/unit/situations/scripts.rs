@@ -1,6 +1,7 @@
 //! The scenarios of a leader with one slow member. After every step, each response that the slow member has
 //! ever sent arrives late, and then again, at a copy of the leader.
 
+use harness::scope::only_owned;
 use proto::eraftpb::MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeatResponse, MsgSnapshot};
 use proto::eraftpb::{ConfState, HardState, Message};
 use raft::{Config, Index, PeerId, SnapshotStatus};
@@ -11,7 +12,7 @@ use crate::core::CoreApi;
 use crate::disk::Disk;
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{self, at};
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, Scoped, ensure, story};
 
 /// The member that responds promptly. It is a voter, unless the leader is the only one.
 const PROMPT: PeerId = 2;
@@ -24,19 +25,21 @@ const ROUNDS_MAX: usize = 200;
 ///
 /// > If a message with a new commit index is lost, the next heartbeats, or the appends that their responses
 /// > trigger, deliver it.
-const CATCHES_UP: Promise = Promise::new(
+const CATCHES_UP: Scoped = Promise::new(
     "2a-replication.md#flow-control, 2a-replication.md#commit",
     "whatever was lost, delayed or duplicated, a member that responds soon has the leader's log and commit \
      index",
     "the member would stay behind until the next election",
-);
+)
+.needed();
 /// > Any response to an append or a heartbeat counts, even a rejection
-const ALIVE: Promise = Promise::new(
+const ALIVE: Scoped = Promise::new(
     "2a-extensions.md#check-quorum",
     "with check-quorum, a leader stays the leader while a majority responds, even if the responses report \
      nothing new",
     "the leader of a healthy but idle group would step down",
-);
+)
+.needed();
 
 /// One step of a scenario. It concerns the slow member, unless it says otherwise.
 #[derive(Clone, Copy)]
@@ -229,6 +232,16 @@ impl Run {
         story::branch(|| check(&mut self.clone()))
     }
 
+    /// Returns the outcomes that the caller could now report about a snapshot for the slow member.
+    fn possible_reports(&self) -> &'static [SnapshotStatus] {
+        let link = &self.group.members[self.group.slow_member as usize - 2].link;
+        if link.snapshot.is_some() || link.has_installed_snapshot {
+            &[SnapshotStatus::Finish, SnapshotStatus::Failure]
+        } else {
+            &[]
+        }
+    }
+
     /// Loses all messages to the slow member, and checks that heartbeats alone bring it up to date.
     fn check_catch_up(&mut self) -> Check {
         let slow = self.group.slow_member;
@@ -288,15 +301,34 @@ fn deliver_late(run: &Run, responses: &[Message]) -> Check {
             })?;
         }
     }
-    let link = &run.group.members[slow as usize - 2].link;
-    if link.snapshot.is_some() || link.has_installed_snapshot {
-        for status in [SnapshotStatus::Finish, SnapshotStatus::Failure] {
-            run.check_on_copy(|run| {
-                run.group.report_snapshot(slow, status).and_then(|()| run.check_catch_up())
-            })?;
-        }
-    }
-    Ok(())
+    run.possible_reports().iter().try_for_each(|&status| {
+        run.check_on_copy(|run| run.group.report_snapshot(slow, status).and_then(|()| run.check_catch_up()))
+    })
+}
+
+/// Does what [`deliver_late`] does, without the slow checks that the member then catches up.
+fn deliver_late_briefly(run: &Run, responses: &[Message]) -> Check {
+    let (slow, term) = (run.group.slow_member, run.group.leader.status().term);
+    let before = run.group.progress(slow);
+    responses.iter().filter(|response| response.term == term).try_for_each(|response| {
+        run.check_on_copy(|Run { group }| {
+            group.deliver(response)?;
+            if group.progress(slow) == before {
+                Ok(())
+            } else {
+                group.deliver(response).and_then(|()| group.propose())
+            }
+        })
+    })?;
+    propose_and_report(run, responses)
+}
+
+/// Gives copies of `run` a few proposals, and each possible report about a snapshot.
+fn propose_and_report(run: &Run, _: &[Message]) -> Check {
+    run.check_on_copy(|run| (0..3).try_for_each(|_| run.group.propose()))?;
+    run.possible_reports().iter().try_for_each(|&status| {
+        run.check_on_copy(|Run { group }| group.report_snapshot(group.slow_member, status))
+    })
 }
 
 /// Checks that each of `responses`, repeated in every heartbeat interval, keeps a copy of the leader in
@@ -332,6 +364,58 @@ fn small_window_config() -> Config {
     Config { max_message_bytes: 7, max_inflight_messages: 2, max_ready_bytes: 7, ..Config::new(ID) }
 }
 
+fn byte_window_config() -> Config {
+    Config { max_inflight_bytes: 5, lazy_commit: true, ..Config::new(ID) }
+}
+
+/// The responses that a leader gets in a scenario.
+#[derive(Clone, Copy)]
+pub enum Responses {
+    /// Only those of the scenario's steps.
+    Once,
+    /// After each step, also all earlier ones.
+    Repeated,
+}
+
+impl Responses {
+    fn check(self) -> fn(&Run, &[Message]) -> Check {
+        match self {
+            Responses::Once => propose_and_report,
+            Responses::Repeated => deliver_late_briefly,
+        }
+    }
+}
+
+/// Part 2ab: the running test's own promises, in two elections.
+pub fn owned_in_elections() -> Check {
+    only_owned(|| {
+        let Run { mut group } = Run::start(CoreApi::Bare, 3, 4, small_window_config())?;
+        group.elect()?;
+        group.leader.restart()?;
+        group.elect()
+    })
+}
+
+/// Part 2ab: the running test's own promises, while a voter or a learner needs entries.
+pub fn owned_in_replication(responses: Responses) -> Check {
+    [(4, 3, small_window_config()), (3, 4, byte_window_config())].into_iter().try_for_each(
+        |(voters, slow, config)| {
+            only_owned(|| {
+                Run::start(CoreApi::Bare, voters, slow, config)?.run_steps(APPENDS, responses.check())
+            })
+        },
+    )
+}
+
+/// Part 2c: the running test's own promises, while a voter or a learner needs snapshots.
+pub fn owned_in_snapshots(responses: Responses) -> Check {
+    [3, 4].into_iter().try_for_each(|slow| {
+        only_owned(|| {
+            Run::start(CoreApi::Raw, 3, slow, small_window_config())?.run_steps(SNAPSHOTS, responses.check())
+        })
+    })
+}
+
 /// Part 2ab: late responses of a voter that every majority needs.
 pub fn responses_of_a_voter() -> Check {
     Run::start(CoreApi::Bare, 4, 3, small_window_config())?.run_steps(APPENDS, deliver_late)
@@ -339,8 +423,7 @@ pub fn responses_of_a_voter() -> Check {
 
 /// Part 2ab: late responses of a learner, with a window that is limited in bytes, while applying lags.
 pub fn responses_of_a_learner() -> Check {
-    let config = Config { max_inflight_bytes: 5, lazy_commit: true, ..Config::new(ID) };
-    let mut run = Run::start(CoreApi::Bare, 3, 4, config)?;
+    let mut run = Run::start(CoreApi::Bare, 3, 4, byte_window_config())?;
     run.group.leader.stop_applying();
     run.run_steps(APPENDS, deliver_late)
 }
