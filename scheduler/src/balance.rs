@@ -20,8 +20,8 @@ const SCAN_LIMIT: usize = 50;
 
 /// Returns an operator that moves one replica to a less loaded store, or `None` if no move is worthwhile now.
 /// An operator is a step-by-step plan for changing one region, and starts at `view.now_ms`. The *source* is
-/// the store that gives up the replica, and the *target* is the store that receives it. A move from above the
-/// mean load to below it is always worthwhile.
+/// the store that gives up the replica, and the *target* is the store that receives it. The chapter says under
+/// *When to move* which moves are required.
 ///
 /// A store's load is the total [`weight`] of its regions once all operators in progress have finished
 /// ([`PendingLoads::weight`]). The most loaded source that has a movable region is preferred, and for that region

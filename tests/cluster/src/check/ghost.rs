@@ -1,6 +1,6 @@
 //! The checker's ghost state: the cluster-wide history, which no single store knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv::raftstore::{RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM};
 use proto::metapb::{Region, RegionEpoch};
@@ -266,6 +266,9 @@ pub struct ClusterHistory {
     /// deleted their apply state. The key is a store id and a region id. The value is the id of the latest
     /// such peer.
     pub destroyed_peers: BTreeMap<(u64, u64), u64>,
+    /// The store, region and index of each entry that an append has left on disk after the end of the log. Only
+    /// a unit test requires their deletion.
+    pub leaked_entries: BTreeSet<(u64, u64, Index)>,
     /// The store and region of each command whose callback a running store dropped. Dropping a callback is
     /// legal only if the command's peer is then destroyed.
     pub dropped_callbacks: BTreeMap<CommandId, (u64, u64)>,

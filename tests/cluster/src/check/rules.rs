@@ -103,11 +103,11 @@ rules! {
             nothing more"
         why "the contents of the disk are unknown, so anything that the store acknowledges afterwards may \
             already be lost"
-    NO_LEFTOVERS "S23" Contract "invariant" "2b-store.md#log" "no entries remain after the end of the log"
+    NO_LEFTOVERS "S23" Should "invariant" "2b-store.md#log" "no entries remain after the end of the log"
         promised "when new entries overwrite old ones, the old entries after them are deleted in the same \
             write"
-        why "the leftover entries were never committed; a peer that later reads them as part of its log \
-            diverges from all other peers"
+        why "the leftover entries may stay on disk forever; they are never read, so only the unit test \
+            old_tail_is_deleted checks this"
     SAME_MEMBERS "S24" Safety "invariant" "3b-regions.md#members" "Raft and the region have the same members"
         promised "once a peer has handled an applied membership change or installed a snapshot, the voters \
             and learners of its Raft core are exactly those of its region"

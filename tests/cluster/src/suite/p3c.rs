@@ -25,6 +25,6 @@ pub static TESTS: &[Test] = &[
     exact(PART, "moves_under_way_count", 3, BALANCE, "moves in progress count towards a store's load and its limit of moves", balance::moves_under_way_count),
     exact(PART, "the_new_peer_comes_first", 2, BALANCE, "a move adds the new peer before it removes the old one", balance::the_new_peer_comes_first),
     exact(PART, "regions_in_trouble_stay", 1, BALANCE, "an unhealthy region is not moved", balance::regions_in_trouble_stay),
-    exact(PART, "the_balance_comes_to_rest", 3, BALANCE, "rebalancing ends, and leaves the stores about evenly loaded", balance::the_balance_comes_to_rest),
+    exact(PART, "the_balance_comes_to_rest", 3, BALANCE, "rebalancing runs several moves at once, ends, and leaves the stores about evenly loaded", balance::the_balance_comes_to_rest),
     long(PART, "random_clusters_are_balanced", 3, BALANCE, "in random clusters with unhealthy stores, every move is legal and completes, and no large imbalance remains", random_clusters::random_clusters_are_balanced),
 ];

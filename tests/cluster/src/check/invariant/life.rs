@@ -77,7 +77,10 @@ pub fn check_removed_peers_cleaned_up(world: &mut World) -> Verdict {
     for (&store, view) in world.stores.iter().filter(|(_, view)| view.is_running) {
         let gone =
             |region_id: &u64| view.kv.states.get(region_id).is_some_and(|states| states.is_tombstone());
-        let left = view.raft.iter().find(|(region_id, group)| gone(region_id) && !group.log.is_empty());
+        let is_leaked = |region_id, index| world.history.leaked_entries.contains(&(store, region_id, index));
+        let left = view.raft.iter().find(|&(&region_id, group)| {
+            gone(&region_id) && group.log.keys().any(|&index| !is_leaked(region_id, index))
+        });
         ensure(left.is_none(), &DESTROYED, store, || {
             let (region_id, group) = left.expect("a violation implies leftover entries");
             format!(

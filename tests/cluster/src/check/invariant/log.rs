@@ -6,7 +6,6 @@
 //! - R6, R7: the term and the commit index never decrease.
 //! - S3: the log has no gaps, and reaches its recorded last index.
 //! - S16: log compaction deletes an entry only after the truncated index that covers it is durable.
-//! - S23: no entry remains after the log's last index.
 
 use ::kv::raftstore::StoreId;
 use ::raft::Index;
@@ -18,7 +17,7 @@ use raft_tests::disk::chain;
 
 use super::super::mirror::kv::RegionStates;
 use super::super::mirror::raft::{Change, RegionLog};
-use super::super::rules::{LOG_GC, NO_LEFTOVERS, RESTARTABLE};
+use super::super::rules::{LOG_GC, RESTARTABLE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
@@ -35,11 +34,14 @@ pub fn check_log_write(world: &mut World, store: StoreId, region_id: u64, change
     let group = view.raft.entry(region_id).or_default();
     let old = group.hard_state();
     group.apply(change);
+    if change.state.is_some() && !change.written.is_empty() {
+        let tail = group.log.range(group.last_index() + 1..);
+        world.history.leaked_entries.extend(tail.map(|(&index, _)| (store, region_id, index)));
+    }
     if !states.is_tombstone() {
         check_hard_state(store, region_id, old, group, &states)?;
         check_deleted_entries(store, region_id, change, group, &durable)?;
         check_log_reaches_last_index(store, region_id, group, &states)?;
-        check_no_stale_tail(store, region_id, change, group)?;
     }
     check_written_entries(world, store, region_id, change, &states)
 }
@@ -121,22 +123,6 @@ fn check_log_reaches_last_index(
         format!(
             "Store {store} shortens the log of region {region_id} to index {last}, but has applied up to \
              {applied}"
-        )
-    })
-}
-
-/// Checks that a store leaves no stale entries at the end of its log. When it writes the Raft state, which
-/// records the log's last index, the log must hold no entry above that index. Other writes are not checked,
-/// because a store may write new entries before the Raft state.
-fn check_no_stale_tail(store: StoreId, region_id: u64, change: &Change, group: &RegionLog) -> Verdict {
-    let last = group.last_index();
-    let left = group.log.range(last + 1..).next().filter(|_| matches!(change.state, Some(Some(_))));
-    ensure(left.is_none(), &NO_LEFTOVERS, store, || {
-        let (index, slot) = left.expect("a violation implies leftover entries");
-        format!(
-            "Store {store} records that the log of region {region_id} ends at index {last}, but keeps an \
-             entry of term {} at index {index}",
-            slot.entry.term
         )
     })
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `durable` | R9, R10, R11: state is durable before a message depends on it |
 //! | `election` | R1, R4, R14: one leader and one vote per term, and leader completeness |
-//! | `log` | R3, R5, R6, R7, S3, S16, S23: writes to raftdb |
+//! | `log` | R3, R5, R6, R7, S3, S16: writes to raftdb |
 //! | `apply` | S1, S2, S3, S7, R5: writes to kvdb when entries are applied |
 //! | `quorum` | R12: committed entries are durable on a majority |
 //! | `lineage` | S17: region metadata follows from the log |

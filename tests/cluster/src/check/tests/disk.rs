@@ -6,7 +6,7 @@
 //! - S3: a store can restart after a power loss.
 //! - S4, S6: a store's regions do not overlap, and an epoch identifies one range and one membership.
 //! - S8, S9: a removed peer never comes back, and leaves nothing behind.
-//! - S16, S23: log entries are not deleted too early, and none remain after the end of the log.
+//! - S16: log entries are not deleted too early.
 //! - S20: every record is written to the right database and key.
 
 use ::kv::engine::{Cf, WriteBatch};
@@ -62,7 +62,7 @@ fn another_leaders_entries_replace_the_tail() {
     put_entries(&mut batch, &entries(7, 8, vec![put(9, "k", "z")]));
     put_state(&mut batch, (7, 12, INIT), 8);
     fixture.write(2, Db::Raft, batch);
-    fixture.broken("S23", 2);
+    fixture.fine();
 }
 
 #[test]

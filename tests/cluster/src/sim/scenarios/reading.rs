@@ -25,7 +25,7 @@ const RESOLVE: &str = "4c-recovery.md#resolve";
 const SECTIONS: &[(&str, &[&str], &[&str])] = &[
     ("2c-store", &["S1", "S2", "SX1", "S14", "S15", "H1", "H2", "H3", "SL2"], &[GENERATE, INSTALL]),
     ("2c-store", &["S3", "S20", "SC1", "SC2", "R5", "R7"], &[COMPACT, INSTALL]),
-    ("2c-store", &["S12", "S13", "S23", "SL1", "SL3", "SB1", "SB2", "SB3"], &[INSTALL]),
+    ("2c-store", &["S12", "S13",  "SL1", "SL3", "SB1", "SB2", "SB3"], &[INSTALL]),
     ("2c-store", &["R6", "R8", "R9", "R10", "R11", "R12"], &[INSTALL]),
     ("3b", &["S24", "R1", "R3", "R4", "R5", "R12"], &[MEMBERS]),
     ("3b", &["S8", "S9", "SL7", "SL1", "SL2", "SB2", "R6", "R8", "R14"], &[MEMBERS, STALE_PEERS]),

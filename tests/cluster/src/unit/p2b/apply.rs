@@ -52,7 +52,7 @@ pub fn data_and_applied_index_survive_together() -> Check {
         store.deliver_append(6, (INIT, 5), &puts, INIT);
         store.run_until_idle()?;
         for commit in commits {
-            store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+            store.deliver_append(6, (commit, 6), &[], commit);
             store.run_until_idle()?;
         }
         for (kept, applied, found) in after_power_cuts(&store) {
@@ -87,7 +87,7 @@ fn deleted_range_survives() -> Check {
     ];
     store.deliver_append(6, (INIT, 5), &log, INIT);
     store.run_until_idle()?;
-    store.deliver(msg::heartbeat(TWO, ME, 6, 9));
+    store.deliver_append(6, (9, 6), &[], 9);
     store.run_until_idle()?;
     for (kept, applied, found) in after_power_cuts(&store) {
         ensure!(
@@ -153,7 +153,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
     store.deliver_append(8, (INIT, 5), &log, INIT);
     store.run_until_idle()?;
     for commit in 6..=9 {
-        store.deliver(msg::heartbeat(TWO, ME, 8, commit));
+        store.deliver_append(8, (commit, log[commit as usize - 6].term), &[], commit);
         store.run_until_idle()?;
         let on_disk = apply_state(&store.data()).applied_index;
         ensure!(
@@ -233,7 +233,7 @@ pub fn old_values_do_not_come_back() -> Check {
     store.deliver_append(6, (INIT, 5), &puts, INIT);
     store.run_until_idle()?;
     for commit in 6..=11 {
-        store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+        store.deliver_append(6, (commit, 6), &[], commit);
         store.run_until_idle()?;
     }
     let mut last = 0;

@@ -87,7 +87,7 @@ const TAIL: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "when new entries overwrite part of the log, all old entries after the last new entry are deleted from \
      disk",
-    "after a restart or the next append, entries that were never committed would reappear in the log",
+    "the code that deletes a log stops at its last index, so the old entries could stay on disk forever",
 );
 
 /// Tests that overwriting conflicting entries also deletes the old entries after them. The test overwrites

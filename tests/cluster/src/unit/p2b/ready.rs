@@ -211,6 +211,12 @@ pub fn nothing_leaves_between_the_halves() -> Check {
     );
     let wrong = handed.iter().find(|what| !what.ends_with("term 7"));
     ensure!(CURRENT_TERM, wrong.is_none(), "the peer is in term 7, but {}", wrong.map_or("", |what| what));
+    let again = peer.collect_ready().raft.ops().len();
+    ensure!(
+        ADVANCED,
+        again < 3,
+        "entries 6 to 8 were persisted four rounds ago, but the next round has {again} more writes to raftdb"
+    );
     lone_leader_waits_for_its_write()
 }
 
@@ -247,6 +253,13 @@ const BOTH: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready",
     "the messages of a Ready are sent, and its committed entries are applied",
     "the leader would wait for a response that was created but never sent",
+);
+
+/// > The peer's storage and Raft both treat its contents as persisted.
+const ADVANCED: Promise = Promise::new(
+    "kv::raftstore::operation::ready::Peer::post_raft_ready, 2b-store.md#ready",
+    "post_raft_ready tells Raft that the Ready is persisted, by calling advance",
+    "Raft would return the same entries in every Ready, and the store would spin forever",
 );
 
 /// Tests that a `Ready` with both messages and committed entries is handled completely. Such a `Ready`
@@ -293,7 +306,7 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
     store.deliver_append(6, (INIT, 5), &puts, INIT);
     store.run_until_idle()?;
     for commit in [8, 9, 9, 13, 3_000] {
-        store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+        store.deliver_append(6, (commit, 6), &[], commit);
         store.run_until_idle()?;
         let value = commit.to_string();
         let (found, applied) = (data(&store.data(), Cf::Default), apply_state(&store.data()).applied_index);

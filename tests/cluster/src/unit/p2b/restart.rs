@@ -118,11 +118,11 @@ pub fn follower_replays_its_log() -> Check {
         store.deliver_append(6, (INIT, 5), &entries(6, &[6, 6, 6, 6]), INIT);
         store.run_until_idle()?;
         for commit in 6..=8 {
-            store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+            store.deliver_append(6, (commit, 6), &[], commit);
             store.run_until_idle()?;
         }
         let mut store = store.restart(Tail::Lost, kv)?;
-        store.deliver(msg::heartbeat(TWO, ME, 6, 9));
+        store.deliver_append(6, (9, 6), &[], 9);
         store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(

@@ -416,7 +416,7 @@ pub fn a_region_takes_turns() -> Check {
     store.deliver_append(6, (INIT, 5), &entries, INIT);
     store.run_until_idle()?;
     for commit in 6..=9 {
-        store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+        store.deliver_append(6, (commit, 6), &[], commit);
         store.run_except(|job| matches!(job, Job::Apply(_)))?;
     }
     store.apply_round();

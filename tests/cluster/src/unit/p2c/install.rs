@@ -558,7 +558,7 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
                 stopped.unwrap_or_default()
             );
             if reborn.applied() < 30 {
-                reborn.deliver(msg::heartbeat(TWO, ME, 6, 9));
+                reborn.deliver_append(6, (9, 6), &[], 9);
                 snapshot.deliver_to(&reborn, 6);
                 reborn.run_until_idle()?;
             }

@@ -150,6 +150,10 @@ pub(super) fn check_every_transfer_target() -> Check {
             story::forget();
             story::note(format!("peer {ME} {}", mode.describe()));
             is_transferring |= check_transfer(&mut replica, target, is_transferring)?;
+            // A leader may step down when it sends `MsgTimeoutNow`.
+            if is_transferring && replica.store.role() != Some(raft::Role::Leader) {
+                replica.make_leader()?;
+            }
         }
     }
     Ok(())

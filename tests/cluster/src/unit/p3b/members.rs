@@ -608,7 +608,8 @@ pub fn new_members_are_asked_for_votes() -> Check {
     ensure!(
         COUNTED,
         asked.contains(&FOUR.id),
-        "peer 104 is a member, but votes were requested only from the peers {asked:?}"
+        "peer 104 is a member, but votes were requested only from the peers {asked:?}. Raft has not \
+         applied the change: it was not told, or with an index below that of the change's own entry"
     );
     Ok(())
 }

@@ -283,7 +283,7 @@ fn check_move_below_the_mean() -> Check {
     }
     let found = cluster.next_move();
     ensure!(
-        RESTS,
+        EVENS_OUT,
         matches!(found, Some((_, 3 | 4, 5))),
         "stores 3 and 4 hold ten healthy regions of 20 MiB, and store 5 is empty; the move (region, from, \
          to) is {found:?}"
@@ -346,10 +346,16 @@ fn check_moves(mut cluster: TestCluster, regions: u64, most: usize, homes: fn(u6
     );
     ensure!(MOVES, !moves.is_empty(), "{what}, but no region moves");
     let is_fine = moves.values().all(|count| *count <= most);
+    let limit = cluster.moves_max();
+    let fault = if moves.values().any(|count| *count > limit) {
+        format!("a store exceeds moves_max, which is {limit}")
+    } else {
+        format!("together the moves overshoot: {most} per store even out the planned loads")
+    };
     ensure!(
         PLANNED,
         is_fine,
-        "{what}; too many moves run at once; the number of moves that each store takes part in is {moves:?}"
+        "{what}; {fault}; the number of moves that each store takes part in is {moves:?}"
     );
     Ok(())
 }
@@ -444,11 +450,48 @@ pub fn regions_in_trouble_stay() -> Check {
 ///
 /// > Unhealthy stores or regions can leave a larger difference, but only between stores that have no legal
 /// > move from one to the other.
+const EVENS_OUT: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "the balancer keeps moving regions until no store is much more loaded than another, even if both are on \
+     the same side of the mean",
+    "some stores would fill up while others stay empty",
+);
+
+/// > If the data does not change, rebalancing ends after a finite number of moves
 const RESTS: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "balancing converges, and then no store is much more loaded than another",
+    "balancing converges",
     "a cluster that moves data forever has no capacity left for clients",
 );
+
+/// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
+/// > propose a move. Other moves may be in progress.
+const CONCURRENT: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "the balancer starts worthwhile moves across the mean while other moves are in progress, up to \
+     moves_max for each store",
+    "filling a new store would take many times longer",
+);
+
+/// Checks that a cluster with new stores starts more than half of the moves that `moves_max` allows.
+fn check_moves_run_concurrently() -> Check {
+    for (full, empty) in [(3, 4), (4, 1), (2, 2)] {
+        let mut cluster = TestCluster::new(full + empty);
+        for n in 0..20 * full {
+            cluster = cluster.with(&[1 + n % full, 1 + (n + 1) % full], 10);
+        }
+        let (started, possible) =
+            (cluster.start_moves().len(), cluster.moves_max() * full.min(empty) as usize);
+        ensure!(
+            CONCURRENT,
+            2 * started > possible,
+            "{full} of {} stores hold 400 MiB each, and the others nothing; {possible} moves could run at once, \
+             but the balancer started {started}",
+            full + empty
+        );
+    }
+    Ok(())
+}
 
 /// Tests that rebalancing ends, and leaves the stores about evenly loaded. The test places regions of random
 /// sizes on the first two stores, and balances until nothing moves.
@@ -478,10 +521,10 @@ pub fn the_balance_comes_to_rest() -> Check {
         let (fullest, emptiest) =
             (all.iter().copied().max().unwrap_or(0), all.iter().copied().min().unwrap_or(0));
         ensure!(
-            RESTS,
+            EVENS_OUT,
             fullest - emptiest <= TOLERANCE * most,
             "balancing has stopped, but the stores hold {all:?} MiB, in regions of at most {most} MiB"
         );
     }
-    Ok(())
+    check_moves_run_concurrently()
 }

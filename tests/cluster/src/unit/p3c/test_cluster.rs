@@ -123,6 +123,11 @@ impl TestCluster {
         self
     }
 
+    /// Returns the most moves that a store may take part in at a time.
+    pub(super) fn moves_max(&self) -> usize {
+        self.options.moves_max
+    }
+
     /// Makes store `id` unhealthy in the given way.
     pub fn in_trouble(mut self, id: u64, trouble: StoreProblem) -> TestCluster {
         story::note(format!("store {id} is unhealthy: {trouble:?}"));

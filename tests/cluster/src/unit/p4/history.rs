@@ -324,7 +324,20 @@ pub fn any_history_is_read_as_it_was() -> Check {
             let right = found == Ok(expected.clone().map(Bytes::from));
             if !right {
                 mvcc_rows.of_key(key).begin_case();
-                story::note("the records of other keys are not shown".to_owned());
+                let is_right_alone =
+                    mvcc_rows.of_key(key).read(|reader| reader.get_value(key.as_bytes(), ts))
+                        == Ok(expected.clone().map(Bytes::from));
+                ensure!(
+                    ANY,
+                    !is_right_alone,
+                    "{} at timestamp {ts} is read as {}, but correctly once all other keys are removed: does the \
+                     scan stop after this key's last record?",
+                    show(key.as_bytes()),
+                    found.describe()
+                );
+                story::note(
+                    "the read is also wrong without the other keys, whose records are not shown".to_owned(),
+                );
             }
             ensure!(
                 ANY,
