@@ -30,7 +30,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Handles a heartbeat: adopts its commit index, and sends a response with the same `context`. The
-    /// response shows the leader that this peer is alive.
+    /// response shows the leader that this peer is alive. The commit index matters from part 2ab on.
     pub(crate) fn handle_heartbeat(&mut self, heartbeat: &Message) {
         self.log.commit_to(heartbeat.commit);
         let mut answer = message_to(heartbeat.from, MessageType::MsgHeartbeatResponse);

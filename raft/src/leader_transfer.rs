@@ -67,9 +67,8 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Handles `MsgTimeoutNow` by campaigning immediately (`hup_for_transfer`). Voters respond to this
-    /// campaign even if they have just heard from the leader, and it has no pre-vote. At the open level, you
-    /// also write the function that starts such a campaign. A peer that cannot be elected ignores the
-    /// message.
+    /// campaign even if they have just heard from the leader, and it has no pre-vote. A peer that cannot be
+    /// elected ignores the message.
     pub(crate) fn handle_timeout_now(&mut self, _message: &Message) {
         self.hup_for_transfer();
     }

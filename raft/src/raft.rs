@@ -132,7 +132,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Advances the leader's heartbeat timer. Sends heartbeats every `heartbeat_ticks`, which keeps the
-    /// followers from campaigning.
+    /// followers from campaigning. Leaves `election_elapsed` alone, which times the leader's quorum check.
     fn tick_heartbeat(&mut self) {
         self.heartbeat_elapsed.0 += 1;
         if self.heartbeat_elapsed.0 >= self.config.heartbeat_ticks {
@@ -258,8 +258,8 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Adopts the higher term of `message`, and becomes a follower. If only leaders send this type of
-    /// message, the sender is the new leader. Otherwise the leader is unknown, and the election timer keeps
-    /// running, except that a deposed leader restarts it.
+    /// message, the sender is the new leader. Otherwise the leader is unknown, and a deposed leader restarts
+    /// its election timer. We recommend that any other peer keeps its timer running.
     fn on_higher_term(&mut self, message: &Message) {
         if is_from_leader(message.msg_type()) {
             self.become_follower(message.term, message.from);
@@ -316,7 +316,7 @@ impl<S: Storage> Raft<S> {
 
     /// Becomes the leader of the current term, with no knowledge of the followers' logs. Appends an empty
     /// entry and sends it to all other members. That entry announces the new leader, and committing it
-    /// commits all entries of earlier terms (paper §5.4.2, §8).
+    /// commits all entries of earlier terms (paper §5.4.2, §8). The entry matters from part 2ab on.
     ///
     /// The leader's timers start from zero. From part 3A on, it accepts no membership change until it has
     /// applied the log that it inherited, which may contain one.

@@ -20,9 +20,10 @@ impl<S: Storage> Raft<S> {
     /// # Errors
     /// Nothing is appended if an error is returned.
     ///
-    /// - `ProposalDropped` if this peer is not the leader, is no longer a member, or is transferring its
-    ///   leadership.
-    /// - `ConfChangePending` for a membership change while another one is pending.
+    /// - `ProposalDropped` if this peer is not the leader. From part 3A on, also if it is no longer a member,
+    ///   or is transferring its leadership.
+    /// - From part 3A on, `ConfChangePending` for a membership change while another one is pending. Proposals
+    ///   without a membership change skip that check.
     pub(crate) fn handle_propose(&mut self, entries: Vec<Entry>) -> Result<()> {
         let accepts =
             self.is_leader() && self.transferee() == NONE && self.membership.contains(self.config.id);
@@ -120,9 +121,9 @@ impl<S: Storage> Raft<S> {
     /// append also carries the index and term of the preceding entry, and the commit index. An append without
     /// entries is sent only if `allow_empty` is true.
     ///
-    /// If the peer's next entry has been compacted, sends a snapshot instead. Returns whether an append was
-    /// sent. None is sent if the peer is paused (see [`Progress`]), is not a member, or its entries cannot be
-    /// read.
+    /// Returns whether an append was sent. None is sent if the peer is paused (see [`Progress`]), is not a
+    /// member, or its entries cannot be read. From part 2C on, sends a snapshot instead if the peer's next
+    /// entry has been compacted.
     fn maybe_send_append(&mut self, to: PeerId, allow_empty: bool) -> bool {
         let RoleState::Leader(leader) = &mut self.role else { return false };
         let Some(progress) = leader.progress.get_mut(&to).filter(|progress| !progress.is_paused()) else {
@@ -168,8 +169,8 @@ impl<S: Storage> Raft<S> {
     ///
     /// Any response from a member shows that it is active, which quorum checks and snapshots depend on.
     /// Responses may be duplicated, delayed and reordered. Stale responses change nothing else, and responses
-    /// from non-members nothing at all. If the follower is the target of a leader transfer, it may now have
-    /// caught up (`maybe_finish_transfer`).
+    /// from non-members nothing at all. From part 3A on, the follower may be the target of a leader transfer
+    /// that has now caught up (`maybe_finish_transfer`).
     pub(crate) fn handle_append_response(&mut self, answer: &Message) {
         let Some(was_paused) = self.on_response_from(answer.from) else { return };
         if answer.reject {
@@ -251,7 +252,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Sends a heartbeat to peer `to`. Its commit index is capped at the peer's `matched`, because later
-    /// entries in that peer's log may differ from the leader's.
+    /// entries in that peer's log may differ from the leader's. The commit index matters from part 2ab on.
     pub(crate) fn send_heartbeat(&mut self, to: PeerId, context: Bytes) {
         let Some(matched) = self.progress(to).map(|progress| progress.matched) else { return };
         let mut heartbeat = message_to(to, MessageType::MsgHeartbeat);

@@ -199,7 +199,7 @@ impl Apply {
     ///
     /// The new region becomes durable together with the applied index. The peer FSM then receives the change,
     /// the new region and the index of this entry. Returns a `ChangePeer` response that contains the new
-    /// region.
+    /// region. The applied index does not include this entry yet, and Raft ignores a change with an old index.
     ///
     /// # Errors
     /// The errors of [`changed_region`]. Nothing changes in that case. All replicas have the same region at

@@ -105,7 +105,7 @@ impl Peer {
     ///
     /// If the `Ready` has a snapshot, the rest of the store must learn of it through
     /// [`Peer::on_snapshot_accepted`]. Its messages and committed entries must wait until the snapshot is
-    /// installed, and the peer takes no other `Ready` until then.
+    /// installed, and the peer takes no other `Ready` until then. Snapshots arrive only from part 2C on.
     pub fn post_raft_ready(&mut self, ctx: &StoreContext) {
         let Some(Writing { mut ready, invoke }) = self.work.finish() else { return };
         let messages = std::mem::take(&mut ready.messages);

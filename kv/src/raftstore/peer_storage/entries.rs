@@ -19,7 +19,7 @@ impl PeerStorage {
     /// - `ctx` describes a log that ends with the last new entry, in both index and term.
     /// - Raft can read the new entries back without a disk read.
     /// - Once `writes` are on disk, raftdb holds the new entries, and no entry after them. Entries are stored with
-    ///   a checksum ([`states::encode_entry`]).
+    ///   a checksum ([`states::encode_entry`]), in the column family `Cf::Raft`.
     ///
     /// `ctx` holds the peer's state including the unwritten changes, so it says where the existing log ends.
     /// The log on disk may be outdated, because a snapshot in the same `Ready` may just have replaced it.

@@ -20,6 +20,7 @@ impl PeerStorage {
     /// - raftdb ends up with the current Raft state, also after a snapshot, and even if the peer has no log
     ///   or region yet. A `Ready` that changes nothing causes no write.
     /// - With a snapshot, kvdb also gets the apply state, and a copy of the Raft state as of the snapshot.
+    ///   Snapshots arrive only from part 2C on.
     ///   Without one, the apply state is not written, because the apply FSM may have stored a newer one.
     /// - The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
     ///
