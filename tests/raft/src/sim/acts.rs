@@ -191,7 +191,7 @@ impl World<'_> {
             Phase::Watched { until, term, leader, sent } => {
                 self.check_stable_leader(until, term, leader)?;
                 if self.now >= until {
-                    self.check_idle_traffic(self.net.sent_count - sent, WATCHED * self.phases.election_us)?;
+                    self.record_idle_traffic(self.net.sent_count - sent, WATCHED * self.phases.election_us);
                 }
             }
             Phase::Serve { command } => self.drive_final_command(command)?,

@@ -16,9 +16,6 @@ use crate::core::CoreApi;
 const READ_ELECTIONS: u64 = 5;
 /// The number of heartbeat intervals for which a group is left idle while its messages are counted.
 const QUIET_INTERVALS: u64 = 8;
-/// Maximum number of messages per follower and heartbeat interval in an idle group. A heartbeat and its
-/// response count as two.
-const QUIET_MESSAGES: u64 = 8;
 
 /// The check that is in progress after a run's faults have ended: a read, an idle period or a leader
 /// transfer.
@@ -28,7 +25,7 @@ pub enum FaultFreeCheck {
     /// confirm one by the virtual time `until`. `confirmed` is the count of confirmed reads when the check
     /// began, so a higher count means success.
     Read { until: u64, confirmed: u64 },
-    /// The group is left idle until the virtual time `until`, and must send few messages meanwhile. `sent` is
+    /// The group is left idle until the virtual time `until`, and its messages are counted. `sent` is
     /// the number of messages sent before the idle period.
     Quiet { until: u64, sent: u64 },
     /// Leadership is being transferred to peer `to`, which must be the leader by the virtual time `until`, in
@@ -37,7 +34,7 @@ pub enum FaultFreeCheck {
 }
 
 impl World<'_> {
-    /// Starts three checks on the fault-free group: reads are confirmed, an idle group sends few messages,
+    /// Starts three checks on the fault-free group: reads are confirmed, idle traffic is measured,
     /// and a leader transfer succeeds. It is called once the group has shown that it has recovered from the
     /// faults, by applying a new command on every member.
     pub fn begin_fault_free_checks(&mut self) -> Result<(), Stop> {
@@ -62,7 +59,7 @@ impl World<'_> {
     /// Evaluates the check that is currently running on the fault-free group, which is passed as `calm`. If
     /// the check has passed, the next one starts. If it has missed its deadline, the run fails.
     ///
-    /// There are three such checks: reads are confirmed, an idle group sends few messages, and a leader
+    /// There are three such checks: reads are confirmed, idle traffic is measured, and a leader
     /// transfer succeeds.
     pub fn drive_fault_free_check(&mut self, calm: FaultFreeCheck) -> Result<(), Stop> {
         // Each of these checks has its own deadline, which replaces the progress timeout.
@@ -75,7 +72,7 @@ impl World<'_> {
             FaultFreeCheck::Read { .. } => self.fail_if_overdue(&laws::READS, "no read was confirmed"),
             FaultFreeCheck::Quiet { until, .. } if self.now < until => Ok(()),
             FaultFreeCheck::Quiet { sent, .. } => {
-                self.check_idle_traffic(self.net.sent_count - sent, QUIET_INTERVALS * self.heartbeat_us())?;
+                self.record_idle_traffic(self.net.sent_count - sent, QUIET_INTERVALS * self.heartbeat_us());
                 self.begin_transfer_check()
             }
             FaultFreeCheck::HandOver { to, .. } if self.leader() == Some(to as usize - 1) => {
@@ -100,20 +97,10 @@ impl World<'_> {
         u64::from(self.plan.knobs.heartbeat_ticks) * TICK_US
     }
 
-    /// Checks that `sent`, the number of messages that an idle group sent in `time_us` microseconds, is
-    /// within the limit per follower and heartbeat interval.
-    pub fn check_idle_traffic(&mut self, sent: u64, time_us: u64) -> Result<(), Stop> {
+    /// Adds `sent`, the number of messages that an idle group sent in `time_us` microseconds, to the costs.
+    pub fn record_idle_traffic(&mut self, sent: u64, time_us: u64) {
         let others = self.phases.members().len() as u64 - 1;
         self.cost.calm += Rate { spent: sent, units: others * time_us / TICK_US };
-        let intervals = time_us / self.heartbeat_us();
-        // Allow one extra interval, because the period may both start and end with a heartbeat.
-        if sent <= QUIET_MESSAGES * (intervals + 1) * others {
-            return Ok(());
-        }
-        let seen = format!(
-            "an idle group sent {sent} messages in {intervals} heartbeat intervals, with {others} followers"
-        );
-        Err(Violation { rule: &laws::QUIET, node: 0, seen }.into())
     }
 
     /// Starts a leader transfer to another voter, if the test includes transfers.

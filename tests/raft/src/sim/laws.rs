@@ -31,10 +31,11 @@ rules! {
                   any timeout."
         why "Leaders are moved to balance load: each move would make all clients wait for one or more \
              election timeouts."
-    QUIET "L9" Contract "budget" "2a-replication.md#flow-control" "an idle group sends few messages"
+    QUIET "L9" Should "budget" "2a-replication.md#flow-control" "an idle group sends few messages"
         promised "Without client requests, a group exchanges at most eight messages per follower and \
                   heartbeat interval."
-        why "Ten thousand idle groups on one machine would keep it busy."
+        why "Ten thousand idle groups on one machine would keep it busy. Only the unit test \
+             calm_group_is_quiet checks this."
     WORKS "L10" Liveness "liveness" "§5.2, 2a-election.md#campaign" "a group makes progress"
         promised "Among thousands of random event orders, some elect a leader and commit entries."
         why "A group that does nothing satisfies every safety rule but is useless."

@@ -9,13 +9,12 @@ use kv::raftstore::proposals::PendingProposals;
 use proto::eraftpb::Entry;
 use proto::metapb::RegionEpoch;
 use proto::raft_cmdpb::Request;
-use raft_tests::unit::msg;
 
 use crate::unit::fixture::ask::Answer;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, TWO, apply_state, command, data, delete_range_cf, entry, ids, pairs, put, put_entry,
+    INIT, apply_state, command, data, delete_range_cf, entry, ids, pairs, put, put_entry,
 };
 use crate::unit::{Check, Promise, ensure};
 use crate::witness::call;

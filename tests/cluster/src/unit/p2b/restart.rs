@@ -8,7 +8,7 @@ use raft_tests::unit::msg;
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::power::{Db, Tail};
 use crate::unit::fixture::store::{Setup, Store};
-use crate::unit::fixture::words::{INIT, ME, TWO, command, data, delete_cf, entries, get, pairs, put};
+use crate::unit::fixture::words::{INIT, ME, command, data, delete_cf, entries, get, pairs, put};
 use crate::unit::{Check, Promise, ensure, story};
 
 /// > A restarting store reads each region's metadata, Raft state and apply state from disk, and recreates its

@@ -23,7 +23,7 @@ use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::snap::{Data, Made, data_of, generate};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, TWO, apply_state, command, entry, put_cf, put_entry, raft_state, region,
+    INIT, REGION, apply_state, command, entry, put_cf, put_entry, raft_state, region,
 };
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;

@@ -156,8 +156,10 @@ pub fn refused_changes_are_answered() -> Check {
         first.describe()
     );
     let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(command(&[put("a", "1")]));
+    store.run_until_idle()?;
     store.submit(transfer_leader(region(3).peers[1]));
-    story::note("Raft rejects proposals during a leader transfer".to_owned());
+    story::note("Raft rejects proposals while the target of a leader transfer catches up".to_owned());
     check_rejected_at_once(&mut store, &ANSWERED, change_peer(AddNode, FOUR))?;
     leader_of_two_removes_its_follower()?;
     removal_needs_caught_up_quorum()?;

@@ -193,8 +193,10 @@ pub fn refused_splits_are_answered() -> Check {
     store.replicate()?;
     ensure!(OWN_RESULT, fine.succeeded(), "a valid split should succeed; the client got {}", fine.describe());
     let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(command(&[put("a", "1")]));
+    store.run_until_idle()?;
     store.submit(transfer_leader(region(3).peers[1]));
-    story::note("Raft rejects proposals during a leader transfer".to_owned());
+    story::note("Raft rejects proposals while the target of a leader transfer catches up".to_owned());
     check_rejected_at_once(&mut store, &REFUSED, split(&[("m", NEW)], 3, false))?;
     check_proposal_after_pending_entry(&OWN_RESULT, &split(&[("m", NEW)], 3, false))
 }

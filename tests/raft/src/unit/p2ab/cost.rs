@@ -200,15 +200,14 @@ pub fn small_gap_costs_little() -> Check {
 /// > follower and heartbeat interval.
 const CALM: Promise = Promise::new(
     "2a-replication.md#flow-control",
-    "an idle group exchanges heartbeats and their responses, and at most eight messages per follower and \
-     heartbeat interval",
+    "by convention, an idle group exchanges at most eight messages per follower and heartbeat interval",
     "ten thousand idle groups on one machine would keep it busy",
 );
 
 /// Tests that an idle group sends few messages besides heartbeats. The test counts the messages of an idle
 /// group whose followers are up to date.
 pub fn calm_group_is_quiet() -> Check {
-    let mut net = Net::bare(3)?;
+    let mut net = Net::bare(5)?;
     net.elect(1)?;
     for data in ["a", "b", "c"] {
         net.propose(1, data)?;
@@ -217,11 +216,11 @@ pub fn calm_group_is_quiet() -> Check {
     let (before, intervals) = (net.sent.messages, 20);
     net.run_heartbeats(1, intervals)?;
     let sent = net.sent.messages - before;
-    let quiet = sent <= 2 * 8 * intervals as usize;
+    let quiet = sent <= 4 * 8 * intervals as usize;
     ensure!(
         CALM,
         quiet,
-        "an idle group with two followers sent {sent} messages in {intervals} heartbeat intervals"
+        "an idle group with four followers sent {sent} messages in {intervals} heartbeat intervals"
     );
     Ok(())
 }

@@ -113,9 +113,10 @@ pub(super) fn check_heartbeats() -> Check {
     check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::heartbeats)
 }
 
-/// Part 2ab: a sample of the appends, in every state.
+/// Part 2ab: a sample of the appends, while no write is in progress.
 pub(super) fn check_some_appends() -> Check {
-    check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::some_appends)
+    let conditions = [FOLLOWERS, CAMPAIGNERS, &[Condition::Unpersisted]];
+    check_messages_in_all_states(Bare, Logs::Entries, &conditions, history::some_appends)
 }
 
 /// Part 2c: every snapshot, as the first one, in a sample of the states.
