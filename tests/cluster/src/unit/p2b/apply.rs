@@ -9,13 +9,12 @@ use kv::raftstore::proposals::PendingProposals;
 use proto::eraftpb::Entry;
 use proto::metapb::RegionEpoch;
 use proto::raft_cmdpb::Request;
-use raft_tests::unit::msg;
 
 use crate::unit::fixture::ask::Answer;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, TWO, apply_state, command, data, delete_range_cf, entry, ids, pairs, put, put_entry,
+    INIT, apply_state, command, data, delete_range_cf, entry, ids, pairs, put, put_entry,
 };
 use crate::unit::{Check, Promise, ensure};
 use crate::witness::call;
@@ -52,7 +51,7 @@ pub fn data_and_applied_index_survive_together() -> Check {
         store.deliver_append(6, (INIT, 5), &puts, INIT);
         store.run_until_idle()?;
         for commit in commits {
-            store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+            store.deliver_append(6, (commit, 6), &[], commit);
             store.run_until_idle()?;
         }
         for (kept, applied, found) in after_power_cuts(&store) {
@@ -87,7 +86,7 @@ fn deleted_range_survives() -> Check {
     ];
     store.deliver_append(6, (INIT, 5), &log, INIT);
     store.run_until_idle()?;
-    store.deliver(msg::heartbeat(TWO, ME, 6, 9));
+    store.deliver_append(6, (9, 6), &[], 9);
     store.run_until_idle()?;
     for (kept, applied, found) in after_power_cuts(&store) {
         ensure!(
@@ -153,7 +152,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
     store.deliver_append(8, (INIT, 5), &log, INIT);
     store.run_until_idle()?;
     for commit in 6..=9 {
-        store.deliver(msg::heartbeat(TWO, ME, 8, commit));
+        store.deliver_append(8, (commit, log[commit as usize - 6].term), &[], commit);
         store.run_until_idle()?;
         let on_disk = apply_state(&store.data()).applied_index;
         ensure!(
@@ -233,7 +232,7 @@ pub fn old_values_do_not_come_back() -> Check {
     store.deliver_append(6, (INIT, 5), &puts, INIT);
     store.run_until_idle()?;
     for commit in 6..=11 {
-        store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+        store.deliver_append(6, (commit, 6), &[], commit);
         store.run_until_idle()?;
     }
     let mut last = 0;

@@ -8,7 +8,7 @@ use raft_tests::unit::msg;
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::power::{Db, Tail};
 use crate::unit::fixture::store::{Setup, Store};
-use crate::unit::fixture::words::{INIT, ME, TWO, command, data, delete_cf, entries, get, pairs, put};
+use crate::unit::fixture::words::{INIT, ME, command, data, delete_cf, entries, get, pairs, put};
 use crate::unit::{Check, Promise, ensure, story};
 
 /// > A restarting store reads each region's metadata, Raft state and apply state from disk, and recreates its
@@ -118,11 +118,11 @@ pub fn follower_replays_its_log() -> Check {
         store.deliver_append(6, (INIT, 5), &entries(6, &[6, 6, 6, 6]), INIT);
         store.run_until_idle()?;
         for commit in 6..=8 {
-            store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+            store.deliver_append(6, (commit, 6), &[], commit);
             store.run_until_idle()?;
         }
         let mut store = store.restart(Tail::Lost, kv)?;
-        store.deliver(msg::heartbeat(TWO, ME, 6, 9));
+        store.deliver_append(6, (9, 6), &[], 9);
         store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(

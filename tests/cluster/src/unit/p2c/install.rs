@@ -23,7 +23,7 @@ use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::snap::{Data, Made, data_of, generate};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, TWO, apply_state, command, entry, put_cf, put_entry, raft_state, region,
+    INIT, REGION, apply_state, command, entry, put_cf, put_entry, raft_state, region,
 };
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
@@ -558,7 +558,7 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
                 stopped.unwrap_or_default()
             );
             if reborn.applied() < 30 {
-                reborn.deliver(msg::heartbeat(TWO, ME, 6, 9));
+                reborn.deliver_append(6, (9, 6), &[], 9);
                 snapshot.deliver_to(&reborn, 6);
                 reborn.run_until_idle()?;
             }
