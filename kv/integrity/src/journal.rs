@@ -64,7 +64,10 @@ impl Journal {
         if matches!(flaw, Flaw::Truncated) && batch_ends.peek().is_none() {
             return false;
         }
-        let next_intact = batch_ends.find_map(|at| Some((at, parse_batch(&self.tail[at..]).ok()?.0)));
+        // The damage may be in the trailer itself.
+        let own_end = if let Flaw::WrongFooter { length } = flaw { Some(length) } else { None };
+        let intact_at = |at: usize| Some((at, parse_batch(&self.tail[at..]).ok()?.0));
+        let next_intact = own_end.into_iter().chain(batch_ends).find_map(intact_at);
         match (synced, self.last_seqno) {
             (Some(synced), Some(last)) => last < synced,
             (Some(0), None) => false,
@@ -88,14 +91,18 @@ impl Journal {
 /// The reason why a batch is not intact.
 enum Flaw {
     Truncated,
-    Invalid,
+    WrongTag,
+    /// The batch has `length` bytes, and a wrong checksum or trailer.
+    WrongFooter {
+        length: usize,
+    },
 }
 
 /// Returns the sequence number and the length of the batch at the start of `bytes`.
 fn parse_batch(bytes: &[u8]) -> Result<(u64, usize), Flaw> {
     let record = |tag: u8, at: usize, length: usize| match bytes.get(at..at + length) {
         Some(record) if record[0] == tag => Ok(record),
-        Some(_) => Err(Flaw::Invalid),
+        Some(_) => Err(Flaw::WrongTag),
         None => Err(Flaw::Truncated),
     };
     let (header, mut end) = (record(1, 0, BATCH_HEADER_BYTES)?, BATCH_HEADER_BYTES);
@@ -106,7 +113,8 @@ fn parse_batch(bytes: &[u8]) -> Result<(u64, usize), Flaw> {
     }
     let (checksum, trailer) = record(3, end, BATCH_FOOTER_BYTES)?[1..].split_at(8);
     let is_intact = trailer == TRAILER && little_endian(checksum) == xxh3_64(&bytes[BATCH_HEADER_BYTES..end]);
-    seqno_of(header).filter(|_| is_intact).map(|seqno| (seqno, end + BATCH_FOOTER_BYTES)).ok_or(Flaw::Invalid)
+    let length = end + BATCH_FOOTER_BYTES;
+    seqno_of(header).filter(|_| is_intact).map(|seqno| (seqno, length)).ok_or(Flaw::WrongFooter { length })
 }
 
 fn seqno_of(batch: &[u8]) -> Option<u64> {
