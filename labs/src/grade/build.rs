@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use super::cache;
 pub use super::selection::Effort;
 use super::selection::Selection;
 use crate::added_tests;
@@ -331,15 +332,19 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
     // compile, and each error that is not reported would cost another build.
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
     let profile = profile(root, effort);
-    // Sandboxed builds belong to the grader, which has a lock of its own.
-    let _lock =
-        starter.is_empty().then(|| lock_profile(&target_folder(copy_of.unwrap_or(root)), profile, order));
+    // Sandboxed builds belong to the grader, which locks and repairs its own target folder.
+    let owner = starter.is_empty().then_some(copy_of.unwrap_or(root));
+    let _lock = owner.map(|owner| lock_profile(&target_folder(owner), profile, order));
     let (mut cargo, added) = (build_command(root, order, profile), order.selection.added_tests(root)?);
     if !added.is_empty() {
         added_tests::write_index(root, &order.selection.suite, &added)?;
         cargo.arg("--features=added");
     }
-    let (built, lines) = run_cargo(&mut cargo, cancelled)?;
+    // An interruption can only damage the cache of an optimised build.
+    let (built, lines) = match owner.filter(|_| profile != "quick") {
+        Some(owner) => run_cargo_with_repairs(&mut cargo, owner, cancelled)?,
+        None => run_cargo(&mut cargo, cancelled)?,
+    };
     if built {
         let warning = |line: &CargoMessage| {
             let message = line.message.as_ref().filter(|message| message.level == "warning")?;
@@ -392,6 +397,21 @@ fn run_cargo(
     let (succeeded, output) = run_script(cargo, cancelled).context("cannot run cargo")?;
     let lines = output.split(|b| *b == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
     Ok((succeeded, lines.collect()))
+}
+
+/// Does what [`run_cargo`] does, and recovers from interrupted builds in the target folder of the tree at `root`.
+fn run_cargo_with_repairs(
+    cargo: &mut Command,
+    root: &Path,
+    cancelled: &(dyn Fn() -> bool + Sync),
+) -> Result<(bool, Vec<CargoMessage>)> {
+    cache::repair(root);
+    let (built, lines) = run_cargo(cargo, cancelled)?;
+    let messages = lines.iter().filter_map(|line| line.message.as_ref()?.rendered.as_deref());
+    if !built && cache::repair_after(root, &String::from_iter(messages)) {
+        return run_cargo(cargo, cancelled);
+    }
+    Ok((built, lines))
 }
 
 /// Runs a shell script that stops when its standard input is closed (see [`UNTIL_CLOSED`]). Returns whether

@@ -2,6 +2,7 @@
 //! collects the results.
 
 pub mod build;
+mod cache;
 pub mod confirm;
 mod debug;
 mod digest;

@@ -48,8 +48,7 @@ pub(super) fn run(
         let request = BuildRequest { jobs, is_cancelled: &cancelled, ..BuildRequest::new(&selection) };
         build::run_build(root, &request).inspect(|build| show_warnings(build, &mut shown.borrow_mut()))
     };
-    // This build is never cancelled, because killing an optimising compiler can corrupt its incremental
-    // cache.
+    // This build is never cancelled, because an interrupted optimising compiler loses its incremental cache.
     let optimised = |suite: &str, in_background| {
         let selection = Selection::simulations(root, suite);
         build::run_build(root, &BuildRequest { jobs, in_background, ..BuildRequest::new(&selection) })

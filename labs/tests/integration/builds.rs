@@ -40,6 +40,8 @@ fn workspace() -> TempDir {
 fn run(root: &TempDir, script: &str) -> String {
     let mut shell = Command::new("sh");
     shell.args(["-ec", script]).current_dir(root).env("TREE", TREE).env("CARGO_TARGET_DIR", "target");
+    // `make ci` turns the incremental caches off.
+    shell.env_remove("CARGO_INCREMENTAL");
     let output = shell.output().unwrap();
     assert!(output.status.success(), "{script}\n{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -119,4 +121,65 @@ fn no_profile_strips_a_procedural_macro() {
         assert_eq!(macros.len(), 2, "{macros:#?}");
         assert!(macros.iter().all(|line| !line.contains("strip=")), "{profile}: {macros:#?}");
     }
+}
+
+/// Returns the command that makes the program of [`interrupted_workspace`] print `value`.
+fn set_value(value: u8) -> String {
+    format!("echo 'pub fn get(n: usize) -> usize {{ n * {value} }}' >kv/cli/src/inner/value.rs")
+}
+
+/// Returns a workspace whose optimised build was interrupted after the value had changed from 3 to 5. The compiler has
+/// overwritten the files `pattern` of its last cache through hard links, and has not replaced that cache.
+///
+/// A signal would not always arrive at that moment, so the build completes, and the old cache is put back.
+fn interrupted_workspace(pattern: &str) -> TempDir {
+    let (root, first, second) = (workspace(), set_value(3), set_value(5));
+    let script = format!(
+        r#"
+        echo 'pub mod user {{ pub fn get(n: usize) -> usize {{ crate::inner::value::get(n) + 10 }} }}' >>kv/cli/src/lib.rs
+        echo 'fn main() {{ print!("{{}}", show::user::get(std::env::args().count()) - 10) }}' >kv/cli/src/main.rs
+        {first}; sh labs/cargo build
+        cp -pR target/debug/incremental old
+        (cd target/debug/incremental; find . -name '{pattern}' -exec ln -f {{}} ../../../old/{{}} ';')
+        {second}; cargo build
+        rm -r target/debug/incremental target/debug/deps/libshow-*.rlib
+        mv old target/debug/incremental
+        "#
+    );
+    run(&root, &script);
+    root
+}
+
+/// Runs `before` and then the optimised program. Returns its output, and whether the build has reported a repair.
+fn show_after(root: &TempDir, before: &str) -> (String, bool) {
+    let output = run(root, &format!("{before}; sh labs/run show show 2>errors"));
+    (output, run(root, "cat errors").contains("damaged the cache of show,"))
+}
+
+#[test]
+fn an_edit_that_was_undone_after_an_interrupted_build_is_not_run() {
+    let root = interrupted_workspace("*.bc");
+    assert_eq!(show_after(&root, &set_value(3)), ("3".to_owned(), true));
+    let compile_error =
+        format!("echo broken >kv/cli/src/inner/value.rs; ! sh labs/cargo build; {}", set_value(4));
+    assert_eq!(show_after(&root, &compile_error), ("4".to_owned(), false), "the cache was intact");
+}
+
+#[test]
+fn a_build_recovers_after_cargo_has_used_a_damaged_cache() {
+    let root = interrupted_workspace("*lto*");
+    assert!(run(&root, "! cargo build 2>&1").contains("ndefined"));
+    assert_eq!(show_after(&root, "true"), ("5".to_owned(), true));
+}
+
+#[test]
+fn a_real_linker_error_is_retried_once_and_shown() {
+    let root = workspace();
+    let script = r#"
+        echo 'unsafe extern "C" { safe fn missing(); } fn main() { missing() }' >kv/cli/src/main.rs
+        printf '#!/bin/sh\necho >>runs; exec cargo "$@"' >counting && chmod +x counting
+        ! CARGO=./counting sh labs/cargo build 2>&1
+    "#;
+    assert!(run(&root, script).contains("missing"));
+    assert_eq!(run(&root, "cat runs"), "\n\n");
 }
