@@ -20,8 +20,12 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      # The tests of full disks mount a file system, which needs root.
-      - run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
+      - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+      # The cache turns incremental builds off, and `make test` must run as it does for users.
+      - run: sudo --preserve-env env -u CARGO_INCREMENTAL "PATH=$PATH" bash .ci/run
+      # The cache is saved without root.
+      - run: sudo chown -R "$USER" target ~/.cargo
       - uses: actions/upload-artifact@v7
         if: failure()
         with:

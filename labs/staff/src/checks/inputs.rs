@@ -53,7 +53,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["README.md"], dependent_steps: &["guide"] },
     // The record of a step has its command, so the list of steps is not an input.
     Area { paths: &["labs/staff/src/checks"], dependent_steps: &[] },
-    Area { paths: &["docs", mutants::table::FILE, ".ci"], dependent_steps: &[] },
+    Area { paths: &["docs", mutants::table::FILE, ".ci", ".github"], dependent_steps: &[] },
     Area { paths: &["kv/server/tests/integration"], dependent_steps: &["upgrades", "faults"] },
     // CI runs these tests. The rolling upgrade borrows one of their fixtures.
     Area {
