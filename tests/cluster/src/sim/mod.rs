@@ -15,6 +15,7 @@
 //! [`Simulation`](harness::simulation::Simulation).
 
 pub mod faults;
+mod read_modes;
 #[cfg(test)]
 mod rebuilds;
 mod recording;
@@ -129,9 +130,10 @@ impl<'a> World<'a> {
     fn new(plan: &'a Plan, layers: Layers) -> World<'a> {
         let noise = Noise(plan.noise);
         let nodes = plan.knobs.nodes;
-        let checker = match plan.knobs.store.read_mode {
-            0 | 1 => Checker::new(),
-            _ => Checker::with_lease_reads(),
+        let checker = if read_modes::uses_leases(plan.knobs.store.read_mode) {
+            Checker::with_lease_reads()
+        } else {
+            Checker::new()
         };
         let regions = &plan.knobs.store.beyond.regions;
         let scheduler = (regions.replicas > 0).then(|| Scheduler::new(nodes, regions));

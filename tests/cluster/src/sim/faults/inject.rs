@@ -6,6 +6,7 @@ use harness::simulation::Wrong;
 use verdict::{Fault, StoreFault};
 
 use crate::sim::World;
+use crate::sim::read_modes::uses_leases;
 use crate::sim::world::event::{End, Event};
 use crate::sim::world::scheduler_core::Core;
 use crate::sim::world::story::LoggedEvent;
@@ -40,7 +41,7 @@ impl World<'_> {
             }
             Fault::Campaign { node } => {
                 // Leases rely on clocks, so do not fast-forward a store in runs that use them.
-                let leases = self.plan.knobs.store.read_mode > 1;
+                let leases = uses_leases(self.plan.knobs.store.read_mode);
                 if let Some(i) = at(node).filter(|i| self.stores[*i].pause_count == 0 && !leases) {
                     return self.force_election_timeouts(i);
                 }

@@ -4,6 +4,7 @@
 use harness::rng::Rng;
 use verdict::{Demand, Fault, Knobs, Operation, Plan, StoreFault, Timed};
 
+use crate::sim::read_modes::uses_leases;
 use crate::sim::world::limits::LIMITS;
 
 /// The maximum number of bytes that a store may hold in messages, mailboxes, its log and snapshot files. The
@@ -27,7 +28,7 @@ pub fn draw_extra_features(plan: &mut Plan, rng: &mut Rng) {
             plan.knobs.store.beyond.limits.insert(limit.name.to_owned(), rng.pick(limit.candidate_values));
         }
     }
-    if plan.knobs.store.read_mode > 1 {
+    if uses_leases(plan.knobs.store.read_mode) {
         draw_clock_skew(&mut plan.knobs, rng);
     }
     if rng.one_in(2) {

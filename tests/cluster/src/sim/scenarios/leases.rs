@@ -14,6 +14,7 @@ use verdict::{ClientRequest, Fault, Oddity, Operation, Plan, Request, StoreFault
 
 use super::beyond;
 use super::swarm;
+use crate::sim::read_modes::{LEASE, LOCAL_LEASE};
 
 /// Fills `plan` with the faults and requests that test lease reads: clocks drift, and leaders are partitioned
 /// and replaced.
@@ -25,7 +26,7 @@ pub fn script_lease_scenario(plan: &mut Plan, rng: &mut Rng) {
     (knobs.delay_min_us, knobs.delay_max_us) = rng.pick(&[(20, 200), (20, 200), (50, 1_000), (500, 4_500)]);
     (knobs.loss_ppm, knobs.duplicate_ppm) = rng.pick(&[(0, 0), (0, 50_000), (10_000, 50_000)]);
     knobs.slow_ppm = rng.pick(&[0, 0, 5_000, 20_000]);
-    knobs.store.read_mode = rng.pick(&[2, 3, 3]);
+    knobs.store.read_mode = rng.pick(&[LEASE, LOCAL_LEASE, LOCAL_LEASE]);
     knobs.store.clients = 10;
     knobs.store.keys = rng.pick(&[1, 2, 4]);
     knobs.store.poll_us = rng.pick(&[0, 0, 100, 1_000]);
@@ -58,7 +59,7 @@ pub fn script_lease_scenario(plan: &mut Plan, rng: &mut Rng) {
 /// that the regions they use become idle and hibernate too.
 pub fn with_hibernation(plan: &mut Plan, rng: &mut Rng) {
     let knobs = &mut plan.knobs;
-    knobs.store.read_mode = rng.pick(&[2, 3, 3]);
+    knobs.store.read_mode = rng.pick(&[LEASE, LOCAL_LEASE, LOCAL_LEASE]);
     knobs.store.beyond.limits.insert("hibernate_ticks".to_owned(), rng.pick(&[2, 5, 20]));
     beyond::draw_clock_skew(knobs, rng);
     let (period_us, pause_us) = (rng.range(600_000, 1_500_000), rng.range(100_000, 500_000));
@@ -175,6 +176,7 @@ mod tests {
     use harness::proof;
 
     use super::super::profile::{LEASES, PROFILES};
+    use crate::sim::read_modes::uses_leases;
 
     /// Tests that the generated simulation runs keep clock drift within the 10% that leader leases tolerate.
     /// The test compares the fastest tick rate of any store, which times elections, with the slowest clock,
@@ -186,7 +188,7 @@ mod tests {
             let mut furthest = 100;
             for seed in 0..200 {
                 let plan = proof::of_a_plan(test, seed);
-                if plan.knobs.store.read_mode < 2 {
+                if !uses_leases(plan.knobs.store.read_mode) {
                     continue;
                 }
                 let slowest = plan.knobs.store.beyond.clock_percent.iter().max().expect("a clock");

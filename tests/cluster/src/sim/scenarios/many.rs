@@ -5,6 +5,7 @@ use harness::rng::{self, Rng};
 use verdict::{Fault, Operation, Plan, RegionAct, RegionChange, RegionKnobs, SplitPlace, StoreFault, Timed};
 
 use super::profile::{Regions, StoreTest};
+use crate::sim::read_modes;
 use crate::sim::workloads::steady::steady;
 
 /// Adds a scheduler and random region changes to `plan`.
@@ -58,7 +59,7 @@ pub fn sweep(seed: u64, plan: &mut Plan) {
     knobs.compact_entries = 4;
     knobs.store.log_gc_ticks = 5;
     knobs.store.log_gc_count_limit = 8;
-    (knobs.store.clients, knobs.store.keys, knobs.store.read_mode) = (3, 6, 1);
+    (knobs.store.clients, knobs.store.keys, knobs.store.read_mode) = (3, 6, read_modes::INDEX);
     knobs.store.beyond.regions = RegionKnobs {
         replicas: 3,
         scheduler_us: 500,

@@ -7,6 +7,7 @@ use verdict::Plan;
 
 use super::beyond;
 use super::profile::{Kinds, StoreTest, Story};
+use crate::sim::read_modes;
 
 /// Log size limits, in bytes, that are small enough for a run to reach.
 const LOG_BYTES: [u64; 3] = [1_000, 3_000, 20_000];
@@ -20,7 +21,7 @@ pub fn draw_optional_features(test: &StoreTest, seed: u64, plan: &mut Plan) {
     }
     let mut rng = Rng::new(seed, rng::name(test.name) ^ rng::name("modes"));
     // Half of the runs read through the log, as the chapter does, and half use read index, as real stores do.
-    plan.knobs.store.read_mode = rng.pick(&[0, 1]);
+    plan.knobs.store.read_mode = rng.pick(&[read_modes::LOG, read_modes::INDEX]);
     if test.profile.story == Story::Random(Kinds::ALL) && rng.one_in(3) {
         beyond::draw_pollers(&mut plan.knobs, &mut rng);
     }

@@ -12,6 +12,7 @@ use harness::rng::{self, Noise, Rng, Stream};
 use verdict::{ClientRequest, Fault, Knobs, Oddity, Operation, Plan, Request, StoreFault, StoreKnobs, Timed};
 
 use super::profile::{Kinds, Profile, StoreTest, Story};
+use crate::sim::read_modes::{INDEX, LEASE, LOCAL_LEASE, LOG, uses_leases};
 
 /// Generates the random settings, faults and client requests for one simulated run of `test`, from `seed`.
 /// The result is a starting point. The caller may still replace the faults with a fixed script, or add
@@ -60,7 +61,7 @@ fn draw_knobs(profile: &Profile, kinds: Kinds, rng: &mut Rng, everything: bool) 
         knobs.duplicate_ppm = rng.range(1_000, 150_000) as u32;
     }
     knobs.store = draw_store_knobs(profile, kinds, rng, everything);
-    if knobs.store.read_mode > 1 {
+    if uses_leases(knobs.store.read_mode) {
         // Leases rely on clocks that run at about the same rate.
         knobs.tick_percent.fill(100);
     }
@@ -119,7 +120,7 @@ fn draw_store_knobs(profile: &Profile, kinds: Kinds, rng: &mut Rng, everything: 
         knobs.snapshot_loss_ppm = rng.pick(&[10_000, 100_000, 300_000]);
     }
     if profile.extensions {
-        knobs.read_mode = rng.pick(&[0, 1, 1, 2, 3]);
+        knobs.read_mode = rng.pick(&[LOG, INDEX, INDEX, LEASE, LOCAL_LEASE]);
     }
     knobs
 }

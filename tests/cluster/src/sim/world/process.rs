@@ -27,6 +27,7 @@ use super::seam::IoHooks;
 use crate::config::course_config;
 use crate::disk::{Disk, Gate, OpenGate, SimEngine};
 use crate::files::{Directory, SimFiles};
+use crate::sim::read_modes;
 
 const CLUSTER: u64 = 42;
 
@@ -202,8 +203,8 @@ pub fn config(knobs: &Knobs, seed: u64) -> RaftStoreConfig {
         raft_log_gc_count_limit: if compacts { store.log_gc_count_limit } else { u64::MAX },
         entry_cache_bytes_max: store.entry_cache_bytes,
         read_mode: match store.read_mode {
-            0 => ReadMode::Log,
-            1 => ReadMode::Index,
+            read_modes::LOG => ReadMode::Log,
+            read_modes::INDEX => ReadMode::Index,
             _ => ReadMode::Lease,
         },
         messages_per_round: store.messages_per_round.max(1) as usize,

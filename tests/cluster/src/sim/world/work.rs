@@ -23,7 +23,7 @@ use super::net::{self, InFlight};
 use super::process::{Mode, StoreProcess, config};
 use super::seam::Effect;
 use super::story::LoggedEvent;
-use crate::sim::World;
+use crate::sim::{World, read_modes};
 use crate::witness::Evidence;
 
 /// The maximum delay that is injected before an iteration of a slow apply poller, in microseconds.
@@ -55,7 +55,7 @@ impl World<'_> {
         let seam = self.io_hooks(i);
         let config = config(&self.plan.knobs, self.noise.draw(Stream::Timeout, id, life));
         let mode = Mode {
-            has_local_reads: self.plan.knobs.store.read_mode == 3,
+            has_local_reads: self.plan.knobs.store.read_mode == read_modes::LOCAL_LEASE,
             has_scheduler: self.scheduler.is_some(),
         };
         let clock = Arc::new(ManualClock::default());
