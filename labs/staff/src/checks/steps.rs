@@ -44,10 +44,8 @@ pub fn workspace_tests() -> Vec<Step> {
 pub fn course_checks() -> Vec<Step> {
     vec![
         at_low_priority("pages", &format!("{BUILT_QUICKLY}/lab-staff pages --check")),
-        at_low_priority(
-            "course-sample",
-            &format!("{BUILT_QUICKLY}/lab-staff sample few-seeds {BUILT_QUICKLY}"),
-        ),
+        // At a low priority, an unoptimised simulation could reach its limit on elapsed time on a busy machine.
+        Step::new("course-sample", format!("{BUILT_QUICKLY}/lab-staff sample few-seeds {BUILT_QUICKLY}")),
     ]
 }
 
