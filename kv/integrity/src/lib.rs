@@ -50,7 +50,16 @@ pub fn check(db: &Path) -> io::Result<SyncMark> {
         file.set_len(active.intact_bytes as u64)?;
     }
     file.sync_all()?;
+    // fjall requires this empty file, which copies often leave out.
+    File::options().append(true).create(true).open(db.join("lock"))?;
     SyncMark::create(db, active.last_seqno.unwrap_or(0))
+}
+
+/// Returns whether the first journal of the database in `db` has lost all of its batches, although some were synced.
+/// [`check`] only warns about that, as it does about any journal that is cut short.
+pub fn is_emptied(db: &Path) -> bool {
+    let is_empty = |journal: Journal| journal.intact_bytes == 0;
+    sync_mark::read(db) > Some(0) && Journal::read(0, &db.join("0.jnl")).is_ok_and(is_empty)
 }
 
 /// Checks for the files without which fjall would take the database or a keyspace for a new one.

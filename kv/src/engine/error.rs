@@ -7,8 +7,8 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 /// Advice for the administrator of a store whose data is corrupt. It is appended to error messages.
 pub const AFTER_DAMAGE: &str = "to replace this store, keep its directory, and start a new store with an \
-    empty one. The other stores replicate the data to the new store, and keep serving as long as they are a \
-    majority. `tinykv-ctl inspect` shows what is left in the damaged directory";
+    empty one. In a cluster, the other stores replicate the data to it, and keep serving as long as they are a \
+    majority. If the damaged databases still open, `tinykv-ctl inspect` shows what is left in them";
 
 /// An engine error. All variants except [`Error::InvalidKey`] are fatal for the store.
 #[derive(Debug, thiserror::Error)]

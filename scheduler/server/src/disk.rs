@@ -97,14 +97,20 @@ fn open_database(path: &Path) -> Result<(Database, SyncMark)> {
     let open = || match Database::builder(path).worker_threads(1).open() {
         Ok(database) => Ok(database),
         Err(fjall::Error::Locked) => Err(in_use(path).into()),
-        Err(error @ (fjall::Error::Io(_) | fjall::Error::Storage(fjall::LsmError::Io(_)))) => {
-            Err(error.into())
+        Err(fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error))) => {
+            match error.kind() {
+                io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => {
+                    Err(corrupt(&"a file is missing or too short"))
+                }
+                _ => Err(error.into()),
+            }
         }
         Err(error) => Err(corrupt(&error)),
     };
     if !["keyspaces", "version", FORMAT_FILE].iter().any(|name| path.join(name).exists()) {
         return Ok((open()?, SyncMark::create(path, 0)?));
     }
+    ensure!(!integrity::is_emptied(path), corrupt(&"its journal is empty"));
     let sync_mark = match integrity::check(path) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(corrupt(&error)),
         checked => checked?,
@@ -271,7 +277,10 @@ mod tests {
             "rm keyspaces/0/current",
             "rm keyspaces/1/current",
             "rm -r keyspaces/1",
+            "rm keyspaces/1/v0",
+            ": >keyspaces/1/current",
             "rm 0.jnl",
+            ": >0.jnl",
             "rm -r 0.jnl keyspaces version",
             "dd if=/dev/zero of=0.jnl bs=512 seek=1 count=1 conv=notrunc",
         ] {

@@ -37,6 +37,13 @@ fn closed_engine(batches: usize) -> (tempfile::TempDir, PathBuf) {
 }
 
 #[test]
+fn a_copy_without_the_empty_lock_file_opens() {
+    let (_root, path) = closed_engine(3);
+    fs::remove_file(path.join("data/db/lock")).unwrap();
+    assert!(open(&path).unwrap().get(Cf::Default, b"002").unwrap().is_some());
+}
+
+#[test]
 fn a_directory_in_use_is_refused_until_the_last_handle_is_gone() {
     let (_root, path) = closed_engine(1);
     let engine = open(&path).unwrap();
