@@ -36,7 +36,12 @@ pub fn version() -> String {
 pub fn parse<T: Parser>() -> T {
     match try_parse(std::env::args_os().collect()) {
         Ok(Parsed::Run(arguments)) => arguments,
-        Ok(Parsed::Print(text)) => std::process::exit(std::io::stdout().write_all(&text).is_err().into()),
+        Ok(Parsed::Print(text)) => {
+            let written = std::io::stdout().write_all(&text);
+            std::process::exit(
+                written.is_err_and(|error| error.kind() != std::io::ErrorKind::BrokenPipe).into(),
+            )
+        }
         Err(error) => error.exit(),
     }
 }

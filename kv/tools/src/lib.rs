@@ -17,6 +17,13 @@
 //!
 //! The `main` functions of both programs are in the package `tinykv-server`.
 
+/// Replaces the standard macro, which panics if the reader of standard error has exited, as in `2>&1 | head`.
+macro_rules! eprintln {
+    ($($arguments:tt)*) => {
+        _ = std::io::Write::write_all(&mut std::io::stderr(), (format!($($arguments)*) + "\n").as_bytes())
+    };
+}
+
 pub mod backup;
 pub mod bank;
 mod compat;

@@ -51,8 +51,8 @@ fn a_script_that_loses_no_write_succeeds() {
         "# It's a comment.\nbegin # So's this.\nput #a #fff # A colour.\ncommit\n  #\nbegin\nget #a\n";
     assert_contains(&site.run_with_input("tinykv-ctl txn", script).unwrap(), &["> #fff\n"]);
     site.ctl("status");
-    for command in ["status", "--json status", "scan", "compact", "locks resolve", r"txn <<<$'begin\nget a'"]
-    {
+    let others = [r"txn <<<$'begin\nget a'", "--completions bash", "get absent 2>&1 || [ $? = 1 ]"];
+    for command in ["status", "--json status", "scan", "compact", "locks resolve"].iter().chain(&others) {
         let closed_output = format!(
             "set -o pipefail; rm -f closed
             {{ until [ -e closed ]; do sleep 0.05; done; tinykv-ctl {command}; }} | {{ exec <&-; touch closed; }}"
