@@ -85,7 +85,8 @@ impl Proxy {
         mut to: WriteHalf<'_>,
         index: usize,
     ) -> std::io::Result<()> {
-        let mut buffer = vec![0; 64 << 10];
+        // A slow link delivers its bytes steadily. Long pauses between large chunks would look like a dead one.
+        let mut buffer = vec![0; if self.bytes_per_second.is_some() { 16 << 10 } else { 64 << 10 }];
         while let length @ 1.. = from.read(&mut buffer).await? {
             if index < self.silent.load(Ordering::SeqCst) {
                 return std::future::pending().await;
