@@ -48,7 +48,7 @@ fn prose(file: &File) -> String {
         return file
             .text
             .split_inclusive("\n\n")
-            .filter(|text| !text.starts_with("| function | section |"))
+            .filter(|text| !text.contains("| function | section |"))
             .collect();
     }
     let doc = |line: &str| {
