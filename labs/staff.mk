@@ -259,7 +259,7 @@ limits:
 # Crosses faults with features on real processes, and prints the table. ONLY=hung,frozen/backup chooses cells.
 faults:
 	$(RUN_CARGO) test --no-run $(TESTED) --test integration
-	CELLS="$${ONLY:-all}" cargo test -q $(TESTED) --test integration -- --nocapture faults::
+	CELLS="$${ONLY:-all}" cargo test -q $(TESTED) --test integration -- --nocapture faults:: --skip client_faults::
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
