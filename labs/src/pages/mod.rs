@@ -44,7 +44,7 @@ pub fn refresh(root: &Path, page: &Path, text: &str) -> Result<String> {
     let read = |file: &Path| read_text(root.join(file));
     insert_blocks(&text, |line| match generated::excerpt_caption(line) {
         Some(caption) => {
-            let excerpt = excerpts::Excerpt::find(page, caption, &read)?;
+            let excerpt = excerpts::Excerpt::find(page, caption, read)?;
             excerpt.reject_solutions(root, page)?;
             Ok(Some(excerpt.code_block()))
         }
