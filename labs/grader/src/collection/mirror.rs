@@ -37,8 +37,7 @@ impl Mirror {
         report: &dyn Fn(&str),
     ) -> Result<Sighting> {
         let time = Time::now();
-        let has_default =
-            self.fetch_branches(address, &|arguments| remote.git(&self.0, address, arguments, report))?;
+        let has_default = self.fetch_branches(remote, address, report)?;
         let branches = self.branches()?;
         let head = if has_default {
             Some(self.git(&["rev-parse", &format!("{DEFAULT_BRANCH}^{{commit}}")])?)
@@ -56,25 +55,30 @@ impl Mirror {
         Ok(sighting)
     }
 
-    /// Fetches all branches from `address` with the git command `remote`. Returns whether there is a default branch.
-    fn fetch_branches(&self, address: &str, remote: &dyn Fn(&[&str]) -> Result<String>) -> Result<bool> {
+    /// Fetches all branches from `address`. Returns whether there is a default branch.
+    fn fetch_branches(&self, remote: &Remote, address: &str, report: &dyn Fn(&str)) -> Result<bool> {
         if !self.0.join("HEAD").exists() {
             self.create("sha1")?;
         }
-        let fetch = |has_default: bool| {
+        let fetch = |has_default: bool, may_retry: bool| {
             let default = format!("+HEAD:{DEFAULT_BRANCH}");
             let mut arguments =
                 vec!["fetch", "--quiet", "--no-tags", "--prune", "--no-recurse-submodules", "--", address];
             arguments
                 .extend(["+refs/heads/*:refs/heads/*"].into_iter().chain(has_default.then_some(&*default)));
-            remote(&arguments).map(|_| has_default)
+            remote.git(&self.0, address, &arguments, may_retry, report).map(|_| has_default)
         };
-        match fetch(true) {
+        // Over ssh, git also reports the failures below as a hang-up, so they cannot be told from throttling.
+        match fetch(true, false) {
             Err(error) if error.is::<Failure>() => {}
             fetched => return fetched,
         }
         // The repository may use the other hash function, or name a default branch that was never pushed.
-        let references = remote(&["ls-remote", "--", address])?;
+        let references = remote.git(&self.0, address, &["ls-remote", "--", address], true, report)?;
+        // An empty repository does not show its hash function, and a fetch with the wrong one fails.
+        if references.is_empty() && self.branches()?.is_empty() {
+            return Ok(false);
+        }
         if let Some((id, _)) = references.split_once('\t')
             && self.git(&["rev-parse", "--show-object-format"])? != hash_function(id)
         {
@@ -86,7 +90,7 @@ impl Mirror {
             std::fs::remove_dir_all(&self.0)?;
             self.create(hash_function(id))?;
         }
-        fetch(references.lines().any(|line| line.ends_with("\tHEAD")))
+        fetch(references.lines().any(|line| line.ends_with("\tHEAD")), true)
     }
 
     /// Returns the last commit of each branch at the last fetch.

@@ -73,13 +73,15 @@ impl Remote {
         }
     }
 
-    /// Runs a git command for `address` in `repository`, and returns its output. Calls `report` before each retry.
-    /// The error is a [`Failure`] unless it is known to concern the connection.
+    /// Runs a git command for `address` in `repository`, and returns its output. If it `may_retry` a throttled
+    /// command, it calls `report` before each retry. The error is a [`Failure`] unless it is known to concern the
+    /// connection.
     pub fn git(
         &self,
         repository: &Path,
         address: &str,
         arguments: &[&str],
+        may_retry: bool,
         report: &dyn Fn(&str),
     ) -> Result<String> {
         let (mut pauses, server) =
@@ -102,7 +104,7 @@ impl Remote {
             if let Some(error) = OTHER_ERRORS.iter().find_map(explain) {
                 bail!(error);
             }
-            if !THROTTLED.iter().any(|words| cause.to_lowercase().contains(words)) {
+            if !may_retry || !THROTTLED.iter().any(|words| cause.to_lowercase().contains(words)) {
                 return result;
             }
             let pause = pauses.next().with_context(|| format!("{cause}: collect again later"))?;

@@ -55,7 +55,8 @@ impl Roster {
         Ok(Roster::from_text(&table::decode(bytes)?.0)?.0)
     }
 
-    fn from_text(text: &str) -> Result<(Roster, Vec<String>)> {
+    /// Parses a decoded CSV file. Also returns each student's cell in the column `repository`.
+    pub(crate) fn from_text(text: &str) -> Result<(Roster, Vec<String>)> {
         let (header, rows) = Header::find(text)?;
         let (mut roster, mut sources, mut lines) = (Roster::default(), Vec::<&Row>::new(), HashMap::new());
         for row in &rows {

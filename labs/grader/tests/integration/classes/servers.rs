@@ -41,6 +41,30 @@ fn neither_the_hash_function_nor_a_banner_matters() {
     }
 }
 
+/// By default, sshd drops the variable that selects git's current protocol. A failed fetch then also reports a hang-up.
+#[test]
+fn an_absent_default_branch_or_another_hash_function_is_not_taken_for_throttling() {
+    let term = Term::new("login\nann\nbo\ncy\ndi");
+    std::fs::create_dir(term.path("server")).unwrap();
+    for (student, hash) in [("ann", "sha1"), ("bo", "sha256"), ("cy", "sha1"), ("di", "sha256")] {
+        term.git(student, &["init", "-q", "--bare", &format!("--object-format={hash}"), "-b", "absent"], "");
+    }
+    term.push("ann", noon(5), 100).push("bo", noon(5), 100);
+    let output = String::from_utf8(collect(&term, "unset GIT_PROTOCOL").output().unwrap().stdout).unwrap();
+    assert!(output.contains("collected 4 repositories") && !output.contains("retrying"), "{output}");
+}
+
+#[test]
+fn a_guessed_encoding_of_the_roster_is_reported_once() {
+    let term = class(&["ann"], 0);
+    term.put("roster.csv", b"name;login\r\nAnn M\xfcller;ann\r\n").collect(noon(5));
+    let mut grader = Command::new(env!("CARGO_BIN_EXE_grader"));
+    // The absent course stops the command before it builds anything.
+    grader.args(["grade-all", "2aa", "--from=repos", "--roster=roster.csv", "--out=new", "--course=absent"]);
+    let errors = String::from_utf8(grader.current_dir(term.path("")).output().unwrap().stderr).unwrap();
+    assert_eq!(errors.matches("is not UTF-8").count(), 1, "{errors}");
+}
+
 #[test]
 fn ssh_may_not_ask_and_its_failure_comes_with_advice() {
     let script =
@@ -53,7 +77,8 @@ fn ssh_may_not_ask_and_its_failure_comes_with_advice() {
 
 #[test]
 fn a_throttled_fetch_is_retried() {
-    let script = "[ -e tried ] || { touch tried; echo 'Connection reset by peer' >&2; exit 255; }";
+    let script =
+        "echo >>tries; [ $(wc -l <tries) -gt 2 ] || { echo 'Connection reset by peer' >&2; exit 255; }";
     assert_prints(&mut collect(&class(&["ann"], 0), script), "ann: 1 new commit");
 }
 
