@@ -17,7 +17,7 @@ use crate::download::timeline::{Member, Sighting};
 use crate::formats::result::cut;
 use crate::gradebook::plain;
 use crate::roster::{Roster, Student};
-use crate::table::words;
+use crate::table::{simplified, words};
 use crate::time::Time;
 
 /// The number of repositories that are fetched at a time.
@@ -104,11 +104,11 @@ fn update_records(
     students: &[Student],
     addresses: &[String],
 ) -> BTreeMap<String, Vec<Member>> {
+    let teams = Vec::from_iter(students.iter().map(|student| simplified(&student.team)));
     let are_team = |one: usize, other: usize| {
-        let team = &students[one].team;
         one == other
             || students[one].partners.contains(&other)
-            || !team.is_empty() && *team == students[other].team
+            || !teams[one].is_empty() && teams[one] == teams[other]
     };
     // A student without an address joins a teammate who has one, or else gets a record with an error.
     let mut groups = BTreeMap::<_, (usize, Vec<usize>)>::new();
@@ -173,7 +173,7 @@ fn member(students: &[Student], n: usize) -> Member {
     partners.sort();
     Member {
         student: submitter(student),
-        team: Some(student.team.to_lowercase()),
+        team: Some(simplified(&student.team)),
         partners: partners.join("; "),
         ..Member::default()
     }

@@ -64,7 +64,7 @@ pub struct Sighting {
 #[serde(default)]
 pub struct Member {
     pub student: Submitter,
-    /// The team's name in lowercase, which may be empty. Release 0.5.0 recorded none.
+    /// The team's name without case, accents and punctuation, which may be empty. Release 0.5.0 recorded none.
     pub team: Option<String>,
     /// A text that all partners have in common. Empty without partners.
     pub partners: String,

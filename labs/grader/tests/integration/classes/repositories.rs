@@ -145,7 +145,7 @@ fn branches_and_empty_repositories_are_understood() {
 fn a_shared_repository_counts_for_each_member_by_their_own_deadline() {
     let term = class(&["ann"], 0);
     let address = term.path("server/ann.git").display().to_string();
-    term.put("roster.csv", format!("login,team,repository\nann,Red,{address}\nbo,Red,{address}"));
+    term.put("roster.csv", format!("login,team,repository\nann,Red,{address}\nbo,RED,{address}"));
     term.put("out/extensions.csv", "student,part,days\nbo,2aa,2");
     term.collect(after(6));
     term.push("ann", noon(8), 100).collect(after(8));
