@@ -308,6 +308,20 @@ impl<'a> Submissions<'a> {
         actions
     }
 
+    /// Returns the names of the commits that count in none of the students' `choices`. A commit may still count while
+    /// the choice of one of its students is unknown.
+    pub fn unused_commits(&self, choices: &[Choice]) -> BTreeSet<String> {
+        let counted = HashSet::<&usize>::from_iter(
+            choices.iter().filter_map(|own| own.counted_submissions.as_ref()).flatten(),
+        );
+        let is_known =
+            |student: &usize| choices.get(*student).is_none_or(|own| own.counted_submissions.is_some());
+        let unused = self.attempts.iter().enumerate().filter(|(n, attempt)| {
+            attempt.repository().is_some() && !counted.contains(n) && self.team_of(*n).iter().all(is_known)
+        });
+        unused.map(|(_, attempt)| attempt.name.to_owned()).collect()
+    }
+
     /// Returns whether the submission `n` had more points in `part` before its files changed.
     pub fn has_lost_points(&self, n: usize, part: &str) -> bool {
         let before = self.attempts[n].details.and_then(|details| details.replaced_points.get(part));

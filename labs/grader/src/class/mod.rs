@@ -135,7 +135,8 @@ pub fn record_current_tests(out: &Path, root: &Path, course: &Course, config: &C
     ledger.save(out)
 }
 
-/// Returns the names of the collected commits whose results the gradebook in `out` needs for `target`.
+/// Returns the names of the collected commits whose results the gradebook in `out` needs for `target`. They
+/// include all submissions that the instructor has chosen or dated.
 pub(crate) fn needed_commits(
     out: &Path,
     target: &str,
@@ -144,10 +145,13 @@ pub(crate) fn needed_commits(
 ) -> Result<BTreeSet<String>> {
     let book = Gradebook::open(out)?;
     let ledger = Ledger::open(out, &book)?;
-    let class = Class::compute(&book, &ledger, course, config, &Policy::read(out, course)?)?;
+    let policy = Policy::read(out, course)?;
+    let class = Class::compute(&book, &ledger, course, config, &policy)?;
     let index = ledger.targets.keys().position(|name| name == target);
     let needed = class.cells.into_iter().flatten().flat_map(|cell| cell.needed_commits);
-    Ok(needed.filter(|(n, _)| Some(*n) == index).map(|(_, name)| name).collect())
+    let named = policy.corrections.iter().filter(|row| row.scope.target == target && !row.is_ignored());
+    let named = named.map(|row| download_times::key(&row.submission));
+    Ok(needed.filter(|(n, _)| Some(*n) == index).map(|(_, name)| name).chain(named).collect())
 }
 
 /// Records a run of `grade-all` on `download` for the assignment `target` in the folder `out`. If `roster` is
@@ -304,7 +308,7 @@ fn write_files(out: &Path, class: Class, ledger: &Ledger, only: Option<&[String]
         put(&out.join(file), &text)?;
     }
     for (n, sheet) in class.scores.targets.iter().enumerate() {
-        let page = page::render_with_cells(&class.scores, sheet, &|row, part| {
+        let page = page::render_with_cells(&class.scores, sheet, &class.unused_commits[n], &|row, part| {
             class.cells[row][part].result("excused")
         });
         put(&out.join(page::page_of(&sheet.target)), &page)?;

@@ -1,7 +1,7 @@
 //! The instructor's HTML report on a class for one assignment: its submissions, the gradebook, and links to
 //! the reports for other assignments.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use maud::{Markup, html};
 
@@ -10,26 +10,42 @@ use super::scores::{Scores, Sheet, number};
 use crate::report::actions::actions;
 use crate::report::entry::row_id;
 use crate::report::heat::href;
-use crate::report::render_page;
+use crate::report::{Entry, render_page};
 
 /// Renders the instructor's HTML report for the assignment in `sheet`, with the gradebook of the class.
 pub fn render_class(scores: &Scores, sheet: &Sheet) -> String {
-    render_with_cells(scores, sheet, &|row, part| number(scores.rows[row].values[part]))
+    render_with_cells(scores, sheet, &BTreeSet::new(), &|row, part| number(scores.rows[row].values[part]))
 }
 
-/// Does what [`render_class`] does. `cell` returns the text for the index of a row and that of a part.
+/// Does what [`render_class`] does. The statistics leave out the `unused_commits`, which are only listed. `cell`
+/// returns the text for the index of a row and that of a part.
 pub(super) fn render_with_cells(
     scores: &Scores,
     sheet: &Sheet,
+    unused_commits: &BTreeSet<String>,
     cell: &dyn Fn(usize, usize) -> String,
 ) -> String {
-    let top = html! {
-        (render_links(scores, sheet)) (actions(&sheet.actions)) (render_gradebook(scores, sheet, cell))
-    };
     let files: HashMap<&str, &String> =
         sheet.entries.iter().map(|entry| &*entry.name).zip(&sheet.files).collect();
     let file = |name: &str| files.get(name).map_or(String::new(), |file| (*file).clone());
-    render_page(&sheet.target, &sheet.entries, &sheet.similar, &top, &file)
+    let copies = sheet.entries.iter().map(|own| Entry { name: own.name.clone(), graded: own.graded.clone() });
+    let (unused, entries): (Vec<_>, Vec<_>) = copies.partition(|entry| unused_commits.contains(&entry.name));
+    let top = html! {
+        (render_links(scores, sheet)) (actions(&sheet.actions)) (render_gradebook(scores, sheet, cell))
+        @if !unused.is_empty() {
+            details.skipped {
+                summary { "Graded commits that do not count (" (unused.len()) ")" }
+                dl { @for Entry { name, graded } in &unused {
+                    dt { (name) }
+                    dd { @match graded {
+                        Ok((grade, _)) => a href=(href(&file(name))) { (grade.points) "/" (grade.max) },
+                        Err(why) => (why),
+                    } }
+                } }
+            }
+        }
+    };
+    render_page(&sheet.target, &entries, &sheet.similar, &top, &file)
 }
 
 /// Returns the file name of the HTML report for the assignment `target`.

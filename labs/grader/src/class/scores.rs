@@ -1,6 +1,6 @@
 //! Computes the gradebook of a class from its results and the instructor's policy.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::Result;
 use labs::config::CourseConfig;
@@ -86,6 +86,8 @@ pub(super) struct Class {
     /// For each assignment and each of its entries, the platform that takes feedback and the path that it
     /// expects.
     pub uploads: Vec<Vec<Option<(Site, String)>>>,
+    /// For each assignment, the names of the graded commits that count for no student.
+    pub unused_commits: Vec<BTreeSet<String>>,
 }
 
 impl Scores {
@@ -146,12 +148,14 @@ impl Class {
             columns,
             cells,
             uploads: Vec::new(),
+            unused_commits: Vec::new(),
         };
         for (((name, submissions), choices), notes) in
             ledger.targets.keys().zip(targets).zip(&choices).zip(notes)
         {
             let with_code = submissions.attempts.iter().filter(|attempt| attempt.record.has_code);
             class.uploads.push(with_code.map(|attempt| attempt.details?.feedback.clone()).collect());
+            class.unused_commits.push(submissions.unused_commits(choices));
             let mut sheet = Sheet::new(book, ledger, name, submissions, choices);
             sheet.actions.extend(notes);
             if *name == ledger.latest {

@@ -169,6 +169,28 @@ fn a_branch_from_after_the_deadline_does_not_make_an_old_commit_count() {
     assert_eq!(graded(&term), "70");
 }
 
+#[test]
+fn the_instructor_can_choose_or_date_a_commit_that_is_no_candidate() {
+    let term = class(&["ann", "bo"], 0);
+    let name =
+        |student| format!("{student}@{}", &term.read(&format!("server/{student}.git/refs/heads/main"))[..10]);
+    term.push("ann", noon(4), 100).push("bo", noon(4), 70).push("bo", noon(12), 100);
+    let (ann, bo) = (name("ann"), name("bo"));
+    term.push("ann", noon(5), 70).collect(after(12));
+    assert_eq!(graded(&term), "70, 70");
+    let rows = format!("part,submission,student,submitted\n2aa,{ann},ann,\n2aa,{bo},,2025-10-06 12:00");
+    assert_eq!((graded(term.put("out/submissions.csv", rows)), term.entries()), ("100, 100".into(), vec![]));
+}
+
+#[test]
+fn the_statistics_leave_out_commits_that_have_lost() {
+    let term = class(&["ann"], 0);
+    term.push("ann", noon(3), 40).push_to("ann", "other", noon(5), 100).collect(after(6));
+    assert_eq!(graded(&term), "100");
+    term.says("<strong>1</strong> submissions");
+    term.says("Graded commits that do not count (1)");
+}
+
 /// Each student merges two branches. A fifth of the class ends with 80%, and each tenth has one further habit.
 #[test]
 fn an_ordinary_class_with_branches_needs_few_entries_and_gradings() {
