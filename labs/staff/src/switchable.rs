@@ -27,8 +27,8 @@
 //!
 //! A variant has `why_legal` instead of `misconception`. It sets `only = "random"` if the unit tests do not
 //! apply to it. It needs `part` only if it changes no hole. If it departs from a convention, `convention` is
-//! the full name of the one test that it fails. A variant that combines several departures lists one test for
-//! each, separated by `, `.
+//! the full name of the one test that it fails. `combines` lists other variants whose changes come before its
+//! own. Such a variant names one test for each departure, separated by `, `.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -89,6 +89,8 @@ pub struct Injection {
     body: Option<String>,
     #[serde(default, rename = "edit")]
     edits: Vec<Change>,
+    #[serde(default)]
+    combines: Vec<String>,
     /// The kinds of test that the code must still pass with this change. It applies only to changes that are
     /// meant to be correct, and is ignored for deliberate bugs and unimplemented functions.
     #[serde(default)]
@@ -99,6 +101,25 @@ pub struct Injection {
 }
 
 impl Injection {
+    /// Returns the changes of this entry, in the order in which they apply.
+    fn changes(&self) -> Vec<Change> {
+        let Injection { path, find, replace, body, edits, .. } = self.clone();
+        (!path.is_empty()).then_some(Change { path, find, replace, body }).into_iter().chain(edits).collect()
+    }
+
+    /// Returns this variant with the changes of those `variants` that it combines.
+    fn combined(&self, variants: &[Injection]) -> Result<Injection> {
+        let mut edits = Vec::new();
+        for id in &self.combines {
+            let other = variants.iter().find(|other| other.id == *id && other.combines.is_empty());
+            let missing =
+                || format!("`{}` combines `{id}`, which is not the id of a single variant", self.id);
+            edits.extend(other.with_context(missing)?.changes());
+        }
+        edits.extend(self.changes());
+        Ok(Injection { path: String::new(), edits, ..self.clone() })
+    }
+
     /// Returns a hash of this entry of `labs/bugs` or `labs/variants`, which does not depend on the others.
     pub(crate) fn entry_hash(&self) -> String {
         let mut texts =
@@ -279,8 +300,10 @@ pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
         stamper.course().part(&entry.part).with_context(|| format!("bug {}", entry.id))?;
         all.push(Injection { kind: Kind::Bug, ..entry });
     }
-    for entry in read(&root.join("labs/variants"))?.into_iter().flat_map(|list| list.variants) {
-        all.push(Injection { kind: Kind::Variant, ..entry });
+    let variants =
+        Vec::from_iter(read(&root.join("labs/variants"))?.into_iter().flat_map(|list| list.variants));
+    for entry in &variants {
+        all.push(Injection { kind: Kind::Variant, ..entry.combined(&variants)? });
     }
     for part in &stamper.course().parts {
         for hole in &part.holes {
@@ -359,9 +382,7 @@ pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<Strin
         stamper.open_hole(part, hole)?;
         bodies.insert(injection.id.clone(), format!("{{ {} }}", hole_body(part, hole)?));
     }
-    let Injection { path, find, replace: with, body, edits, .. } = injection.clone();
-    let first = (!path.is_empty()).then_some(Change { path, find, replace: with, body });
-    for change in first.iter().chain(&edits) {
+    for change in injection.changes() {
         let body = match bodies.remove(&change.path) {
             Some(body) => body,
             None => planted::body(stamper, &change.path)?,
