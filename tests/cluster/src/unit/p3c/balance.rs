@@ -445,11 +445,9 @@ pub fn regions_in_trouble_stay() -> Check {
     Ok(())
 }
 
-/// > If the data does not change, rebalancing ends after a finite number of moves, with the stores about
-/// > evenly loaded. The test allows the loads to differ by three times the size of the largest region.
-///
-/// > Unhealthy stores or regions can leave a larger difference, but only between stores that have no legal
-/// > move from one to the other.
+/// > If no move is in progress, it must also propose one while a legal move exists between two stores whose
+/// > loads differ by more than three times the size of the largest region, even if both are on the same side
+/// > of the mean.
 const EVENS_OUT: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "the balancer keeps moving regions until no store is much more loaded than another, even if both are on \

@@ -64,11 +64,9 @@ const PREFERRED: Promise = Promise::new(
      region the least loaded eligible target",
     "the store that most needs relief would keep its data",
 );
-/// > If the data does not change, rebalancing ends after a finite number of moves, with the stores about
-/// > evenly loaded. The test allows the loads to differ by three times the size of the largest region.
-///
-/// > Unhealthy stores or regions can leave a larger difference, but only between stores that have no legal
-/// > move from one to the other.
+/// > If no move is in progress, it must also propose one while a legal move exists between two stores whose
+/// > loads differ by more than three times the size of the largest region, even if both are on the same side
+/// > of the mean.
 const EVEN: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "rebalancing ends, but not while a region can move between two stores whose loads differ by more than \
