@@ -66,7 +66,7 @@ pub fn snapshot_is_asked_for_once() -> Check {
         ONE,
         heard,
         "the snapshot was generated, but the storage has dropped the channel on which the generation task \
-         returns it"
+         returns it, or has created it with a capacity of 0"
     );
     let given = fixture.snapshot();
     ensure!(
