@@ -298,6 +298,8 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     store.take_messages();
     snapshot.deliver_to(&store, 6);
+    // Every design acknowledges an append, whereas the response to a snapshot is a convention.
+    store.deliver_append(6, (30, 6), &[], 30);
     store.run_until_idle()?;
     let status = store.status().map(|status| status.raft).unwrap_or_default();
     ensure!(
