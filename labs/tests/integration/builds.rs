@@ -163,6 +163,7 @@ fn an_edit_that_was_undone_after_an_interrupted_build_is_not_run() {
     let compile_error =
         format!("echo broken >kv/cli/src/inner/value.rs; ! sh labs/cargo build; {}", set_value(4));
     assert_eq!(show_after(&root, &compile_error), ("4".to_owned(), false), "the cache was intact");
+    assert_eq!(show_after(&root, &set_value(6)), ("6".to_owned(), false), "the last build was complete");
 }
 
 #[test]
