@@ -87,10 +87,7 @@ fn run_tier(runner: &Runner, builds: Vec<Step>, tests: Vec<Step>, concurrent: Ve
 /// Runs the steps of `make test-full` that have not yet passed with their current inputs, and returns the
 /// exit status.
 pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
-    let chosen = select_steps(
-        if options.exhaustive { steps::exhaustive_steps(root)? } else { steps::full(root)? },
-        options,
-    )?;
+    let chosen = select_steps(steps::slow_steps(root, options.exhaustive)?, options)?;
     let passed = Passed::open(root)?;
     if options.list {
         for step in &chosen {

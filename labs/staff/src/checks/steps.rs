@@ -93,83 +93,79 @@ fn at_low_priority(name: &str, command: &str) -> Step {
     Step::new(name, format!("nice {command}"))
 }
 
-/// Returns the steps of `make test-full`, with the quicker kinds first.
+/// Returns the steps that `make test-full` runs by default.
 pub fn full(root: &Path) -> Result<Vec<Step>> {
+    slow_steps(root, false)
+}
+
+/// Returns the steps of `make test-full`, with the quicker kinds first. The slowest take samples, unless
+/// `exhaustive` is set.
+pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
     let parts: Vec<String> = Course::load(root)?.parts.into_iter().map(|part| part.id).collect();
-    let make = |arguments: &str| {
-        Step::new(arguments.split(' ').next().unwrap_or_default(), format!("make -s {arguments}"))
+    // The variables in `sample` narrow the target.
+    let make = |target: &str, sample: &str| {
+        Step::new(target, format!("make -s {target} {}", if exhaustive { "" } else { sample }).trim_end())
     };
     let staff = |name: &str, arguments: &str| Step::new(name, format!("{STAFF} {arguments}"));
-    let mut steps = vec![make("course"), make("api"), make("check-macos")];
+    let open = |name: &str| staff(&format!("open-{name}"), &format!("selftest open {name}"));
+    let of_part = |check: &str, part: &str| {
+        let command = if exhaustive { format!("selftest {check} --part") } else { format!("sample {check}") };
+        staff(&format!("{check}-{part}"), &format!("{command} {part}"))
+    };
+
+    let mut steps = Vec::from(["course", "api", "check-macos"].map(|target| make(target, "")));
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
         staff("feedback", "feedback"),
         Step::new("scenarios", format!("cargo test {OTHERS} --test integration planted:: -- --ignored")),
         staff("checkpoints", "sample checkpoints"),
-        staff("guided-trees", "sample trees"),
-        staff("sealed-trees", "sample trees --sealed"),
-        staff("open-trees", "sample trees --level open"),
-        staff("sealed-solved", "sample tree --sealed"),
-        staff("open-2b", "sample tree 2b --level open"),
-        staff("open-reference", "sample tree --level open"),
     ]);
-    steps.extend(
-        levels::cores(root)?
-            .iter()
-            .map(|name| staff(&format!("open-{name}"), &format!("selftest open {name}"))),
-    );
-    // The other tests of the grader have steps of their own.
-    steps.push(make("grader-tests FLAGS='additions:: debugging:: git_class:: publishing:: term:: update::'"));
-    steps.push(make("submissions"));
-    steps.extend(
-        ["proof", "upgrades", "compat", "faults", "why BLAMED=4", "class CLASS=8 ALONE=2 TURNS=0"].map(make),
-    );
-    // Landlock 1 confines the compiler by another mechanism than the later versions do.
+    if exhaustive {
+        // Consecutive trees of one kind differ in a single part, so cargo reuses most of the previous build.
+        for (kind, flags) in [("guided", ""), ("sealed", " --sealed --seeds 4")] {
+            for (index, name) in parts.iter().map(String::as_str).chain(["solved"]).enumerate() {
+                let arguments = format!("selftest parts --shard {index}/{}{flags}", parts.len() + 1);
+                steps.push(staff(&format!("{kind}-{name}"), &arguments));
+            }
+        }
+        steps.extend(parts.iter().map(String::as_str).chain([levels::REFERENCE]).map(open));
+    } else {
+        steps.extend([
+            staff("guided-trees", "sample trees"),
+            staff("sealed-trees", "sample trees --sealed"),
+            staff("open-trees", "sample trees --level open"),
+            staff("sealed-solved", "sample tree --sealed"),
+            staff("open-2b", "sample tree 2b --level open"),
+            staff("open-reference", "sample tree --level open"),
+        ]);
+    }
+    steps.extend(levels::cores(root)?.iter().map(|name| open(name)));
     steps.extend([
-        make("attacks ATTACKS=sample,endless-loop,macro-bomb LEVELS=best"),
+        // The other tests of the grader have steps of their own.
+        make("grader-tests", "FLAGS='additions:: debugging:: git_class:: publishing:: term:: update::'"),
+        make("submissions", ""),
+        make("proof", ""),
+        make("upgrades", ""),
+        make("compat", ""),
+        make("faults", ""),
+        make("why", "BLAMED=4"),
+        make("class", "CLASS=8 ALONE=2 TURNS=0"),
+        make("attacks", "ATTACKS=sample,endless-loop,macro-bomb LEVELS=best"),
+        // Landlock 1 confines the compiler by another mechanism than the later versions do.
         Step::new("attacks-1", "make -s attacks ATTACKS=sample LEVELS=1"),
+        make("install-check", "QUICK=1"),
     ]);
-    steps.push(make("install-check QUICK=1"));
-    // The manual is the longest check. In shards, one wrong command does not repeat all of it.
-    steps.extend((1..=4).map(|i| Step::new(format!("guide-{i}"), format!("make -s guide SHARD={i}/4"))));
+    // In shards, one wrong command does not repeat all of the manual.
+    let shards = (1..=4).map(|i| Step::new(format!("guide-{i}"), format!("make -s guide SHARD={i}/4")));
+    steps.extend(if exhaustive { vec![make("guide", "")] } else { shards.collect() });
     for part in &parts {
         // A part without simulations has no plans to shrink.
         if !matrix::caught_by_simulations(root, part)?.is_empty() {
-            steps.push(staff(&format!("shrinking-{part}"), &format!("sample shrinking {part}")));
+            steps.push(of_part("shrinking", part));
         }
-        steps.push(staff(&format!("variants-{part}"), &format!("sample variants {part}")));
+        steps.push(of_part("variants", part));
     }
-    steps.push(staff("mutants", "mutants --seeds 1 --legal-shard 1/8"));
-    Ok(steps)
-}
-
-/// Returns the steps of `make test-full FLAGS=--exhaustive`, which take no samples.
-pub(super) fn exhaustive_steps(root: &Path) -> Result<Vec<Step>> {
-    let parts: Vec<String> = Course::load(root)?.parts.into_iter().map(|part| part.id).collect();
-    let make = |target: &str| Step::new(target, format!("make -s {target}"));
-    let selftest = |name: String, arguments: &str| Step::new(name, format!("{STAFF} selftest {arguments}"));
-    let mut steps = Vec::from(["holes", "judges", "bugs"].map(|name| selftest(name.into(), name)));
-    steps.extend(["proof", "api", "upgrades", "grader-tests", "install-check", "compat", "faults"].map(make));
-    for part in &parts {
-        steps.push(selftest(format!("variants-{part}"), &format!("variants --part {part}")));
-        if !matrix::caught_by_simulations(root, part)?.is_empty() {
-            steps.push(selftest(format!("shrinking-{part}"), &format!("shrinking --part {part}")));
-        }
-    }
-    // The last shard is the tree in which every part is solved.
-    let checkpoints = parts.len() + 1;
-    // Consecutive trees of one kind differ in a single part, so cargo reuses most of the previous build.
-    for (kind, flags) in [("guided", ""), ("sealed", " --sealed --seeds 4")] {
-        for (index, name) in parts.iter().map(String::as_str).chain(["solved"]).enumerate() {
-            let arguments = format!("parts --shard {index}/{checkpoints}{flags}");
-            steps.push(selftest(format!("{kind}-{name}"), &arguments));
-        }
-    }
-    for name in parts.iter().chain(&levels::cores(root)?).map(String::as_str).chain([levels::REFERENCE]) {
-        steps.push(selftest(format!("open-{name}"), &format!("open {name}")));
-    }
-    steps.extend(["guide", "submissions", "why", "attacks", "class"].map(make));
-    steps.push(Step::new("kill-matrix", format!("{STAFF} bugs")));
-    steps.push(Step::new("mutants", format!("{STAFF} mutants")));
+    steps.extend(exhaustive.then(|| staff("kill-matrix", "bugs")));
+    steps.push(staff("mutants", if exhaustive { "mutants" } else { "mutants --seeds 1 --legal-shard 1/8" }));
     Ok(steps)
 }

@@ -92,6 +92,19 @@ fn the_shards_together_have_every_step_once() {
     assert!(select_steps(all, &options("1/1", "no such step")).is_err());
 }
 
+#[test]
+fn an_exhaustive_run_has_each_step_once_and_lacks_only_samples() {
+    let names = |exhaustive| -> Vec<String> {
+        let steps = steps::slow_steps(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")), exhaustive);
+        steps.unwrap().into_iter().map(|step| step.name).collect()
+    };
+    let all = names(true);
+    assert_eq!(std::collections::BTreeSet::from_iter(&all).len(), all.len());
+    for name in names(false).iter().filter(|name| !all.contains(name)) {
+        assert!(name.ends_with("-trees") || name.starts_with("guide-"), "{name}");
+    }
+}
+
 /// The steps select the core's test programs by name, so they would miss a new one.
 #[test]
 fn a_step_runs_each_test_program_of_the_core() {
