@@ -295,6 +295,7 @@ fn lock_profile(target: &Path, profile: &str, order: &BuildRequest<'_>) -> Optio
         }
         if attempt == 20 && !order.in_background {
             eprintln!("waiting for another build in {}", target.display());
+            eprintln!("If you have suspended that build with Ctrl-Z, press Ctrl-C and run `fg`.");
         }
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -367,7 +368,11 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
     if !errors.errors.is_empty() {
         return Ok(Build::Broken(errors));
     }
-    ensure!(!starter.is_empty(), "the build failed: see cargo's errors above");
+    ensure!(
+        !starter.is_empty(),
+        "the build failed: see cargo's errors above. SIGKILL there usually means too little memory, so try \
+         again with JOBS=1"
+    );
     Ok(Build::Broken(limit_exceeded_error()))
 }
 
