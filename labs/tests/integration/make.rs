@@ -175,14 +175,15 @@ fn a_long_build_is_never_silent() {
     }
 }
 
-/// The fake cargo interrupts `labs/cargo`, in one case after the caller has ended. `script` provides the terminal.
+/// The fake cargo interrupts `labs/cargo`, in one case after the caller has ended. `script` provides the
+/// terminal. The signal is SIGTERM, because a test that runs in a background job ignores SIGINT.
 #[test]
 #[cfg(target_os = "linux")]
 fn an_interrupted_build_erases_its_progress_but_not_the_prompt() {
     let end_caller = "kill $CALLER; while kill -0 $CALLER 2>/dev/null; do sleep 0.05; done";
     for (before, is_erased) in [("true", true), (end_caller, false)] {
         let session = "TERM=xterm sh -c 'CALLER=$$ sh labs/cargo build; true' | cat";
-        let output = run("script", &["-qc", session, "/dev/null"], &format!("{before}; kill -INT $PPID"));
+        let output = run("script", &["-qc", session, "/dev/null"], &format!("{before}; kill $PPID"));
         assert_eq!(words(&output).ends_with("\r\x1b[K"), is_erased, "{output:?}");
     }
 }
