@@ -1,7 +1,7 @@
 //! The simulated network links between peers. They can delay, lose, duplicate and reorder messages, and can
 //! be cut to form a partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use verdict::Knobs;
@@ -12,6 +12,8 @@ use crate::rng::{Noise, Stream};
 pub const MOST_PEERS: usize = 16;
 /// Maximum delay, in microseconds, of a message that the simulated network picks to be unusually slow.
 const SLOW_MOST_US: u64 = 400_000;
+/// The number of messages in flight from which the network is congested.
+const CONGESTED: usize = 128;
 
 /// The network's current delays and fault rates.
 #[derive(Clone, Copy, Debug)]
@@ -91,6 +93,8 @@ pub struct Links {
     cut_counts: Vec<u32>,
     /// The links that each fault currently blocks, by the position of the fault in the plan.
     links_by_fault: BTreeMap<usize, Vec<(u64, u64)>>,
+    /// The digests of the messages sent since the network became congested.
+    sent_while_congested: BTreeSet<u64>,
 }
 
 impl Links {
@@ -103,6 +107,7 @@ impl Links {
             sent_counts: vec![0; every],
             cut_counts: vec![0; every],
             links_by_fault: BTreeMap::new(),
+            sent_while_congested: BTreeSet::new(),
         }
     }
 
@@ -124,6 +129,19 @@ impl Links {
             self.noise.chance(Stream::Fate, link as u64, counter * 3 + 1, self.conditions.duplicate_ppm);
         let copy_after_us = twice.then(|| self.draw_delay_us(Stream::Copy, link, counter));
         Fate::Arrives { after_us: self.draw_delay_us(Stream::Delay, link, counter), copy_after_us }
+    }
+
+    /// Records that a message is sent while `in_flight` others are on their way, and returns whether the
+    /// network may duplicate it. It may not if an equal message was sent since it became congested.
+    ///
+    /// A correct leader may send an append for each response. Every duplicate then starts an exchange of its
+    /// own, and duplicating those again would make the traffic grow exponentially.
+    pub fn allows_duplicate(&mut self, in_flight: usize, digest: impl FnOnce() -> u64) -> bool {
+        if in_flight < CONGESTED {
+            self.sent_while_congested.clear();
+            return true;
+        }
+        self.sent_while_congested.insert(digest())
     }
 
     /// Returns whether the link from `from` to `to` is cut.
@@ -171,4 +189,29 @@ pub fn across(peers: Range<u64>, is_apart: impl Fn(u64) -> bool) -> Vec<(u64, u6
 
 fn link_index(from: u64, to: u64) -> usize {
     (from as usize % MOST_PEERS) * MOST_PEERS + to as usize % MOST_PEERS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Without this limit, the legal variant `one-append-in-flight` causes a message storm in seeds 23 and 75
+    /// of `2ab::replication_of_five`, and in seed 85 of `2b::chaos`.
+    #[test]
+    fn a_congested_network_does_not_duplicate_repeated_messages() {
+        let conditions =
+            LinkConditions { delay_min_us: 1, delay_max_us: 1, slow_ppm: 0, loss_ppm: 0, duplicate_ppm: 0 };
+        let mut links = Links::new(Noise(0), conditions);
+        for (in_flight, digest, is_allowed) in [
+            (CONGESTED - 1, 7, true),
+            (CONGESTED - 1, 7, true),
+            (CONGESTED, 7, true),
+            (CONGESTED, 8, true),
+            (CONGESTED, 7, false),
+            (CONGESTED - 1, 7, true),
+            (CONGESTED, 8, true),
+        ] {
+            assert_eq!(links.allows_duplicate(in_flight, || digest), is_allowed, "{in_flight}, {digest}");
+        }
+    }
 }

@@ -28,6 +28,11 @@ impl<T> Slab<T> {
         }
     }
 
+    /// Returns the number of values.
+    pub fn count(&self) -> usize {
+        self.slots.len() - self.free.len()
+    }
+
     /// Returns a reference to the value in `slot`.
     ///
     /// # Panics

@@ -65,7 +65,9 @@ impl Net {
         else {
             return Some(in_flight);
         };
-        if let Some(after_us) = copy_after_us {
+        let may_duplicate =
+            self.links.allows_duplicate(self.in_flight.count(), || digest(&in_flight.message));
+        if let Some(after_us) = copy_after_us.filter(|_| may_duplicate) {
             let slot = self.in_flight.hold(in_flight.clone());
             queue.push(now + after_us, Event::Deliver { slot });
         }

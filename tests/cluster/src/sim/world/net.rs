@@ -66,8 +66,10 @@ impl Net {
         else {
             return Some(in_flight);
         };
+        let may_duplicate =
+            self.links.allows_duplicate(self.in_flight.count(), || digest(&in_flight.message));
         // A snapshot uses its own connection, which never duplicates it.
-        if let Some(after_us) = copy_after_us.filter(|_| !in_flight.has_snapshot()) {
+        if let Some(after_us) = copy_after_us.filter(|_| may_duplicate && !in_flight.has_snapshot()) {
             let slot = self.add_in_flight(in_flight.clone());
             queue.push(now + after_us, Event::Deliver { slot });
         }
