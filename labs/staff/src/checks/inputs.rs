@@ -22,6 +22,7 @@ const GRADER: &[&str] = &[
     "api",
     "check-macos",
     "grader-tests",
+    "histories",
     "submissions",
     "why",
     "class",
@@ -55,6 +56,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["labs/staff/src/checks"], dependent_steps: &[] },
     Area { paths: &["docs", mutants::table::FILE, ".ci", ".github"], dependent_steps: &[] },
     Area { paths: &["kv/server/tests/integration"], dependent_steps: &["upgrades", "faults"] },
+    Area { paths: &["labs/grader/tests/integration"], dependent_steps: &["upgrades", "histories"] },
     // CI runs these tests. The rolling upgrade borrows one of their fixtures.
     Area {
         paths: &[
@@ -63,7 +65,6 @@ const AREAS: &[Area] = &[
             "scheduler/tests",
             "scheduler/server/tests",
             "labs/tests",
-            "labs/grader/tests/integration",
             "tests/tidy",
         ],
         dependent_steps: &["upgrades"],

@@ -193,6 +193,7 @@ fn the_statistics_leave_out_commits_that_have_lost() {
 
 /// Each student merges two branches. A fifth of the class ends with 80%, and each tenth has one further habit.
 #[test]
+#[ignore = "builds many git repositories"]
 fn an_ordinary_class_with_branches_needs_few_entries_and_gradings() {
     let students = Vec::from_iter((0..60).map(|n| format!("s{n:02}")));
     let term = term(&format!("login\n{}", students.join("\n")), 0);

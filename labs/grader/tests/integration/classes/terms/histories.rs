@@ -278,6 +278,7 @@ proptest! {
     })]
 
     #[test]
+    #[ignore = "builds many git repositories"]
     fn punctual_work_keeps_its_points_and_late_work_is_never_punctual(periods in [period(), period()]) {
         let mut run = Run {
             term: term("", 0),
