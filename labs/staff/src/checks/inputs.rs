@@ -22,7 +22,7 @@ const GRADER: &[&str] = &[
     "api",
     "check-macos",
     "grader-tests",
-    "histories",
+    "git-histories",
     "submissions",
     "why",
     "class",
@@ -56,7 +56,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["labs/staff/src/checks"], dependent_steps: &[] },
     Area { paths: &["docs", mutants::table::FILE, ".ci", ".github"], dependent_steps: &[] },
     Area { paths: &["kv/server/tests/integration"], dependent_steps: &["upgrades", "faults"] },
-    Area { paths: &["labs/grader/tests/integration"], dependent_steps: &["upgrades", "histories"] },
+    Area { paths: &["labs/grader/tests/integration"], dependent_steps: &["upgrades", "git-histories"] },
     // CI runs these tests. The rolling upgrade borrows one of their fixtures.
     Area {
         paths: &[

@@ -118,7 +118,7 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
     steps.extend([
         staff("feedback", "feedback"),
         Step::new("scenarios", format!("cargo test {OTHERS} --test integration planted:: -- --ignored")),
-        Step::new("histories", format!("cargo test {OTHERS} --test integration classes:: -- --ignored")),
+        Step::new("git-histories", format!("cargo test {OTHERS} --test integration classes:: -- --ignored")),
         staff("checkpoints", "sample checkpoints"),
     ]);
     if exhaustive {
