@@ -126,7 +126,7 @@ impl Shell {
             &format!("mkdir {release}; git -C \"$ROOT\" archive {release} | tar -xm -C {release}"),
             "",
         );
-        self.run(release, "git init -q", "");
+        self.run(release, "git init -q; git add -A", "");
         true
     }
 
