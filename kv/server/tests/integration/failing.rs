@@ -126,7 +126,7 @@ fn a_server_that_loses_its_files_exits() {
     .map(|(script, server)| {
         let site = Site::start(1, "");
         site.ctl("put key value");
-        site.run(&format!("d=data/{server}; {script}")).unwrap();
+        site.run_while_frozen(server, &format!("d=data/{server}; {script}"));
         (site, server)
     });
     for (site, server) in &mut sites {

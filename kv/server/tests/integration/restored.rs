@@ -1,7 +1,5 @@
 //! Tests the real programs on directories that are lost, restored from a copy, or used for the wrong purpose.
 
-use rustix::process::Signal;
-
 use crate::support;
 use crate::support::site::{Site, until};
 
@@ -81,9 +79,7 @@ fn a_leader_stops_a_store_whose_copy_the_scheduler_cannot_recognise() {
     let mut client = runtime.block_on(client).unwrap();
     runtime.block_on(client.get("default", b"before")).unwrap();
     site.kill("scheduler");
-    site.signal("store2", Signal::STOP);
-    site.run("cp -R data/store2 old").unwrap();
-    site.signal("store2", Signal::CONT);
+    site.run_while_frozen("store2", "cp -R data/store2 old");
     runtime.block_on(client.put("default", b"x", b"1")).unwrap();
     let applied = |port| {
         let (_, text) = runtime.block_on(support::http(site.address(port).parse().unwrap(), "/metrics"));

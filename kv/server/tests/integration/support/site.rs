@@ -12,7 +12,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use launcher::{Process, Signal, free_addresses, retry};
-use rustix::process::{Pid, kill_process_group};
+use rustix::process::{Pid, WaitOptions, kill_process_group, waitpid};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -274,6 +274,18 @@ impl Site {
         let [out, errors] =
             [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         if output.status.success() { Ok(out) } else { Err(out + &errors) }
+    }
+
+    /// Runs `script` while the process `name` is frozen. A running server adds and deletes files, which makes
+    /// commands such as `cp -R` and `rm -r` fail in its directory.
+    pub fn run_while_frozen(&self, name: &str, script: &str) {
+        self.signal(name, Signal::STOP);
+        // Threads keep running for a moment after the signal was sent.
+        let pid = Pid::from_child(&self.running[name].child);
+        let (_, status) = waitpid(Some(pid), WaitOptions::UNTRACED).unwrap().unwrap();
+        assert!(status.stopped(), "{name} has exited: {}", self.log(name));
+        self.run(script).unwrap();
+        self.signal(name, Signal::CONT);
     }
 
     /// Runs `tinykv-ctl` until it succeeds.
