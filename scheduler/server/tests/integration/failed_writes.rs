@@ -20,7 +20,7 @@ use scheduler_server::durable::{Durable, load};
 use scheduler_server::leadership::Leadership;
 use scheduler_server::service::Service;
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
@@ -43,6 +43,8 @@ struct Faulty {
     good: u64,
     left: Left,
     has_failed: Arc<AtomicBool>,
+    /// Announces the start of each write.
+    writes: watch::Sender<()>,
 }
 
 impl Durable for Faulty {
@@ -55,6 +57,7 @@ impl Durable for Faulty {
             return Ok(());
         }
         assert!(!self.has_failed.load(Ordering::SeqCst), "a write after one that failed: {changes:?}");
+        self.writes.send_replace(());
         if self.good > 0 {
             self.good -= 1;
             return self.disk.write(changes);
@@ -75,6 +78,7 @@ struct Served {
     service: Service,
     leadership: Arc<Leadership>,
     has_failed: Arc<AtomicBool>,
+    writes: watch::Receiver<()>,
     stop: tokio::sync::oneshot::Sender<()>,
     server: JoinHandle<()>,
 }
@@ -83,7 +87,8 @@ async fn serve(path: &Path, good: u64, left: Left) -> Served {
     let mut disk = Disk::open(path).unwrap();
     let cluster = load(&mut disk, CONFIG).unwrap();
     let has_failed = Arc::new(AtomicBool::new(false));
-    let disk = Faulty { disk, good, left, has_failed: has_failed.clone() };
+    let (announce, writes) = watch::channel(());
+    let disk = Faulty { disk, good, left, has_failed: has_failed.clone(), writes: announce };
     let service = Service::new("here".to_owned(), Duration::ZERO);
     let leadership = service.lead_alone(cluster, Box::new(disk));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -95,7 +100,7 @@ async fn serve(path: &Path, good: u64, left: Left) -> Served {
     });
     let server = tokio::spawn(async move { server.await.unwrap() });
     let pd = PdClient::connect(format!("http://{addr}")).await.unwrap();
-    Served { pd, service, leadership, has_failed, stop, server }
+    Served { pd, service, leadership, has_failed, writes, stop, server }
 }
 
 const HEADER: Option<RequestHeader> = Some(RequestHeader { cluster_id: CONFIG.cluster_id });
@@ -154,7 +159,7 @@ fn check_id(id: u64, before: &mut LeftBefore) {
 /// - `round` is the number of times that the scheduler has been restarted.
 /// - `before` holds the highest id and timestamp received so far. New ones must be higher.
 async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result<(), Status> {
-    let Served { pd, service, .. } = served;
+    let Served { pd, service, writes, .. } = served;
     let store_id = id(pd, before).await?;
     let mut timestamps = Timestamps::open(pd).await?;
     timestamps.ask(10, before).await?;
@@ -162,7 +167,10 @@ async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result
     pd.put_store(PutStoreRequest { header: HEADER, store: Some(store) }).await?;
     let request = GetRegionRequest { header: HEADER, region_key: "k".into() };
     let region = pd.get_region(request).await?.into_inner().region.unwrap();
+    // No response waits for a heartbeat's write, so the scheduler could merge it with the next one.
+    writes.mark_unchanged();
     heartbeat(pd, region).await?;
+    writes.changed().await.unwrap();
     timestamps.ask(10, before).await?;
     let safe_point = 100 + round;
     pd.update_gc_safe_point(UpdateGcSafePointRequest { header: HEADER, safe_point }).await?;
