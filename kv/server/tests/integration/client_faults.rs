@@ -11,7 +11,7 @@ use tokio::task::block_in_place;
 
 use crate::support::cluster::Cluster;
 use crate::support::proxy::Proxy;
-use crate::support::site::Site;
+use crate::support::site::{self, Site};
 use crate::support::wait::until;
 
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -124,9 +124,11 @@ async fn every_operation_survives_every_fault_at_a_short_and_at_the_default_time
     }
     let site = block_in_place(|| Site::start(3, "--manual"));
     let freeze_leader = || {
-        let peers = site.json("region list").unwrap()[0]["peers"].take();
-        let leader =
-            &peers.as_array().unwrap().iter().find(|peer| peer["role"] == "leader").unwrap()["store"];
+        let leader = site::until("the scheduler knows the leader", || {
+            let peers = site.json("region list")?[0]["peers"].take();
+            let leader = peers.as_array().unwrap().iter().find(|peer| peer["role"] == "leader");
+            leader.map(|peer| peer["store"].clone()).ok_or_else(|| peers.to_string())
+        });
         site.signal(&format!("store{leader}"), Signal::STOP);
     };
     failures.extend(run_cases("frozen leader", site.address(2379), freeze_leader).await);

@@ -6,6 +6,7 @@ use client::Client;
 use tokio::runtime::Handle;
 
 use crate::support::processes::Processes;
+use crate::support::wait::leader_at;
 
 /// The number of consecutive reads over which messages are counted.
 const READS: u64 = 50;
@@ -36,7 +37,7 @@ async fn by_default_reads_and_idle_regions_need_no_messages_and_a_dead_leader_is
         sent() == before
     });
     // No request wakes the followers, so they must notice that their connections have broken.
-    let leader = processes.region().await.leader.unwrap().store_id;
+    let leader = leader_at(&mut processes.pd, b"key").await.store_id;
     processes.kill(leader as usize);
     processes.until("another store leads", |all| {
         let region = Handle::current().block_on(all.pd.clone().region_at(b"key")).unwrap();

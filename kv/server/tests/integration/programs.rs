@@ -13,6 +13,7 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::support;
 use crate::support::cluster::Cluster;
 use crate::support::killing::start_scheduler;
+use crate::support::wait::{leader_at, until};
 use crate::support::{assert_contains, channel};
 
 /// Runs a program to completion with `RUST_BACKTRACE=1`. This lets tests check that a usage error prints no
@@ -56,9 +57,10 @@ async fn ctl_reads_writes_and_looks_into_stopped_stores() {
     let (status, told) = ctl(&["scan", "z", "a"]);
     assert!(status == 2 && told.contains("must be before the end key"), "{told}");
     assert_eq!(ctl(&["--timeout", "0", "get", "hello"]).0, 2);
-    let (_, told) = ctl(&["stores"]);
-    assert!(told.contains("up, heard 0 s ago") && told.contains("status page 127.0.0.1:"), "{told}");
+    until("a heartbeat has just arrived", async || ctl(&["stores"]).1.contains("up, heard 0 s ago")).await;
+    assert_contains(&ctl(&["stores"]).1, &["status page 127.0.0.1:"]);
     bytes_go_through_pipes(&scheduler);
+    leader_at(cluster.client().await.pd(), b"x").await;
     assert!(ctl(&["region", "show", "x"]).1.contains("leader"));
     options_change_at_run_time(&ctl);
     let path = cluster.path(0);

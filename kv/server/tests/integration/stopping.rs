@@ -13,7 +13,7 @@ use tools::local::LocalCluster;
 
 use crate::support;
 use crate::support::killing::variable;
-use crate::support::wait::until;
+use crate::support::wait::{leader_at, until};
 
 /// The number of clients that write continuously.
 const WRITERS: u64 = 16;
@@ -61,7 +61,7 @@ async fn progress(shared: &Shared) {
 
 /// Returns the index of the leader's store, according to the scheduler.
 async fn leader(client: &mut Client, cluster: &LocalCluster) -> usize {
-    let leader = client.pd().region_at(b"").await.unwrap().leader.unwrap();
+    let leader = leader_at(client.pd(), b"").await;
     let store = client.pd().store(leader.store_id).await.unwrap();
     cluster.index_of(&store.address).unwrap()
 }

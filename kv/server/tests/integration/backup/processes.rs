@@ -19,7 +19,7 @@ use tools::backup::RESTORE_MARKER;
 use tools::local::LocalCluster;
 use tools::regions::Regions;
 
-use crate::support::wait::{TIMEOUT, poll};
+use crate::support::wait::{TIMEOUT, leader_at, poll};
 use crate::support::{free_address, scheduler_options};
 
 pub type Pairs = Vec<(Bytes, Bytes)>;
@@ -66,7 +66,7 @@ impl Cluster {
 
     pub async fn kill_leader_of(&mut self, key: &[u8]) {
         let pd = self.client.pd();
-        let leader = poll("a leader", async || pd.region_at(key).await.ok()?.leader).await;
+        let leader = leader_at(pd, key).await;
         let address = pd.store(leader.store_id).await.unwrap().address;
         self.stores.kill_store(self.stores.index_of(&address).unwrap()).unwrap();
     }

@@ -8,7 +8,7 @@ use rpc::tikvpb::tikv_client::TikvClient;
 use tonic::transport::Channel;
 
 use super::cluster::Cluster;
-use super::wait::until;
+use super::wait::{leader_at, until};
 
 /// Sets `key` in a transaction.
 pub async fn commit(client: &mut Client, key: &str, value: &[u8]) -> kv::client::Result<()> {
@@ -34,9 +34,9 @@ impl Cluster {
     pub async fn direct(&self, key: &[u8]) -> (TikvClient<Channel>, Option<Context>) {
         let mut client = self.client().await;
         client.get("", key).await.unwrap();
-        let info = client.pd().region_at(key).await.unwrap();
-        let (region_id, region_epoch) = (info.region.id, info.region.region_epoch);
-        let context = Context { region_id, region_epoch, peer: info.leader, term: 0 };
+        let peer = Some(leader_at(client.pd(), key).await);
+        let region = client.pd().region_at(key).await.unwrap().region;
+        let context = Context { region_id: region.id, region_epoch: region.region_epoch, peer, term: 0 };
         let address = format!("http://{}", self.stores[0].as_ref().unwrap().addr);
         (TikvClient::connect(address).await.unwrap(), Some(context))
     }

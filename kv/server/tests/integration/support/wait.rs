@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use client::pd::Pd;
+use proto::metapb::Peer;
+
 /// A generous timeout that only a hanging test reaches.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -21,4 +24,10 @@ pub async fn poll<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T
 /// Waits until `holds` returns true.
 pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     poll(what, async || holds().await.then_some(())).await;
+}
+
+/// Waits until the scheduler knows the leader of the region that holds `key`, and returns that leader. A
+/// successful request does not imply this: a leader serves requests before its first heartbeat has arrived.
+pub async fn leader_at(pd: &mut Pd, key: &[u8]) -> Peer {
+    poll("the scheduler knows the leader", async || pd.region_at(key).await.ok()?.leader).await
 }
