@@ -61,7 +61,8 @@ impl Demo {
     }
 
     /// Returns the index of the store that leads the region containing the raw key `key`. Waits until that
-    /// region has elected a leader, and the scheduler has learned of it.
+    /// region has elected a leader, and the scheduler has learned of it. Until then, the scheduler may name a
+    /// store that the demo has killed.
     pub(super) async fn leader_index(&self, client: &mut Client, key: &[u8]) -> Result<usize> {
         client.get("", key).await?;
         let began = Instant::now();
@@ -69,10 +70,13 @@ impl Demo {
             let region = client.pd().region_at(key).await?;
             if let Some(leader) = region.leader {
                 let store = client.pd().store(leader.store_id).await?;
-                return self
+                let index = self
                     .cluster
                     .index_of(&store.address)
-                    .context("the region's leader is not on a store that the demo started");
+                    .context("the region's leader is not on a store that the demo started")?;
+                if self.cluster.stores()[index].pid().is_some() {
+                    return Ok(index);
+                }
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
