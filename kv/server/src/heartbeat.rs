@@ -210,7 +210,12 @@ impl Sources {
         let wanted = self.pd.store_heartbeat(stats).await?;
         let wanted = wanted.into_iter().filter_map(|region_id| self.board.peer(region_id)).collect();
         self.send_region_heartbeats(stream, config, wanted).await?;
-        let stores = self.pd.stores().await?;
+        let mut stores = self.pd.stores().await?;
+        if other_registration(&stores, &self.board.identity().store).is_some() {
+            // A scheduler that was restored since the last report may list an old address. A report corrects it.
+            self.report().await?;
+            stores = self.pd.stores().await?;
+        }
         self.check_identity(&stores);
         self.board.set_stores(stores);
         Ok(())
@@ -237,8 +242,7 @@ impl Sources {
     /// processes must not act as one store, so only the registered one continues.
     fn check_identity(&self, stores: &[Store]) {
         let own = self.board.identity().store;
-        let registered = stores.iter().find(|store| store.id == own.id);
-        if let Some(other) = registered.filter(|other| other.address != own.address) {
+        if let Some(other) = other_registration(stores, &own) {
             self.board.fail_permanently(format!(
                 "store {} is now registered at {}, because the scheduler considered this process at {} \
                  dead. Two processes have the same store id, so one of the two data directories is a copy: \
@@ -247,6 +251,11 @@ impl Sources {
             ));
         }
     }
+}
+
+/// Returns the entry of `stores` that has the id of the store `own`, but another address.
+fn other_registration<'a>(stores: &'a [Store], own: &Store) -> Option<&'a Store> {
+    stores.iter().find(|store| store.id == own.id && store.address != own.address)
 }
 
 /// Converts a number of Raft ticks, each `raft_base_tick_ms` long, to a duration.
