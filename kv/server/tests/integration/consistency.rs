@@ -42,9 +42,10 @@ fn corrupt(kvdb: &FjallEngine) {
 async fn a_corrupt_leader_halts_and_is_replaced() {
     let mut processes = start(&format!("{FREQUENT_CHECKS}\nhibernate_ticks = 3")).await;
     let region = processes.region_id;
-    // While store 3 is down, the check has no majority, and the corrupt store can be made the leader.
-    corrupt(&open_kvdb(&mut processes, 1));
+    // While store 3 is down, the check has no majority, and the corrupt store can be made the leader. Store 3
+    // goes first, because a check that it answered during store 1's absence would outvote store 1 later.
     processes.kill(3);
+    corrupt(&open_kvdb(&mut processes, 1));
     processes.restart(1);
     processes.ctl("put other 1").unwrap();
     processes.ctl(&format!("region transfer {region} 1")).unwrap();
