@@ -245,8 +245,8 @@ impl Sources {
         if let Some(other) = other_registration(stores, &own) {
             self.board.fail_permanently(format!(
                 "store {} is now registered at {}, because the scheduler considered this process at {} \
-                 dead. Two processes have the same store id, so one of the two data directories is a copy: \
-                 remove the copy",
+                 dead. Two data directories have the same store id. If the other process keeps running, leave \
+                 this one stopped. If it exits because its directory is an old copy, restart this one",
                 own.id, other.address, own.address
             ));
         }

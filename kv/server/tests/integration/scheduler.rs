@@ -102,6 +102,7 @@ async fn a_store_that_was_taken_for_dead_ends_when_another_has_its_place() {
     let mut original = cluster.stores[0].take().unwrap();
     let why = format!("{:#}", original.failed().await.unwrap_err());
     assert_contains(&why, &[&elsewhere, &original.addr.to_string(), "is now registered at"]);
+    assert_contains(&why, &["If the other process keeps running, leave this one stopped"]);
     // The copy was made before the original's last start.
     let why = format!("{:#}", server::server::start(config).await.err().unwrap());
     assert!(why.contains("is an old copy"), "{why}");
