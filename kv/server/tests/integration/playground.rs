@@ -2,11 +2,10 @@
 //! must be in the same directory as `tinykv-ctl`; `cargo test --workspace` builds both.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use launcher::{Process, Signal};
@@ -15,13 +14,6 @@ use serde_json::Value;
 use tempfile::{NamedTempFile, tempdir};
 
 const CTL: &str = env!("CARGO_BIN_EXE_tinykv-ctl");
-
-/// Makes the tests run one at a time. A stopped playground does not reserve its ports, so the playground of
-/// another test could take them before it starts again.
-fn run_alone() -> MutexGuard<'static, ()> {
-    static RUNNING: Mutex<()> = Mutex::new(());
-    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A playground process in its own process group, as a shell starts it. Dropping it kills it.
 struct Playground {
@@ -115,7 +107,6 @@ fn assert_rejected(command: Command, expected: &[&str]) {
 
 #[test]
 fn data_and_addresses_survive_every_way_of_stopping() {
-    let _alone = run_alone();
     let dir = tempdir().unwrap();
     let (playground, first) = Playground::start(dir.path(), &[]);
     assert_eq!(of_all(&first, "id")[1..], [1, 2, 3]);
@@ -125,6 +116,9 @@ fn data_and_addresses_survive_every_way_of_stopping() {
         &["another playground", &playground.process.id().to_string()],
     );
     playground.stop(Signal::INT);
+    // The playground's reservation of its ports has ended, so other tests could take them. This socket renews
+    // it, as `launcher::free_addresses` does: the scheduler has the first port of the block.
+    let _reservation = UdpSocket::bind(first["scheduler"]["address"].as_str().unwrap()).unwrap();
     assert!(!of_all(&first, "pid").iter().any(runs));
     assert_rejected(command(CTL, dir.path(), &["--stores", "2"]), &["has 3 stores", "--stores 2"]);
 
@@ -147,7 +141,6 @@ fn data_and_addresses_survive_every_way_of_stopping() {
 
 #[test]
 fn a_server_that_exits_is_reported_with_its_log() {
-    let _alone = run_alone();
     let dir = tempdir().unwrap();
     let (mut playground, summary) = Playground::start(dir.path(), &[]);
     kill(&summary["stores"][1]);
@@ -168,7 +161,6 @@ fn a_server_that_exits_is_reported_with_its_log() {
 
 #[test]
 fn an_installed_ctl_finds_the_servers_on_the_path_and_prints_commands_that_work() {
-    let _alone = run_alone();
     let (bin, home) = (tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap(), tempdir().unwrap());
     let installed = bin.path().join("tinykv-ctl");
     fs::hard_link(CTL, &installed).unwrap();
@@ -195,7 +187,6 @@ fn an_installed_ctl_finds_the_servers_on_the_path_and_prints_commands_that_work(
 
 #[test]
 fn unusable_ports_directories_and_configurations_are_rejected() {
-    let _alone = run_alone();
     let dir = tempdir().unwrap();
     let data = dir.path().join("data");
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
