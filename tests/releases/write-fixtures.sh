@@ -158,7 +158,7 @@ make_names() {
   # The variables that the help or a recipe mentions, and that the makefiles do not define themselves.
   comm -23 <({ make -s help | grep -oE '\b[A-Z]{3,}='; grep -ohE '\$[({$]+[A-Z_]{3,}\b' Makefile labs/*.mk; } |
     tr -d '$({=' | sort -u) \
-    <({ sed -nE 's/^([A-Z_]+) *:?=.*/\1/p' Makefile labs/*.mk; printf '%s\n' CURDIR MAKE NAME PATH; } | sort -u) |
+    <({ sed -nE 's/^([A-Z_]+) *:?=.*/\1/p' Makefile labs/*.mk; printf '%s\n' CURDIR HOME MAKE NAME PATH; } | sort -u) |
     sed 's/^/make-variable /'
 }
 

@@ -193,6 +193,11 @@ fn a_tree_of_release_fb1d24d4_keeps_its_points_and_can_be_updated() {
 }
 
 #[test]
+fn a_tree_of_release_8501972f_keeps_its_points_and_can_be_updated() {
+    grade_and_update("8501972f");
+}
+
+#[test]
 fn an_open_tree_of_release_db97552a_keeps_its_helpers_and_points() {
     let shell = Shell::new();
     if !can_grade("no old tree was graded") || !shell.check_out("db97552a") {
