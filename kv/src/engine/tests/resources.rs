@@ -124,7 +124,8 @@ pub(super) fn run_on_small_disk(name: &str, mib: u64) {
         format!("dd if=/dev/zero of='{}/ballast' bs=1024 count=1024 2>/dev/null && ", root.path().display());
     let test = this_test(name);
     for unshare in ["unshare --map-root-user --mount", "unshare --mount"] {
-        if !shell(&format!("{unshare} sh -c \"{small}true\""), root.path()).status.success() {
+        // In a user namespace, root cannot enter another user's private folder, which may hold this program.
+        if !shell(&format!("{unshare} sh -c \"{small}{test} --list\""), root.path()).status.success() {
             continue;
         }
         let script = format!("{unshare} sh -c \"{small}{ballast}exec {test}\"");

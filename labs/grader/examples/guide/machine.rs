@@ -9,8 +9,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// The host's system folders that each container can see.
-const SYSTEM: [&str; 6] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc"];
+/// The host's system folders that each container can see. With systemd-resolved, `/etc/resolv.conf` is a link
+/// into the last one.
+const SYSTEM: [&str; 7] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", "/run/systemd/resolve"];
 
 /// A container that simulates one machine. Its disk persists between commands.
 pub struct Machine {
