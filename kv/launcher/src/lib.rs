@@ -10,7 +10,7 @@ pub mod usage;
 
 pub use etcd::Etcd;
 pub use ports::free_addresses;
-pub use process::{Process, retry, signal};
+pub use process::{Process, TIMEOUT, retry, signal};
 pub use rustix::process::Signal;
 pub use skip::{is_ci, skip};
 pub use small_disk::SmallDisk;

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The longest wait for a process to become ready or to exit.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// The limit of every wait for a process, and of every wait in a test of the servers. Only a hang reaches it,
+/// however slow the machine is.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// The pause between two checks of a process.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -68,7 +69,7 @@ impl Process {
     }
 
     /// Calls `probe` repeatedly until it returns `Some`, and returns that value. Fails if the process exits
-    /// first, or after 30 seconds. `what` describes the awaited condition in the timeout error.
+    /// first, or after [`TIMEOUT`]. `what` describes the awaited condition in the timeout error.
     pub fn wait_for<T>(&mut self, what: &str, mut probe: impl FnMut(&Process) -> Option<T>) -> Result<T> {
         let found = retry(TIMEOUT, POLL_INTERVAL, || match probe(self) {
             Some(found) => Ok(Ok(found)),
@@ -88,7 +89,7 @@ impl Process {
         self.wait_for(&format!("a listener at {address}"), |_| TcpStream::connect(address).ok().map(drop))
     }
 
-    /// Waits at most 30 seconds for the process to exit.
+    /// Waits at most [`TIMEOUT`] for the process to exit.
     pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
         let status = retry(TIMEOUT, POLL_INTERVAL, || self.child.try_wait().transpose().ok_or(()));
         Ok(status.map_err(|()| self.timed_out("the process to exit"))??)

@@ -29,6 +29,7 @@ use kv::codec::encode_key;
 use scheduler_server::server::placement::Options as Placement;
 use support::Draws;
 use support::killing::{Fight, Shared, variable, wait_for};
+use support::wait::TIMEOUT;
 use tools::bank::Bank;
 use tools::regions::Regions;
 
@@ -36,8 +37,6 @@ use tools::regions::Regions;
 const CLIENTS: u64 = 4;
 /// The number of keys that all clients work on at a time. They switch to new keys after each kill of a store.
 const KEYS: u64 = 6;
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(300);
 /// The maximum number of search steps that the linearizability checker spends on one key before it gives up.
 const BUDGET: u64 = 10_000_000;
 
@@ -72,7 +71,7 @@ const GONE_MS: u64 = 5000;
 async fn a_store_that_never_comes_back_is_replaced() {
     let placement = Placement { down_ms: GONE_MS, disconnected_ms: GONE_MS / 2, ..Placement::default() };
     let mut fight = Fight::start_quiet(placement).await;
-    let mut regions = Regions::new(fight.client().await.pd().clone(), PATIENCE);
+    let mut regions = Regions::new(fight.client().await.pd().clone(), TIMEOUT);
     // One region for the keys of each round.
     let cuts: Vec<Bytes> = (1..REGIONS).map(|round| key(round, 0).key).collect();
     regions.split(&cuts).await.unwrap();
@@ -96,7 +95,7 @@ async fn a_store_that_never_comes_back_is_replaced() {
         if left == 0 {
             break;
         }
-        assert!(lost.elapsed() < PATIENCE, "{left} regions are not whole");
+        assert!(lost.elapsed() < TIMEOUT, "{left} regions are not whole");
         fight.shared.round.store(lost.elapsed().as_millis() as u64 / 50 % REGIONS, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -112,7 +111,7 @@ async fn a_store_that_never_comes_back_is_replaced() {
     let verdict = linear::check(&History::new(operations), BUDGET);
     println!("{REGIONS} regions have all replicas again after {took:?}; {count} operations: {verdict:?}");
     assert_eq!(verdict, Verdict::Ok);
-    let most = variable("REPAIR_MS", PATIENCE.as_millis() as u64);
+    let most = variable("REPAIR_MS", TIMEOUT.as_millis() as u64);
     assert!(took.as_millis() as u64 <= most, "{took:?}, and {most} ms are the most");
     fight.stop().await;
 }

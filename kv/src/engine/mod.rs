@@ -31,7 +31,7 @@ mod fjall;
 mod key;
 mod memory;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod write_batch;
 
 pub use cf::Cf;

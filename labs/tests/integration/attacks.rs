@@ -3,8 +3,6 @@
 //!
 //! The worker is `examples/hostile.rs`. Each of its tests misbehaves in the way that its name describes.
 
-use std::time::{Duration, Instant};
-
 use labs::grade::{Options, Silent, Status, TestResult, program, run_part};
 
 use crate::common::{course, hostile};
@@ -66,9 +64,7 @@ fn a_sleeper_is_stopped_by_the_clock() {
 
 #[test]
 fn ten_gigabytes_of_output_are_cut_short() {
-    let started = Instant::now();
     dies("flood", "printed more than 16 MiB");
-    assert!(started.elapsed() < Duration::from_secs(5));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use launcher::TIMEOUT;
 use proto::metapb::Store;
 use proto::pdpb::*;
 use rpc::controlpb::placement_client::PlacementClient;
@@ -24,7 +25,7 @@ use scheduler::change::Pair;
 use scheduler_server::durable::Durable;
 use scheduler_server::etcd::{Etcd, LeaderStorage};
 use scheduler_server::leadership::Lease;
-use support::{Leader, PATIENCE, Schedulers, connect};
+use support::{Leader, Schedulers, connect};
 use tokio::runtime::Handle;
 use tonic::{Code, Status};
 
@@ -119,7 +120,7 @@ fn check_order(mut given: Vec<Given>) {
 async fn until(count: &AtomicU64, goal: u64) {
     let began = Instant::now();
     while count.load(Ordering::SeqCst) < goal {
-        assert!(began.elapsed() < PATIENCE, "nobody answers");
+        assert!(began.elapsed() < TIMEOUT, "nobody answers");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -137,7 +138,7 @@ async fn killed_leaders_are_followed_by_others_that_repeat_nothing() {
     let shared = Arc::new(Shared::default());
     let clients: Vec<_> =
         (0..CLIENTS).map(|_| tokio::spawn(take(schedulers.addresses.clone(), shared.clone()))).collect();
-    let (kills, answer_ms) = (variable("KILLS", 2), variable("ANSWER_MS", PATIENCE.as_millis() as u64));
+    let (kills, answer_ms) = (variable("KILLS", 2), variable("ANSWER_MS", TIMEOUT.as_millis() as u64));
     let mut slowest = Duration::ZERO;
     for kill in 1..=kills {
         until(&shared.count, shared.count.load(Ordering::SeqCst) + PROGRESS).await;
@@ -184,7 +185,7 @@ async fn until_refused(word: &str, ask: impl AsyncFn() -> Status) {
         if refused.message().contains(word) {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "{word:?} is not in: {refused}");
+        assert!(began.elapsed() < TIMEOUT, "{word:?} is not in: {refused}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -215,7 +216,7 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     let questions = tokio_stream::wrappers::ReceiverStream::new(questions);
     let mut open = connect(&leader.address).tso(questions).await.unwrap().into_inner();
     schedulers.etcd.members.clear();
-    let ended = tokio::time::timeout(PATIENCE, open.message()).await.unwrap();
+    let ended = tokio::time::timeout(TIMEOUT, open.message()).await.unwrap();
     assert_eq!(ended.unwrap_err().code(), Code::Unavailable);
     drop(ask);
     for address in &schedulers.addresses {
@@ -265,7 +266,7 @@ async fn a_write_of_a_deposed_leader_changes_nothing() {
         if let Some(revision) = etcd.campaign("a:1", first).await.unwrap() {
             break revision;
         }
-        assert!(began.elapsed() < PATIENCE, "the leader that was killed is never missed");
+        assert!(began.elapsed() < TIMEOUT, "the leader that was killed is never missed");
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
     write(&etcd, (deposed, 0), "of the first").await.unwrap();

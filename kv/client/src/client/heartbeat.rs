@@ -67,3 +67,17 @@ impl Heartbeat {
         std::future::pending().await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heartbeats_come_three_times_per_ttl_and_at_least_once_a_second() {
+        for (ttl_ms, interval_ms) in [(300, 100), (3_000, 1_000), (600_000, 1_000)] {
+            let (began, ttl) = (Instant::now(), Duration::from_millis(ttl_ms));
+            let heartbeat = Heartbeat { primary: Bytes::new(), start_ts: 1, began, ttl };
+            assert_eq!(heartbeat.interval(), Duration::from_millis(interval_ms));
+        }
+    }
+}

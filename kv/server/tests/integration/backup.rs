@@ -76,9 +76,9 @@ async fn transfer(mut client: Client, seed: u64, transfers: Arc<AtomicU64>, is_d
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_during_transfers_splits_gc_and_failures_restores_the_exact_sum() {
-    let mut source = Cluster::start(3, "version_life_ms = 2000").await;
-    let client = &mut source.client;
-    poll("the accounts", async || BANK.create_accounts(client).await.ok()).await;
+    let mut source = Cluster::start(3, "").await;
+    BANK.create_accounts(&mut source.client).await.unwrap();
+    source.reconfigure("reserve_bytes = 0\nversion_life_ms = 2000");
     source.split(&encode_key(&Bank::key(1000))).await;
     let (transfers, is_done) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
     let start =
@@ -219,18 +219,24 @@ async fn a_killed_backup_resumes_with_its_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_hold_is_renewed_while_the_backup_runs_and_a_late_resume_is_rejected() {
-    let mut source = Cluster::start(1, "version_life_ms = 200").await;
-    // On a slow machine, the safe point can pass the transaction that opens the accounts.
-    let client = &mut source.client;
-    poll("the accounts", async || Bank { accounts: 10, balance: 1 }.create_accounts(client).await.ok()).await;
+    // Only this test moves the safe point, so a late renewal does no harm.
+    let mut source = Cluster::start(1, "version_life_ms = 0").await;
+    Bank { accounts: 10, balance: 1 }.create_accounts(&mut source.client).await.unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let backup = source.ctl("backup", dir.path(), &["--rate-limit", "1", "--resume-within", "8"]);
+    let backup = source.ctl("backup", dir.path(), &["--rate-limit", "1", "--resume-within", "2"]);
     let snapshot_ts = wait_for_chunks(dir.path(), 0).await["snapshot_ts"].as_u64().unwrap();
-    // The TTL has to pass once for the renewal to matter.
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    assert_eq!(source.wait_for_safe_point(snapshot_ts - 1).await, snapshot_ts - 1);
+    let (pd, name) = (source.client.pd(), format!("backup-{snapshot_ts}"));
+    for _ in 0..3 {
+        pd.hold_safe_point(&name, 0, Duration::ZERO).await.unwrap();
+        until("the backup renews the released hold", async || {
+            let holds = pd.health(0).await.unwrap().unwrap().gc_holds;
+            holds.iter().any(|hold| hold.name == name && hold.safe_point == snapshot_ts - 1)
+        })
+        .await;
+    }
     drop(backup);
-    source.wait_for_safe_point(snapshot_ts).await;
+    until("the hold expires", async || pd.update_gc_safe_point(snapshot_ts).await.unwrap() == snapshot_ts)
+        .await;
     source.ctl("backup", dir.path(), &[]).fails_with("Delete its directory and start a new backup");
 }
 

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use client::pd::Pd;
 use client::{Client, Error, Options};
@@ -120,8 +119,7 @@ async fn a_connection_that_ends_after_a_write_leaves_its_outcome_unknown() {
         }
     });
     // A long timeout ensures that the reported error is the closed connection, even on a slow machine.
-    let wait = Duration::from_secs(120);
-    let options = Options { timeout: wait, attempt_timeout: wait, repeat_unknown: false };
+    let options = Options { repeat_unknown: false, ..crate::support::wait::client_options() };
     let codes = (0..CODES).flat_map(|code| [End::Reset(code), End::GoAway(code), End::GoAwayFromAll(code)]);
     for (number, end) in [End::Close].into_iter().chain(codes).enumerate() {
         next.send_replace(end);

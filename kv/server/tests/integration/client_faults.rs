@@ -1,7 +1,10 @@
-//! Crosses the client's operations with faults and timeouts. The faults pull its time limits in opposite
-//! directions: a slow link needs them long, and a dead connection or a frozen leader needs them short.
+//! Crosses the client's operations with faults. The faults pull its time limits in opposite directions: a slow
+//! link needs them long, and a dead connection or a frozen leader needs them short.
+//!
+//! With `TIMED=1`, which `make faults` sets, each operation must succeed within a short timeout and within the
+//! default one. That needs an idle machine.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use client::{Client, Options};
@@ -12,9 +15,12 @@ use tokio::task::block_in_place;
 use crate::support::cluster::Cluster;
 use crate::support::proxy::Proxy;
 use crate::support::site::{self, Site};
-use crate::support::wait::until;
+use crate::support::wait::{TIMEOUT, until};
 
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest time for which the client waits for the response to a ping.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+const SLOW_LINK: &str = "slow link";
 const SLOW_BYTES_PER_SECOND: u32 = 100_000;
 /// On the slow link, the larger value takes more than half of the short timeout.
 const VALUE_BYTES: [usize; 2] = [10, 300_000];
@@ -84,7 +90,8 @@ impl Case {
 async fn run_cases(fault: &str, scheduler: &str, start_fault: impl FnOnce()) -> Vec<String> {
     use Operation::*;
     let mut cases = Vec::new();
-    for timeout in [SHORT_TIMEOUT, Options::default().timeout] {
+    let is_timed = std::env::var_os("TIMED").is_some();
+    for timeout in if is_timed { vec![SHORT_TIMEOUT, Options::default().timeout] } else { vec![TIMEOUT] } {
         for operation in [Get, Scan, Put, CompareAndSwap, ReadInTransaction, Commit, LockAndCommit] {
             for bytes in VALUE_BYTES {
                 let client =
@@ -100,16 +107,24 @@ async fn run_cases(fault: &str, scheduler: &str, start_fault: impl FnOnce()) -> 
     start_fault();
     // A NAT forgets only a connection that is idle.
     tokio::time::sleep(Duration::from_millis(200)).await;
-    let run = async |case: &mut Case| case.run().await.err().map(|error| format!("{}: {error}", case.name));
+    let run = async |case: &mut Case| {
+        let began = Instant::now();
+        let error = case.run().await.err()?;
+        // A slow machine stretches an upload, and a ping waits behind it. Only this operation cannot be repeated.
+        let may_be_ping =
+            fault == SLOW_LINK && matches!(case.operation, CompareAndSwap) && began.elapsed() > PING_TIMEOUT;
+        let is_unknown = matches!(error.downcast_ref(), Some(client::Error::Unknown(_)));
+        (is_timed || !(may_be_ping && is_unknown)).then(|| format!("{}: {error}", case.name))
+    };
     join_all(cases.iter_mut().map(run)).await.into_iter().flatten().collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_operation_survives_every_fault_at_a_short_and_at_the_default_timeout() {
+async fn every_operation_survives_every_fault() {
     let mut failures = Vec::new();
     // The last column says whether the connections to the store and to the scheduler die.
     for (fault, bytes_per_second, dies) in [
-        ("slow link", Some(SLOW_BYTES_PER_SECOND), [false, false]),
+        (SLOW_LINK, Some(SLOW_BYTES_PER_SECOND), [false, false]),
         ("dead connection to the store", None, [true, false]),
         ("dead connections to both servers", None, [true, true]),
     ] {

@@ -4,9 +4,7 @@
 #[path = "../../../client/examples/transfer.rs"]
 mod transfer;
 
-use std::time::Duration;
-
-use client::{Client, Options, TransactError};
+use client::{Client, TransactError};
 use kv::codec::encode_key;
 use tools::regions::Regions;
 
@@ -16,9 +14,8 @@ use crate::support::wait::TIMEOUT;
 /// Starts a cluster whose regions meet at the keys `b` and `m`, and returns it with a client.
 pub async fn three_regions() -> (Cluster, Client) {
     let cluster = Cluster::start(1).await;
-    let options = Options { timeout: TIMEOUT, ..Options::default() };
-    let mut client = Client::connect(&cluster.scheduler_addr(), options).await.unwrap();
-    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(60));
+    let mut client = cluster.client().await;
+    let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
     regions.split(&[b"b", b"m"].map(|key| encode_key(key).into())).await.unwrap();
     (cluster, client)
 }

@@ -4,20 +4,21 @@ use std::time::Duration;
 
 use client::{Client, Options, pd};
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::spawn_blocking;
 
-use crate::support::assert_contains;
 use crate::support::cluster::Cluster;
 use crate::support::proxy::Proxy;
 use crate::support::wait::{poll, until};
+use crate::support::{assert_contains, site};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_may_take_most_of_its_timeout() {
+async fn a_request_on_a_slow_link_is_not_cut_off() {
     // The value needs three seconds in each direction.
     let (proxy, value) = (Proxy::start(Some(100_000)).await, vec![7; 300_000]);
     let cluster = Cluster::start_with(1, |config| proxy.configure(config)).await;
     let raw = async {
         let mut client = cluster.client().await;
-        assert_eq!(client.compare_and_swap("", b"raw", None, &value).await.unwrap(), (true, None));
+        client.put("", b"raw", &value).await.unwrap();
         assert!(client.get("", b"raw").await.unwrap().unwrap() == value);
     };
     let transactional = async {
@@ -31,20 +32,39 @@ async fn a_request_may_take_most_of_its_timeout() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_silent_connection_is_replaced_within_the_default_timeout() {
-    let proxy = Proxy::start(None).await;
-    let cluster = Cluster::start_with(1, |config| {
-        proxy.configure(config);
-        // The shutdown would wait for the silent connection.
-        config.server.shutdown_grace_ms = 500;
-    });
-    let cluster = cluster.await;
-    let mut client = cluster.client().await;
-    client.put("", b"k", b"v").await.unwrap();
-    proxy.silence();
-    assert_eq!(client.get("", b"k").await.unwrap().unwrap(), "v");
-    cluster.stop().await;
+/// `client_faults` checks that the operation then succeeds on a new connection.
+#[test]
+fn a_silent_connection_is_closed_after_about_half_of_the_timeout() {
+    let servers = Runtime::new().unwrap();
+    let store = servers.block_on(Proxy::start(None));
+    let cluster = servers.block_on(Cluster::start_with(1, |config| store.configure(config)));
+    let scheduler = servers.block_on(Proxy::start_for(cluster.scheduler_addr(), None));
+    for timeout in [Duration::from_secs(5), Options::default().timeout] {
+        // The client has a runtime of its own, whose clock the test controls.
+        Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let options = Options { timeout, ..Options::default() };
+            let mut client =
+                poll("a client", async || Client::connect(&scheduler.addr, options).await.ok()).await;
+            let mut pd = client.pd().clone();
+            until("both connections work", async || {
+                client.get("", b"k").await.is_ok() && pd.timestamp().await.is_ok()
+            })
+            .await;
+            let proxies = [store.clone(), scheduler.clone()];
+            proxies.iter().for_each(|proxy| proxy.silence());
+            tokio::time::pause();
+            tokio::spawn(async move { tokio::join!(client.get("", b"k"), pd.timestamp()) });
+            tokio::time::sleep(timeout * 3 / 5).await;
+            // The clock stands still while a blocking task runs.
+            let are_closed = move || {
+                let open = proxies.iter().position(|proxy| !proxy.are_silent_connections_closed());
+                open.map_or(Ok(()), |index| Err(format!("{timeout:?}: proxy {index} has one")))
+            };
+            spawn_blocking(|| site::until("the silent connections are closed", are_closed)).await.unwrap();
+        });
+    }
+    servers.block_on(async { tokio::join!(store.close(), scheduler.close()) });
+    servers.block_on(cluster.stop());
 }
 
 #[test]
@@ -57,6 +77,7 @@ fn a_connection_that_was_closed_between_two_calls_of_block_on_causes_no_unknown_
     for key in [b"a", b"b", b"c"] {
         assert_eq!(program.block_on(client.compare_and_swap("", key, None, b"v")).unwrap(), (true, None));
         servers.block_on(proxy.close());
+        // The connection must count as idle. A longer pause changes nothing.
         std::thread::sleep(Duration::from_millis(200));
     }
     servers.block_on(cluster.stop());

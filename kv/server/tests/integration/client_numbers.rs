@@ -15,7 +15,7 @@ use rpc::tikvpb::tikv_client::TikvClient;
 
 use crate::support;
 use crate::support::cluster::Cluster;
-use crate::support::one_store::{commit, read, until_the_safe_point_advances};
+use crate::support::one_store::{commit, read};
 use crate::support::wait::until;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -167,8 +167,8 @@ async fn numbers_from_before_an_upgrade_do_not_block_garbage_collection() {
     client.put("write", &encode_version(b"primary", future), &committed.encode()).await.unwrap();
     store_lock(&mut client, "secondary", "primary", now, 3000).await;
 
-    let mut client = cluster.upgrade().await;
-    until_the_safe_point_advances(&mut client).await;
+    cluster.stop_as_older_release().await;
+    let mut client = cluster.collect_garbage(async |_| true).await;
     let locks = client.scan("lock", b"", b"", 10).await.unwrap();
     assert_eq!(locks.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), [encode_key(b"future")]);
     assert!(client.get("write", &encode_version(b"secondary", future)).await.unwrap().is_some());

@@ -7,13 +7,17 @@ mod job_queue;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::pd::Pd;
-use client::{Client, Options, TransactError};
+use client::{Client, TransactError};
 use futures_util::future::join_all;
 use kv::client::scan_locks;
 use kv::txn::time::physical_ms;
+use proto::kvrpcpb::LockInfo;
+use scheduler::cluster::ClusterConfig;
+use scheduler_server::disk::Disk;
+use scheduler_server::durable::Durable;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
@@ -23,13 +27,25 @@ use tokio::time::{sleep, timeout};
 use crate::client_library::three_regions;
 use crate::support::cluster::Cluster;
 use crate::support::proxy::Proxy;
-use crate::support::wait::{TIMEOUT, poll, until};
+use crate::support::wait::{TIMEOUT, client_options, poll, until};
 use crate::support::{ANY_PORT, free_address, http};
 
 /// The TTL of the locks that a test lets age, in milliseconds.
-const TTL_MS: u64 = 3_000;
-/// More than [`TTL_MS`].
-const LONG: Duration = Duration::from_secs(5);
+const TTL_MS: u64 = 1_000;
+/// A time that no test outlasts, in milliseconds.
+const FOREVER_MS: u64 = 1_800_000;
+
+/// Returns the lock on `key`, if there is one.
+async fn lock_on(client: &mut Client, key: &'static str) -> Option<LockInfo> {
+    let (locks, _) = scan_locks(client, &key.into(), u64::MAX).await.unwrap();
+    locks.into_iter().find(|lock| lock.key == key)
+}
+
+/// Waits until heartbeats have raised the TTL of the lock on `key` to `ttl_ms`.
+async fn wait_for_ttl(client: &mut Client, key: &'static str, ttl_ms: u64) {
+    let is_extended = async || lock_on(client, key).await.is_some_and(|lock| lock.lock_ttl >= ttl_ms);
+    until("heartbeats extend the lock", is_extended).await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_job_queue_completes_a_job() {
@@ -44,49 +60,59 @@ async fn the_job_queue_completes_a_job() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
-    let (cluster, client) = three_regions().await;
+    let (cluster, mut client) = three_regions().await;
     let (mut owner, mut rival) = (client.begin().await.unwrap(), client.begin().await.unwrap());
     owner.set_lock_ttl(TTL_MS);
     owner.get_for_update("job").await.unwrap();
-    assert!(timeout(LONG, rival.get_for_update("job")).await.is_err(), "the rival has taken the lock");
+    let first_ttl_ms = lock_on(&mut client, "job").await.unwrap().lock_ttl;
+    wait_for_ttl(&mut client, "job", first_ttl_ms + 2 * TTL_MS).await;
+    // The rival comes only when a late heartbeat can do no harm.
+    owner.set_lock_ttl(FOREVER_MS);
+    wait_for_ttl(&mut client, "job", FOREVER_MS).await;
+    let taken = timeout(Duration::from_millis(TTL_MS), rival.get_for_update("job")).await;
+    assert!(taken.is_err(), "the rival has taken the lock");
     owner.put("job", "done");
     owner.commit().await.unwrap();
     assert_eq!(rival.get_for_update("job").await.unwrap().unwrap(), "done");
     cluster.stop().await;
 }
 
-/// Each restart moves the timestamps up to three seconds further ahead of the client's clock.
+/// A restart of the scheduler moves the timestamps ahead of the client's clock.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_live_lock_survives_restarts_of_the_scheduler() {
-    let (mut cluster, mut client) = three_regions().await;
+    // Garbage collection would remove the lock, which this test's large jump expires for a moment.
+    let mut cluster = Cluster::start_with(1, |config| config.server.version_life_ms = 0).await;
+    let mut client = cluster.client().await;
     let mut owner = client.begin().await.unwrap();
     owner.get_for_update("job").await.unwrap();
-    let mut remaining_ms = async || {
-        let now = poll("a timestamp", async || client.pd().timestamp().await.ok()).await;
-        let lock = scan_locks(&mut client, &"job".into(), u64::MAX).await.unwrap().0.remove(0);
-        (physical_ms(lock.lock_version) + lock.lock_ttl).saturating_sub(physical_ms(now))
-    };
-    for restart in 1..=3 {
-        cluster.stop_scheduler().await;
-        cluster.start_scheduler(1).await;
-        assert!(remaining_ms().await > 0, "restart {restart} has made the lock expire");
-        until("a heartbeat makes up for the jump", async || remaining_ms().await > 6_500).await;
-    }
+    let lock = lock_on(&mut client, "job").await.unwrap();
+    // An ordinary restart skips up to three seconds, and the next heartbeat comes within one more.
+    assert!(lock.lock_ttl > 4_000, "a TTL of {} ms does not outlast a restart", lock.lock_ttl);
+
+    cluster.stop_scheduler().await;
+    let mut state = scheduler::cluster::Cluster::new(ClusterConfig { cluster_id: 1, replicas: 1 });
+    state.take_changes();
+    state.timestamp(1, physical_ms(lock.lock_version) + FOREVER_MS).unwrap();
+    let mut disk = poll("the directory is free", async || Disk::open(&cluster.scheduler_path()).ok()).await;
+    disk.write(state.take_changes()).unwrap();
+    drop(disk);
+    cluster.start_scheduler(1).await;
+    wait_for_ttl(&mut client, "job", FOREVER_MS).await;
     owner.commit().await.unwrap();
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_does_not_abort_a_slow_commit() {
+async fn a_slow_commit_keeps_its_primary_lock_alive() {
     let (cluster, mut client) = three_regions().await;
     let (mut blocker, mut txn) = (client.begin().await.unwrap(), client.begin().await.unwrap());
-    blocker.set_lock_ttl(600_000);
+    blocker.set_lock_ttl(FOREVER_MS);
     blocker.get_for_update("z").await.unwrap();
     ["a", "z"].into_iter().for_each(|key| txn.put(key, "value"));
     txn.set_lock_ttl(TTL_MS);
     let commit = tokio::spawn(txn.commit());
-    until("the primary is locked", async || client.scan("lock", b"", b"", 9).await.unwrap().len() == 2).await;
-    assert!(timeout(LONG, client.begin().await.unwrap().get("a")).await.is_err(), "the lock was removed");
+    let first_ttl_ms = poll("the primary is locked", async || lock_on(&mut client, "a").await).await.lock_ttl;
+    wait_for_ttl(&mut client, "a", first_ttl_ms + 2 * TTL_MS).await;
     blocker.rollback().await;
     commit.await.unwrap().unwrap();
     cluster.stop().await;
@@ -99,13 +125,13 @@ async fn waiting_requests_share_one_connection_also_after_a_restart() {
     let mut cluster = Cluster::start_with(1, behind_proxy).await;
     let client = cluster.client().await;
     for _ in 0..2 {
-        let (mut clients, before) = (vec![client.clone(); 40], proxy.accepted());
+        let (mut clients, before, began) = (vec![client.clone(); 40], proxy.accepted(), Instant::now());
         assert!(
             join_all(clients.iter_mut().map(|client| client.get("", b"k"))).await.iter().all(Result::is_ok)
         );
-        // On a busy machine, an attempt may time out.
-        let opened = proxy.accepted() - before;
-        assert!((1..=4).contains(&opened), "{opened} connections");
+        // On a slow machine, attempts to connect may time out, but each takes at least half a second.
+        let (opened, timeouts_max) = (proxy.accepted() - before, began.elapsed().as_millis() as usize / 500);
+        assert!((1..=2 + timeouts_max).contains(&opened), "{opened} connections");
         cluster.stop_store(0).await;
         cluster.start_store_with(0, behind_proxy).await;
     }
@@ -139,8 +165,7 @@ fn a_client_works_on_any_runtime_while_its_first_one_is_idle_or_gone() {
     let (cluster, _) = servers.block_on(three_regions());
     let [first, second, third] =
         [(); 3].map(|()| Builder::new_current_thread().enable_all().build().unwrap());
-    let options = Options { timeout: TIMEOUT, ..Options::default() };
-    let client = first.block_on(Client::connect(&cluster.scheduler_addr(), options)).unwrap();
+    let client = first.block_on(cluster.client());
     let lock = |runtime: &Runtime, key: &str| {
         let locked = async {
             let mut txn = client.begin().await.unwrap();
@@ -263,7 +288,7 @@ async fn a_transaction_that_stops_at_any_await_blocks_no_other_key_and_takes_eff
         let mut before = Vec::new();
         for waits in 1.. {
             // A new client also waits for its regions and connections.
-            let client = Client::new(client.pd().clone(), Options { timeout: TIMEOUT, ..Options::default() });
+            let client = Client::new(client.pd().clone(), client_options());
             let mut suspended = Box::pin(append(&client, &keys, waits, mode));
             let has_finished = poll_until_wait(waits, suspended.as_mut()).await.is_some();
             let other = timeout(TIMEOUT, append(&client, &["other"], 0, mode)).await;

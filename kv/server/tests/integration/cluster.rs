@@ -1,9 +1,6 @@
 //! Tests a cluster in one process over real gRPC: requests, restarts, address changes, lagging followers, and
 //! foreign or malformed messages.
 
-use std::time::Duration;
-
-use client::{Client, Options};
 use kv::engine::{Cf, Engine, FjallEngine, Read, WriteBatch};
 use kv::raftstore::meta::{keys, states};
 use launcher::SmallDisk;
@@ -19,7 +16,7 @@ use tools::inspect::inspect;
 
 use crate::support::cluster::Cluster;
 use crate::support::raw_codec::{send_bytes, stream_of};
-use crate::support::wait::{poll, until};
+use crate::support::wait::{TIMEOUT, poll, until};
 use crate::support::{Draws, assert_contains, channel};
 
 fn put(context: &Context, key: &str) -> RawPutRequest {
@@ -112,6 +109,13 @@ async fn a_minority_may_be_away_and_a_straggler_gets_a_snapshot() {
     cluster.stop_store(other).await;
     client.put("", b"last", b"1").await.unwrap();
     assert_eq!(client.scan("", b"k", b"l", 1000).await.unwrap().len(), 200);
+    let applied =
+        |place: usize| cluster.stores[place].as_ref().unwrap().board.peers()[0].apply_state.applied_index;
+    let committed = |place: usize| cluster.stores[place].as_ref().unwrap().board.peers()[0].raft.commit;
+    until("the straggler applies the last write", async || {
+        applied(away) >= committed(leader).max(committed(away))
+    })
+    .await;
     cluster.stop_store(away).await;
     let told = inspect(&cluster.path(away), 10).unwrap();
     assert!(told.contains("default 201 keys") && told.contains("put default \"last\""), "{told}");
@@ -120,10 +124,10 @@ async fn a_minority_may_be_away_and_a_straggler_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn region_errors_are_told_as_kvproto_has_them() {
-    let cluster = Cluster::start(3).await;
+    // The leader of a single store cannot change.
+    let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
-    let leader = leader(&cluster).await;
-    let (mut client, right) = cluster.connect(leader).await;
+    let (mut client, right) = cluster.connect(0).await;
     let told = async |client: &mut TikvClient<Channel>, context: Context| {
         client.raw_put(put(&context, "k")).await.unwrap().into_inner().region_error.unwrap()
     };
@@ -138,11 +142,25 @@ async fn region_errors_are_told_as_kvproto_has_them() {
     let elsewhere = Peer { store_id: 99, ..right.peer.unwrap() };
     let error = told(&mut client, Context { peer: Some(elsewhere), ..right }).await;
     assert_eq!(error.store_not_match.unwrap().request_store_id, 99);
-    let (mut follower, context) = cluster.connect((leader + 1) % 3).await;
-    let error = told(&mut follower, context).await;
-    assert_eq!(error.not_leader.unwrap().leader, right.peer);
     assert!(told(&mut client, Context::default()).await.region_not_found.is_some());
     client.raw_put(put(&right, "k")).await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_rejects_a_write_and_names_the_leader() {
+    let cluster = Cluster::start(3).await;
+    until("every store has a peer", async || {
+        cluster.stores.iter().flatten().all(|store| !store.board.peers().is_empty())
+    })
+    .await;
+    until("a follower names the current leader", async || {
+        let leader = leader(&cluster).await;
+        let (mut follower, context) = cluster.connect((leader + 1) % 3).await;
+        let error = follower.raw_put(put(&context, "k")).await.unwrap().into_inner().region_error;
+        error.and_then(|error| error.not_leader?.leader) == cluster.connect(leader).await.1.peer
+    })
+    .await;
     cluster.stop().await;
 }
 
@@ -386,16 +404,20 @@ async fn a_disk_that_is_full_stops_the_store_and_loses_nothing() {
     let mut copy = std::process::Command::new("cp");
     assert!(copy.args(["-a", "--sparse=always"]).arg(aside.join(".")).arg(path).status().unwrap().success());
     cluster.start_store(0).await;
-    // Writes until one fails; a write whose outcome is unknown is not repeated.
-    let options = Options { repeat_unknown: false, timeout: Duration::from_secs(5), ..Options::default() };
-    let mut client = Client::connect(&cluster.scheduler_addr(), options).await.unwrap();
+    let (mut client, mut stopped) = (cluster.client().await, cluster.stores[0].take().unwrap());
     let mut acknowledged = 0;
-    while client.put("", format!("k{acknowledged:04}").as_bytes(), &[7; 100_000]).await.is_ok() {
-        acknowledged += 1;
-        assert!(acknowledged < 10_000, "a small disk holds a gigabyte");
-    }
-    let mut stopped = cluster.stores[0].take().unwrap();
-    let why = format!("{:#}", stopped.failed().await.unwrap_err());
+    // Only the store can say that its disk is full. A put may also fail because it is slow.
+    let fill = async {
+        loop {
+            let put = client.put("", format!("k{acknowledged:04}").as_bytes(), &[7; 100_000]).await;
+            acknowledged += u32::from(put.is_ok());
+        }
+    };
+    let failure = tokio::select! {
+        failure = tokio::time::timeout(TIMEOUT, stopped.failed()) => failure.expect("the store does not stop"),
+        never = fill => never,
+    };
+    let why = format!("{:#}", failure.unwrap_err());
     assert!(why.contains("the store cannot continue"), "{why}");
     drop((stopped, client));
     disk.resize(512).unwrap();

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use kv::storage::{Callback, KeyRange, Modify, Reader, Storage};
 use proto::kvrpcpb::*;
@@ -21,10 +20,8 @@ use tonic::{Code, Status, Streaming};
 
 use crate::support;
 use crate::support::standalone;
+use crate::support::wait::TIMEOUT;
 use crate::support::wait::until;
-
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Stream {
     running: Running,
@@ -53,7 +50,7 @@ impl Stream {
     }
 
     async fn next(&mut self) -> Result<Option<BatchCommandsResponse>, Status> {
-        tokio::time::timeout(PATIENCE, self.answers.message()).await.expect("no answer comes")
+        tokio::time::timeout(TIMEOUT, self.answers.message()).await.expect("no answer comes")
     }
 
     /// Returns the next `count` responses by request id, with the status code for each rejected request.
@@ -160,7 +157,7 @@ async fn what_is_under_way_when_the_store_stops_is_answered() {
     let (late, (stop, stopping)) = (Arc::new(Late::default()), server::stopping::channel());
     let commands = CommandStreams { requests_max: 8, stopping };
     let service =
-        Service::new(support::read_pools(late.clone()), None, None, Arc::default(), PATIENCE, commands);
+        Service::new(support::read_pools(late.clone()), None, None, Arc::default(), TIMEOUT, commands);
     let (requests, mut answers) = open(support::serve(service).await).await;
     let request = |id: u64| BatchCommandsRequest {
         requests: vec![Request { cmd: put(&id.to_string()) }],
@@ -174,10 +171,10 @@ async fn what_is_under_way_when_the_store_stops_is_answered() {
     for id in 1..4 {
         let callback = late.0.lock().unwrap().remove(0);
         callback(Ok(()));
-        let answer = tokio::time::timeout(PATIENCE, answers.message()).await.unwrap().unwrap().unwrap();
+        let answer = tokio::time::timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().unwrap();
         assert_eq!(answer.request_ids, [id]);
     }
-    assert!(matches!(tokio::time::timeout(PATIENCE, answers.message()).await.unwrap(), Ok(None)));
+    assert!(matches!(tokio::time::timeout(TIMEOUT, answers.message()).await.unwrap(), Ok(None)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,8 +185,8 @@ async fn a_store_that_stops_answers_what_it_has_and_ends_the_stream() {
     assert!(stream.answers(1).await[&1].is_ok());
     let Stream { running, mut answers, requests } = stream;
     let stopped = tokio::spawn(running.stop());
-    let end = tokio::time::timeout(PATIENCE, answers.message()).await.expect("the stream never ends");
+    let end = tokio::time::timeout(TIMEOUT, answers.message()).await.expect("the stream never ends");
     assert!(matches!(end, Ok(None)), "{end:?}");
-    tokio::time::timeout(PATIENCE, stopped).await.expect("it never stops").unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, stopped).await.expect("it never stops").unwrap().unwrap();
     drop(requests);
 }

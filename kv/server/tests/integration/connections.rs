@@ -2,7 +2,6 @@
 
 use std::process::Command;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
 
 use bytes::Bytes;
 use kv::engine::{Cf, Iter};
@@ -19,16 +18,15 @@ use tonic::transport::Channel;
 
 use crate::support;
 use crate::support::raw_codec::{never_end, stall};
+use crate::support::wait::TIMEOUT;
 use crate::support::wait::until;
 use crate::support::{ANY_PORT, channel, standalone};
 
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, step).await.unwrap_or_else(|_| panic!("it never happens that {what}"))
+    tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(|_| panic!("it never happens that {what}"))
 }
 
 async fn client(addr: &str) -> TikvClient<Channel> {
@@ -188,7 +186,7 @@ async fn scans_leave_the_threads_that_carry_connections_free() {
     let storage = slow.clone();
     let addr = runtime.spawn(async move {
         let read_pools = support::read_pools(Arc::new(storage));
-        let service = Service::new(read_pools, None, None, Arc::default(), PATIENCE, support::no_streams());
+        let service = Service::new(read_pools, None, None, Arc::default(), TIMEOUT, support::no_streams());
         support::serve(service).await.to_string()
     });
     let addr = addr.await.unwrap();

@@ -16,7 +16,7 @@ use tools::regions::Regions;
 use crate::support;
 use crate::support::cluster::Cluster;
 use crate::support::one_store::commit;
-use crate::support::wait::until;
+use crate::support::wait::{TIMEOUT, client_options, until};
 
 const KEYS: usize = 10;
 const VALUE_BYTES: usize = 1 << 20;
@@ -65,12 +65,7 @@ async fn deletions_free_both_databases_across_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn collected_versions_free_their_space() {
-    let cluster = Cluster::start_with(1, |config| {
-        hurry(config);
-        // The store asks for the safe point ten times per version life. The test advances it.
-        config.server.version_life_ms = 20_000;
-    })
-    .await;
+    let mut cluster = Cluster::start_with(1, hurry).await;
     let mut client = cluster.client().await;
     for _ in 0..KEYS {
         commit(&mut client, "key", &vec![7; VALUE_BYTES]).await.unwrap();
@@ -78,12 +73,14 @@ async fn collected_versions_free_their_space() {
     let mut txn = Transaction::begin(&mut client).await.unwrap();
     txn.delete("key");
     txn.commit().await.unwrap();
-    until("the directory is small", async || {
-        let now = client.pd().timestamp().await.unwrap();
-        client.pd().update_gc_safe_point(now).await.unwrap();
-        used(&cluster.path(0)) < DATA_BYTES / 4
-    })
-    .await;
+    // Garbage collection starts only now, so that it cannot overtake a slow transaction.
+    cluster.stop_store(0).await;
+    let with_gc = |config: &mut Config| {
+        hurry(config);
+        config.server.version_life_ms = 1000;
+    };
+    cluster.start_store_with(0, with_gc).await;
+    until_small(&cluster.path(0)).await;
     cluster.stop().await;
 }
 
@@ -99,7 +96,7 @@ async fn a_removed_replica_frees_its_space() {
     fill(&mut client).await;
     let id_of = |place: usize| cluster.stores[place].as_ref().unwrap().board.identity().store.id;
     let region_id = client.pd().region_at(b"").await.unwrap().region.id;
-    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(60));
+    let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
     regions.transfer_leader(region_id, id_of(0)).await.unwrap();
     until("the replica is removed", async || regions.remove_peer(region_id, id_of(1)).await.is_ok()).await;
     until_small(&cluster.path(1)).await;
@@ -168,7 +165,7 @@ async fn a_store_on_a_nearly_full_disk_keeps_deleting_and_restarts() {
     let scheduler = scheduler_server::server::start(support::scheduler_options(dir.path(), 1)).await.unwrap();
     let flags = ["--config", config.to_str().unwrap()];
     let mut cluster = support::start_stores(scheduler.addr, dir.path(), 1, &flags);
-    let mut client = Client::connect(&cluster.scheduler, Default::default()).await.unwrap();
+    let mut client = Client::connect(&cluster.scheduler, client_options()).await.unwrap();
     let key = |number: u64| format!("k{number:04}").into_bytes();
     for number in 0..KEYS {
         client.put("", &key(number), &vec![7; 100_000]).await.unwrap();

@@ -13,12 +13,12 @@ use tokio::task::block_in_place;
 use crate::support;
 use crate::support::cluster::Cluster;
 use crate::support::site::{self, Site};
-use crate::support::wait::{TIMEOUT, until};
+use crate::support::wait::{TIMEOUT, ctl_timeout, until};
 
 /// Runs `tinykv-ctl` with the words of `args`, and returns its exit status and all of its output.
 fn ctl(scheduler: &str, args: &str) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"));
-    command.args(["-u", scheduler, "--timeout", "60"]).args(args.split(' '));
+    command.args(["-u", scheduler, "--timeout", &ctl_timeout()]).args(args.split(' '));
     let output = block_in_place(|| command.output()).unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
@@ -185,7 +185,10 @@ async fn status_names_the_transaction_that_holds_the_safe_point_back() {
 fn an_interrupted_restore_is_shown_until_it_is_completed() {
     let mut site = Site::start(1, "");
     let backup = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/backup-1");
-    site.spawn("restore", &format!("tinykv-ctl --timeout 60 restore '{backup}' --rate-limit 1"));
+    site.spawn(
+        "restore",
+        &format!("tinykv-ctl --timeout {} restore '{backup}' --rate-limit 1", ctl_timeout()),
+    );
     site.ctl(&format!("get {}", tools::backup::RESTORE_MARKER));
     site.kill("restore");
     // The scheduler keeps no record of the restore, and learns of it again after a restart.

@@ -18,7 +18,7 @@ use tools::regions::{self, Regions};
 
 use crate::support;
 use crate::support::cluster::Cluster;
-use crate::support::one_store::{commit, read, until_the_safe_point_advances};
+use crate::support::one_store::{commit, read};
 use crate::support::wait::{TIMEOUT, until};
 
 /// A value that is too long to be inlined in a transaction's write record, so that it is stored in the column
@@ -297,11 +297,10 @@ async fn heal(families: &[&str]) -> (Cluster, Client) {
         txn.commit().await.unwrap();
     }
 
-    let mut client = cluster.upgrade().await;
+    cluster.stop_as_older_release().await;
     let records = keys.len() + usize::from(families.contains(&"write"));
-    until_the_safe_point_advances(&mut client).await;
     let count = async |client: &mut Client| client.scan("write", b"", b"", 99).await.unwrap().len();
-    until("old versions are removed", async || count(&mut client).await == records).await;
+    let mut client = cluster.collect_garbage(async |client| count(client).await == records).await;
     assert_eq!(scan(&mut client).await, keys);
     for cf in families {
         assert_eq!(client.get(cf, b"hello").await.unwrap().unwrap(), "world");

@@ -1,12 +1,13 @@
 //! Tests lease reads and hibernation on real processes, by counting Raft messages.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::Client;
+use kv::config::RaftStoreConfig;
 use tokio::runtime::Handle;
 
 use crate::support::processes::Processes;
-use crate::support::wait::leader_at;
+use crate::support::wait::{client_options, leader_at};
 
 /// The number of consecutive reads over which messages are counted.
 const READS: u64 = 50;
@@ -28,8 +29,14 @@ fn messages_for_reads(processes: &Processes, client: &Client) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn by_default_reads_and_idle_regions_need_no_messages_and_a_dead_leader_is_replaced() {
     let mut processes = Processes::start("").await;
-    let client = Client::connect(&processes.cluster.scheduler, Default::default()).await.unwrap();
-    processes.until("reads use the lease", |all| messages_for_reads(all, &client) < READS);
+    let client = Client::connect(&processes.cluster.scheduler, client_options()).await.unwrap();
+    processes.until("reads use the lease", |all| {
+        let (began, config) = (Instant::now(), RaftStoreConfig::default());
+        let messages = messages_for_reads(all, &client);
+        // Each periodic heartbeat takes two messages and two responses, and slow reads span many of them.
+        let interval_ms = config.raft_base_tick_ms * u64::from(config.raft_heartbeat_ticks);
+        messages < READS + 4 * (began.elapsed().as_millis() as u64 / interval_ms)
+    });
     processes.until("the region hibernates", |all| {
         let sent = || [1, 2, 3].map(|id| sent_by(all, id));
         let before = sent();
@@ -49,7 +56,7 @@ async fn by_default_reads_and_idle_regions_need_no_messages_and_a_dead_leader_is
 async fn a_leader_has_no_lease_if_its_followers_have_a_shorter_election_timeout() {
     let mut processes = Processes::start("").await;
     processes.reconfigure(1, "raft_election_timeout_ticks = 100");
-    let client = Client::connect(&processes.cluster.scheduler, Default::default()).await.unwrap();
+    let client = Client::connect(&processes.cluster.scheduler, client_options()).await.unwrap();
     let transfer = format!("region transfer {} 1", processes.region_id);
     // A read that a quorum confirms takes a heartbeat to each follower, and at least one response.
     processes.until("store 1 confirms each read with a quorum", |all| {

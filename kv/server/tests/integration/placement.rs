@@ -11,20 +11,19 @@ use tools::regions::Regions;
 
 use crate::support;
 use crate::support::cluster::Cluster;
+use crate::support::wait::TIMEOUT;
 
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// The number of regions in the cluster.
 const REGIONS: usize = 8;
 
 async fn until(pd: &mut Pd, what: &str, is_so: impl Fn(&[RegionInfo]) -> bool) {
-    let (began, mut regions) = (Instant::now(), Regions::new(pd.clone(), PATIENCE));
+    let (began, mut regions) = (Instant::now(), Regions::new(pd.clone(), TIMEOUT));
     loop {
         let all = regions.list().await.unwrap();
         if is_so(&all) {
             return;
         }
-        if began.elapsed() >= PATIENCE {
+        if began.elapsed() >= TIMEOUT {
             panic!("it never happens that {what}: {all:#?}, {:#?}", pd.operators().await.unwrap());
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -48,7 +47,7 @@ async fn a_store_joins_one_leaves_and_one_dies_for_good() {
     let often = |config: &mut server::config::Config| config.raftstore.region_heartbeat_ticks = 5;
     let mut cluster = Cluster::start_with(3, often).await;
     let mut client = cluster.client().await;
-    let mut regions = Regions::new(client.pd().clone(), PATIENCE);
+    let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
     let keys: Vec<Bytes> = (1..REGIONS).map(|n| format!("n{n}").into()).collect();
     regions.split(&keys).await.unwrap();
     for n in 0..REGIONS {

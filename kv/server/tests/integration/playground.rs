@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::wait::ctl_timeout;
 use launcher::{Process, Signal};
 use rustix::process::{Pid, kill_process_group};
 use serde_json::Value;
@@ -68,13 +69,14 @@ fn command(program: impl AsRef<Path>, dir: &Path, args: &[&str]) -> Command {
 }
 
 fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let found = launcher::retry(Duration::from_secs(150), Duration::from_millis(50), || attempt().ok_or(()));
+    let found = launcher::retry(launcher::TIMEOUT, Duration::from_millis(50), || attempt().ok_or(()));
     found.unwrap_or_else(|()| panic!("timed out waiting for {what:?}"))
 }
 
 fn ctl(summary: &Value, args: &[&str]) -> String {
     let scheduler = summary["scheduler"]["address"].as_str().unwrap();
-    let output = Command::new(CTL).args(["--scheduler", scheduler, "--timeout", "60"]).args(args).output();
+    let output =
+        Command::new(CTL).args(["--scheduler", scheduler, "--timeout", &ctl_timeout()]).args(args).output();
     let output = output.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()

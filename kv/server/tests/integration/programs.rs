@@ -13,6 +13,7 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::support;
 use crate::support::cluster::Cluster;
 use crate::support::killing::start_scheduler;
+use crate::support::wait::TIMEOUT;
 use crate::support::wait::{leader_at, until};
 use crate::support::{assert_contains, channel};
 
@@ -128,8 +129,7 @@ async fn an_outage_does_not_fill_the_log() {
         (1..3).for_each(|place| cluster.kill_store(place).unwrap());
         let attempts = || cluster.stores()[0].metric_sum("tinykv_raft_connection_breaks_total").unwrap();
         let enough = || Some(attempts()).filter(|count| *count >= 60).ok_or(());
-        launcher::retry(Duration::from_secs(60), Duration::from_millis(50), enough)
-            .unwrap_or_else(|()| attempts())
+        launcher::retry(TIMEOUT, Duration::from_millis(50), enough).unwrap_or_else(|()| attempts())
     });
     assert!(attempts >= 60, "the store has given up after {attempts} attempts");
     let log = log();

@@ -11,19 +11,17 @@ use tonic::Code;
 use tools::regions::{Error, Regions};
 
 use crate::support::cluster::Cluster;
-
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::support::wait::TIMEOUT;
 
 async fn regions(cluster: &Cluster) -> Regions {
-    Regions::new(cluster.client().await.pd().clone(), PATIENCE)
+    Regions::new(cluster.client().await.pd().clone(), TIMEOUT)
 }
 
 /// Waits until the scheduler's list of regions, which lags behind the leaders, satisfies `is_so`.
 async fn until(regions: &mut Regions, what: &str, is_so: impl Fn(&[client::pd::RegionInfo]) -> bool) {
     let began = Instant::now();
     while !is_so(&regions.list().await.unwrap()) {
-        assert!(began.elapsed() < PATIENCE, "it never happens that {what}");
+        assert!(began.elapsed() < TIMEOUT, "it never happens that {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -4,8 +4,8 @@
 use std::process::Command;
 use std::time::Duration;
 
+use client::Client;
 use client::pd::Pd;
-use client::{Client, Options};
 use launcher::Etcd;
 use scheduler_server::server::{self as scheduler, Running, State};
 use server::config::Config;
@@ -152,7 +152,7 @@ async fn stores_and_clients_follow_the_scheduler_that_leads() {
     config.server.scheduler = addresses.clone();
     config.server.reserve_bytes = 0;
     let store = server::server::start(config).await.unwrap();
-    let mut client = Client::connect(&addresses, Options::default()).await.unwrap();
+    let mut client = Client::connect(&addresses, crate::support::wait::client_options()).await.unwrap();
     client.put("", b"k", b"v").await.unwrap();
     let mut last = client.pd().timestamp().await.unwrap();
     while schedulers.len() > 1 {

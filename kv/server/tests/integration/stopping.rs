@@ -13,6 +13,7 @@ use tools::local::LocalCluster;
 
 use crate::support;
 use crate::support::killing::variable;
+use crate::support::wait::TIMEOUT;
 use crate::support::wait::{leader_at, until};
 
 /// The number of clients that write continuously.
@@ -20,8 +21,6 @@ const WRITERS: u64 = 16;
 /// The number of writes that must be acknowledged after the test has stopped one leader and before it stops
 /// the next.
 const PROGRESS: u64 = 200;
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Shared {
@@ -50,7 +49,7 @@ async fn write(id: u64, scheduler: String, shared: Arc<Shared>, began: Instant) 
 
 /// Returns a client that reports unknown outcomes as errors, and retries all other failures.
 async fn client(scheduler: &str) -> Client {
-    let options = Options { repeat_unknown: false, timeout: PATIENCE, attempt_timeout: PATIENCE };
+    let options = Options { repeat_unknown: false, timeout: TIMEOUT, attempt_timeout: TIMEOUT };
     Client::connect(scheduler, options).await.unwrap()
 }
 

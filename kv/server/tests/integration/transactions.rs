@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Client, Options};
 use kv::client::{Error, Link, Transaction};
@@ -15,6 +15,7 @@ use crate::support;
 use crate::support::Draws;
 use crate::support::cluster::Cluster;
 use crate::support::one_store::{commit, read};
+use crate::support::wait::{TIMEOUT, until};
 
 const BANK: Bank = Bank { accounts: 40, balance: 100 };
 
@@ -70,7 +71,7 @@ async fn a_batch_get_of_a_few_large_values_returns_them_all() {
 async fn only_a_transaction_inside_one_region_commits_in_one_phase() {
     let cluster = Cluster::start(1).await;
     let mut client = cluster.client().await;
-    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(30));
+    let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
     regions.split(&[encode_key(b"m").into()]).await.unwrap();
     let status_addr = cluster.stores[0].as_ref().unwrap().status_addr.unwrap();
     // The first transaction finds that its cached region has split.
@@ -106,7 +107,7 @@ async fn money_is_neither_made_nor_lost() {
             moved
         }));
     }
-    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(30));
+    let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
     for account in [10, 30, 20] {
         check(&mut client).await;
         regions.split(&[encode_key(&Bank::key(account)).into()]).await.unwrap();
@@ -132,14 +133,11 @@ async fn check(client: &mut Client) {
     assert_eq!(balances.iter().sum::<u64>(), BANK.sum(), "{balances:?}");
 }
 
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
-
 #[tokio::test(flavor = "multi_thread")]
 async fn old_versions_go_and_old_transactions_are_told() {
-    let cluster = Cluster::start_with(1, |config| config.server.version_life_ms = 200).await;
+    let mut cluster = Cluster::start(1).await;
     let (mut client, mut other) = (cluster.client().await, cluster.client().await);
-    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(30));
+    let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
     regions.split(&[encode_key(b"b").into()]).await.unwrap();
     let mut early = Transaction::begin(&mut other).await.unwrap();
     for round in 0..20 {
@@ -155,19 +153,15 @@ async fn old_versions_go_and_old_transactions_are_told() {
     ["a", "b", "c"].into_iter().for_each(|key| left.put(key, "last"));
     left.commit().await.unwrap();
 
-    let began = Instant::now();
-    loop {
-        let versions = client.scan("write", b"", b"", 100).await.unwrap().len();
-        let values = client.scan("default", b"", b"", 100).await.unwrap().len();
-        let locks = client.scan("lock", b"", b"", 100).await.unwrap().len();
-        if (versions, values, locks) == (3, 0, 0) {
-            break;
-        }
-        assert!(began.elapsed() < PATIENCE, "{versions} versions, {values} values, {locks} locks are left");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let told = early.get(b"a").await;
-    assert!(matches!(&told, Err(Error::Refused(why)) if why.contains("too old")), "{told:?}");
+    cluster.stop_store(0).await;
+    let is_collected = async |client: &mut Client| {
+        let mut count = async |cf| client.scan(cf, b"", b"", 100).await.unwrap().len();
+        (count("write").await, count("default").await, count("lock").await) == (3, 0, 0)
+    };
+    let mut client = cluster.collect_garbage(is_collected).await;
+    // A store that has just started may not know the safe point yet.
+    let is_too_old = |error| matches!(error, Error::Refused(why) if why.contains("too old"));
+    until("the old transaction is rejected", async || early.get(b"a").await.is_err_and(is_too_old)).await;
     let mut late = Transaction::begin(&mut client).await.unwrap();
     for key in [b"a", b"b", b"c"] {
         assert_eq!(late.get(key).await.unwrap(), Some("last".into()));
@@ -201,7 +195,7 @@ async fn pessimistic_increments_wait_for_each_other_and_never_conflict() {
 async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires() {
     let cluster = Cluster::start(3).await;
     let (mut one, mut other) = (cluster.client().await, cluster.client().await);
-    let mut regions = Regions::new(one.pd().clone(), Duration::from_secs(60));
+    let mut regions = Regions::new(one.pd().clone(), TIMEOUT);
     regions.split(&[encode_key(b"m").into()]).await.unwrap();
     for (key, peer) in [(b"a", 0), (b"z", 1)] {
         let region = regions.at(&encode_key(key)).await.unwrap().region;
@@ -232,8 +226,7 @@ async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadlock_with_a_commit_is_detected_before_any_lock_expires() {
     let cluster = Cluster::start(1).await;
-    let options = Options { timeout: PATIENCE, ..Options::default() };
-    let mut one = Client::connect(&cluster.scheduler_addr(), options).await.unwrap();
+    let mut one = cluster.client().await;
     let (mut other, both_locked) = (one.clone(), tokio::sync::Barrier::new(2));
     let cross = async |client: &mut Client, own: &'static str, foreign: &'static str, locks_both: bool| {
         let mut txn = Transaction::begin(client).await?;
@@ -268,7 +261,7 @@ async fn an_expired_pessimistic_lock_is_removed_with_a_short_attempt_timeout() {
     abandoned.set_lock_ttl(1);
     abandoned.get_for_update(b"k").await.unwrap();
     let options =
-        Options { timeout: PATIENCE, attempt_timeout: Duration::from_millis(500), ..Options::default() };
+        Options { timeout: TIMEOUT, attempt_timeout: Duration::from_millis(500), ..Options::default() };
     let mut client = Client::connect(&cluster.scheduler_addr(), options).await.unwrap();
     assert_eq!(Transaction::begin(&mut client).await.unwrap().get_for_update(b"k").await, Ok(None));
     cluster.stop().await;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use client::pd::Pd;
@@ -35,10 +35,9 @@ use tonic::{Code, Status};
 use crate::support;
 use crate::support::ANY_PORT;
 use crate::support::raw_codec::stream_of;
+use crate::support::wait::TIMEOUT;
 use crate::support::wait::until;
 
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(30);
 const MIB: usize = 1 << 20;
 
 /// The id of a region whose mailbox is always full.
@@ -150,7 +149,7 @@ fn snap_manager() -> SnapManager {
 /// release, which has no such check.
 fn serve(listener: tokio::net::TcpListener, streams: RaftStreams, cluster_id: Option<u64>) {
     let (read_pools, streams) = (support::read_pools(Arc::new(NoStorage)), Some(Arc::new(streams)));
-    let service = Service::new(read_pools, streams, None, Arc::default(), PATIENCE, support::no_streams());
+    let service = Service::new(read_pools, streams, None, Arc::default(), TIMEOUT, support::no_streams());
     let service = TikvServer::new(service).max_decoding_message_size(usize::MAX);
     let service = InterceptedService::new(service, move |mut request: tonic::Request<()>| {
         cluster_id.map(|id| request.metadata_mut().insert("tinykv-cluster-id", id.into()));
@@ -390,7 +389,7 @@ impl OldStream {
     }
 
     async fn expect_rejection(self, reason: &str) {
-        let status = tokio::time::timeout(PATIENCE, self.ended).await.unwrap().unwrap();
+        let status = tokio::time::timeout(TIMEOUT, self.ended).await.unwrap().unwrap();
         assert!(status.code() == Code::FailedPrecondition && status.message().contains(reason), "{status}");
     }
 }

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
 
 use super::kit::{Order, Puppet, Recorder, count, room, token};
 use crate::batch::{Address, BatchConfig, Capacity, Fsm, PollHandler, Router, SendError, create};
+use crate::engine::tests::TIMEOUT;
 
 const CONFIG: BatchConfig = BatchConfig {
     batch_size_max: 16,
@@ -15,9 +15,6 @@ const CONFIG: BatchConfig = BatchConfig {
     bytes_per_round: u64::MAX,
     control_capacity: Capacity::of_messages(8),
 };
-
-/// The longest time for which a test in this file waits for an event. Only a failing test waits that long.
-const GIVE_UP: Duration = Duration::from_secs(60);
 
 /// Lets tests wait for a number of events.
 #[derive(Clone, Default)]
@@ -32,9 +29,9 @@ impl Tally {
     fn wait_for(&self, total: usize) {
         let mut count = self.0.0.lock().unwrap();
         while *count < total {
-            let (changed, waited) = self.0.1.wait_timeout(count, GIVE_UP).unwrap();
+            let (changed, waited) = self.0.1.wait_timeout(count, TIMEOUT).unwrap();
             count = changed;
-            assert!(!waited.timed_out(), "{count} of {total} events, and no more for {GIVE_UP:?}");
+            assert!(!waited.timed_out(), "{count} of {total} events, and no more for {TIMEOUT:?}");
         }
         assert_eq!(*count, total);
     }

@@ -75,7 +75,7 @@ fn a_writer_does_not_wait_for_other_background_work() {
     let (done, is_done) = mpsc::channel();
     let written = thread::scope(|scope| {
         scope.spawn(|| done.send(write_16_memtables(&engine)));
-        let written = is_done.recv_timeout(Duration::from_secs(60));
+        let written = is_done.recv_timeout(super::TIMEOUT);
         drop(flush_lock);
         written
     });

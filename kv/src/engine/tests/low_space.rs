@@ -6,7 +6,6 @@ use std::ops::Bound::Unbounded;
 use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::AbstractTree as _;
@@ -133,7 +132,7 @@ fn without_hanging(test: impl FnOnce() + Send + 'static) {
         done.send(()).unwrap();
     };
     thread::Builder::new().spawn(run).unwrap();
-    result.recv_timeout(Duration::from_secs(120)).expect("the test has failed, or hangs");
+    result.recv_timeout(super::TIMEOUT).expect("the test has failed, or hangs");
 }
 
 #[test]

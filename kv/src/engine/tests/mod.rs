@@ -22,9 +22,13 @@ use fjall::AbstractTree as _;
 
 use super::{Cf, FjallEngine};
 
-/// Polls `condition` until it holds. Panics after about a minute.
+/// The limit of every wait. It equals `launcher::TIMEOUT`, but a dependency on that crate would add it to the
+/// students' builds.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Polls `condition` until it holds. Panics after at least [`TIMEOUT`].
 fn wait_until(description: &str, condition: impl Fn() -> bool) {
-    for _ in 0..60_000 {
+    for _ in 0..TIMEOUT.as_millis() {
         if condition() {
             return;
         }

@@ -49,7 +49,7 @@ impl Snapshot {
     /// with an error, only if the safe point has reached that timestamp.
     pub async fn renew_periodically(self, mut pd: Pd) -> anyhow::Error {
         loop {
-            tokio::time::sleep((self.ttl / 4).min(RENEW_INTERVAL_MAX)).await;
+            tokio::time::sleep(self.renew_interval()).await;
             // If the scheduler is unavailable, the next renewal may still be in time.
             if let Ok(false) = self.try_hold(&mut pd).await {
                 return self.expired_error();
@@ -78,6 +78,10 @@ impl Snapshot {
         }
     }
 
+    fn renew_interval(self) -> Duration {
+        (self.ttl / 4).min(RENEW_INTERVAL_MAX)
+    }
+
     fn name(self) -> String {
         format!("backup-{}", self.ts)
     }
@@ -89,5 +93,17 @@ impl Snapshot {
              interruptions",
             self.ts
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hold_outlasts_two_failed_renewals() {
+        for ttl in [1, 8, 3_600].map(Duration::from_secs) {
+            assert!(3 * Snapshot { ts: 1, ttl }.renew_interval() < ttl, "{ttl:?}");
+        }
     }
 }

@@ -1,20 +1,17 @@
 //! Tests a scheduler that receives more connections than its limit allows.
 
 use std::process::Command;
-use std::time::Duration;
 
 use launcher::Process;
+use launcher::TIMEOUT;
 use proto::pdpb::*;
 use rpc::pdpb::pd_client::PdClient;
 use tokio::net::TcpStream;
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 
-/// The longest time that the test waits for any one event. A correct scheduler is far quicker.
-const PATIENCE: Duration = Duration::from_secs(60);
-
 async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, step).await.unwrap_or_else(|_| panic!("it never happens that {what}"))
+    tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(|_| panic!("it never happens that {what}"))
 }
 
 /// Connects a client, and returns it with the request header for the cluster that it found.

@@ -5,15 +5,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use launcher::{Etcd, Process, free_addresses};
+use launcher::{Etcd, Process, TIMEOUT, free_addresses};
 use proto::pdpb::*;
 use rpc::pdpb::pd_client::PdClient;
 use tempfile::TempDir;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-/// The longest time that a test waits for any one event. A correct scheduler is far quicker.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 /// The pause between two attempts.
 const AGAIN: Duration = Duration::from_millis(20);
 
@@ -63,7 +61,7 @@ impl Schedulers {
             if let Ok(leader) = Leader::find(&self.addresses).await {
                 return self.addresses.iter().position(|address| *address == leader.address).unwrap();
             }
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 let log = |place| std::fs::read_to_string(self.log(place)).unwrap_or_default();
                 panic!("no scheduler leads:\n{}\n{}\n{}", log(0), log(1), log(2));
             }
@@ -113,5 +111,5 @@ impl Leader {
 /// Returns a client for the scheduler at `address`, whether or not it leads.
 pub fn connect(address: &str) -> PdClient<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
-    PdClient::new(endpoint.timeout(Duration::from_secs(2)).connect_lazy())
+    PdClient::new(endpoint.timeout(TIMEOUT).connect_lazy())
 }

@@ -19,7 +19,7 @@ use tools::backup::RESTORE_MARKER;
 use tools::local::LocalCluster;
 use tools::regions::Regions;
 
-use crate::support::wait::{TIMEOUT, leader_at, poll};
+use crate::support::wait::{TIMEOUT, ctl_timeout, leader_at, poll};
 use crate::support::{free_address, scheduler_options};
 
 pub type Pairs = Vec<(Bytes, Bytes)>;
@@ -145,7 +145,7 @@ pub struct Ctl {
 impl Ctl {
     pub fn start(scheduler: &str, command: &str, directory: &Path, flags: &[&str]) -> Ctl {
         let mut ctl = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"));
-        ctl.args(["--json", "--scheduler", scheduler, "--timeout", &TIMEOUT.as_secs().to_string()]);
+        ctl.args(["--json", "--scheduler", scheduler, "--timeout", &ctl_timeout()]);
         ctl.arg(command).arg(directory).args(flags);
         let stderr = NamedTempFile::new().unwrap();
         let process = Process::spawn_with(&mut ctl, stderr.path(), |ctl| ctl.stdout(Stdio::piped())).unwrap();

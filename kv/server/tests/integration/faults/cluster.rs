@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::support::certificates::{Authority, SERVER, connect, flags};
 use crate::support::preload::Preload;
 use crate::support::site::{Site, until};
+use crate::support::wait::TIMEOUT;
 
 /// The id of the store that gets the fault.
 pub const FAULTY: u64 = 3;
@@ -43,6 +44,8 @@ pub struct Cluster {
     pub new_store_id: Option<u64>,
     /// The keys whose writes were acknowledged. Each key is its own value.
     pub acknowledged: BTreeSet<String>,
+    /// The timeout of each write that probes whether a region serves.
+    pub probe_timeout: Duration,
 }
 
 impl Cluster {
@@ -57,6 +60,7 @@ impl Cluster {
             preload: None,
             new_store_id: None,
             acknowledged,
+            probe_timeout: TIMEOUT,
         }
     }
 
@@ -141,7 +145,8 @@ impl Cluster {
     pub fn write_to_every_region(&mut self) -> Result<(), String> {
         for prefix in PREFIXES {
             let key = format!("{prefix}-probe-{}", self.acknowledged.len());
-            self.site.run(&format!("tinykv-ctl --timeout 5 put {key} {key}"))?;
+            let timeout = self.probe_timeout.as_secs();
+            self.site.run(&format!("tinykv-ctl --timeout {timeout} put {key} {key}"))?;
             self.acknowledged.insert(key);
         }
         Ok(())

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::cluster::{Cluster, FAULTY, PREFIXES};
 use crate::support::site::until;
+use crate::support::wait::ctl_timeout;
 
 /// The interval of store heartbeats. It covers many Raft heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(2);
@@ -53,7 +54,9 @@ impl Feature {
             Feature::Backup => {
                 put_large_values(cluster, 100 << 10);
                 // At this rate the backup takes 12 s, which is more than any fault needs to take effect.
-                cluster.site.spawn("backup", "tinykv-ctl --timeout 60 backup backup --rate-limit 25KiB/s");
+                let backup =
+                    format!("tinykv-ctl --timeout {} backup backup --rate-limit 25KiB/s", ctl_timeout());
+                cluster.site.spawn("backup", &backup);
                 until("the backup has begun", || cluster.site.run("test -e backup/backup.manifest"));
             }
             Feature::ReplicaMove => {
@@ -78,8 +81,8 @@ impl Feature {
         match self {
             Feature::Hibernation | Feature::Backup | Feature::ReplicaMove => {}
             Feature::Compaction => {
-                let deletions =
-                    PREFIXES.map(|prefix| format!("tinykv-ctl --timeout 60 delete {prefix}-large"));
+                let deletions = PREFIXES
+                    .map(|prefix| format!("tinykv-ctl --timeout {} delete {prefix}-large", ctl_timeout()));
                 cluster.site.spawn("deletions", &format!("HOW=; {}", deletions.join("; ")));
                 cluster.site.spawn("compaction", &format!("tinykv-ctl compact {FAULTY}"));
             }

@@ -112,11 +112,13 @@ fn run(fault: Fault, feature: Feature, limit: Duration) -> Outcome {
             return Outcome::Skipped;
         }
     };
+    // The time to recover is then measured to within a sixth of its limit.
+    cluster.probe_timeout = limit / 6;
     cluster.start();
     // A write would wake the regions.
     let writer = (feature != Feature::Hibernation).then(|| Writer::start(&cluster));
     // A new client needs the scheduler.
-    let mut old_client = (cluster.victim == SCHEDULER).then(|| writer::connect(&cluster));
+    let mut old_client = (cluster.victim == SCHEDULER).then(|| writer::connect(&cluster, limit));
     feature.prepare(&mut cluster);
 
     fault.inject(&mut cluster);
@@ -131,7 +133,9 @@ fn run(fault: Fault, feature: Feature, limit: Duration) -> Outcome {
     within(deadline, "the health reports are true", || fault.check_health(&mut cluster));
     if let Some(put) = old_client {
         thread::sleep(SCHEDULER_OUTAGE.saturating_sub(injected.elapsed()));
-        fault.check_health(&mut cluster).unwrap();
+        within(Instant::now() + limit, "the health reports are still true", || {
+            fault.check_health(&mut cluster)
+        });
         PREFIXES.into_iter().try_for_each(put).unwrap();
         fault.repair(&mut cluster);
         feature.finish(&mut cluster);

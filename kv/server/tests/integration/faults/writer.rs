@@ -10,6 +10,8 @@ use super::cluster::{Cluster, PREFIXES};
 use crate::support::certificates::security;
 use crate::support::site::until;
 
+/// The time after which the writer gives up on one key, and continues with the next region.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two writes.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -21,9 +23,12 @@ pub struct Writer {
 
 /// Connects a client to the leaders of all regions. Returns a function that writes a key with itself as its
 /// value.
-pub fn connect(cluster: &Cluster) -> impl FnMut(&str) -> Result<(), String> + Send + use<> {
+pub fn connect(
+    cluster: &Cluster,
+    timeout: Duration,
+) -> impl FnMut(&str) -> Result<(), String> + Send + use<> {
     let security = cluster.authority.as_ref().map(|_| security(&cluster.site, "ca", "client"));
-    let options = Options { timeout: Duration::from_secs(3), ..Options::default() };
+    let options = Options { timeout, ..Options::default() };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let mut client = until("the writer connects", || {
         let scheduler = cluster.site.address(2379);
@@ -40,7 +45,7 @@ pub fn connect(cluster: &Cluster) -> impl FnMut(&str) -> Result<(), String> + Se
 impl Writer {
     /// Starts a client that writes throughout a cell.
     pub fn start(cluster: &Cluster) -> Writer {
-        let mut put = connect(cluster);
+        let mut put = connect(cluster, WRITE_TIMEOUT);
         let (stop, stopped) = mpsc::channel();
         let thread = thread::spawn(move || {
             let keys = (0..).map(|n| format!("{}-{n}", PREFIXES[n % PREFIXES.len()]));

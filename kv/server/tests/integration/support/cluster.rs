@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::{Client, Options};
+use client::Client;
 use proto::kvrpcpb::Context;
 use rpc::tikvpb::tikv_client::TikvClient;
 use scheduler_server::server as scheduler;
@@ -12,7 +12,7 @@ use server::server::Running;
 use tempfile::TempDir;
 use tonic::transport::Channel;
 
-use super::wait::until;
+use super::wait::{client_options, until};
 use super::{ANY_PORT, channel, free_address, scheduler_options};
 
 /// A test cluster whose scheduler and stores run in this process.
@@ -79,6 +79,11 @@ impl Cluster {
         self.dir.path().join(format!("store{place}"))
     }
 
+    /// Returns the data directory of the scheduler.
+    pub fn scheduler_path(&self) -> PathBuf {
+        self.dir.path().join("scheduler")
+    }
+
     /// Starts the scheduler at the address that it had before, with `replicas` replicas per region. Retries
     /// while its directory or its address is still in use.
     pub async fn start_scheduler(&mut self, replicas: usize) {
@@ -108,7 +113,7 @@ impl Cluster {
 
     /// Returns a new client of the cluster.
     pub async fn client(&self) -> Client {
-        Client::connect(&self.scheduler_addr(), Options::default()).await.unwrap()
+        Client::connect(&self.scheduler_addr(), client_options()).await.unwrap()
     }
 
     /// Returns a connection to the store at index `place`, and the request context of its only region.

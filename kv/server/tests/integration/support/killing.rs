@@ -21,14 +21,13 @@ use tokio::task::JoinHandle;
 use tools::local::LocalCluster;
 use tools::regions::Regions;
 
+use super::wait::TIMEOUT;
 use super::{Draws, scheduler_options};
 
 /// The number of stores. Each region has replicas on three of them.
 const STORES: usize = 5;
 /// The maximum number of regions. It is small, so that each region is split and moved more than once.
 const REGIONS_MAX: usize = 40;
-/// The time within which clients must make progress. After it, the test fails because the cluster hangs.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The default time for a restarted store to serve, in milliseconds. It is generous, for loaded machines.
 const RESTART_MS: u64 = 30_000;
 
@@ -154,11 +153,7 @@ async fn client(scheduler: &str) -> Client {
 pub async fn wait_for(shared: &Shared, progress: u64) {
     let (goal, began) = (shared.answered.load(Ordering::SeqCst) + progress, Instant::now());
     while shared.answered.load(Ordering::SeqCst) < goal {
-        assert!(
-            began.elapsed() < PROGRESS_TIMEOUT,
-            "no progress in round {}",
-            shared.round.load(Ordering::SeqCst)
-        );
+        assert!(began.elapsed() < TIMEOUT, "no progress in round {}", shared.round.load(Ordering::SeqCst));
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

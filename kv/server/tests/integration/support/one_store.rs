@@ -22,12 +22,6 @@ pub async fn read(client: &mut Client, key: &str) -> Option<Vec<u8>> {
     Transaction::begin(client).await.unwrap().get(key.as_bytes()).await.unwrap().map(Vec::from)
 }
 
-/// Waits until the GC safe point has passed the current time.
-pub async fn until_the_safe_point_advances(client: &mut Client) {
-    let now = client.pd().timestamp().await.unwrap();
-    until("the safe point advances", async || client.pd().gc_safe_point().await.unwrap() > now).await;
-}
-
 impl Cluster {
     /// Waits until the region that holds `key` serves reads. Returns a gRPC connection to the store, and the
     /// request context for that region.
@@ -54,14 +48,33 @@ impl Cluster {
     }
 
     /// Simulates an upgrade from an older release, and returns a new client.
-    ///
-    /// Older releases did not record whether a cluster holds raw or transactional keys. So this function
-    /// resets that setting to "undecided", and restarts the store. The restarted store keeps old versions for
-    /// only 2 seconds, so that tests can observe garbage collection.
     pub async fn upgrade(&mut self) -> Client {
+        self.stop_as_older_release().await;
+        self.start_store(0).await;
+        self.client().await
+    }
+
+    /// Stops the store, and resets the key format to "undecided". Older releases did not record whether a
+    /// cluster holds raw or transactional keys.
+    pub async fn stop_as_older_release(&mut self) {
         self.stop_store(0).await;
         self.set_key_format(KeyFormat::Undecided).await;
-        self.start_store_with(0, |config| config.server.version_life_ms = 2_000).await;
+    }
+
+    /// Runs the stopped store with a short version life, until the GC safe point has passed the current time
+    /// and `is_collected` holds. Then restarts it with the default life, so that no transaction of the test
+    /// has to finish in a short time. Returns a new client.
+    pub async fn collect_garbage(
+        &mut self,
+        mut is_collected: impl AsyncFnMut(&mut Client) -> bool,
+    ) -> Client {
+        self.start_store_with(0, |config| config.server.version_life_ms = 200).await;
+        let mut client = self.client().await;
+        let now = client.pd().timestamp().await.unwrap();
+        until("the safe point advances", async || client.pd().gc_safe_point().await.unwrap() > now).await;
+        until("the garbage is collected", async || is_collected(&mut client).await).await;
+        self.stop_store(0).await;
+        self.start_store(0).await;
         self.client().await
     }
 }

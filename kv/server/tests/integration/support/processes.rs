@@ -11,7 +11,7 @@ use tokio::task::block_in_place;
 use tools::local::LocalCluster;
 
 use super::killing::start_scheduler;
-use super::wait::TIMEOUT;
+use super::wait::{TIMEOUT, client_options, ctl_timeout};
 
 /// A cluster with one region. Stores are named by their ids, from 1.
 pub struct Processes {
@@ -36,7 +36,7 @@ impl Processes {
         let config = write_config(dir.path(), raftstore);
         let flags = ["--config", config.to_str().unwrap()];
         let cluster = super::start_stores(scheduler.addr, dir.path(), 3, &flags);
-        let mut client = client::Client::connect(&cluster.scheduler, Default::default()).await.unwrap();
+        let mut client = client::Client::connect(&cluster.scheduler, client_options()).await.unwrap();
         let mut processes =
             Processes { cluster, pd: client.pd().clone(), region_id: 0, _scheduler: scheduler, dir };
         processes.ctl("put key right").unwrap();
@@ -48,7 +48,9 @@ impl Processes {
     pub fn ctl(&self, args: &str) -> Result<String, String> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"));
         command.current_dir(self.dir.path());
-        command.args(["--scheduler", &self.cluster.scheduler, "--timeout", "60"]).args(args.split(' '));
+        command
+            .args(["--scheduler", &self.cluster.scheduler, "--timeout", &ctl_timeout()])
+            .args(args.split(' '));
         let output = block_in_place(|| command.output()).unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }

@@ -1,5 +1,6 @@
 //! A TCP proxy between a store and its clients, which can slow down, silence or close their connections.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,6 +25,8 @@ pub struct Proxy {
     connections: Mutex<JoinSet<std::io::Result<()>>>,
     /// The number of connections, from the first on, that forward nothing.
     silent: AtomicUsize,
+    /// The indexes of the connections that have not ended.
+    open: Mutex<BTreeSet<usize>>,
 }
 
 impl Proxy {
@@ -42,7 +45,13 @@ impl Proxy {
             while let Ok((socket, _)) = listener.accept().await {
                 let mut connections = accepting.connections.lock().unwrap();
                 let index = connections.len();
-                connections.spawn(accepting.clone().serve(socket, index));
+                accepting.open.lock().unwrap().insert(index);
+                let proxy = accepting.clone();
+                connections.spawn(async move {
+                    let ended = proxy.serve(socket, index).await;
+                    proxy.open.lock().unwrap().remove(&index);
+                    ended
+                });
             }
         });
         proxy
@@ -64,18 +73,32 @@ impl Proxy {
         self.silent.store(self.accepted(), Ordering::SeqCst);
     }
 
+    /// Returns whether the clients have closed all connections that were silenced.
+    pub fn are_silent_connections_closed(&self) -> bool {
+        !self.open.lock().unwrap().iter().any(|index| self.is_silent(*index))
+    }
+
+    fn is_silent(&self, index: usize) -> bool {
+        index < self.silent.load(Ordering::SeqCst)
+    }
+
     /// Closes all connections, and forgets them.
     pub async fn close(&self) {
         let mut connections = std::mem::take(&mut *self.connections.lock().unwrap());
         connections.shutdown().await;
     }
 
-    async fn serve(self: Arc<Proxy>, mut client: TcpStream, index: usize) -> std::io::Result<()> {
+    async fn serve(&self, mut client: TcpStream, index: usize) -> std::io::Result<()> {
         let mut store = TcpStream::connect(&self.store_addr).await?;
         let ((from_client, to_client), (from_store, to_store)) = (client.split(), store.split());
+        let responses = async {
+            let ended = self.forward(from_store, to_client, index).await;
+            // A silent connection also hides that the store has closed it.
+            if self.is_silent(index) { std::future::pending().await } else { ended }
+        };
         tokio::select! {
             ended = self.forward(from_client, to_store, index) => ended,
-            ended = self.forward(from_store, to_client, index) => ended,
+            ended = responses => ended,
         }
     }
 
@@ -88,8 +111,8 @@ impl Proxy {
         // A slow link delivers its bytes steadily. Long pauses between large chunks would look like a dead one.
         let mut buffer = vec![0; if self.bytes_per_second.is_some() { 16 << 10 } else { 64 << 10 }];
         while let length @ 1.. = from.read(&mut buffer).await? {
-            if index < self.silent.load(Ordering::SeqCst) {
-                return std::future::pending().await;
+            if self.is_silent(index) {
+                continue;
             }
             if let Some(rate) = self.bytes_per_second {
                 tokio::time::sleep(Duration::from_secs(length as u64) / rate).await;

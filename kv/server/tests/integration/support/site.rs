@@ -11,13 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use launcher::{Process, Signal, free_addresses, retry};
+use launcher::{Process, Signal, TIMEOUT, free_addresses, retry};
 use rustix::process::{Pid, WaitOptions, kill_process_group, waitpid};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(120);
 /// The ports that appear in the commands of the operating guide. The tests replace each with a free port.
 const PORTS: [u16; 14] =
     [2379, 2479, 20161, 20162, 20163, 20164, 20165, 20166, 20181, 20182, 20183, 20184, 20185, 20186];
@@ -57,7 +55,7 @@ fn programs() -> PathBuf {
 
 /// Calls `attempt` until it succeeds.
 pub fn until<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
-    let result = retry(PATIENCE, Duration::from_millis(100), attempt);
+    let result = retry(TIMEOUT, Duration::from_millis(100), attempt);
     result.unwrap_or_else(|why| panic!("timed out waiting until {what}: {why}"))
 }
 

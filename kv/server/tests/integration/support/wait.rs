@@ -2,11 +2,20 @@
 
 use std::time::Duration;
 
+use client::Options;
 use client::pd::Pd;
+pub use launcher::TIMEOUT;
 use proto::metapb::Peer;
 
-/// A generous timeout that only a hanging test reaches.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+/// Returns the options of a client whose operations wait for [`TIMEOUT`].
+pub fn client_options() -> Options {
+    Options { timeout: TIMEOUT, ..Options::default() }
+}
+
+/// Returns [`TIMEOUT`] as a value for `tinykv-ctl --timeout`.
+pub fn ctl_timeout() -> String {
+    TIMEOUT.as_secs().to_string()
+}
 
 /// Calls `probe` until it returns a value. `what` names the awaited condition in the timeout's message.
 pub async fn poll<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {

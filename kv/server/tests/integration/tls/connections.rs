@@ -14,13 +14,12 @@ use tokio_stream::StreamExt;
 
 use crate::support::certificates::{PLAIN, connect, flags, one_store, security, site_with_tls};
 use crate::support::site::until;
+use crate::support::wait::TIMEOUT;
 
 /// The ports of the scheduler, of the store, and of the store's status page.
 const PORTS: [u16; 3] = [2379, 20161, 20181];
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEALTH_CHECK: &[u8] = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
-/// A generous timeout that only a hanging test reaches.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Sends `request`, and returns the start of the response.
 fn exchange(stream: &mut (impl Read + Write), request: &[u8]) -> io::Result<String> {
