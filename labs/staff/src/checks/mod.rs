@@ -6,6 +6,7 @@
 
 mod inputs;
 pub mod passed;
+mod position;
 pub mod runner;
 pub mod steps;
 mod tally;
@@ -16,7 +17,7 @@ use anyhow::{Result, ensure};
 
 use crate::shard::Shard;
 use passed::Passed;
-use runner::{Outcome, Runner, Step};
+use runner::{Outcome, Runner, Step, TimeLimits};
 
 /// Options of `make test-full`.
 #[derive(clap::Args)]
@@ -47,7 +48,7 @@ pub fn test(root: &Path) -> Result<u8> {
     )?;
     println!(
         "`make ci` adds the tests of the servers, clients and course tools, all seeds of the\n\
-         simulations, the lints, the book and the manual's commands. See docs/src/testing.md."
+         simulations, the lints and the book. See docs/src/testing.md."
     );
     Ok(status)
 }
@@ -96,7 +97,8 @@ pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
         }
         return Ok(0);
     }
-    let runner = Runner::new(root, "test-full")?;
+    let mut runner = Runner::new(root, "test-full")?;
+    runner.limits = TimeLimits::of_hours(if options.exhaustive { 48 } else { 5 });
     let outcomes = run_pending_steps(&runner, &passed, &chosen)?;
     Ok(runner.summarize(&outcomes))
 }

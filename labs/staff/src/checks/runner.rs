@@ -1,24 +1,49 @@
 //! Runs the steps of `make test`, `make ci` and `make test-full`, which are named shell commands. Keeps their
 //! output in log files, and reports their progress and results.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use progress::Progress;
 
+use super::position::Position;
 use super::tally::Tally;
 
-/// The interval at which the progress display reads the latest line of a running step.
+/// The interval at which the progress display reads the log of a running step.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of lines at the end of a failed step's log that the summary repeats.
 const LINES_SHOWN: usize = 60;
 /// The number of lines that the summary repeats of each panic message in a failed step's log.
 const PANIC_LINES_SHOWN: usize = 8;
-/// A script that runs the command `$1`, and writes its CPU time to the file `$2`.
-const TIMED: &str = r#"sh -c "$1"; status=$?; times >"$2"; exit $status"#;
+/// A script that runs the command `$1`, and writes its CPU time to the file `$2`. It ends its process group when
+/// its standard input is closed, so no step outlives the runner, even after Ctrl-C.
+const SUPERVISED: &str = r#"exec 3<&0 </dev/null
+{ trap '' TERM HUP TTIN TTOU; cat <&3; kill -TERM 0; kill -CONT 0; sleep 5; kill -KILL 0; } >/dev/null 2>&1 &
+sh -c "$1" 3<&-; status=$?; times >"$2"; exit $status"#;
+
+/// The times after which a step counts as hanging, and is stopped.
+#[derive(Clone, Copy)]
+pub(super) struct TimeLimits {
+    pub step: Duration,
+    /// The limit for one test, from the moment at which the log names it as running.
+    pub test: Duration,
+}
+
+impl TimeLimits {
+    /// The limits of `make test` and `make ci`: several times what two slow cores need.
+    const DEFAULT: TimeLimits = TimeLimits { step: Duration::from_mins(45), test: Duration::from_mins(10) };
+
+    /// Returns limits under which one test may take as long as its step.
+    pub fn of_hours(hours: u64) -> TimeLimits {
+        TimeLimits { step: Duration::from_hours(hours), test: Duration::from_hours(hours) }
+    }
+}
 
 /// A named shell command. It passes if it exits with status 0, unless its filter selects no test.
 #[derive(Clone, Debug)]
@@ -51,52 +76,89 @@ pub struct Runner {
     root: PathBuf,
     target: &'static str,
     started_at: Instant,
+    pub(super) limits: TimeLimits,
 }
 
 impl Runner {
     /// Creates a runner for the steps of a make target, such as `test-full`. The steps' logs go to a folder
     /// of that name, such as `target/test-full/`, below `root`.
     pub fn new(root: &Path, target: &'static str) -> Result<Runner> {
-        let runner = Runner { root: root.into(), target, started_at: Instant::now() };
+        let runner =
+            Runner { root: root.into(), target, started_at: Instant::now(), limits: TimeLimits::DEFAULT };
         let logs = root.join("target").join(target);
         fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
         println!("Running `make {target}`. Each test step writes its log to the folder target/{target}/");
         Ok(runner)
     }
 
-    /// Runs a step to its end. Returns an error only if the step cannot be started.
+    /// Runs a step to its end, or to a time limit. Returns an error only if the step cannot be started.
     pub fn run(&self, step: &Step) -> Result<Outcome> {
         let path = self.root.join(self.log_path(step));
-        let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
+        let mut log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
         let mut shell = Command::new("sh");
         let times = self.log_path(step).with_extension("times");
-        shell.args(["-c", TIMED, "sh", &step.command]).arg(&times).current_dir(&self.root);
-        shell.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        shell.args(["-c", SUPERVISED, "sh", &step.command]).arg(&times).current_dir(&self.root);
+        shell.process_group(0).stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log.try_clone()?);
         let mut child =
             shell.spawn().with_context(|| format!("cannot start `sh` to run the test step {}", step.name))?;
         println!("  … {}: {}", step.name, step.command);
-        let (began, mut next_report) = (Instant::now(), PROGRESS_INTERVAL);
-        let progress = Progress::new(&format!("    {}", step.name), 0);
-        let status = loop {
-            if let Some(status) = child.try_wait()? {
-                break status;
-            }
-            if began.elapsed() >= next_report {
-                next_report += PROGRESS_INTERVAL;
-                progress.detail(self.last_lines(step, 1).trim().chars().take(70).collect::<String>());
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        };
-        progress.finish();
-        let is_empty = self.tally(step).is_empty_selection();
+        let began = Instant::now();
+        let hang = self.watch(step, &mut child)?;
+        // This closes the script's standard input.
+        let status = child.wait()?;
+        if let Some(hang) = &hang {
+            println!("    {hang}");
+            writeln!(log, "\n{hang}")?;
+        }
+        let is_empty = hang.is_none() && self.tally(step).is_empty_selection();
         if is_empty {
             println!("    The step {} ran no test: correct its filter.", step.name);
         }
         let passed = status.success() && !is_empty;
         let mark = if passed { '✔' } else { '✘' };
-        let cpu = cpu_seconds(&fs::read_to_string(self.root.join(times)).unwrap_or_default());
-        println!("  {mark} {}, {}, {cpu:.0} s of CPU time", step.name, format_duration(began.elapsed()));
+        // A step that was stopped has not written its times.
+        let times = fs::read_to_string(self.root.join(times)).ok().filter(|_| hang.is_none());
+        let cpu =
+            times.map(|times| format!(", {:.0} s of CPU time", cpu_seconds(&times))).unwrap_or_default();
+        println!("  {mark} {}, {}{cpu}", step.name, format_duration(began.elapsed()));
         Ok(Outcome { step: step.clone(), passed })
+    }
+
+    /// Shows the progress of `step` until its process `child` exits. Returns earlier, with a description of
+    /// the hang, if the step reaches a time limit.
+    fn watch(&self, step: &Step, child: &mut Child) -> Result<Option<String>> {
+        let progress = Progress::new(&format!("    {}", step.name), 0);
+        let (began, mut next_report) = (Instant::now(), PROGRESS_INTERVAL);
+        let mut running_since = BTreeMap::new();
+        while child.try_wait()?.is_none() {
+            std::thread::sleep(Duration::from_millis(50));
+            if began.elapsed() < next_report {
+                continue;
+            }
+            next_report += PROGRESS_INTERVAL;
+            let position = Position::of(&self.read_log(step));
+            progress.detail(position.to_string());
+            let running = position.running_tests();
+            running_since.retain(|test, _| running.contains(test));
+            for test in &running {
+                if running_since.entry(test.clone()).or_insert_with(Instant::now).elapsed()
+                    >= self.limits.test
+                {
+                    let limit = format_duration(self.limits.test);
+                    return Ok(Some(format!(
+                        "The test {test} hangs: it was stopped after more than {limit}."
+                    )));
+                }
+            }
+            if began.elapsed() >= self.limits.step {
+                let limit = format_duration(self.limits.step);
+                return Ok(Some(format!(
+                    "The step {} was stopped at its limit of {limit}. {position}",
+                    step.name
+                )));
+            }
+        }
+        Ok(None)
     }
 
     /// Prints the summary of `make test` or `make test-full`: the end of each failed command's log and the
@@ -147,10 +209,10 @@ impl Runner {
             .into_owned()
     }
 
-    /// Returns the last `count` non-empty lines that the shell command of `step` wrote to its log file.
+    /// Returns the last `count` lines of the log of `step`, without empty lines and those of passed tests.
     fn last_lines(&self, step: &Step, count: usize) -> String {
         let text = self.read_log(step);
-        let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
+        let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty() && !line.ends_with(" ... ok")).collect();
         lines[lines.len().saturating_sub(count)..].join("\n")
     }
 }

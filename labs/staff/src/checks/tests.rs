@@ -2,6 +2,7 @@
 //! use trivial commands in a temporary folder in place of the real checks.
 
 use std::fs;
+use std::time::Duration;
 
 use super::*;
 
@@ -72,6 +73,49 @@ fn the_panic_of_a_failed_test_is_found_among_later_output() {
 }
 
 #[test]
+fn a_hanging_step_is_stopped_with_its_processes_and_names_its_test() {
+    let root = tree();
+    let (mut runner, long) = (Runner::new(root.path(), "test").unwrap(), Duration::from_hours(1));
+    let hangs = "(trap '' TERM; exec 4>fifo; echo 'test a::b has been running for over 60 seconds'; sleep 3600) & wait";
+    let log_of = |runner: &Runner, command: &str| {
+        assert!(!runner.run(&Step::new("hangs", command)).unwrap().passed);
+        fs::read_to_string(root.path().join("target/test/hangs.log")).unwrap()
+    };
+    assert!(runner.run(&Step::new("prepare", "mkfifo fifo")).unwrap().passed);
+    let fifo = root.path().join("fifo");
+    // The read ends when the step's last process has exited.
+    let reader = std::thread::spawn(move || fs::read(fifo).unwrap());
+    runner.limits = TimeLimits { step: long, test: Duration::ZERO };
+    assert!(log_of(&runner, hangs).contains("The test a::b hangs"));
+    reader.join().unwrap();
+    runner.limits = TimeLimits { step: Duration::ZERO, test: long };
+    assert!(log_of(&runner, "sleep 3600").contains("The step hangs was stopped"));
+}
+
+#[test]
+fn the_progress_of_a_step_counts_its_tests_and_names_the_slow_ones() {
+    let program =
+        "     Running unittests src/lib.rs (target/debug/deps/kv-0123)\n\nrunning 3 tests\ntest a ... ok\n";
+    let slow = format!("{program}test b has been running for over 60 seconds\n");
+    for (log, expected) in [
+        ("building 70/111: serde, syn, 25 s\n", "building 70/111"),
+        (program, "kv: 1 of 3 tests"),
+        (&slow, "kv: 1 of 3 tests, running b"),
+        (&format!("{slow}test b - should panic ... FAILED\n"), "kv: 2 of 3 tests"),
+        (&format!("{program}test b ... "), "kv: 1 of 3 tests, running b"),
+        (&format!("{program}test b ... some output\nok\n"), "kv: 2 of 3 tests"),
+        (
+            "project2b: the store   14 tests, 9 points\n  ✔ chaos  2 runs\n c36a53c0\n",
+            "project2b: 1 of 14 tests",
+        ),
+        ("  ✔ from 2aa\n  ✘ from 2ab\n", "2 checks done"),
+        ("c36a53c0633f6084\n", ""),
+    ] {
+        assert_eq!(position::Position::of(log).to_string(), expected);
+    }
+}
+
+#[test]
 fn the_cpu_time_is_that_of_the_shell_and_its_children() {
     assert_eq!(super::runner::cpu_seconds("0m0.25s 0m0,250s\n2m1.000000s 0m3.5s\n"), 125.0);
 }
@@ -108,7 +152,7 @@ fn an_exhaustive_run_has_each_step_once_and_lacks_only_samples() {
 /// The steps select the core's test programs by name, so they would miss a new one.
 #[test]
 fn a_step_runs_each_test_program_of_the_core() {
-    let steps = [steps::workspace_tests(), steps::ci_workspace_checks()].concat();
+    let steps = [steps::workspace_tests(), steps::ci_workspace_checks(), steps::ci_course_checks()].concat();
     for package in ["raft", "kv", "kv/percolator", "scheduler"] {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(package).join("tests");
         for path in fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()) {
