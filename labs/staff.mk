@@ -106,10 +106,10 @@ publish:
 	@$(GRADER) publish $(COURSE_FLAG) $(FLAGS) $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
 
 # With these packages and a test, the crates have the same features as in `make ci`, and are not built again.
-TESTED := --workspace $(addprefix --exclude ,book tinykv-raft tinykv-kv tinykv-percolator tinykv-scheduler)
+TESTED := --workspace $(addprefix --exclude ,tinykv-raft tinykv-kv tinykv-percolator tinykv-scheduler)
 BUILT := "$${CARGO_TARGET_DIR:-target}"/debug
 GRADINGS := $(RUN_CARGO) test --no-run $(TESTED) --test grading
-GRADING := cargo test -q $(TESTED) --test grading -- --nocapture
+GRADING := cargo test $(TESTED) --test grading -- --nocapture
 
 # Each end-to-end test of the grader, at its smallest size. FLAGS=name selects tests. The next four targets run one of
 # them in full.
@@ -168,7 +168,7 @@ check-part:
 
 check-options:
 	$(RUN_CARGO) test --no-run $(TESTED) --test integration
-	UPDATE_GOLDEN=1 cargo test -q $(TESTED) --test integration configuration::
+	UPDATE_GOLDEN=1 cargo test $(TESTED) --test integration configuration::
 
 # Checks that each planted bug fails its part. `bugs` also reports which tests catch it.
 bugs-caught:
@@ -259,7 +259,8 @@ limits:
 # Crosses faults with features on real processes, and prints the table. ONLY=hung,frozen/backup chooses cells.
 faults:
 	$(RUN_CARGO) test --no-run $(TESTED) --test integration
-	CELLS="$${ONLY:-all}" cargo test -q $(TESTED) --test integration -- --nocapture faults:: --skip client_faults::
+	CELLS="$${ONLY:-all}" cargo test $(TESTED) --test integration -- --nocapture faults:: --skip client_faults::
+	$(if $(ONLY),,TIMED=1 cargo test $(TESTED) --test integration client_faults::)
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
@@ -269,7 +270,7 @@ proof:
 
 kill9:
 	$(RUN_CARGO) test --no-run $(TESTED) --test kill9
-	KILLS="$${KILLS:-100}" CHANGES=20 RESTART_MS=3000 REPAIR_MS=60000 cargo test -q $(TESTED) --test kill9 -- --nocapture $(if $(GONE),never_comes_back,$(if $(TXN),money,acknowledged))
+	KILLS="$${KILLS:-100}" CHANGES=20 RESTART_MS=3000 REPAIR_MS=60000 cargo test $(TESTED) --test kill9 -- --nocapture $(if $(GONE),never_comes_back,$(if $(TXN),money,acknowledged))
 
 failover:
 	$(RUN_CARGO) test --no-run -p tinyscheduler-server --test failover

@@ -1,7 +1,7 @@
 //! The *desk* is a temporary folder with the instructor's copy of the course, and the student trees made from it.
 //! They share the build folder of the course under test, so that the libraries are compiled once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,8 @@ const NOT_SEARCHED: [&str; 3] = [".git", "labs/grader", "tests/releases"];
 /// The time after which a command counts as hanging.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 const LINES_SHOWN: usize = 25;
+/// The problem of a command whose program the test may not start.
+pub const NOT_RUNNABLE: &str = "the test does not start this program: add `<!-- not run: REASON -->`";
 
 pub struct Desk<'a> {
     folder: PathBuf,
@@ -59,10 +61,7 @@ impl<'a> Desk<'a> {
 
     /// Runs `command` in `tree`, and fails unless it does what `rule` says.
     pub fn check(&self, tree: &str, command: &Command, rule: &Rule) -> Result<()> {
-        ensure!(
-            command.is_runnable(),
-            "the test does not start this program: add `<!-- not run: REASON -->`"
-        );
+        ensure!(command.is_runnable(), NOT_RUNNABLE);
         for needed in &rule.needs {
             self.tree(needed)?;
         }
@@ -75,6 +74,13 @@ impl<'a> Desk<'a> {
         compare(status, &output, rule)?;
         self.expect_success(&folder, &rule.after)
             .with_context(|| format!("afterwards, `{}` fails", rule.after))
+    }
+
+    /// Returns the targets that make knows in `tree`.
+    pub fn make_targets(&self, tree: &str) -> Result<BTreeSet<String>> {
+        let (_, database) = self.run(&self.tree(tree)?, "make -pq help", &Rule::default())?;
+        let lists = database.lines().filter_map(|line| line.strip_prefix(".PHONY: "));
+        Ok(lists.flat_map(str::split_whitespace).map(str::to_owned).collect())
     }
 
     /// Returns all files and folders below the folders `names` of the desk.
@@ -133,6 +139,7 @@ impl<'a> Desk<'a> {
         let mut shell = std::process::Command::new("bash");
         shell.env_clear().envs(std::env::vars().filter(|(name, _)| is_kept(name)));
         shell.env("GIT_CONFIG_GLOBAL", "/dev/null").env("CARGO_TARGET_DIR", &self.target);
+        shell.env("BUILT", self.target.join("debug"));
         shell.envs(["CARGO_INSTALL_ROOT", "XDG_DATA_HOME"].map(|name| (name, self.folder.join(".local"))));
         shell
     }

@@ -22,10 +22,10 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 use staff::shard::Shard;
 
-use desk::Desk;
+use desk::{Desk, NOT_RUNNABLE};
 use machine::Machine;
 use manual::{Manual, Reading};
-use page::Page;
+use page::{Command, Page};
 
 /// The page whose commands write the files and the result that the grading platforms need.
 const GRADING_PAGE: &str = "docs/src/grading.md";
@@ -36,6 +36,9 @@ struct Options {
     /// Leave out the slow commands and the grading platforms.
     #[arg(long)]
     quick: bool,
+    /// Run no command. Check only that each could be started, and that the files that the pages name exist.
+    #[arg(long)]
+    dry_run: bool,
     /// Check only the commands and file names that contain one of these texts, or whose page's name does.
     #[arg(long, value_name = "TEXTS", value_delimiter = ',')]
     only: Vec<String>,
@@ -45,6 +48,10 @@ struct Options {
 }
 
 impl Options {
+    fn runs_slow_commands(&self) -> bool {
+        !self.quick && !self.dry_run
+    }
+
     fn selects(&self, page: &str, text: &str) -> bool {
         self.only.is_empty() || self.only.iter().any(|only| page.contains(only) || text.contains(only))
     }
@@ -55,7 +62,7 @@ struct Check<'a> {
     options: &'a Options,
     manual: &'a Manual,
     desk: Desk<'a>,
-    /// The commands that have run, each with its tree. A command that several pages give runs once.
+    /// The commands that were checked, each with its tree. A command that several pages give runs once.
     done: BTreeSet<(String, String)>,
     problems: Vec<String>,
 }
@@ -63,7 +70,8 @@ struct Check<'a> {
 fn main() -> Result<()> {
     let (options, manual, place) = (Options::parse(), Manual::load()?, tempfile::tempdir()?);
     let instructor = Machine::new(place.path().join("instructor"))?;
-    let desk = Desk::new(&std::env::current_dir()?, instructor.disk.join("desk"), &manual.trees)?;
+    let trees = if options.dry_run { &manual.dry_run_trees } else { &manual.trees };
+    let desk = Desk::new(&std::env::current_dir()?, instructor.disk.join("desk"), trees)?;
     let mut check =
         Check { options: &options, manual: &manual, desk, done: BTreeSet::new(), problems: Vec::new() };
     let mut has_graded = false;
@@ -71,12 +79,16 @@ fn main() -> Result<()> {
         let tree = check.desk.tree(&reading.tree)?;
         for name in reading.pages_in(&tree)? {
             let page = Page::parse(&labs::read_text(tree.join(&name))?, reading.variables_of.as_deref());
-            check.run_commands(reading, &name, &page);
+            if options.dry_run {
+                check.review_commands(reading, &name, &page)?;
+            } else {
+                check.run_commands(reading, &name, &page);
+            }
             check.find_files(reading, &name, &page)?;
-            has_graded |= name == GRADING_PAGE && !options.quick && options.selects(&name, "");
+            has_graded |= name == GRADING_PAGE && options.runs_slow_commands() && options.selects(&name, "");
         }
     }
-    println!("{} commands have run", check.done.len());
+    println!("{} commands were checked", check.done.len());
     ensure!(!check.done.is_empty(), "ONLY and SHARD select no command");
     ensure!(check.problems.is_empty(), "the manual is wrong in these places:\n{}", check.problems.join("\n"));
     if !has_graded {
@@ -108,11 +120,28 @@ impl Check<'_> {
         }
     }
 
+    /// Checks that the test could start each command that the page does not excuse, and that make has its target.
+    fn review_commands(&mut self, reading: &Reading, name: &str, page: &Page) -> Result<()> {
+        let targets = self.desk.make_targets(&reading.tree)?;
+        let is_selected = |command: &&Command| self.options.selects(name, &command.text);
+        for command in page.commands.iter().filter(|command| command.not_run.is_none()).filter(is_selected) {
+            let text = &command.text;
+            self.done.insert((reading.tree.clone(), text.clone()));
+            if !command.is_runnable() {
+                self.problems.push(format!("{name}: `{text}`: {NOT_RUNNABLE}"));
+            } else if let Some(target) = command.make_target().filter(|target| !targets.contains(*target)) {
+                self.problems.push(format!("{name}: `{text}`: make has no target `{target}`"));
+            }
+        }
+        Ok(())
+    }
+
     fn find_files(&mut self, reading: &Reading, name: &str, page: &Page) -> Result<()> {
         let paths = self.desk.paths([&reading.tree].into_iter().chain(&reading.also_in))?;
         for file in page.files.iter().filter(|file| self.options.selects(name, file)) {
-            let is_excused =
-                reading.absent.contains(file) || self.options.quick && reading.slow_files.contains(file);
+            let is_excused = reading.absent.contains(file)
+                || !self.options.runs_slow_commands() && reading.slow_files.contains(file)
+                || self.options.dry_run && reading.quick_files.contains(file);
             if !is_excused && !paths.iter().any(|path| path.ends_with(file.trim_start_matches("../"))) {
                 self.problems.push(format!("{name}: there is no file `{file}`"));
             }

@@ -11,6 +11,8 @@ use serde::Deserialize;
 pub struct Manual {
     /// The script that creates each tree, by the tree's name. It runs in the instructor's tree.
     pub trees: BTreeMap<String, String>,
+    /// The same for a dry run, which builds nothing. `$BUILT` is the folder of the programs that are built.
+    pub dry_run_trees: BTreeMap<String, String>,
     #[serde(rename = "reading")]
     pub readings: Vec<Reading>,
     #[serde(rename = "rule")]
@@ -31,6 +33,8 @@ pub struct Reading {
     pub also_in: Vec<String>,
     /// The files that only slow commands write.
     pub slow_files: Vec<String>,
+    /// The files that the other commands write.
+    pub quick_files: Vec<String>,
     /// The names that look like files, but that no command of the manual creates.
     pub absent: Vec<String>,
 }
@@ -47,7 +51,7 @@ pub struct Rule {
     pub tree: Option<String>,
     /// Other trees that the command or its scripts read.
     pub needs: Vec<String>,
-    /// Whether only `make test-full` runs the command.
+    /// Whether `QUICK=1` leaves the command out.
     pub slow: bool,
     /// A script that does what the page assumes to have happened. The command runs in the same shell.
     pub before: String,

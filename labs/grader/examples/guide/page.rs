@@ -28,6 +28,12 @@ impl Command {
     pub fn is_runnable(&self) -> bool {
         RUNNABLE.contains(&program(&self.text))
     }
+
+    /// Returns the first target, if this is a command of make that names one.
+    pub fn make_target(&self) -> Option<&str> {
+        let mut words = self.text.split(' ').filter(|word| !word.contains('=') && !word.starts_with('-'));
+        words.next().filter(|program| *program == "make").and(words.next())
+    }
 }
 
 /// The commands and file names of a page, in its order.

@@ -19,24 +19,26 @@ const BUILT: &str = "\"${CARGO_TARGET_DIR:-target}\"/debug";
 const BUILT_QUICKLY: &str = "\"${CARGO_TARGET_DIR:-target}\"/quick";
 
 /// Cargo's options for the tests of the core packages. Optimising these tests would take longer than running them.
-const CORE: &str = "--profile quick -p tinykv-raft -p tinykv-kv -p tinykv-scheduler -p tinykv-percolator";
-/// Cargo's options that exclude those packages, except the scheduler, and the book's builder.
-const OTHERS: &str =
-    "--workspace --exclude book --exclude tinykv-raft --exclude tinykv-kv --exclude tinykv-percolator";
+/// With `harness` and `testkit`, the libraries have the same features as in the suites, and are built only once.
+const CORE: &str = "--profile quick -p tinykv-raft -p tinykv-kv -p tinykv-scheduler -p tinykv-percolator \
+                    -p harness --features tinykv-kv/testkit";
+/// Cargo's options that exclude the core packages, except the scheduler.
+const OTHERS: &str = "--workspace --exclude tinykv-raft --exclude tinykv-kv --exclude tinykv-percolator";
 
 /// Returns the first steps of `make test`. They run in order, and the first failure ends the run.
 pub fn builds() -> Vec<Step> {
-    let suites = "-p raft-tests -p cluster-tests -p client-tests";
+    // Cargo enables the features of dev-dependencies only if it also builds a test.
+    let suites = "-p raft-tests -p cluster-tests -p client-tests --bins --test placement";
     vec![
         Step::new("build", format!("sh labs/cargo test --no-run {CORE} --lib --test integration")),
-        Step::new("build-suites", format!("sh labs/cargo build --profile quick {suites} --bins")),
+        Step::new("build-suites", format!("sh labs/cargo build {CORE} {suites}")),
     ]
 }
 
 /// Returns the step of `make test` that runs the tests of the core packages.
 pub fn workspace_tests() -> Vec<Step> {
     let command =
-        format!("cargo test -q --no-fail-fast {CORE} --lib --test integration -- --skip sick_stores::");
+        format!("cargo test --no-fail-fast {CORE} --lib --test integration -- --skip sick_stores::");
     vec![Step::new("tests", command)]
 }
 
@@ -44,7 +46,6 @@ pub fn workspace_tests() -> Vec<Step> {
 pub fn course_checks() -> Vec<Step> {
     vec![
         at_low_priority("pages", &format!("{BUILT_QUICKLY}/lab-staff pages --check")),
-        // At a low priority, an unoptimised simulation could reach its limit on elapsed time on a busy machine.
         Step::new("course-sample", format!("{BUILT_QUICKLY}/lab-staff sample few-seeds {BUILT_QUICKLY}")),
     ]
 }
@@ -55,40 +56,41 @@ pub(super) fn ci_builds() -> Vec<Step> {
     vec![Step::new("build", format!("sh labs/cargo build --profile test {OTHERS} {targets}"))]
 }
 
-/// Returns the steps of `make ci` that run the remaining tests, or use the profile `test`.
+/// Returns the steps of `make ci` that run the optimised tests.
 pub(super) fn ci_workspace_checks() -> Vec<Step> {
-    let doc = "env RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps";
-    // This reuses the build of `make test`, which is incremental.
-    let test_core = format!("env -u CARGO_INCREMENTAL cargo test -q {CORE}");
     vec![
         Step::new("format", "cargo fmt --all --check"),
-        Step::new("slow-tests", format!("cargo test -q --no-fail-fast {OTHERS} --exclude tinykv-scheduler")),
-        at_low_priority("placement", &format!("cargo test -q {OTHERS} --test placement")),
+        Step::new("slow-tests", format!("cargo test --no-fail-fast {OTHERS} --exclude tinykv-scheduler")),
+        Step::new("placement", format!("cargo test {OTHERS} --test placement")),
+        Step::new("course", format!("{BUILT}/lab-staff sample course {BUILT}")),
+    ]
+}
+
+/// Returns the other steps of `make ci`.
+pub(super) fn ci_course_checks() -> Vec<Step> {
+    // This reuses the build of `make test`, which is incremental. `student-tree` replaces that build, so it is last.
+    let test_core = format!("env -u CARGO_INCREMENTAL cargo test {CORE}");
+    let clippy = "sh labs/cargo clippy --profile test --workspace --all-targets -- -D warnings";
+    // With an example, the libraries have the same features as for clippy, and are checked only once. `--bins` would
+    // also select the programs that have `doc = false`.
+    let doc = "env RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps --lib \
+               --example hostile --bin 'tiny*' --bin api-checks --bin book --bin limits";
+    vec![
         at_low_priority("sick-stores", &format!("{test_core} --test integration sick_stores::")),
         at_low_priority("doc-tests", &format!("{test_core} --doc")),
+        at_low_priority("book", &format!("{BUILT}/book --phone")),
+        at_low_priority("guide", &format!("{BUILT}/examples/guide --dry-run")),
         at_low_priority("manifests", &format!("{BUILT}/lab-staff check")),
-        at_low_priority(
-            "clippy",
-            "sh labs/cargo clippy --profile test --workspace --all-targets -- -D warnings",
-        ),
+        at_low_priority("clippy", clippy),
         at_low_priority("doc", doc),
-        at_low_priority("course", &format!("{BUILT}/lab-staff sample course {BUILT}")),
-    ]
-}
-
-/// Returns the other steps of `make ci`. They mostly use the profile `quick`, which cargo can build concurrently.
-pub(super) fn ci_course_checks() -> Vec<Step> {
-    vec![
-        at_low_priority("book-tests", "sh labs/cargo test --profile quick -p book"),
-        at_low_priority("book", "sh labs/run --profile=quick book book --phone"),
-        at_low_priority("guide", &format!("{BUILT}/examples/guide --quick")),
         at_low_priority("features", &format!("{BUILT}/lab-staff sample features")),
         // This tree has solved, obfuscated and open parts in the Raft and the cluster suite.
-        at_low_priority("student-tree", &format!("{BUILT}/lab-staff sample tree 3a --sealed")),
+        Step::new("student-tree", format!("{BUILT}/lab-staff sample tree 3a --sealed")),
     ]
 }
 
-/// Returns a step that does not make concurrent tests miss their deadlines.
+/// Returns a step that yields the CPU to the concurrent tests. A step that grades must not be one, because a graded
+/// test has a limit on its elapsed time.
 fn at_low_priority(name: &str, command: &str) -> Step {
     Step::new(name, format!("nice {command}"))
 }
