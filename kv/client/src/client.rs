@@ -48,7 +48,7 @@ pub struct Options {
     /// large commit, it starts again whenever one of them succeeds. The last attempt gets at least two
     /// seconds, even if it ends after the timeout. A dead connection is replaced after about half of it, but after
     /// one second at the earliest and seven at the latest. A link that needs a fifth of it for 16 KiB may be
-    /// taken for dead.
+    /// taken for dead. So is one whose round trip takes a third of it, or three seconds.
     pub timeout: Duration,
     /// The timeout for a single attempt. The default is an hour, so that a slow request can use all of
     /// `timeout`. An attempt also ends when its connection fails, or its region has a new leader.
@@ -163,9 +163,8 @@ impl Client {
 
     /// Connects to the stores that can be reached, so that the first requests need not wait for that.
     pub async fn connect_to_stores(&mut self) {
-        for store in self.pd.stores().await.unwrap_or_default() {
-            self.router.connect_early(store.id).await;
-        }
+        let stores = self.pd.stores().await.unwrap_or_default();
+        join_all(stores.iter().map(|store| self.router.connect_early(store.id))).await;
     }
 
     /// Returns the value of the raw key `key` in the column family `cf`, or `None` if it does not exist.

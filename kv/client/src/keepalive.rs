@@ -12,8 +12,9 @@ const TIME_MIN: Duration = Duration::from_millis(500);
 pub(crate) struct Keepalive {
     /// The time without traffic after which a ping is sent.
     interval: Duration,
-    /// The time without a response to that ping after which the connection is closed.
-    timeout: Duration,
+    /// The time without a response to that ping after which the connection is closed. This is the longest round
+    /// trip that a connection survives, so each step of connecting gets the same time.
+    pub timeout: Duration,
 }
 
 impl Keepalive {
@@ -30,6 +31,7 @@ impl Keepalive {
     }
 
     pub fn configure(self, endpoint: Endpoint) -> Endpoint {
+        let endpoint = endpoint.connect_timeout(self.timeout);
         endpoint.http2_keep_alive_interval(self.interval).keep_alive_timeout(self.timeout)
     }
 }

@@ -31,8 +31,9 @@ use self::plan::{Gap, Repair, Step, Survey};
 use crate::show::Printer;
 
 /// The timeout for connecting to a store. It also applies when the recovery verifies that a store is really
-/// down, after the administrator has declared it lost with `--lost`.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// down, after the administrator has declared it lost with `--lost`. It covers the longest round trip that the
+/// scheduler's client supports, and must not shrink with `--timeout`, or a slow store would count as down.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest wait for a store's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest wait for the surviving stores to start after a rebuild of the scheduler has ended.

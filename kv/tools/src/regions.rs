@@ -21,8 +21,6 @@ use tonic::transport::Channel;
 
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The timeout for connecting to a store.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An error from an administrator's operation on a region, such as a split or a leader transfer.
 #[derive(Debug, thiserror::Error)]
@@ -269,7 +267,7 @@ impl Regions {
         let store = self.pd.store(leader.store_id).await.map_err(|error| retry(error.to_string()))?;
         let endpoint = self.pd.security().endpoint(&store.address);
         let endpoint = endpoint.map_err(|error| Failure::Refused(error.to_string()))?;
-        let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(self.timeout);
+        let endpoint = endpoint.connect_timeout(self.timeout / 3).timeout(self.timeout);
         let channel = self.pd.security().connect(endpoint).await;
         let channel = channel.map_err(|error| retry(format!("store {}: {error}", store.id)))?;
         Ok((leader, channel))

@@ -30,8 +30,6 @@ use super::status::classify;
 use crate::cause::describe;
 use crate::keepalive::Keepalive;
 
-/// The timeout for connecting to a store.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum size of a response, in bytes.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of requests in one `BatchCommands` message.
@@ -68,14 +66,14 @@ impl Connection {
         keepalive: Keepalive,
     ) -> Result<Connection, Failure> {
         let endpoint = security.endpoint(address).map_err(|error| Failure::Rejected(error.to_string()))?;
-        let endpoint = keepalive.configure(endpoint).connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
+        let endpoint = keepalive.configure(endpoint).tcp_nodelay(true);
         let channel =
             security.connect(endpoint).await.map_err(|error| Failure::NoEffect(error.to_string()))?;
         let (commands, queue) = mpsc::unbounded_channel();
         let in_flight = InFlight::default();
         let request_stream = RequestStream { queue, taken: Vec::new(), in_flight: in_flight.clone() };
         let mut client = TikvClient::new(channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
-        let responses = tokio::time::timeout(CONNECT_TIMEOUT, client.batch_commands(request_stream)).await;
+        let responses = tokio::time::timeout(keepalive.timeout, client.batch_commands(request_stream)).await;
         let responses =
             responses.unwrap_or_else(|_| Err(Status::unavailable("opening the request stream timed out")));
         let responses = responses.map_err(|status| Failure::NoEffect(describe(&status)))?;

@@ -108,12 +108,13 @@ impl Router {
             if needs_test && self.has_idle_connection((store_id, keepalive)) {
                 let _ = self.probe(key, route.clone(), keepalive).await;
             }
+            let to = (store_id, keepalive);
+            let shared = self.shared_connection(to);
             let sent = tokio::select! {
                 biased;
-                sent = self.send_to_store((store_id, keepalive), request, deadline) => sent,
-                () = self.until_leader_is_replaced(key, route, is_repeatable) => {
-                    let why = "the request got no response, and the region has a new leader";
-                    return Err(Failure::Unknown(why.to_owned()).of_store(store_id));
+                sent = self.send_to_store(to, &shared, request, deadline) => sent,
+                failure = self.until_leader_is_replaced(key, route, &shared, is_repeatable) => {
+                    return Err(failure.of_store(store_id));
                 }
             };
             if let Err(failure) = &sent {
@@ -157,11 +158,11 @@ impl Router {
 
     async fn send_to_store(
         &self,
-        to: ConnectionKey,
+        to @ (store_id, _): ConnectionKey,
+        shared: &SharedConnection,
         request: Request,
         deadline: Instant,
     ) -> Result<Response, Failure> {
-        let (shared, (store_id, _)) = (self.shared_connection(to), to);
         let too_late = |_| Failure::NoEffect("connecting timed out".to_owned()).of_store(store_id);
         let connection = timeout_at(deadline, shared.clone()).await.map_err(too_late)?;
         let sent = match &connection {
@@ -172,7 +173,7 @@ impl Router {
             Err(failure) => Err(failure.clone()),
         };
         if connection.is_err() || !matches!(sent, Ok(_) | Err(Failure::Rejected(_))) {
-            self.discard_connection(to, &shared);
+            self.discard_connection(to, shared);
         }
         sent
     }
@@ -240,15 +241,28 @@ impl Router {
         })
     }
 
-    /// Waits until another peer than that of `route` leads the region that holds `key`.
-    async fn until_leader_is_replaced(&self, key: &[u8], route: &Route, is_repeatable: bool) {
+    /// Waits until another peer than that of `route` leads the region that holds `key`. Returns the failure of
+    /// the request that still waits on `connection`.
+    async fn until_leader_is_replaced(
+        &self,
+        key: &[u8],
+        route: &Route,
+        connection: &SharedConnection,
+        is_repeatable: bool,
+    ) -> Failure {
         sleep(self.probe_interval).await;
         while self.find_leader(key, &route.region, Some(route.peer.store_id)).await.is_err() {
             sleep(self.probe_interval).await;
         }
+        if connection.peek().is_none() {
+            return Failure::NoEffect(
+                "connecting has not finished, and the region has a new leader".to_owned(),
+            );
+        }
         // A former leader that is only slow still responds, which spares the caller an unknown outcome.
         let grace = if is_repeatable { Duration::ZERO } else { self.attempt_timeout / 8 };
         sleep(grace.max(self.probe_interval)).await;
+        Failure::Unknown("the request got no response, and the region has a new leader".to_owned())
     }
 
     /// Sends a read to the peers of the region that holds `key`, except on the store `tried`. The peers are
@@ -287,11 +301,9 @@ impl Router {
         // Values in this column family are short.
         let cf = Cf::Lock.name().to_owned();
         let request = RawGetRequest { context: Some(route.context()), key: Bytes::copy_from_slice(key), cf };
-        let read = self.send_to_store(
-            (store_id, keepalive),
-            Request::new(request),
-            Instant::now() + self.probe_interval,
-        );
+        let (to, deadline) = ((store_id, keepalive), Instant::now() + self.probe_interval);
+        let shared = self.shared_connection(to);
+        let read = self.send_to_store(to, &shared, Request::new(request), deadline);
         let error = read.await?.decode::<RawGetRequest>()?.region_error;
         error.map_or(Ok(route), |error| Err(Failure::of_region_error(error, store_id)))
     }

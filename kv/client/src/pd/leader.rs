@@ -17,10 +17,6 @@ use crate::per_runtime::PerRuntime;
 
 /// The timeout for a response from the scheduler.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout for connecting to a scheduler.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for the `GetMembers` request that asks a scheduler for the current leader.
-const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The prefix of the error message with which a scheduler that is not the leader rejects requests.
 const NOT_LEADER: &str = "not leader";
 
@@ -107,15 +103,14 @@ impl Leader {
     fn start_search(&self, addresses: &[String]) -> watch::Receiver<()> {
         let mut pending = JoinSet::new();
         for endpoint in addresses.iter().filter_map(|address| endpoint(address, &self.security).ok()) {
-            let channel = self.security.connect_lazy(endpoint);
-            let response =
-                async move { PdClient::new(channel).get_members(GetMembersRequest { header: None }).await };
-            pending.spawn(tokio::time::timeout(MEMBERS_TIMEOUT, response));
+            let endpoint = self.keepalive.configure(endpoint).timeout(self.keepalive.timeout);
+            let mut client = PdClient::new(self.security.connect_lazy(endpoint));
+            pending.spawn(async move { client.get_members(GetMembersRequest { header: None }).await });
         }
         let (leader, (running, search)) = (self.clone(), watch::channel(()));
         tokio::spawn(async move {
             while let Some(response) = pending.join_next().await {
-                if let Ok(Ok(Ok(members))) = response
+                if let Ok(Ok(members)) = response
                     && leader.update_members(&members.into_inner())
                 {
                     break;
@@ -175,5 +170,5 @@ impl Leader {
 /// Returns the settings for connecting to the scheduler at `address`.
 fn endpoint(address: &str, security: &Security) -> Result<Endpoint> {
     let endpoint = security.endpoint(address).map_err(|error| Error::Refused(error.to_string()))?;
-    Ok(endpoint.timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT))
+    Ok(endpoint.timeout(TIMEOUT))
 }
