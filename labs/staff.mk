@@ -304,6 +304,7 @@ compat:
 		for program in raw txn; do for kills in '' 1; do \
 			KILLS=$$kills $(WITH_CLUSTER) $(COMPAT)/venv/bin/python -B tests/compat/$$program.py || exit; \
 		done; done; \
+		$(WITH_CLUSTER) $(COMPAT)/venv/bin/python -B tests/compat/restart.py; \
 	else \
 		echo 'SKIPPED: the Python client, because its wheel tikv-client cannot be installed here.'; [ -z "$$CI" ]; \
 	fi

@@ -161,7 +161,7 @@ impl Pd {
             return Ok(standalone::only_region());
         }
         let request = GetRegionRequest { header: Some(self.header), region_key: key.to_vec().into() };
-        region_of(self.received(self.client().await.get_region(request).await)?)
+        region_of(self.client().await.get_region(request).await.map_err(|status| self.unavailable(&status))?)
     }
 
     /// Returns the metadata of the store `store_id`, including its address.
@@ -223,7 +223,13 @@ impl Pd {
     /// See [`Error`].
     pub async fn region(&mut self, region_id: u64) -> Result<RegionInfo> {
         let request = GetRegionByIdRequest { header: Some(self.header), region_id };
-        region_of(self.received(self.client().await.get_region_by_id(request).await)?)
+        region_of(
+            self.client()
+                .await
+                .get_region_by_id(request)
+                .await
+                .map_err(|status| self.unavailable(&status))?,
+        )
     }
 
     /// Returns one page of regions in key order, starting with the region that holds `start`.
@@ -455,12 +461,14 @@ impl Heartbeats {
     }
 }
 
-fn region_of(response: GetRegionResponse) -> Result<RegionInfo> {
+fn region_of(response: Response<GetRegionResponse>) -> Result<RegionInfo> {
+    let is_leader_known = !response.metadata().contains_key(rpc::GUESSED_LEADER);
+    let response = response.into_inner();
     check(response.header)?;
     let region = response
         .region
         .ok_or_else(|| Error::Refused("the scheduler's response contains no region".to_owned()))?;
-    Ok(RegionInfo { region, leader: response.leader })
+    Ok(RegionInfo { region, leader: response.leader.filter(|_| is_leader_known) })
 }
 
 fn check(header: Option<ResponseHeader>) -> Result<()> {

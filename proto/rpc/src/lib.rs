@@ -32,6 +32,10 @@ pub use released::{numbers, page};
 #[doc(hidden)]
 pub use runtime::{address, connections, descriptors, hosts, program, text};
 
+/// The metadata key that marks a `GetRegionResponse` whose `leader` is only the peer to try first, because the
+/// scheduler knows no leader.
+pub const GUESSED_LEADER: &str = "tinykv-guessed-leader";
+
 /// The store's service: `Tikv`.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod tikvpb {

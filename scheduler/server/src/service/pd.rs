@@ -85,7 +85,14 @@ impl Service {
         let header = self.header_for_result(&result);
         let info = result.ok();
         let leader = info.as_ref().and_then(|info| info.leader);
-        Ok(Response::new(GetRegionResponse { header, region: info.map(|info| info.region), leader }))
+        let region = info.map(|info| info.region);
+        // TiKV's Python client caches a region without a leader permanently, but any peer redirects it.
+        let guess = region.iter().flat_map(|region| &region.peers).find(|peer| !peer.is_learner()).copied();
+        let mut response = Response::new(GetRegionResponse { header, region, leader: leader.or(guess) });
+        if leader.is_none() {
+            response.metadata_mut().insert(rpc::GUESSED_LEADER, 1.into());
+        }
+        Ok(response)
     }
 
     fn handle_tso(&self, request: &TsoRequest) -> Result<Decided<Result<TsoResponse, Status>>, Status> {

@@ -1,0 +1,48 @@
+//! Tests restarts after which the scheduler knows no leader, or the stores have other addresses.
+
+use client::pd::Pd;
+use proto::pdpb::{GetRegionRequest, RequestHeader};
+use rpc::pdpb::pd_client::PdClient;
+
+use crate::support::cluster::Cluster;
+use crate::support::site::Site;
+use crate::support::{assert_contains, channel};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_scheduler_guesses_a_leader_only_for_other_clients() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.stop_store(0).await;
+    cluster.stop_scheduler().await;
+    cluster.start_scheduler(1).await;
+    let mut pd = Pd::connect(&cluster.scheduler_addr()).await.unwrap();
+    let known = pd.region_at(b"k").await.unwrap();
+    assert_eq!([known.leader, pd.region(known.region.id).await.unwrap().leader], [None, None]);
+
+    let header = Some(RequestHeader { cluster_id: pd.cluster_id() });
+    let mut other = PdClient::new(channel(cluster.scheduler_addr()).await);
+    let response = other.get_region(GetRegionRequest { header, region_key: "k".into() }).await.unwrap();
+    assert_eq!(response.into_inner().leader, Some(known.region.peers[0]));
+    cluster.stop().await;
+}
+
+#[test]
+fn two_stores_swap_addresses_by_way_of_a_third() {
+    let mut site = Site::start(3, "--store-dead-after 5");
+    site.ctl("put a 1");
+    let [first, second, unused] = [20161, 20162, 20164].map(|port| site.address(port).to_owned());
+    ["store1", "store2"].into_iter().for_each(|name| site.kill(name));
+    site.set_address(20162, &first);
+    site.spawn_store(2);
+    assert_contains(&site.wait_for_exit("store2").1, &["first start store 1 at an unused one"]);
+
+    site.set_address(20161, &unused);
+    site.start_store(1);
+    site.kill("store1");
+    site.start_store(2);
+    site.set_address(20161, &second);
+    site.start_store(1);
+    // The two stores must now reach each other.
+    site.kill("store3");
+    site.ctl("put b 2");
+    assert_eq!(site.ctl("scan"), "a\t1\nb\t2\n");
+}
