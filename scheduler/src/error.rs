@@ -75,7 +75,10 @@ pub enum Error {
         replicas: usize,
     },
     /// Two stores cannot share an address.
-    #[error("address {address} belongs to store {owner}: choose another address")]
+    #[error(
+        "address {address} belongs to store {owner}: choose another address, or first start store {owner} at \
+         an unused one. Two stores swap addresses by way of a third"
+    )]
     AddressTaken {
         /// The address at which a store tried to register, although it belongs to another store.
         address: String,

@@ -306,6 +306,8 @@ impl Observer for Board {
     fn on_event(&self, event: StoreEvent) {
         match event {
             StoreEvent::Fatal { reason } => self.fail(reason),
+            // A busy store would log little else.
+            StoreEvent::LogCompacted { .. } => log::debug!("{}", describe(&event)),
             _ => {
                 match event {
                     StoreEvent::PeerDestroyed { region_id, peer_id } => {
@@ -453,6 +455,13 @@ mod tests {
         assert_eq!(summary(), (2, 1, 5));
         board.on_event(StoreEvent::PeerDestroyed { region_id: 5, peer_id: 91 });
         assert_eq!(summary(), (1, 0, 5));
+    }
+
+    #[test]
+    fn a_log_compaction_is_not_recorded() {
+        let board = Board::default();
+        board.on_event(StoreEvent::LogCompacted { region_id: 2, index: 9 });
+        assert!(board.events().is_empty());
     }
 
     #[test]
