@@ -6,6 +6,7 @@
 //! begins.
 
 mod journal;
+mod paths;
 mod sync_mark;
 
 use std::fs::{self, File};
@@ -13,13 +14,16 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use journal::Journal;
+use paths::{check_names, unexpected};
+pub use paths::{exists, name_denied_file};
 pub use sync_mark::{Overwritten, SyncMark};
 
 /// Checks the closed database in the directory `db`, and removes the torn tail of its journal. The caller must
 /// hold the directory's lock.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidData`] if a file is missing or damaged. The database is then left as it is.
+/// [`ErrorKind::InvalidData`] if a file is missing or damaged, and [`ErrorKind::InvalidInput`] if another program's
+/// file is in the way. The database is then left as it is.
 pub fn check(db: &Path) -> io::Result<SyncMark> {
     check_keyspaces(db)?;
     let mut journals = list_journals(db)?;
@@ -33,7 +37,12 @@ pub fn check(db: &Path) -> io::Result<SyncMark> {
         }
         last_sealed = sealed.last_seqno;
     }
-    let (active, synced) = (Journal::read(id, &path)?, sync_mark::read(db));
+    let active = Journal::read(id, &path)?;
+    let synced = match sync_mark::read(db) {
+        // The file may belong to root, after `sudo tinykv-ctl inspect`. Without a tail, it decides nothing.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && !active.has_tail() => None,
+        synced => synced?,
+    };
     if active.is_damaged(synced) {
         return Err(damaged(id, &active));
     }
@@ -57,24 +66,56 @@ pub fn check(db: &Path) -> io::Result<SyncMark> {
 
 /// Returns whether the first journal of the database in `db` has lost all of its batches, although some were synced.
 /// [`check`] only warns about that, as it does about any journal that is cut short.
-pub fn is_emptied(db: &Path) -> bool {
-    let is_empty = |journal: Journal| journal.intact_bytes == 0;
-    sync_mark::read(db) > Some(0) && Journal::read(0, &db.join("0.jnl")).is_ok_and(is_empty)
+///
+/// # Errors
+/// A file cannot be read.
+pub fn has_lost_all_batches(db: &Path) -> io::Result<bool> {
+    let first = db.join("0.jnl");
+    Ok(exists(&first)? && Journal::read(0, &first)?.intact_bytes == 0 && sync_mark::read(db)? > Some(0))
 }
 
-/// Checks for the files without which fjall would take the database or a keyspace for a new one.
+#[doc(hidden)]
+pub fn is_emptied(db: &Path) -> bool {
+    has_lost_all_batches(db).unwrap_or(false)
+}
+
+/// Returns whether the database in `db` has a journal that was written to. A half-created database has none.
+///
+/// # Errors
+/// As [`check`], if the journals cannot be listed or read.
+pub fn has_writes(db: &Path) -> io::Result<bool> {
+    let journals = if exists(db)? { list_journals(db)? } else { Vec::new() };
+    match journals.last() {
+        Some((0, path)) => Journal::read(0, path).map(|first| first.intact_bytes > 0 || first.has_tail()),
+        newest => Ok(newest.is_some()),
+    }
+}
+
+/// Checks for the files without which fjall would take the database or a keyspace for a new one, and for foreign
+/// files that it would delete or take for damage.
 fn check_keyspaces(db: &Path) -> io::Result<()> {
-    let require = |file: &Path| match db.join(file).try_exists()? {
+    let require = |file: &Path| match exists(&db.join(file))? {
         true => Ok(()),
         false => Err(corrupt(format!("the database's file {} is missing", file.display()))),
     };
+    let is_number = |name: &str| name.parse::<u64>().is_ok();
     require(Path::new("version"))?;
     // This keyspace lists the others.
     require(Path::new("keyspaces/0/current"))?;
     for entry in fs::read_dir(db.join("keyspaces"))? {
         let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            require(&Path::new("keyspaces").join(entry.file_name()).join("current"))?;
+        if entry.file_type()?.is_file() {
+            continue;
+        }
+        if !entry.file_name().to_str().is_some_and(is_number) {
+            return Err(unexpected(&entry.path()));
+        }
+        require(&Path::new("keyspaces").join(entry.file_name()).join("current"))?;
+        // fjall takes every name that starts with `v` for an old list of tables.
+        check_names(&entry.path(), |name| name.strip_prefix('v').is_none_or(is_number))?;
+        let tables = entry.path().join("tables");
+        if exists(&tables)? {
+            check_names(&tables, |name| is_number(name) || name == ".DS_Store" || name.starts_with("._"))?;
         }
     }
     Ok(())
@@ -85,13 +126,16 @@ fn check_keyspaces(db: &Path) -> io::Result<()> {
 /// Deletes the files such as `._0.jnl`, in which macOS keeps a journal's attributes in archives and on foreign file
 /// systems. fjall would take them for damaged journals.
 fn list_journals(db: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+    let id_of = |name: &str| name.strip_suffix(".jnl")?.parse::<u64>().ok();
     let mut journals = Vec::new();
     for entry in fs::read_dir(db)? {
         let entry = entry?;
-        match entry.file_name().to_string_lossy().strip_suffix(".jnl") {
-            Some(stem) if stem.starts_with("._") => fs::remove_file(entry.path())?,
-            Some(stem) => journals.extend(stem.parse().ok().map(|id| (id, entry.path()))),
-            None => {}
+        let name = entry.file_name().into_string().map_err(|_| unexpected(&entry.path()))?;
+        match id_of(&name) {
+            Some(id) if entry.file_type()?.is_file() => journals.push((id, entry.path())),
+            _ if name.strip_prefix("._").and_then(id_of).is_some() => fs::remove_file(entry.path())?,
+            _ if name.to_lowercase().ends_with(".jnl") => return Err(unexpected(&entry.path())),
+            _ => {}
         }
     }
     journals.sort();
@@ -99,7 +143,12 @@ fn list_journals(db: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
 }
 
 fn damaged(id: u64, journal: &Journal) -> io::Error {
-    corrupt(format!("the database's journal {id}.jnl is damaged near byte {}", journal.intact_bytes))
+    corrupt(format!(
+        "the database's journal {id}.jnl is damaged near byte {} (if this directory was copied in several \
+         passes, the file may be left from an earlier one: repeat the last pass with `rsync -aS --delete \
+         --checksum`)",
+        journal.intact_bytes
+    ))
 }
 
 fn corrupt(what: String) -> io::Error {

@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::paths::exists;
+
 const FILE: &str = "synced";
 
 /// A sequence number `n` in a file: the journal is synced up to its first batch whose number is at least `n`.
@@ -41,7 +43,7 @@ impl SyncMark {
         let path = db.join(FILE);
         // The old file may belong to root, after `sudo tinykv-ctl inspect`. Its value must not return after a power
         // failure, because fjall may use the numbers above `seqno` again.
-        if path.exists() {
+        if exists(&path)? {
             fs::remove_file(&path).and_then(|()| File::open(db)?.sync_all())?;
         }
         let mut mark = SyncMark { file: File::create_new(path).ok(), written: None };
@@ -81,8 +83,9 @@ impl SyncMark {
 }
 
 /// Returns the mark of the database in `db`, unless it is missing or invalid. Releases before 0.6.0 wrote none.
-pub(crate) fn read(db: &Path) -> Option<u64> {
-    decode(&fs::read(db.join(FILE)).ok()?)
+pub(crate) fn read(db: &Path) -> io::Result<Option<u64>> {
+    let path = db.join(FILE);
+    Ok(if exists(&path)? { decode(&fs::read(path)?) } else { None })
 }
 
 /// Returns `seqno`, followed by its complement as a checksum.

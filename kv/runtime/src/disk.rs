@@ -6,7 +6,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+pub use integrity::exists;
 use rustix::fs::Mode;
 
 /// Directory of the engine that holds users' data.
@@ -27,9 +28,14 @@ pub const DIRECTORY_FORMAT: u32 = 2;
 /// [`PURPOSE_FILE`], and is accepted.
 ///
 /// # Errors
-/// The version in [`PURPOSE_FILE`] is above [`DIRECTORY_FORMAT`].
+/// The version in [`PURPOSE_FILE`] is above [`DIRECTORY_FORMAT`], or that file cannot be read.
 pub fn check_format(path: &Path) -> Result<()> {
-    let text = fs::read_to_string(path.join(PURPOSE_FILE)).unwrap_or_default();
+    let file = path.join(PURPOSE_FILE);
+    if !exists(&file)? {
+        return Ok(());
+    }
+    let bytes = fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text = String::from_utf8_lossy(&bytes);
     let format = text.split_whitespace().last().and_then(|version| version.parse().ok()).unwrap_or(1u32);
     ensure!(
         format <= DIRECTORY_FORMAT,

@@ -56,8 +56,13 @@ impl OpenDirectory {
     pub fn of_database(path: &Path) -> Result<OpenDirectory> {
         let fixed = ["keyspaces", "version", "lock"].map(|name| OpenFile::open(path.join(name)));
         let fixed = fixed.into_iter().collect::<Result<_>>()?;
-        let entries = fs::read_dir(path.join("keyspaces"))?.flatten().map(|entry| entry.path());
-        let keyspaces = entries.filter(|entry| entry.is_dir()).map(|keyspace| (keyspace, 0)).collect();
+        let mut keyspaces = Vec::new();
+        for entry in fs::read_dir(path.join("keyspaces"))? {
+            let entry = entry?;
+            if !entry.file_type()?.is_file() {
+                keyspaces.push((entry.path(), 0));
+            }
+        }
         let mut files = DatabaseFiles { path: path.to_owned(), journal: None, journal_bytes: 0, keyspaces };
         files.check()?;
         Ok(OpenDirectory { fixed, database: Some(Mutex::new(files)) })

@@ -4,7 +4,6 @@
 //! `purpose` records the use and the format version, and is checked before any database is opened or created.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -12,7 +11,8 @@ use kv::engine::Engine;
 use kv::raftstore::bootstrap::FORMAT_VERSION;
 use kv::raftstore::meta::states;
 use runtime::disk::{
-    DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format, deny_other_users, replace_file,
+    DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format, deny_other_users, exists,
+    replace_file,
 };
 
 /// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a store of a cluster. The
@@ -21,6 +21,9 @@ const CLUSTER: &str = "tinykv store of a cluster, directory format ";
 /// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a standalone store. The
 /// format version follows it.
 const STANDALONE: &str = "tinykv standalone store, directory format ";
+/// The file with which the engine marks a database that it has yet to create. A new standalone store writes it
+/// before [`PURPOSE_FILE`], so that an interrupted first start does not look like a lost database.
+const CREATION_MARKER: &str = "kv/making";
 
 const _: () = assert!(
     DIRECTORY_FORMAT >= FORMAT_VERSION,
@@ -31,32 +34,43 @@ const _: () = assert!(
 /// standalone store, or a store of a cluster. Records that kind in the directory.
 ///
 /// # Errors
-/// The directory has another purpose or a newer format, and is left unchanged; or a file operation failed.
+/// The directory has another purpose or a newer format, or has lost its database, and is left unchanged; or a
+/// file operation failed.
 pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
     check_format(path)?;
     let (file, shown) = (path.join(PURPOSE_FILE), path.display());
-    if path.join("scheduler.lock").exists() && path.join("version").exists() {
+    let has = |name: &str| exists(&path.join(name));
+    if has("scheduler.lock")? && has("version")? {
         bail!("{shown} belongs to a scheduler: give the store a directory of its own");
     }
-    if path.join("data/db").is_dir() {
+    if has("data/db")? {
         bail!("{shown} is one of a store's two databases: set --path to its parent directory");
     }
-    let recorded = match fs::read(&file) {
-        Err(error) if [ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) => None,
-        read => Some(read.with_context(|| format!("cannot read {}", file.display()))?),
-    };
+    let recorded = has(PURPOSE_FILE)?.then(|| fs::read(&file)).transpose();
+    let recorded = recorded.with_context(|| format!("cannot read {}", file.display()))?;
     let recorded = recorded.as_deref().map(String::from_utf8_lossy);
     match recorded.as_deref().map(|text| text.trim_end_matches(|c: char| c.is_ascii_digit() || c == '\n')) {
         Some(CLUSTER) if is_standalone => bail!(cluster_directory_error(path)),
         Some(STANDALONE) if !is_standalone => {
             bail!("{shown} belongs to a standalone store: add --standalone, or choose another --path")
         }
+        // A store of a cluster notices a missing database by its identity.
+        Some(STANDALONE) if !has("kv/data")? && !has(CREATION_MARKER)? => bail!(
+            "the database in {shown}/{KV_DIR} is missing: mount its disk, or delete {} to start without data",
+            file.display()
+        ),
         Some(CLUSTER | STANDALONE) => Ok(()),
         Some(_) => bail!("the file {} is damaged: delete it, and restart the store", file.display()),
         // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the
         // identity in kvdb decides.
-        None if is_standalone && path.join(SNAP_DIR).exists() => bail!(cluster_directory_error(path)),
-        None if path.join(KV_DIR).exists() || path.join(RAFT_DIR).exists() => Ok(()),
+        None if is_standalone && has(SNAP_DIR)? => bail!(cluster_directory_error(path)),
+        None if has(KV_DIR)? || has(RAFT_DIR)? => Ok(()),
+        None if is_standalone => {
+            let marked = fs::create_dir_all(path.join(KV_DIR))
+                .and_then(|()| fs::write(path.join(CREATION_MARKER), ""));
+            marked.with_context(|| format!("cannot use the directory {shown} for the store's data"))?;
+            record(path, true)
+        }
         None => record(path, is_standalone),
     }
 }

@@ -10,7 +10,7 @@
 //! - With `TXN=1`, transfers must keep the total of all accounts constant in every snapshot. Every
 //!   acknowledged transfer must be present, and no lock may remain.
 
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 #[path = "integration/support/mod.rs"]
 mod support;

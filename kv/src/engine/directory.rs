@@ -8,12 +8,14 @@
 //! ```
 //!
 //! If the process crashes while it creates `data`, the marker `making` remains, and the next start creates
-//! `data` from scratch. The marker is durably removed before `data` is used. So data that was in use is never
-//! discarded, and a partly created engine is never opened.
+//! `data` from scratch. The marker is durably removed before `data` is used, and counts only beside a database
+//! without writes. So data that was in use is never discarded, and a partly created engine is never opened.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+
+use integrity::exists;
 
 use super::{Cf, Error, Result};
 
@@ -57,10 +59,19 @@ impl Directory {
         cfs: &[Cf],
         make: impl FnOnce(&Path) -> Result<T>,
     ) -> Result<(Directory, Option<T>)> {
-        fs::create_dir_all(path).map_err(|error| convert_io_error(path, error))?;
+        if !exists(path)? {
+            fs::create_dir_all(path).map_err(|error| convert_io_error(path, error))?;
+        }
         check_no_foreign_files(path)?;
         let directory = Directory { path: path.to_owned(), lock: lock(path)? };
-        if path.join(CREATION_MARKER).exists() || !path.join(DATA).exists() {
+        let has_writes =
+            || integrity::has_writes(&directory.db()).map_err(|error| convert_io_error(path, error));
+        let is_half_created = exists(&path.join(CREATION_MARKER))? && !has_writes()?;
+        let data = path.join(DATA);
+        if is_half_created && exists(&data)? {
+            fs::remove_dir_all(&data).map_err(|error| convert_io_error(&data, error))?;
+        }
+        if !exists(&data)? {
             let made = create(path, cfs, make)?;
             return Ok((directory, Some(made)));
         }
@@ -85,6 +96,13 @@ impl Directory {
         let foreign = |what: String| Error::Foreign { path: self.path.clone(), what };
         let text = match fs::read(&file) {
             Ok(bytes) => String::from_utf8(bytes).map_err(|_| corrupt("the file is not valid UTF-8"))?,
+            Err(error) if error.kind() == ErrorKind::NotFound && !exists(&self.db())? => {
+                let what = "it holds no database: mount its disk, or remove it to start without data";
+                return Err(convert_io_error(
+                    &self.path.join(DATA),
+                    io::Error::new(ErrorKind::InvalidInput, what),
+                ));
+            }
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(corrupt("the file is missing")),
             Err(error) => return Err(convert_io_error(&file, error)),
         };
@@ -111,13 +129,16 @@ impl Directory {
 pub(super) fn convert_io_error(path: &Path, error: io::Error) -> Error {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::Full(path.to_owned()),
-        kind => Error::Io(io::Error::new(kind, format!("{}: {error}", path.display()))),
+        kind => {
+            let error = integrity::name_denied_file(path, error);
+            Error::Io(io::Error::new(kind, format!("{}: {error}", path.display())))
+        }
     }
 }
 
 /// Refuses to create an engine among unrelated files. Hidden files, such as `.DS_Store`, do not count.
 fn check_no_foreign_files(path: &Path) -> Result<()> {
-    if path.join(DATA).join(FORMAT_FILE).exists() {
+    if exists(&path.join(DATA).join(FORMAT_FILE))? {
         return Ok(());
     }
     for entry in fs::read_dir(path).map_err(|error| convert_io_error(path, error))? {
@@ -146,10 +167,6 @@ fn create<T>(path: &Path, cfs: &[Cf], make: impl FnOnce(&Path) -> Result<T>) -> 
     let (making, data) = (path.join(CREATION_MARKER), path.join(DATA));
     File::create(&making).map_err(|error| convert_io_error(&making, error))?;
     sync_directory(path)?;
-    match fs::remove_dir_all(&data) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(convert_io_error(&data, error)),
-        _ => {}
-    }
     fs::create_dir(&data).map_err(|error| convert_io_error(&data, error))?;
     let made = make(&data.join(DB))?;
     let file = data.join(FORMAT_FILE);

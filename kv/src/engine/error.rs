@@ -19,8 +19,8 @@ pub enum Error {
         /// The length of the key, in bytes.
         bytes: usize,
     },
-    /// An I/O error from the operating system.
-    #[error("disk I/O error: {0}")]
+    /// An I/O error from the operating system, or a file or link that an administrator must correct.
+    #[error("{}{}", if .0.kind() == std::io::ErrorKind::InvalidInput { "" } else { "disk I/O error: " }, .0)]
     Io(#[from] std::io::Error),
     /// The disk is full.
     #[error("no space left for {}: free some disk space, then restart this store", .0.display())]

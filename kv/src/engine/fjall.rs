@@ -535,12 +535,8 @@ fn convert_lsm_error(path: &Path, error: fjall::LsmError) -> Error {
 
 fn convert_io_error(path: &Path, error: io::Error) -> Error {
     match error.kind() {
-        // These errors mean that a file of the database was removed or truncated. `AlreadyExists` occurs if
-        // the file that marks the database is missing, so that fjall tries to create the others again.
-        ErrorKind::NotFound
-        | ErrorKind::UnexpectedEof
-        | ErrorKind::InvalidData
-        | ErrorKind::AlreadyExists => Error::Corrupt {
+        // These errors mean that a file of the database was removed or truncated.
+        ErrorKind::NotFound | ErrorKind::UnexpectedEof | ErrorKind::InvalidData => Error::Corrupt {
             place: path.display().to_string(),
             what: format!("a file is missing or too short ({error})"),
         },

@@ -31,6 +31,7 @@ mod fjall;
 mod key;
 mod memory;
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "a test may take an I/O error for an absent file")]
 pub(crate) mod tests;
 mod write_batch;
 

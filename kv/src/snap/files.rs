@@ -70,10 +70,14 @@ impl RealFiles {
     /// Opens the directory `dir`, and creates it if it does not exist.
     ///
     /// # Errors
-    /// Fails if the directory cannot be created.
+    /// Fails if the directory cannot be created or read.
     pub fn open(dir: impl Into<PathBuf>) -> io::Result<RealFiles> {
         let dir = dir.into();
-        fs::create_dir_all(&dir)?;
+        if !integrity::exists(&dir)? {
+            fs::create_dir_all(&dir)?;
+        }
+        // Fail here, where the error can name the directory.
+        fs::read_dir(&dir).map_err(|error| integrity::name_denied_file(&dir, error))?;
         Ok(RealFiles { dir })
     }
 }

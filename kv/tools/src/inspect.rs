@@ -19,7 +19,7 @@ use proto::eraftpb::{ConfChange, Entry, EntryType};
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest, Request};
 use proto::raft_serverpb::RegionLocalState;
-use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR, check_format, is_system_entry};
+use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR, check_format, exists, is_system_entry};
 use runtime::text::readable;
 
 /// The marker printed for a Raft log with a missing or corrupt entry.
@@ -39,7 +39,7 @@ See docs/src/recover-store.md.";
 pub fn inspect(path: &Path, entries: u64) -> Result<String> {
     let (kv, raft_path) = (open_kvdb(path)?, path.join(RAFT_DIR));
     let mut text = String::new();
-    if !raft_path.is_dir() {
+    if !exists(&raft_path)? {
         writeln!(text, "standalone store, without Raft")?;
         write_data(&mut text, &*kv, &Region::default())?;
         return Ok(text);
@@ -80,8 +80,9 @@ pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
 /// Checks that `path` is a store's directory in a known format, and opens its kvdb.
 fn open_kvdb(path: &Path) -> Result<Arc<dyn Engine>> {
     check_format(path)?;
-    if !path.join(KV_DIR).is_dir() {
-        bail!("{} is not a store's data directory: it contains no {KV_DIR}", path.display());
+    // Opening would create a missing database.
+    if !exists(&path.join(KV_DIR).join("data"))? {
+        bail!("{} is not a store's data directory: it contains no {KV_DIR}/data", path.display());
     }
     open(&path.join(KV_DIR), &Cf::ALL)
 }

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use integrity::SyncMark;
-use runtime::disk::{capacity, deny_other_users, is_system_entry, replace_file};
+use integrity::{SyncMark, exists, name_denied_file};
+use runtime::disk::{capacity, deny_other_users, replace_file};
 use runtime::open_directory::OpenDirectory;
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
@@ -46,7 +46,9 @@ const CREATING_MARKER: &str = "making";
 const FORMAT_FILE: &str = "format";
 /// The names of folders whose presence shows that a directory belongs to a store, or is one of a store's
 /// databases.
-const STORE_FOLDERS: [&str; 3] = ["kv", "raft", "data/db"];
+const STORE_FOLDERS: [&str; 3] = ["kv/", "raft/", "data/db/"];
+/// The entries that fjall creates in a new database, except for its lock file.
+const NEW_DATABASE: [&str; 3] = ["0.jnl", "keyspaces", "version"];
 
 impl Disk {
     /// Opens the directory at `path`, and creates it if necessary.
@@ -56,19 +58,28 @@ impl Disk {
     /// newer release wrote it.
     pub fn open(path: &Path) -> Result<Disk> {
         let cannot = || format!("cannot open {}", path.display());
-        if STORE_FOLDERS.iter().any(|folder| path.join(folder).is_dir()) {
-            bail!("{} belongs to a store: give the scheduler a directory of its own", path.display());
+        for folder in STORE_FOLDERS {
+            let is_store = exists(&path.join(folder))?;
+            ensure!(
+                !is_store,
+                "{} belongs to a store: give the scheduler a directory of its own",
+                path.display()
+            );
         }
         let lock = lock(path)?;
         let recorded = recorded_format(path)?;
         check_format(recorded).with_context(cannot)?;
         let making = path.join(CREATING_MARKER);
-        let is_new = making.exists() || other_entries(path).with_context(cannot)?.is_empty();
+        let is_new = needs_creation(path).with_context(cannot)?;
         if is_new {
             File::create(&making).and_then(|file| file.sync_all()).with_context(cannot)?;
             clear(path).with_context(cannot)?;
         }
-        let (database, sync_mark) = open_database(path).with_context(cannot)?;
+        let opened = open_database(path, is_new).map_err(|error| match error.downcast() {
+            Ok(error) => name_denied_file(path, error).into(),
+            Err(error) => error,
+        });
+        let (database, sync_mark) = opened.with_context(cannot)?;
         let state = database.keyspace(KEYSPACE, KeyspaceCreateOptions::default)?;
         if is_new {
             database.persist(PersistMode::SyncAll)?;
@@ -87,8 +98,8 @@ impl Disk {
     }
 }
 
-/// Checks and opens the database in `path`. Creates one only if the directory has no remains of an earlier one.
-fn open_database(path: &Path) -> Result<(Database, SyncMark)> {
+/// Checks and opens the database in `path`. Creates it instead if `is_new` is set.
+fn open_database(path: &Path, is_new: bool) -> Result<(Database, SyncMark)> {
     let corrupt = |what: &dyn Display| {
         anyhow!(
             "the scheduler's state is corrupt: {what}; keep the directory, and see docs/src/recover-scheduler.md"
@@ -107,10 +118,10 @@ fn open_database(path: &Path) -> Result<(Database, SyncMark)> {
         }
         Err(error) => Err(corrupt(&error)),
     };
-    if !["keyspaces", "version", FORMAT_FILE].iter().any(|name| path.join(name).exists()) {
+    if is_new {
         return Ok((open()?, SyncMark::create(path, 0)?));
     }
-    ensure!(!integrity::is_emptied(path), corrupt(&"its journal is empty"));
+    ensure!(!integrity::has_lost_all_batches(path)?, corrupt(&"its journal is empty"));
     let sync_mark = match integrity::check(path) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(corrupt(&error)),
         checked => checked?,
@@ -155,24 +166,21 @@ fn in_use(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::ResourceBusy, message)
 }
 
-/// Returns the entries of the directory `path`, except for the system's, the lock file and the file that
-/// marks a half-created database.
-fn other_entries(path: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
-    let is_other = |entry: &PathBuf| {
-        !entry.ends_with(LOCK)
-            && !entry.ends_with(CREATING_MARKER)
-            && !entry.file_name().is_some_and(is_system_entry)
-    };
-    Ok(entries.collect::<io::Result<Vec<PathBuf>>>()?.into_iter().filter(is_other).collect())
+/// Returns whether the directory `path` holds no database, or only a half-created one.
+fn needs_creation(path: &Path) -> io::Result<bool> {
+    let has = |name| exists(&path.join(name));
+    let is_unfinished = has(CREATING_MARKER)? || !(has("keyspaces")? || has("version")?);
+    Ok(is_unfinished && !has(FORMAT_FILE)? && !integrity::has_writes(path)?)
 }
 
-/// Deletes a half-created database, except for its lock file and the marker file that labels it as
-/// half-created. The directory is synced first, so that the marker survives a crash during the deletion.
+/// Deletes the files of a half-created database. The directory is synced first, so that the marker survives a
+/// crash during the deletion.
 fn clear(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()?;
-    for entry in other_entries(path)? {
-        if entry.is_dir() { fs::remove_dir_all(entry)? } else { fs::remove_file(entry)? }
+    for entry in NEW_DATABASE.map(|name| path.join(name)) {
+        if exists(&entry)? {
+            if entry.ends_with("keyspaces") { fs::remove_dir_all(entry)? } else { fs::remove_file(entry)? }
+        }
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("kv/cli", &[]),
     ("kv/integrity", &[]),
-    ("kv/runtime", &[]),
+    ("kv/runtime", &["integrity"]),
     ("proto/rpc", &["proto", "runtime"]),
     // The macro that decodes obfuscated functions in student trees.
     ("labs/sealed", &[]),

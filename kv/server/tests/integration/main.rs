@@ -1,6 +1,6 @@
 //! The integration tests of the store's server. They are one program, so that they are linked once.
 
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 mod backup;
 mod broken_connections;
@@ -14,6 +14,7 @@ mod commands;
 mod configuration;
 mod connections;
 mod consistency;
+mod data_files;
 mod demo;
 mod deployment;
 mod disk_space;
@@ -32,7 +33,9 @@ mod playground;
 mod programs;
 mod protocol;
 mod regions;
+mod restarts;
 mod restored;
+mod round_trips;
 mod runbooks;
 mod scheduler;
 mod scripts;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use progress::Progress;
-use runtime::disk::{is_system_entry, replace_file};
+use runtime::disk::{exists, is_system_entry, replace_file};
 
 use super::chunk::{self, Record};
 use super::manifest::{DAMAGE_ADVICE, Manifest, extend_digest};
@@ -181,7 +181,10 @@ fn chunk_name(number: u64) -> String {
 /// Creates a directory and its missing parents, and syncs the entry of each.
 fn create_durably(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
-    let missing = path.ancestors().take_while(|ancestor| !ancestor.exists()).count();
+    let mut missing = 0;
+    for ancestor in path.ancestors() {
+        missing += usize::from(!exists(ancestor)?);
+    }
     fs::create_dir_all(&path)?;
     path.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())
 }

@@ -1,7 +1,7 @@
 //! Where a local cluster finds its server programs.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use rustix::fs::{Access, access};
@@ -39,7 +39,7 @@ impl Programs {
         let dir = current_exe.parent().context("the path of this program has no parent directory")?;
         let (store, scheduler) = (dir.join("tinykv-server"), dir.join("tinyscheduler-server"));
         for program in [&store, &scheduler] {
-            if !program.is_file() {
+            if !is_program(program) {
                 bail!(
                     "{} is missing. Install the packages tinykv-server and tinyscheduler-server into one \
                      folder, or in a checkout run `cargo build -p tinykv-server -p tinyscheduler-server`",
@@ -60,8 +60,7 @@ impl Programs {
         let find = |name: &str| {
             let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
             let mut candidates = std::iter::once(current_exe.with_file_name(name)).chain(on_path);
-            let is_program = |file: &PathBuf| file.is_file() && access(file, Access::EXEC_OK).is_ok();
-            candidates.find(is_program).with_context(|| {
+            candidates.find(|file| is_program(file)).with_context(|| {
                 format!(
                     "cannot find {name} beside {} or on the PATH: install it, or run `make playground` in \
                      a checkout",
@@ -74,4 +73,8 @@ impl Programs {
             scheduler: Scheduler::Program(find("tinyscheduler-server")?),
         })
     }
+}
+
+fn is_program(file: &Path) -> bool {
+    file.metadata().is_ok_and(|file| file.is_file()) && access(file, Access::EXEC_OK).is_ok()
 }

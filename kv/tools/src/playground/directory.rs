@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use runtime::disk::{deny_other_users, is_system_entry, replace_file};
+use runtime::disk::{deny_other_users, exists, is_system_entry, replace_file};
 use serde::{Deserialize, Serialize};
 
 use super::ports::Ports;
@@ -51,11 +51,15 @@ impl Directory {
         let bad_dir = || format!("cannot use {} as a directory: choose another --dir", path.display());
         fs::create_dir_all(path).with_context(bad_dir)?;
         let path = fs::canonicalize(path).with_context(bad_dir)?;
-        let names = fs::read_dir(&path).with_context(bad_dir)?.flatten().map(|entry| entry.file_name());
-        let other = names
+        let entries: Vec<_> = fs::read_dir(&path).and_then(Iterator::collect).with_context(bad_dir)?;
+        let other = entries
+            .iter()
+            .map(fs::DirEntry::file_name)
             .filter(|name| !is_system_entry(name) && !IGNORED_FILES.iter().any(|ignored| name == ignored))
             .min();
-        if let Some(name) = other.filter(|_| !path.join(STATE_FILE).exists()) {
+        if let Some(name) = other
+            && !exists(&path.join(STATE_FILE))?
+        {
             bail!(
                 "{} is not a playground's directory, and holds other files such as {name:?}: give --dir a \
                  new or empty directory",

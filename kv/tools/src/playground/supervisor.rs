@@ -38,7 +38,7 @@ pub(super) async fn start(cluster: &mut LocalCluster) -> Result<Vec<Store>> {
         }
     };
     for index in 0..cluster.stores().len() {
-        let is_new = !cluster.stores()[index].path.exists();
+        let is_new = !runtime::disk::exists(&cluster.stores()[index].path)?;
         cluster.supervise_store(index)?;
         if is_new {
             // New stores register one at a time, so that the first stores get the ids 1, 2 and 3.

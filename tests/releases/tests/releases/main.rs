@@ -7,9 +7,13 @@
 mod grading;
 mod names;
 mod newer;
+#[allow(dead_code)]
+#[path = "../../../../kv/server/tests/integration/support/preload.rs"]
+mod preload;
 mod rolling;
 #[allow(dead_code)]
 #[path = "../../../../kv/server/tests/integration/support/site.rs"]
 mod site;
 mod stores;
 mod support;
+mod sweep;

@@ -22,7 +22,8 @@ impl Preload {
         Preload::compile(dir, include_str!("faulty_network.c"))
     }
 
-    fn compile(dir: &Path, source: &str) -> Result<Preload, String> {
+    /// Like [`Preload::disk`], for the library with the C code `source`.
+    pub fn compile(dir: &Path, source: &str) -> Result<Preload, String> {
         if !cfg!(all(target_os = "linux", target_env = "gnu")) {
             return Err("this fault needs LD_PRELOAD, and so Linux with glibc".to_owned());
         }

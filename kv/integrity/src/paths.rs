@@ -1,0 +1,65 @@
+//! Tells an absent file from one that cannot be reached, and names the file that is in the way.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, access};
+
+/// Returns whether `path` exists. Unlike [`Path::exists`], it returns `false` only if the file is certainly absent.
+///
+/// # Errors
+/// The file system fails, or `path` leads through a link whose target is missing
+/// ([`ErrorKind::InvalidInput`]). The error names the file.
+pub fn exists(path: &Path) -> io::Result<bool> {
+    let error = match fs::symlink_metadata(path) {
+        Ok(file) if !file.is_symlink() || path.try_exists()? => return Ok(true),
+        Ok(_) => {
+            return Err(misplaced(path, "is a link to a missing file: mount its disk, or correct the link"));
+        }
+        Err(error) => error,
+    };
+    match error.kind() {
+        ErrorKind::NotFound | ErrorKind::NotADirectory => {
+            path.parent().map(exists).transpose().map(|_| false)
+        }
+        kind => Err(io::Error::new(kind, format!("cannot access {}: {error}", path.display()))),
+    }
+}
+
+/// If `error` is a denied permission, adds the name of a file at or below `path` that causes it. fjall's errors name
+/// no file.
+pub fn name_denied_file(path: &Path, error: io::Error) -> io::Error {
+    let kind = error.kind();
+    let Some(file) = (kind == ErrorKind::PermissionDenied).then(|| find_denied(path)).flatten() else {
+        return error;
+    };
+    io::Error::new(kind, format!("{error}; correct the owner or the mode of {}", file.display()))
+}
+
+fn find_denied(path: &Path) -> Option<PathBuf> {
+    if access(path, Access::READ_OK | Access::WRITE_OK) == Err(rustix::io::Errno::ACCESS) {
+        return Some(path.to_owned());
+    }
+    let entries = fs::read_dir(path).ok()?.flatten();
+    entries.filter(|entry| entry.file_name() != "lost+found").find_map(|entry| find_denied(&entry.path()))
+}
+
+/// Fails if the directory `dir` has an entry whose name `is_expected` rejects.
+pub(crate) fn check_names(dir: &Path, is_expected: impl Fn(&str) -> bool) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if !is_expected(&entry.file_name().to_string_lossy()) {
+            return Err(unexpected(&entry.path()));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn unexpected(path: &Path) -> io::Error {
+    misplaced(path, "does not belong to the database: move it away, and start again")
+}
+
+fn misplaced(path: &Path, what: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, format!("{} {what}", path.display()))
+}

@@ -1,0 +1,150 @@
+//! Tests how the servers start on intact data that has a foreign, unreachable or inaccessible file.
+
+use crate::support::assert_contains;
+use crate::support::site::{Site, until};
+
+const STORE: &str = "tinykv-server --standalone --addr 127.0.0.1:20161 --status-addr= --path store";
+const STORE_CTL: &str = "tinykv-ctl --standalone 127.0.0.1:20161";
+const SCHEDULER: &str = "tinyscheduler-server --addr 127.0.0.1:2379 --path data/scheduler --replicas 1";
+
+/// A stopped server with data.
+struct Server {
+    site: Site,
+    command: &'static str,
+    /// The directory of its fjall database.
+    db: &'static str,
+    /// A script that fails unless the server has its data.
+    check: String,
+}
+
+impl Server {
+    fn store() -> Server {
+        let mut site = Site::new();
+        site.spawn("server", STORE);
+        until("the store serves", || site.run(&format!("{STORE_CTL} put key value")));
+        site.stop("server");
+        Server { site, command: STORE, db: "store/kv/data/db", check: format!("{STORE_CTL} get key") }
+    }
+
+    fn scheduler() -> Server {
+        let mut site = Site::start(1, "");
+        site.ctl("put key value");
+        ["store1", "scheduler"].into_iter().for_each(|name| site.kill(name));
+        Server {
+            site,
+            command: SCHEDULER,
+            db: "data/scheduler",
+            check: "tinykv-ctl region show --raw a".to_owned(),
+        }
+    }
+
+    /// Runs `script`, in which `$db` is the database's directory.
+    fn run(&self, script: &str) {
+        self.site.run(&format!("db={}; {script}", self.db)).unwrap();
+    }
+
+    /// Starts the server after the shell's words `prefix`. Returns its output if it exits, and otherwise checks its
+    /// data.
+    fn start(&mut self, prefix: &str) -> Result<(), String> {
+        let site = &mut self.site;
+        site.run("rm -f server.log").unwrap();
+        site.spawn("server", &format!("{prefix} {}", self.command));
+        let has_exited = until("the server starts or exits", || match site.log("server") {
+            log if log.contains("listens on") => Ok(false),
+            log => site.has_exited("server").then_some(true).ok_or(log),
+        });
+        if has_exited {
+            let (status, output) = site.wait_for_exit("server");
+            assert_eq!(status.code(), Some(2), "{output}");
+            return Err(output);
+        }
+        site.run(&self.check).unwrap();
+        site.kill("server");
+        Ok(())
+    }
+
+    /// Checks that the server fails with all of `words`, and does not call its data corrupt.
+    fn expect_rejection(&mut self, prefix: &str, words: &[&str]) {
+        let output = self.start(prefix).expect_err(words[0]);
+        assert_contains(&output, words);
+        assert!(!output.contains("corrupt"), "{output}");
+    }
+}
+
+#[test]
+fn a_foreign_file_is_named_and_kept() {
+    for mut server in [Server::store(), Server::scheduler()] {
+        for (create, name) in [
+            ("touch", "keyspaces/1/tables/.gitkeep"),
+            ("touch", "keyspaces/0/tables/.nfs000012"),
+            ("touch", "keyspaces/1/v0.bak"),
+            ("mkdir", "keyspaces/.snapshot"),
+            ("touch", "copy.jnl"),
+        ] {
+            server.run(&format!("{create} $db/{name}"));
+            server.expect_rejection("", &[name, "move it away"]);
+            server.run(&format!("rm -r $db/{name}"));
+        }
+        server.start("").unwrap();
+    }
+}
+
+#[test]
+fn a_stray_creation_marker_deletes_nothing() {
+    for (mut server, marker) in [(Server::store(), "store/kv/making"), (Server::scheduler(), "$db/making")] {
+        // The first release wrote no format file.
+        server.run(&format!("touch {marker}; rm -f $db/format"));
+        server.start("").unwrap();
+    }
+    let mut site = Site::new();
+    site.run("mkdir -p data/scheduler/notes; touch data/scheduler/making").unwrap();
+    site.start_scheduler("");
+    site.ctl("config moves-max");
+    assert!(site.path("data/scheduler/notes").exists());
+}
+
+#[test]
+fn an_unmounted_disk_is_not_taken_for_a_new_or_corrupt_one() {
+    for (mut server, links, mount_points) in [
+        (
+            Server::store(),
+            &["store", "store/kv", "store/kv/data", "$db"][..],
+            &["store/kv", "store/kv/data"][..],
+        ),
+        (Server::scheduler(), &["$db", "$db/keyspaces", "$db/keyspaces/0/tables"], &[]),
+    ] {
+        let links = links.iter().map(|path| ("ln -s unmounted", path));
+        for (create, path) in links.chain(mount_points.iter().map(|path| ("mkdir", path))) {
+            server.run(&format!("mv {path} disk; {create} {path}"));
+            server.expect_rejection("", &["mount its disk"]);
+            server.run(&format!("rm -r {path}; mv disk {path}"));
+        }
+        server.start("").unwrap();
+    }
+}
+
+#[test]
+fn an_inaccessible_file_is_named() {
+    // Without these capabilities, modes apply to root too.
+    let as_user = match rustix::process::getuid().is_root() {
+        true => "HOW='exec setpriv --bounding-set=-dac_override,-dac_read_search'",
+        false => "",
+    };
+    for mut server in [Server::store(), Server::scheduler()] {
+        for name in ["0.jnl", "keyspaces/1", "keyspaces/1/current", "keyspaces/0/tables"] {
+            server.run(&format!("chmod 0 $db/{name}"));
+            server.expect_rejection(as_user, &[&format!("{}/{name}", server.db), "Permission denied"]);
+            server.run(&format!("chmod 700 $db/{name}"));
+        }
+        server.start(as_user).unwrap();
+    }
+}
+
+#[test]
+fn a_half_copied_journal_is_reported_with_the_remedy() {
+    let mut server = Server::store();
+    server.run("mv $db/0.jnl $db/1.jnl; head -c 30 $db/1.jnl >$db/0.jnl");
+    assert_contains(&server.start("").unwrap_err(), &["0.jnl", "copied in several passes", "--delete"]);
+    server.run("rm $db/0.jnl");
+    server.start("").unwrap();
+}
