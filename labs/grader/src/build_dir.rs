@@ -1,21 +1,30 @@
 //! The folder in which submissions are built, one at a time.
+//!
+//! Every build starts from a baseline that has never held student code, so no submission can affect another's build.
 
-use std::collections::BTreeMap;
+mod baseline;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
+use std::time::SystemTime;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use labs::grade::Selection;
-use labs::grade::build::Build;
+use labs::grade::build::{self, Build};
 use labs::manifest::Course;
 use labs::report::text::say;
 use labs::stamp::tree::{self, Content, Files};
 use labs::stamp::{MARK, Stamper};
-use labs::submission::Rules;
 
+use self::baseline::BuildTree;
+pub(crate) use self::baseline::Skeleton;
 use crate::prepare::{self, Prepared, Preparer};
-use crate::{Rejection, compat};
+use crate::{Rejection, compat, folders};
+
+/// The start of the file name of a verifier: a test executable without student code.
+const VERIFIER_PREFIX: &str = "judge-";
 
 /// Content hashes of a submission. They determine the random seeds of its tests, and show whether it must be
 /// graded again.
@@ -35,6 +44,9 @@ pub use BuildDir as Workshop;
 /// The folder in which submissions are compiled, with the rules that decide which submitted files are used.
 pub struct BuildDir {
     folder: PathBuf,
+    tree: BuildTree,
+    /// The paths of the test executables that this process has built from the skeletons.
+    verifiers: Mutex<BTreeSet<PathBuf>>,
     /// Turns a submission into the source tree to compile, by combining it with the course's files.
     pub preparer: Preparer,
     suites: Vec<String>,
@@ -61,7 +73,10 @@ impl BuildDir {
         // `target` may be a link to another disk, and the sandbox needs the folders above the real one.
         let folder = folder.canonicalize()?;
         let suites = course.suites().into_iter().map(str::to_owned).collect();
+        remove_untrusted_builds(&folder)?;
         Ok(BuildDir {
+            tree: BuildTree::new(folder.clone()),
+            verifiers: Mutex::default(),
             folder,
             preparer: Preparer::new(root)?,
             suites,
@@ -136,9 +151,10 @@ impl BuildDir {
         if prepared.assembly.is_rejected() {
             return Ok(Err(compat::objections(&prepared.assembly.notes)));
         }
-        let tree = self.tree_for(&prepared);
-        tree::write(&prepared.assembly.files, &tree, true)?;
-        Ok(Ok(tree))
+        let files = &prepared.assembly.files;
+        let skeleton =
+            if prepared.uses_first_release() { Skeleton::FirstRelease } else { Skeleton::of(files) };
+        self.write_tree(skeleton, files).map(Ok)
     }
 
     /// Always returns an empty list of rejection reasons. It exists only so that programs written for an
@@ -162,74 +178,78 @@ impl BuildDir {
     /// Returns their paths by suite.
     ///
     /// The grader uses these executables to double-check the results that a submission's test process
-    /// reports. They can be trusted because they contain no student code. This build also compiles, without
-    /// resource limits, the third-party crates that submissions need.
+    /// reports. They can be trusted because they contain no student code.
     ///
     /// # Errors
     /// The skeleton does not compile, so nothing can be graded.
     pub fn judges(&self, suites: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
-        suites
-            .iter()
-            .map(|suite| Ok(((*suite).to_owned(), self.build_verifier(&Selection::whole(suite))?)))
-            .collect()
+        let (files, selections) = (self.unsolved_files(), suites.iter().map(|suite| Selection::whole(suite)));
+        self.build_skeleton(Skeleton::of(files), files, &Vec::from_iter(selections), &[])
     }
 
-    /// Does what [`BuildDir::judges`] does, for the tests of `selection`.
-    pub(crate) fn build_verifier(&self, selection: &Selection) -> Result<PathBuf> {
-        self.build_verifier_for(&self.preparer.rules, selection)
-    }
-
-    /// Does what [`BuildDir::build_verifier`] does, from the skeleton of `rules`. The tests differ between
-    /// the levels.
-    pub(crate) fn build_verifier_for(&self, rules: &Rules, selection: &Selection) -> Result<PathBuf> {
-        let level = if rules.mark().is_open_level() { "open" } else { "guided" };
-        let prefix = format!("judge-{}-{level}-", selection.suite);
-        let digest = &hash_course_files(rules.files())[..16];
-        let judge = self.folder.join(format!("{prefix}{digest}-{}", selection.id()));
-        if judge.exists() {
-            return Ok(judge);
-        }
-        let tree = self.tree();
-        tree::write(rules.files(), &tree, true)?;
-        let Build::Done { worker, .. } = self.compile(|| selection.build(&tree, &[]), is_done)? else {
-            bail!("the course does not compile even without a submission: run `make test` to see the errors");
-        };
-        self.delete_stale_verifiers(&prefix, digest)?;
-        // Install the worker atomically, because a partly written one would fail every submission.
-        let fresh = judge.with_extension("fresh");
-        std::fs::copy(worker, &fresh)
-            .and_then(|_| std::fs::rename(&fresh, &judge))
-            .with_context(|| format!("cannot write {}", judge.display()))?;
-        Ok(judge)
-    }
-
-    /// Runs the compilation `work`, and protects it from a corrupt incremental cache.
+    /// Builds `selections` from the `unsolved` files of `skeleton`, unless this process has done so already, and keeps
+    /// the build as the skeleton's baseline. Returns the test executables by suite.
     ///
-    /// A compiler may corrupt the cache when it is killed, by a resource limit or together with the grader.
-    /// `is_well` decides from the result of `work` whether the compiler ended normally. If it did not, or if
-    /// `work` never finished, the next call deletes the cache before it compiles.
+    /// `builder` must be the command prefix with which submissions are built. Cargo would not reuse a build from
+    /// another environment.
+    pub(crate) fn build_skeleton(
+        &self,
+        skeleton: Skeleton,
+        unsolved: &Files,
+        selections: &[Selection],
+        builder: &[String],
+    ) -> Result<BTreeMap<String, PathBuf>> {
+        let path_of = |tests: &Selection| {
+            self.folder.join(format!("{VERIFIER_PREFIX}{}-{}-{}", tests.suite, skeleton.name(), tests.id()))
+        };
+        let mut verifiers = labs::parallel::lock(&self.verifiers);
+        for tests in selections {
+            let verifier = path_of(tests);
+            if verifiers.contains(&verifier) {
+                continue;
+            }
+            self.tree.update_baseline(skeleton, unsolved, || {
+                build::fetch(&self.tree(), &tests.suite)?;
+                let worker = self.build_unsolved(tests, builder)?;
+                std::fs::copy(&worker, &verifier)
+                    .with_context(|| format!("cannot write {}", verifier.display()))?;
+                folders::remove(&worker)
+            })?;
+            verifiers.insert(verifier);
+        }
+        Ok(selections.iter().map(|tests| (tests.suite.clone(), path_of(tests))).collect())
+    }
+
+    /// Builds `selection` in the tree, which holds no student code. Returns the test executable.
+    fn build_unsolved(&self, selection: &Selection, builder: &[String]) -> Result<PathBuf> {
+        match selection.build_without_time_limit(&self.tree(), builder)? {
+            Build::Done { worker, .. } => Ok(worker),
+            Build::Broken(broken) => bail!(
+                "the course does not compile even without a submission: read cargo's errors. If they say \
+                 \"Permission denied\", your cargo configuration names a program or a folder that the compiler may \
+                 not read: docs/src/sandbox.md lists what it may. If `make test` compiles and the disk is not full, \
+                 delete {}\n{}",
+                self.folder.display(),
+                String::from_iter(broken.errors.iter().take(3).map(|error| error.rendered.as_str()))
+            ),
+        }
+    }
+
+    /// Writes the source tree `files` over a fresh copy of the baseline of `skeleton`, and returns its folder.
+    pub(crate) fn write_tree(&self, skeleton: Skeleton, files: &Files) -> Result<PathBuf> {
+        self.tree.write(skeleton, files)?;
+        Ok(self.tree())
+    }
+
+    /// Runs the compilation `work` on the sources in [`BuildDir::tree`], after discarding everything that earlier
+    /// builds have left there. The second argument is ignored.
     ///
     /// # Errors
     /// `work` fails, or the build directory cannot be written.
-    pub fn compile<T>(
-        &self,
-        work: impl FnOnce() -> Result<T>,
-        is_well: impl FnOnce(&T) -> bool,
-    ) -> Result<T> {
-        let mark = self.folder.join("compiling");
-        let caches = [self.tree(), self.first_release_folder()].map(|tree| {
-            ["debug", "quick"].map(|profile| tree.join("target").join(profile).join("incremental"))
-        });
-        for cache in caches.iter().flatten().filter(|cache| mark.exists() && cache.exists()) {
-            std::fs::remove_dir_all(cache).with_context(|| format!("cannot remove {}", cache.display()))?;
-        }
-        let unwritable = || format!("cannot write {}", mark.display());
-        std::fs::write(&mark, "").with_context(unwritable)?;
-        let done = work()?;
-        if is_well(&done) {
-            std::fs::remove_file(&mark).with_context(unwritable)?;
-        }
-        Ok(done)
+    pub fn compile<T>(&self, work: impl FnOnce() -> Result<T>, _: impl FnOnce(&T) -> bool) -> Result<T> {
+        let files = if self.tree().exists() { tree::files(&self.tree(), &[])? } else { Files::new() };
+        self.write_tree(Skeleton::of(&files), &files)?;
+        work()
     }
 
     /// Checks that the unsolved course compiles under `builder`, the command prefix that sandboxes the
@@ -243,51 +263,38 @@ impl BuildDir {
 
     /// Does what [`BuildDir::check_builder`] does, for the tests of `selection`.
     pub(crate) fn check_build(&self, selection: &Selection, builder: &[String]) -> Result<()> {
-        tree::write(self.unsolved_files(), &self.tree(), true)?;
-        let built = self.compile(|| selection.build(&self.tree(), builder), is_done)?;
-        ensure!(
-            is_done(&built),
-            "the course does not compile in the sandbox even without a submission: read cargo's errors \
-             above. If they say \"Permission denied\", your cargo configuration names a program or a folder that \
-             the compiler may not read: docs/src/sandbox.md lists what it may"
-        );
-        Ok(())
-    }
-
-    /// Deletes the cached judges whose names start with `prefix`, and which were built from another version
-    /// of the course than `digest`.
-    fn delete_stale_verifiers(&self, prefix: &str, digest: &str) -> Result<()> {
-        let is_old = |file: &Path| {
-            let name = file.file_name().and_then(|name| name.to_str());
-            name.is_some_and(|name| name.starts_with(prefix) && !name.contains(digest))
-        };
-        for entry in std::fs::read_dir(&self.folder)? {
-            let file = entry?.path();
-            if is_old(&file) {
-                std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
-            }
+        let tree = self.write_tree(Skeleton::of(self.unsolved_files()), self.unsolved_files())?;
+        // Cargo would otherwise find the baseline up to date, and run neither the compiler nor the linker.
+        for file in self.handed_out().keys() {
+            File::open(tree.join(file))?.set_modified(SystemTime::now())?;
         }
-        Ok(())
+        self.build_unsolved(selection, builder).map(drop)
     }
 
     /// Returns the path of the folder into which the grader writes a submission's source code to compile it.
     pub fn tree(&self) -> PathBuf {
-        self.folder.join("tree")
+        self.tree.path()
     }
 
-    /// Returns the folder in which `prepared` is built. Submissions of the course's first release get a
-    /// separate folder, so that they do not invalidate the cached build of the other submissions.
-    pub fn tree_for(&self, prepared: &Prepared) -> PathBuf {
-        if prepared.uses_first_release() { self.first_release_folder() } else { self.tree() }
-    }
-
-    fn first_release_folder(&self) -> PathBuf {
-        self.folder.join("first-release")
+    /// Returns the folder in which a submission is built, which is [`BuildDir::tree`] for all of them.
+    pub fn tree_for(&self, _: &Prepared) -> PathBuf {
+        self.tree()
     }
 }
 
-fn is_done(built: &Build) -> bool {
-    matches!(built, Build::Done { .. })
+/// Removes from the build `folder` the verifiers of earlier processes, and what only 0.6.0 and earlier releases used.
+/// Those releases built their verifiers with a cache that submissions had written to.
+fn remove_untrusted_builds(folder: &Path) -> Result<()> {
+    for entry in std::fs::read_dir(folder)? {
+        let name = entry?.file_name();
+        if name.to_string_lossy().starts_with(VERIFIER_PREFIX)
+            || name == "first-release"
+            || name == "compiling"
+        {
+            folders::remove(&folder.join(name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the reference solution of each part: source files that contain only the function bodies that

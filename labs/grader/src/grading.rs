@@ -1,26 +1,29 @@
 //! Grades one submission at a time.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use labs::config::{self, CourseConfig};
-use labs::grade::build::{self, CompileError, CompileErrors};
+use labs::grade::build::{CompileError, CompileErrors};
 use labs::grade::run::Runner;
+use labs::grade::worker::Program;
 use labs::grade::{self, Graded, Options, Selection, TestKind, Watch};
 use labs::later_parts;
 use labs::manifest::{Course, Part};
 use labs::report::json;
 use labs::report::text::width;
-use labs::stamp::{seal, tree};
+use labs::stamp::seal;
+use labs::stamp::tree::Files;
 use labs::submission::{Assembly, Effect, Note};
-use tempfile::TempDir;
 
-use crate::build_dir::{BuildDir, Digests};
+use crate::build_dir::{BuildDir, Digests, Skeleton};
 use crate::key::Seeds;
 use crate::prepare::{self, HOW_TO_UPDATE, Prepared};
 use crate::releases;
 use crate::sandbox::Sandbox;
+use crate::scratch::Scratch;
 use crate::test_version::TestVersion;
 
 /// The text that a result shows in place of a crate name when the grader has rejected the whole submission. A
@@ -29,6 +32,10 @@ pub const SUBMISSION: &str = "submission";
 
 /// Time limit for the tests of one part: about ten times what they need.
 const PART_TIME: Duration = Duration::from_secs(600);
+
+/// A part of every result's digest. Change it when a fault of the grader has made stored results unreliable, so that
+/// they are graded again even with an unchanged course.
+const GRADER_REVISION: &str = "isolated builds";
 
 #[doc(hidden)]
 pub use Grader as Examiner;
@@ -53,8 +60,7 @@ pub struct Grader {
     sandbox: Sandbox,
     /// The submission that [`Grader::turn_to`] read last: its path, and the source tree to compile for it.
     current_submission: Option<(PathBuf, Prepared)>,
-    /// The only folder that student code can write to. It is emptied before each submission.
-    scratch_dir: TempDir,
+    scratch: Scratch,
 }
 
 impl Grader {
@@ -88,20 +94,19 @@ impl Grader {
         let (_, parts) = config.target(&course, target)?;
         let absent_points = absent_points(root, &parts)?;
         let test_version = TestVersion::of(root, &config, &parts, &course.parts)?;
-        let (sandbox, scratch) = (Sandbox::detect(jailed)?, tempfile::tempdir()?);
+        let sandbox = Sandbox::detect(jailed)?;
         let build_dir = BuildDir::open(root, &course)?;
+        let scratch = Scratch::create_in(&std::env::temp_dir())?;
         let suites = Part::suites(&parts);
-        suites.iter().try_for_each(|suite| build::fetch(root, suite))?;
         let selections: Vec<_> =
             suites.iter().map(|suite| Selection::of_parts(root, suite, &parts, &kinds)).collect();
-        let judges = selections
-            .iter()
-            .map(|tests| Ok((tests.suite.clone(), grade::program(build_dir.build_verifier(tests)?))));
+        let builder = sandbox.build_prefix(scratch.path(), &build_dir.tree())?;
+        let judges = build_judges(&build_dir, build_dir.preparer.rules.files(), &selections, &builder)?;
         let options = Options {
             starter: sandbox.worker_prefix(scratch.path())?,
-            builder: sandbox.build_prefix(scratch.path(), &build_dir.tree())?,
+            builder,
             sandbox: Some(sandbox.level()),
-            judges: judges.collect::<Result<_>>()?,
+            judges,
             kinds,
             part_time: Some(PART_TIME),
             // A failing run of one submission says nothing about the next, and the result contains its plan.
@@ -128,7 +133,7 @@ impl Grader {
             options,
             sandbox,
             current_submission: None,
-            scratch_dir: scratch,
+            scratch,
         })
     }
 
@@ -171,8 +176,10 @@ impl Grader {
         self.options.base_seed = self.seeds.base(&source);
         self.current_submission = Some((submission.to_owned(), prepared));
         let ids: Vec<&str> = self.parts()?.iter().map(|part| part.id.as_str()).collect();
-        let choices =
-            format!("{all}{ids:?}{:?}{}", self.config.dropped_tests, self.config.require_current_tests);
+        let choices = format!(
+            "{GRADER_REVISION}{all}{ids:?}{:?}{}",
+            self.config.dropped_tests, self.config.require_current_tests
+        );
         let digest = &blake3::hash(choices.as_bytes()).to_hex()[..16];
         let jail = if self.sandbox.has_landlock() { "" } else { "-no-jail" };
         Ok(self.test_version.append_to(&format!("{digest}-{}-{}{jail}", self.target, self.options.base_seed)))
@@ -216,8 +223,8 @@ impl Grader {
                  or it is based on the course's first release. See its result file for the cause"
             );
         }
-        tree::write(&prepared.assembly.files, &self.build_dir.tree(), true)?;
-        Ok(self.build_dir.tree())
+        self.options_for(&prepared.assembly)?;
+        self.build_dir.write_tree(Skeleton::of(&prepared.assembly.files), &prepared.assembly.files)
     }
 
     /// Returns a result as JSON.
@@ -275,25 +282,18 @@ impl Grader {
         Ok(later_parts::set_aside(rules, &prepared.assembly, last, errors))
     }
 
-    /// Returns the options of the grading run, with the judges for the level of `assembly`.
+    /// Returns the options of the grading run, with the judges for the level of `assembly`. Builds that level's
+    /// baseline if necessary.
     fn options_for(&self, assembly: &Assembly) -> Result<Options> {
-        let mut options = self.options.clone();
-        let rules = self.build_dir.preparer.rules_of(assembly)?;
-        if rules.mark().is_open_level() != self.build_dir.preparer.rules.mark().is_open_level() {
-            for tests in &self.selections {
-                options.judges.insert(
-                    tests.suite.clone(),
-                    grade::program(self.build_dir.build_verifier_for(rules, tests)?),
-                );
-            }
-        }
-        Ok(options)
+        let unsolved = self.build_dir.preparer.rules_of(assembly)?.files();
+        let judges = build_judges(&self.build_dir, unsolved, &self.selections, &self.options.builder)?;
+        Ok(Options { judges, ..self.options.clone() })
     }
 
     fn grade_current(&self, assembly: &Assembly, watch: &dyn Watch) -> Result<Graded> {
         let options = self.options_for(assembly)?;
-        let (tree, notes) = (self.build_dir.tree(), assembly.notes.clone());
-        tree::write(&assembly.files, &tree, true)?;
+        let tree = self.build_dir.write_tree(Skeleton::of(&assembly.files), &assembly.files)?;
+        let notes = assembly.notes.clone();
         // The holes depend on the level of the tree.
         let course = config::graded_course(&tree)?;
         let (sealed, parts) = (seal::parts(&tree, &course)?, self.parts()?);
@@ -301,12 +301,11 @@ impl Grader {
             let sealed = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
             return Ok(Graded { sealed, notes, ..self.blank()? });
         }
-        self.clear_scratch_dir()?;
-        let has_compiler_ended =
-            |graded: &Graded| graded.broken.as_ref().is_none_or(CompileErrors::has_place);
-        let grade = || grade::grade(&tree, &course, &self.target, &options, watch);
-        let graded = self.build_dir.compile(grade, has_compiler_ended)?;
-        if !has_compiler_ended(&graded) && !self.options.within_deadline(PART_TIME).is_zero() {
+        let graded =
+            self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, watch))?;
+        // An error that names no line of code may be the machine's fault, and must then give no result.
+        let may_be_machine_fault = graded.broken.as_ref().is_some_and(|broken| !broken.has_place());
+        if may_be_machine_fault && !self.options.within_deadline(PART_TIME).is_zero() {
             self.selections
                 .iter()
                 .try_for_each(|tests| self.build_dir.check_build(tests, &self.options.builder))?;
@@ -336,13 +335,18 @@ impl Grader {
         for part in &mut course.parts {
             part.points = self.course.part(&part.id)?.points;
         }
-        let tree = self.build_dir.tree_for(prepared);
-        tree::write(&prepared.assembly.files, &tree, true)?;
-        course.suites().iter().try_for_each(|suite| build::fetch(&tree, suite))?;
-        self.clear_scratch_dir()?;
+        // The suites of that release have no features, so each is built whole.
+        let selections = Vec::from_iter(Part::suites(&supported).into_iter().map(Selection::whole));
+        let unsolved = self.build_dir.preparer.releases.first.files();
+        self.build_dir.build_skeleton(
+            Skeleton::FirstRelease,
+            unsolved,
+            &selections,
+            &self.options.builder,
+        )?;
+        let tree = self.build_dir.write_tree(Skeleton::FirstRelease, &prepared.assembly.files)?;
         let parts = Some(supported.iter().map(|part| part.id.clone()).collect());
         let options = Options {
-            builder: self.sandbox.build_prefix(self.scratch_dir.path(), &tree)?,
             // The workers of that release can neither record evidence nor shrink a run within a budget of
             // events.
             judges: Default::default(),
@@ -350,19 +354,11 @@ impl Grader {
             config: CourseConfig { parts, ..CourseConfig::default() },
             ..self.options.clone()
         };
-        let graded = grade::grade(&tree, &course, &self.target, &options, watch)?;
+        let graded =
+            self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, watch))?;
         let mut notes = prepared.assembly.notes.clone();
         notes.extend((!others.is_empty()).then(|| too_old(Effect::Review, &others)));
         Ok(Graded { max: self.blank()?.max, notes, ..graded })
-    }
-
-    /// Removes the folders that killed test processes have left in the scratch folder. They would otherwise
-    /// fill the disk while a whole class is graded.
-    fn clear_scratch_dir(&self) -> Result<()> {
-        for left in std::fs::read_dir(self.scratch_dir.path())?.filter_map(Result::ok) {
-            let _ = std::fs::remove_dir_all(left.path());
-        }
-        Ok(())
     }
 
     fn rejected_result(&self, notes: &[Note]) -> Result<Graded> {
@@ -374,6 +370,17 @@ impl Grader {
             ..self.blank()?
         })
     }
+}
+
+/// Builds the baseline of the current course's `unsolved` tree, and returns its test executables by suite.
+fn build_judges(
+    build_dir: &BuildDir,
+    unsolved: &Files,
+    selections: &[Selection],
+    builder: &[String],
+) -> Result<BTreeMap<String, Program>> {
+    let paths = build_dir.build_skeleton(Skeleton::of(unsolved), unsolved, selections, builder)?;
+    Ok(paths.into_iter().map(|(suite, path)| (suite, grade::program(path))).collect())
 }
 
 /// Returns the points of the added tests of `parts` whose files the tree at `root` lacks.

@@ -44,6 +44,7 @@ pub mod collection;
 mod compat;
 pub mod course;
 pub mod download;
+mod folders;
 pub mod formats;
 pub mod grade;
 pub mod grade_all;
@@ -59,6 +60,7 @@ pub mod releases;
 pub mod report;
 pub mod roster;
 pub mod sandbox;
+mod scratch;
 #[doc(hidden)]
 pub mod seals;
 pub mod shapes;

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
 use super::cache;
@@ -25,9 +26,11 @@ pub const COMPILING_MAX: Duration = Duration::from_secs(900);
 
 const CARGO: &str = include_str!("../../cargo");
 
-/// Shell code that is prepended to the script `labs/cargo`. It interrupts the script's process group when
-/// standard input is closed, so the build stops when the parent process closes the pipe or dies.
-const UNTIL_CLOSED: &str = "exec 3<&0 </dev/null\n{ cat <&3; kill -INT 0; } >/dev/null 2>&1 &\nexec 3<&-\n";
+/// Returns the shell code that is prepended to the script `labs/cargo`. It sends `signal` to the script's process
+/// group when standard input is closed, so the build stops when the parent process closes the pipe or dies.
+fn until_closed(signal: &str) -> String {
+    format!("exec 3<&0 </dev/null\n{{ cat <&3; kill -{signal} 0; }} >/dev/null 2>&1 &\nexec 3<&-\n")
+}
 
 /// Maximum number of bytes read from cargo's output. A macro can generate errors that do not fit into memory.
 const SAID_BYTES_MAX: u64 = 64 << 20;
@@ -164,6 +167,14 @@ impl Selection {
         let time = if starter.is_empty() { Duration::MAX } else { COMPILING_MAX };
         build_selection_within(root, self, starter, time)
     }
+
+    /// Does what [`Selection::build`] does, for trusted code whose first build may take any time.
+    ///
+    /// # Errors
+    /// Those of [`Selection::build`].
+    pub fn build_without_time_limit(&self, root: &Path, starter: &[String]) -> Result<Build> {
+        build_selection_within(root, self, starter, Duration::MAX)
+    }
 }
 
 /// Builds the test executable (worker) of `suite` in the tree at `root`. Compile errors are returned as
@@ -241,7 +252,7 @@ fn target_folder(root: &Path) -> PathBuf {
 
 /// Type-checks a suite in the tree at `root`, with that tree's own target folder. Returns the errors, if any.
 pub fn check(root: &Path, suite: &str) -> Result<Option<CompileErrors>> {
-    let mut cargo = cargo_command(root, &[]);
+    let mut cargo = cargo_command(root, &[], "INT");
     cargo.args(["check", "--message-format=json", "--target-dir=target", "-p", &format!("{suite}-tests")]);
     let (passed, lines) = run_cargo(&mut cargo, &|| false)?;
     let errors = collect_errors(&lines, ERRORS_MAX);
@@ -305,7 +316,10 @@ fn lock_profile(target: &Path, profile: &str, order: &BuildRequest<'_>) -> Optio
 /// Returns the command that builds `order` with `profile`.
 fn build_command(root: &Path, order: &BuildRequest<'_>, profile: &str) -> Command {
     let nice = ["nice".to_owned()];
-    let mut cargo = cargo_command(root, if order.in_background { &nice } else { order.command_prefix });
+    // A compiler may ignore an interrupt, and one in the sandbox would then write into the next submission's build.
+    let stop_signal = if order.command_prefix.is_empty() { "INT" } else { "KILL" };
+    let mut cargo =
+        cargo_command(root, if order.in_background { &nice } else { order.command_prefix }, stop_signal);
     cargo.args(["build", "-p", &format!("{}-tests", order.selection.suite), "--bin", &order.worker]);
     cargo.args(["--profile", profile]).args(order.jobs.map(|jobs| format!("--jobs={jobs}")));
     if let Some(features) = &order.selection.features {
@@ -377,12 +391,12 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
 }
 
 /// Returns a command that runs cargo in the folder `root`. `starter` is a command prefix to run cargo under,
-/// such as a sandbox program and its arguments. It may be empty.
-fn cargo_command(root: &Path, starter: &[String]) -> Command {
+/// such as a sandbox program and its arguments. It may be empty. `stop_signal` is for [`until_closed`].
+fn cargo_command(root: &Path, starter: &[String], stop_signal: &str) -> Command {
     let shell = "sh".to_owned();
     let mut words = starter.iter().chain([&shell]);
     let mut cargo = Command::new(words.next().unwrap_or(&shell));
-    cargo.args(words).args(["-c", &format!("{UNTIL_CLOSED}{CARGO}"), "cargo"]).current_dir(root);
+    cargo.args(words).args(["-c", &(until_closed(stop_signal) + CARGO), "cargo"]).current_dir(root);
     // The variables that `cargo run` set for `lab` itself must not reach the build.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|n| n.starts_with("CARGO_PKG_") || n.starts_with("CARGO_MANIFEST_")) {
@@ -419,8 +433,8 @@ fn run_cargo_with_repairs(
     Ok((built, lines))
 }
 
-/// Runs a shell script that stops when its standard input is closed (see [`UNTIL_CLOSED`]). Returns whether
-/// it succeeded, and its standard output.
+/// Runs a shell script that stops when its standard input is closed (see [`until_closed`]). Returns whether
+/// it succeeded, and its standard output. No process of the script keeps running afterwards.
 fn run_script(
     script: &mut Command,
     cancelled: &(dyn Fn() -> bool + Sync),
@@ -441,6 +455,8 @@ fn run_script(
         });
         output.take();
         let status = child.wait();
+        // If cargo was killed, its compilers are still running.
+        let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
         over.store(true, Ordering::Relaxed);
         read?;
         Ok((status?.success(), said))
@@ -459,7 +475,7 @@ fn save_executable(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf
     let folder = worker.parent().map(std::fs::read_dir);
     for entry in folder.into_iter().flatten().flatten().flatten() {
         let number = entry.file_name().to_string_lossy().strip_prefix(&all).and_then(|of| of.parse().ok());
-        let process = number.and_then(rustix::process::Pid::from_raw);
+        let process = number.and_then(Pid::from_raw);
         let is_gone = |process| rustix::process::test_kill_process(process) == Err(rustix::io::Errno::SRCH);
         if process.is_some_and(is_gone) {
             // Another process may be deleting the same file.

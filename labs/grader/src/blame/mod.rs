@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use labs::grade::build::Build;
 use labs::grade::run::Runner;
 use labs::grade::{self, Options, Selection, Status};
-use labs::manifest::{Course, Part};
+use labs::manifest::Part;
 use labs::report::text::say;
 
 use crate::formats::result::Report;
@@ -62,10 +62,7 @@ pub fn why(
          reference solution: read the test's report instead",
         part.id
     );
-    let tree = grader.lay_out(submission)?;
-    let build = || build_switchable(root, &tree, course, part, &grader.options().builder);
-    // `build_switchable` returns `Ok` only after a successful build, so every result leaves a usable cache.
-    let (swap, worker) = grader.build_dir.compile(build, |_| true)?;
+    let (swap, worker) = build_switchable(root, grader, submission, part)?;
     let options = Options {
         base_seed: report.base,
         starter: grader.options().starter.clone(),
@@ -113,18 +110,14 @@ pub fn why(
 /// Builds the tests of `part` against a modified copy of the submission. In that copy, each function that the
 /// student wrote also contains the reference solution's code. An environment variable selects at run time
 /// which of the two versions runs.
-fn build_switchable(
-    root: &Path,
-    tree: &Path,
-    course: &Course,
-    part: &Part,
-    builder: &[String],
-) -> Result<(Swap, PathBuf)> {
-    let mut swap = Swap::new(root, tree, course, part)?;
+fn build_switchable(root: &Path, grader: &Grader, submission: &Path, part: &Part) -> Result<(Swap, PathBuf)> {
+    let mut swap = Swap::new(root, &grader.lay_out(submission)?, &grader.course, part)?;
     for _ in 0..BUILDS {
+        // A failed build may have damaged the compiler's cache, so each attempt gets a fresh tree.
+        let tree = &grader.lay_out(submission)?;
         swap.write(tree)?;
         match Selection::of_parts(tree, &part.suite, &[part], &Options::default().kinds)
-            .build(tree, builder)?
+            .build(tree, &grader.options().builder)?
         {
             Build::Done { worker, .. } => return Ok((swap, worker)),
             Build::Broken(errors) => {

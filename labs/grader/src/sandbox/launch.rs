@@ -28,6 +28,9 @@ pub fn exec_worker(level: Level, mut arguments: impl Iterator<Item = OsString>) 
     let (Some(scratch), Some(worker)) = (arguments.next(), arguments.next()) else {
         bail!("the sandbox needs a scratch directory and a program");
     };
+    // A worker must not outlive a killed grader, and use the next one's CPU time, memory or disk space.
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
     // Each worker gets an empty directory, even if an earlier process had the same id.
     let own = Path::new(&scratch).join(std::process::id().to_string());
     let _ = std::fs::remove_dir_all(&own);
@@ -60,7 +63,7 @@ pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>
     // Only the tree's own target directory is writable. These variables overrule the user's cargo configuration.
     let target = std::path::absolute(tree.join("target"))?;
     build.envs(["CARGO_TARGET_DIR", "CARGO_BUILD_BUILD_DIR"].map(|name| (name, &target)));
-    // Consecutive submissions share most of their code, so incremental compilation pays. A wrapper such as sccache
+    // A submission shares most of its code with the baseline, so incremental compilation pays. A wrapper such as sccache
     // would compile outside the sandbox.
     build.env("CARGO_INCREMENTAL", "1").env("RUSTC_WRAPPER", "").env("RUSTC_WORKSPACE_WRAPPER", "");
     match level {

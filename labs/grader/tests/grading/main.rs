@@ -9,6 +9,7 @@ mod blame;
 mod class;
 mod debugging;
 mod git_class;
+mod isolation;
 mod ordinary;
 mod publishing;
 mod shell;

@@ -191,31 +191,26 @@ fn seeds_depend_only_on_the_students_code() {
 }
 
 #[test]
-fn the_incremental_state_of_a_killed_compiler_is_discarded() {
-    let tree = on_disk(&SOLVED_2AA);
-    let build_dir = BuildDir::open(tree.path(), &Course::load(&root()).unwrap()).unwrap();
-    let state = build_dir.tree().join("target/debug/incremental");
-    let finds_state = |has_ended: bool| {
-        let work = || {
-            let found = state.exists();
-            fs::create_dir_all(&state)?;
-            Ok(found)
-        };
-        build_dir.compile(work, |_| has_ended).unwrap()
+fn no_build_sees_what_an_earlier_build_or_release_has_left() {
+    let course = on_disk(&SOLVED_2AA);
+    let folder = course.path().join("target/grader");
+    let leftovers =
+        ["tree/target/debug/incremental/state", "tree/raft/src/target/own.rs", "judge-raft-guided-0"];
+    let leave = |names: &[&str]| {
+        for file in names.iter().map(|name| folder.join(name)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "").unwrap();
+        }
     };
-    assert_eq!([true, false, true, true].map(finds_state), [false, true, false, true]);
-}
-
-#[test]
-fn the_state_of_a_killed_compiler_is_discarded_in_every_tree_before_a_checker_is_built() {
-    let tree = on_disk(&SOLVED_2AA);
-    let build_dir = BuildDir::open(tree.path(), &Course::load(&root()).unwrap()).unwrap();
-    let trees = [build_dir.tree(), build_dir.tree().with_file_name("first-release")];
-    let states = trees.map(|tree| tree.join("target/debug/incremental"));
-    build_dir.compile(|| Ok(states.iter().try_for_each(fs::create_dir_all)?), |()| false).unwrap();
-    // Cargo rejects an unknown suite at once, so the test compiles nothing.
-    assert!(build_dir.judges(&["unknown"]).is_err());
-    assert_eq!(states.map(|state| state.exists()), [false, false]);
+    let found = || leftovers.map(|name| folder.join(name).exists());
+    leave(&leftovers);
+    let build_dir = BuildDir::open(course.path(), &Course::load(&root()).unwrap()).unwrap();
+    let tree = build_dir.lay_out(course.path()).unwrap().unwrap();
+    assert_eq!(found(), [false; 3]);
+    build_dir.compile(|| Ok(()), |()| true).unwrap();
+    leave(&leftovers[..2]);
+    assert_eq!(build_dir.compile(|| Ok(found()), |_| true).unwrap(), [false; 3]);
+    assert!(tree.join("raft/src/election.rs").exists());
 }
 
 #[test]

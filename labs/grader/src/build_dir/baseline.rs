@@ -1,0 +1,162 @@
+//! The baselines, from which every build starts.
+//!
+//! A baseline is a copy of the build tree, with its `target` folder, after the unsolved course was built in it. It
+//! has never held student code, and the sandbox can neither read nor write it. Cargo's cache is valid only at the
+//! path where it was built, so all builds use one tree, which is reset to a baseline before each of them.
+
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result};
+use labs::parallel::lock;
+use labs::stamp::MARK;
+use labs::stamp::tree::{self, Files};
+use labs::submission::handout::Mark;
+
+use crate::folders;
+
+/// An unsolved tree that submissions start from. Each has a baseline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Skeleton {
+    Guided,
+    Open,
+    FirstRelease,
+}
+
+impl Skeleton {
+    /// Returns the skeleton of the current course that has the level of the tree `files`.
+    pub fn of(files: &Files) -> Skeleton {
+        let mark = files.get(std::path::Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes));
+        if mark.is_some_and(|mark| mark.is_open_level()) { Skeleton::Open } else { Skeleton::Guided }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Skeleton::Guided => "guided",
+            Skeleton::Open => "open",
+            Skeleton::FirstRelease => "first-release",
+        }
+    }
+}
+
+/// The tree in which everything is built, and its baselines.
+pub(super) struct BuildTree {
+    /// The grader's build folder, which the caller has locked.
+    folder: PathBuf,
+    /// The time at which this process last reset the tree. No file of an earlier process is kept.
+    reset_at: Mutex<SystemTime>,
+}
+
+impl BuildTree {
+    pub fn new(folder: PathBuf) -> BuildTree {
+        BuildTree { folder, reset_at: Mutex::new(SystemTime::UNIX_EPOCH) }
+    }
+
+    pub fn path(&self) -> PathBuf {
+        self.folder.join("tree")
+    }
+
+    /// Resets the tree to the baseline of `skeleton`, and replaces its sources with `files`.
+    pub fn write(&self, skeleton: Skeleton, files: &Files) -> Result<()> {
+        let mut reset_at = lock(&self.reset_at);
+        // A new baseline starts from the guided one, whose libraries it shares.
+        match [skeleton, Skeleton::Guided].into_iter().find(|skeleton| self.marker(*skeleton).exists()) {
+            Some(skeleton) => folders::mirror(&self.baseline(skeleton), &self.path(), *reset_at)?,
+            None => folders::remove(&self.path())?,
+        }
+        *reset_at = SystemTime::now();
+        tree::write(files, &self.path(), true)
+    }
+
+    /// Runs `build` on the `unsolved` files of `skeleton`. If it succeeds, the tree becomes the skeleton's baseline.
+    pub fn update_baseline<T>(
+        &self,
+        skeleton: Skeleton,
+        unsolved: &Files,
+        build: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        self.write(skeleton, unsolved)?;
+        let built = build()?;
+        let marker = self.marker(skeleton);
+        folders::remove(&marker)?;
+        // Only this function writes a baseline, so none of its files was changed behind its back.
+        let never = SystemTime::now() + Duration::from_secs(u32::MAX.into());
+        folders::mirror(&self.path(), &self.baseline(skeleton), never)?;
+        std::fs::write(&marker, "").with_context(|| format!("cannot write {}", marker.display()))?;
+        Ok(built)
+    }
+
+    fn baseline(&self, skeleton: Skeleton) -> PathBuf {
+        self.folder.join(format!("baseline-{}", skeleton.name()))
+    }
+
+    /// Returns the path of the file that exists only while the baseline of `skeleton` is complete.
+    fn marker(&self, skeleton: Skeleton) -> PathBuf {
+        self.baseline(skeleton).with_extension("complete")
+    }
+}
+
+impl Drop for BuildTree {
+    fn drop(&mut self) {
+        // This only frees disk space, and keeps the copy out of the caches of grading platforms.
+        let _ = folders::remove(&self.path().join("target"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use labs::stamp::tree::Content;
+
+    use super::*;
+
+    fn sources(text: &str) -> Files {
+        Files::from([("src/lib.rs".into(), Content::new(text))])
+    }
+
+    /// Imitates a compiler, which adds the tree's source to its cache. Returns the cache.
+    fn compile(tree: &BuildTree) -> Result<String> {
+        let (cache, source) = (tree.path().join("target/cache"), tree.path().join("src/lib.rs"));
+        let text = fs::read_to_string(&cache).unwrap_or_default() + &fs::read_to_string(source)?;
+        fs::create_dir_all(tree.path().join("target"))?;
+        fs::write(cache, &text)?;
+        Ok(text)
+    }
+
+    fn build(tree: &BuildTree, skeleton: Skeleton, source: &str) -> String {
+        tree.write(skeleton, &sources(source)).unwrap();
+        compile(tree).unwrap()
+    }
+
+    fn build_baseline(tree: &BuildTree, skeleton: Skeleton, source: &str) -> String {
+        tree.update_baseline(skeleton, &sources(source), || compile(tree)).unwrap()
+    }
+
+    #[test]
+    fn a_build_sees_its_baseline_and_no_other_submission() {
+        let folder = tempfile::tempdir().unwrap();
+        let tree = BuildTree::new(folder.path().to_owned());
+        assert_eq!(build(&tree, Skeleton::Guided, "ann "), "ann ");
+        assert_eq!(build_baseline(&tree, Skeleton::Guided, "guided "), "guided ");
+        assert_eq!(build(&tree, Skeleton::Guided, "bob "), "guided bob ");
+        assert_eq!(build_baseline(&tree, Skeleton::Open, "open "), "guided open ");
+        assert_eq!(build(&tree, Skeleton::Open, "cy "), "guided open cy ");
+        // A killed grader does not clean up.
+        std::mem::forget(tree);
+        assert_eq!(build(&BuildTree::new(folder.path().to_owned()), Skeleton::Guided, "di "), "guided di ");
+    }
+
+    #[test]
+    fn a_failed_build_or_an_interrupted_copy_is_never_a_baseline() {
+        let folder = tempfile::tempdir().unwrap();
+        let tree = BuildTree::new(folder.path().to_owned());
+        build_baseline(&tree, Skeleton::Guided, "guided ");
+        let fail = || compile(&tree).and(Err::<(), _>(anyhow::anyhow!("killed")));
+        assert!(tree.update_baseline(Skeleton::Guided, &sources("broken "), fail).is_err());
+        assert_eq!(build(&tree, Skeleton::Guided, "ann "), "guided ann ");
+        fs::remove_file(tree.marker(Skeleton::Guided)).unwrap();
+        assert_eq!(build(&tree, Skeleton::Guided, "bob "), "bob ");
+    }
+}
