@@ -16,7 +16,7 @@ use labs::grade::build::{self, Build};
 use labs::manifest::Course;
 use labs::report::text::say;
 use labs::stamp::tree::{self, Content, Files};
-use labs::stamp::{MARK, Stamper};
+use labs::stamp::{MARK, Open, Stamper};
 
 use self::baseline::BuildTree;
 pub(crate) use self::baseline::Skeleton;
@@ -174,6 +174,15 @@ impl BuildDir {
         self.preparer.rules.files()
     }
 
+    /// Returns the course's files with the reference solution in those that students edit.
+    fn solved_files(&self) -> Result<Files> {
+        let stamper = Stamper::new(&self.root)?;
+        let parts = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
+        let (mut solved, _) = stamper.files(&Open::AllBut(parts))?;
+        solved.retain(|file, _| self.preparer.rules.is_students(file));
+        Ok(self.unsolved_files().clone().into_iter().chain(solved).collect())
+    }
+
     /// Builds the test executable of each of `suites` from the course's skeleton, without any submission.
     /// Returns their paths by suite.
     ///
@@ -215,6 +224,16 @@ impl BuildDir {
                     .with_context(|| format!("cannot write {}", verifier.display()))?;
                 folders::remove(&worker)
             })?;
+            if skeleton == Skeleton::Guided && prepare::has_solutions(&self.root) {
+                // The verifier also changes with the compiler and its settings.
+                let version =
+                    format!("{}{}", hash_course_files(unsolved), blake3::hash(&std::fs::read(&verifier)?));
+                let name = format!("{}-{}", tests.suite, tests.id());
+                let build = || {
+                    Ok(matches!(tests.build_without_time_limit(&self.tree(), builder)?, Build::Done { .. }))
+                };
+                self.tree.prime_baseline(skeleton, (&name, &version), || self.solved_files(), build)?;
+            }
             verifiers.insert(verifier);
         }
         Ok(selections.iter().map(|tests| (tests.suite.clone(), path_of(tests))).collect())

@@ -3,8 +3,12 @@
 //! A baseline is a copy of the build tree, with its `target` folder, after the unsolved course was built in it. It
 //! has never held student code, and the sandbox can neither read nor write it. Cargo's cache is valid only at the
 //! path where it was built, so all builds use one tree, which is reset to a baseline before each of them.
+//!
+//! A solution has more in common with another solution than with the unsolved course. So a baseline may be *primed*:
+//! it then has the incremental caches of the reference solution, but neither its sources nor its libraries, which
+//! student code could name and include.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
@@ -27,7 +31,7 @@ pub(crate) enum Skeleton {
 impl Skeleton {
     /// Returns the skeleton of the current course that has the level of the tree `files`.
     pub fn of(files: &Files) -> Skeleton {
-        let mark = files.get(std::path::Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes));
+        let mark = files.get(Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes));
         if mark.is_some_and(|mark| mark.is_open_level()) { Skeleton::Open } else { Skeleton::Guided }
     }
 
@@ -78,13 +82,43 @@ impl BuildTree {
     ) -> Result<T> {
         self.write(skeleton, unsolved)?;
         let built = build()?;
+        self.save(skeleton, &[PathBuf::new()])?;
+        Ok(built)
+    }
+
+    /// Runs `build` on the reference solution `solved`, and primes the existing baseline of `skeleton` with it if
+    /// `build` returns true. Does nothing if it is already primed for this `version` of the tests named `tests`.
+    pub fn prime_baseline(
+        &self,
+        skeleton: Skeleton,
+        (tests, version): (&str, &str),
+        solved: impl FnOnce() -> Result<Files>,
+        build: impl FnOnce() -> Result<bool>,
+    ) -> Result<()> {
+        let record = Path::new("target").join(format!("primed-{tests}"));
+        if std::fs::read_to_string(self.baseline(skeleton).join(&record)).is_ok_and(|old| old == version) {
+            return Ok(());
+        }
+        self.write(skeleton, &solved()?)?;
+        if !build()? {
+            return Ok(());
+        }
+        std::fs::write(self.path().join(&record), version).context("cannot write to the build folder")?;
+        let caches = ["target/debug/incremental", "target/quick/incremental"].map(PathBuf::from);
+        let caches = caches.into_iter().filter(|cache| self.path().join(cache).exists());
+        self.save(skeleton, &Vec::from_iter(caches.chain([record])))
+    }
+
+    /// Copies `paths` from the tree to the baseline of `skeleton`.
+    fn save(&self, skeleton: Skeleton, paths: &[PathBuf]) -> Result<()> {
         let marker = self.marker(skeleton);
         folders::remove(&marker)?;
-        // Only this function writes a baseline, so none of its files was changed behind its back.
+        // Only this function writes to a baseline, so all of its files count as untouched.
         let never = SystemTime::now() + Duration::from_secs(u32::MAX.into());
-        folders::mirror(&self.path(), &self.baseline(skeleton), never)?;
-        std::fs::write(&marker, "").with_context(|| format!("cannot write {}", marker.display()))?;
-        Ok(built)
+        for path in paths {
+            folders::mirror(&self.path().join(path), &self.baseline(skeleton).join(path), never)?;
+        }
+        std::fs::write(&marker, "").with_context(|| format!("cannot write {}", marker.display()))
     }
 
     fn baseline(&self, skeleton: Skeleton) -> PathBuf {
@@ -116,13 +150,15 @@ mod tests {
         Files::from([("src/lib.rs".into(), Content::new(text))])
     }
 
-    /// Imitates a compiler, which adds the tree's source to its cache. Returns the cache.
+    /// Imitates a compiler, which adds the tree's source to its cache and writes a library. Returns the cache.
     fn compile(tree: &BuildTree) -> Result<String> {
-        let (cache, source) = (tree.path().join("target/cache"), tree.path().join("src/lib.rs"));
-        let text = fs::read_to_string(&cache).unwrap_or_default() + &fs::read_to_string(source)?;
-        fs::create_dir_all(tree.path().join("target"))?;
-        fs::write(cache, &text)?;
-        Ok(text)
+        let (target, source) =
+            (tree.path().join("target/debug"), fs::read_to_string(tree.path().join("src/lib.rs"))?);
+        let cache = fs::read_to_string(target.join("incremental/cache")).unwrap_or_default() + &source;
+        fs::create_dir_all(target.join("incremental"))?;
+        fs::write(target.join("incremental/cache"), &cache)?;
+        fs::write(target.join("library"), source)?;
+        Ok(cache)
     }
 
     fn build(tree: &BuildTree, skeleton: Skeleton, source: &str) -> String {
@@ -146,6 +182,20 @@ mod tests {
         // A killed grader does not clean up.
         std::mem::forget(tree);
         assert_eq!(build(&BuildTree::new(folder.path().to_owned()), Skeleton::Guided, "di "), "guided di ");
+    }
+
+    #[test]
+    fn priming_keeps_only_the_cache_of_one_successful_build() {
+        let folder = tempfile::tempdir().unwrap();
+        let tree = BuildTree::new(folder.path().to_owned());
+        build_baseline(&tree, Skeleton::Guided, "guided ");
+        for (source, succeeds) in [("broken ", false), ("reference ", true), ("again ", true)] {
+            let build = || compile(&tree).map(|_| succeeds);
+            tree.prime_baseline(Skeleton::Guided, ("2aa", "1"), || Ok(sources(source)), build).unwrap();
+        }
+        tree.write(Skeleton::Guided, &sources("ann ")).unwrap();
+        assert_eq!(fs::read_to_string(tree.path().join("target/debug/library")).unwrap(), "guided ");
+        assert_eq!(compile(&tree).unwrap(), "guided reference ann ");
     }
 
     #[test]
