@@ -9,6 +9,9 @@
 #[path = "jail/compiler.rs"]
 mod compiler;
 #[cfg(target_os = "linux")]
+#[path = "jail/leftovers.rs"]
+mod leftovers;
+#[cfg(target_os = "linux")]
 #[path = "jail/syscalls.rs"]
 mod syscalls;
 
