@@ -6,9 +6,9 @@ use labs::manifest::Course;
 
 use super::attempts::{Attempt, latest};
 use super::choice::{Choice, Submissions};
-use super::commits::{Counted, Selector};
+use super::git::{self, Caveat, Counted, Outcome};
+use super::index::{ColumnIndex, StudentIndex};
 use super::policy::{OVERRIDES, Override, Points, SUBMISSIONS};
-use super::repositories::{Caveat, Outcome};
 use super::schedule::{Exceptions, Schedule};
 use crate::report::Problem;
 use crate::time::Time;
@@ -130,25 +130,25 @@ impl Days {
 
 impl StudentContext<'_> {
     /// Returns the indices of `columns` in the order of their deadlines, in groups that are due together.
-    pub fn by_deadline(&self, columns: &[Column]) -> Vec<Vec<usize>> {
+    pub fn by_deadline(&self, columns: &[Column]) -> Vec<Vec<ColumnIndex>> {
         let mut order: Vec<_> = columns.iter().map(|column| self.due(column)).zip(0..).collect();
         order.sort_unstable();
         order
             .chunk_by(|one, other| one.0 == other.0)
-            .map(|group| group.iter().map(|(_, n)| *n).collect())
+            .map(|group| group.iter().map(|(_, n)| ColumnIndex(*n)).collect())
             .collect()
     }
 
     /// Returns the student's cell in each of `columns`. The free late days are used in the order of the
     /// deadlines, once for all parts that are due together. `late_days_max` returns the number of late days after
-    /// which commits are disregarded, for the index of a column.
-    pub fn cells(&self, columns: &[Column], late_days_max: &dyn Fn(usize) -> u32) -> Vec<Cell> {
+    /// which commits are disregarded in a column.
+    pub fn cells(&self, columns: &[Column], late_days_max: &dyn Fn(ColumnIndex) -> u32) -> Vec<Cell> {
         let mut cells: Vec<Cell> = columns.iter().map(|_| Cell::default()).collect();
         let (mut free, mut unsettled) = (Days::exactly(self.exceptions.policy.free_late_days), Vec::new());
         for together in self.by_deadline(columns) {
             let (mut used, earlier) = (Days::exactly(0), unsettled.join(", "));
-            for n in &together {
-                let found = self.candidates(&columns[*n], free.most, late_days_max(*n));
+            for ColumnIndex(n) in &together {
+                let found = self.candidates(&columns[*n], free.most, late_days_max(ColumnIndex(*n)));
                 let work = self.work(&columns[*n], &found);
                 let (mut cell, days) = self.cell(&columns[*n], &work, &found, free, &earlier);
                 if let Work::Graded { latest, .. } = work {
@@ -196,36 +196,35 @@ impl StudentContext<'_> {
     }
 
     /// Returns the candidates for `column` of a student who has at most `free_days` free late days left.
-    fn candidates(&self, column: &Column, free_days: u32, late_days_max: u32) -> Candidates<'_> {
+    fn candidates<'a>(&'a self, column: &'a Column, free_days: u32, late_days_max: u32) -> Candidates<'a> {
         let (mut found, part) = (Candidates::default(), &*column.part);
         for target in column.targets.iter().copied() {
             let Target { name, submissions, .. } = self.targets[target];
             let (student, course) = (self.student, self.course);
             let schedule = || self.exceptions.schedule(student, part, name);
-            let Outcome { repositories, selection, caveats } = Selector {
+            let Outcome { repositories, selection, caveats } = git::choose(&git::Context {
                 submissions,
-                student,
+                student: StudentIndex(student),
                 part,
                 course,
                 schedule: &schedule(),
                 free_days,
                 late_days_max,
-            }
-            .choose();
+            });
             let mut eligible = submissions.shared_with(student);
             eligible.retain(|n| !submissions.attempts[*n].is_collected());
-            eligible.extend(selection.counted.map(|counted| counted.index));
+            eligible.extend(selection.counted.map(|counted| counted.result.submission.0));
             found.notes.extend(selection.notes);
             found.caveats.extend(caveats);
             for n in &repositories {
                 found.collected.entry(target).or_default().extend(submissions.graphs[n].timeline.collected());
             }
             found.needed_commits.extend(selection.needed.into_iter().map(|commit| (target, commit)));
-            let choice = match selection.doubt {
-                Some(doubt) => {
+            let choice = match selection.unknown {
+                Some(entry) => {
                     // Another commit may count, so the late days are unknown too.
                     eligible.clear();
-                    doubt
+                    entry
                 }
                 None => submissions.choose(self.student, &eligible, self.exceptions.policy),
             };
@@ -239,7 +238,7 @@ impl StudentContext<'_> {
                     late_days: schedule.late_days(attempt),
                     schedule,
                     is_chosen: choice.counted_submissions.iter().flatten().any(|n| *n == index),
-                    commit: selection.counted.filter(|counted| counted.index == index),
+                    commit: selection.counted.filter(|counted| counted.result.submission.0 == index),
                 });
             }
             found.choices.push((target, choice));
@@ -368,8 +367,8 @@ impl StudentContext<'_> {
         (cell, Days::exactly(days))
     }
 
-    /// Returns why the student may still be working on `version`. An unsolved tree is like a missing submission, and
-    /// a repository is not handed in before the deadline.
+    /// *Time left*: returns why the student may still be working on `version`. An unsolved tree is like a missing
+    /// submission, and a repository is not submitted before the deadline.
     fn why_unfinished(
         &self,
         column: &Column,

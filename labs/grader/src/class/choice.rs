@@ -6,7 +6,8 @@ use anyhow::Context;
 
 use super::attempts::{Attempt, latest};
 use super::download_times::key;
-use super::memberships::Memberships;
+use super::git::Memberships;
+use super::index::RepositoryIndex;
 use super::owners::{Assignment, Owners};
 use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS};
 use crate::download::graph::Graph;
@@ -27,8 +28,8 @@ pub struct Submissions<'a> {
     /// The result of each submission.
     pub entries: Vec<Entry>,
     pub assignment: Assignment,
-    /// The commits of each collected repository, by the index of its submission.
-    pub graphs: HashMap<usize, Graph<'a>>,
+    /// The commits of each collected repository.
+    pub graphs: HashMap<RepositoryIndex, Graph<'a>>,
     pub memberships: Memberships<'a>,
     /// The students for whom `submissions.csv` chooses a commit, by the commit's name.
     chosen_commits: HashMap<&'a str, Vec<usize>>,
@@ -103,7 +104,10 @@ impl<'a> Submissions<'a> {
         }
         teams_with_code.remove("");
         let entries = attempts.iter().map(|attempt| entry(book, attempt)).collect();
-        let graphs = (0..).zip(&attempts).filter_map(|(n, attempt)| Some((n, Graph::new(attempt.timeline?))));
+        let graphs = (0..)
+            .map(RepositoryIndex)
+            .zip(&attempts)
+            .filter_map(|(n, attempt)| Some((n, Graph::new(attempt.timeline?))));
         Submissions {
             graphs: graphs.collect(),
             memberships: Memberships::new(&attempts, &assignment, policy),

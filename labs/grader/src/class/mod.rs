@@ -11,9 +11,7 @@
 //! | `owners` | assigns submissions to students |
 //! | `roster_change` | keeps those assignments when the roster is replaced |
 //! | `timelines` | remembers what each collection of a class on git has seen |
-//! | `memberships` | finds the repositories that a student had for a part |
-//! | `candidates`, `commits` | find the commits of a repository that may count, and choose one |
-//! | `repositories` | decides between the repositories of rosters that disagree |
+//! | `git` | chooses the repository and the commit that count |
 //! | `choice` | chooses the submission that counts |
 //! | `schedule` | finds each student's deadlines, and counts late days |
 //! | `cells` | computes the raw points, the penalty and the result of each part |
@@ -26,20 +24,18 @@
 //! All of them follow one rule: a cell is either right, or empty with an entry under "Needs action".
 
 mod attempts;
-mod candidates;
 mod cells;
 mod choice;
-mod commits;
 mod download_times;
 mod enrolment;
 mod export;
 mod feedback;
+mod git;
+mod index;
 pub mod ledger;
-mod memberships;
 mod owners;
 pub mod page;
 mod policy;
-mod repositories;
 mod roster_change;
 mod schedule;
 pub mod scores;

@@ -91,6 +91,27 @@ impl<'a> Exceptions<'a> {
     }
 }
 
+/// The minute of a part's deadline without extensions, and those of the deadlines before and after it. A part without a
+/// deadline comes last.
+#[derive(Clone, Copy)]
+pub struct ClassDeadlines {
+    pub previous: Option<i64>,
+    pub this: Option<i64>,
+    pub next: Option<i64>,
+}
+
+impl ClassDeadlines {
+    /// Returns whether a collection at `minute` is at most a day after the previous deadline.
+    pub fn is_for_earlier_part(self, minute: i64) -> bool {
+        self.previous.is_some_and(|previous| minute <= previous + 24 * 60)
+    }
+
+    /// Returns whether a collection at `minute` is after the next deadline.
+    pub fn is_for_later_part(self, minute: i64) -> bool {
+        self.next.is_some_and(|next| minute > next)
+    }
+}
+
 /// One student's deadline and extensions for one part.
 pub struct Schedule<'a> {
     pub policy: &'a Policy,
@@ -110,24 +131,15 @@ impl Schedule<'_> {
         time.in_zone(self.policy.zone.as_ref())
     }
 
-    /// Returns whether `time` is after the deadlines of all parts that are due before this one.
-    pub fn is_after_earlier_deadlines(&self, time: Time) -> bool {
-        let own = self.deadline.map_or(i64::MAX, |row| row.due.minutes());
-        let mut earlier = self.policy.deadlines.iter().filter(|row| row.due.minutes() < own);
-        // A collection at a deadline is made shortly after it, and belongs to that part.
-        earlier.all(|row| time.is_past(row.due, 1, self.policy.zone.as_ref()))
-    }
-
-    /// Returns whether `time` is after the deadline of a part that is due after this one.
-    pub fn is_after_later_deadline(&self, time: Time) -> bool {
-        let own = self.deadline.map_or(i64::MAX, |row| row.due.minutes());
-        let mut later = self.policy.deadlines.iter().filter(|row| row.due.minutes() > own);
-        later.any(|row| time.is_past(row.due, 0, self.policy.zone.as_ref()))
-    }
-
-    /// Returns the number of minutes from the deadline of the whole class to `time`, if there is a deadline.
-    pub fn minutes_after_deadline(&self, time: Time) -> Option<i64> {
-        Some(time.minutes() - self.deadline?.due.minutes())
+    /// Returns the deadlines of the whole class around this part.
+    pub fn class_deadlines(&self) -> ClassDeadlines {
+        let this = self.deadline.map(|row| row.due.minutes());
+        let all = || self.policy.deadlines.iter().map(|row| row.due.minutes());
+        ClassDeadlines {
+            previous: all().filter(|due| this.is_none_or(|this| *due < this)).max(),
+            this,
+            next: all().filter(|due| this.is_some_and(|this| *due > this)).min(),
+        }
     }
 
     /// Returns the percentage of the points that `days` late days cost if `free` days are left.

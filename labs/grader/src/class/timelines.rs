@@ -60,6 +60,8 @@ impl Timelines {
         (name, timeline)
     }
 
+    /// Returns the name of the stored repository with the address of `new`, or else the first name from `stem.git`,
+    /// `stem_2.git` and so on that no other repository has.
     fn name_for(&self, stem: &str, new: &Timeline) -> String {
         let mut stored = self.0.values().flatten();
         if let Some((name, _)) = stored.find(|(_, old)| !new.address.is_empty() && old.address == new.address)
@@ -69,10 +71,13 @@ impl Timelines {
         let students = new.students();
         // Format 4 has no addresses, and an address that has never worked identifies nothing.
         let is_same = |old: &Timeline| match old.collections.last() {
-            Some(last) => old.address.is_empty() && new.collections.iter().any(|own| own.time == last.time),
+            Some(last) => {
+                old.address.is_empty() && new.collections.iter().any(|sighting| sighting.time == last.time)
+            }
             None => old.students().iter().all(|student| students.contains(student)),
         };
-        let mut names = [format!("{stem}.git")].into_iter().chain((2..).map(|n| format!("{stem}_{n}.git")));
+        let mut names =
+            [format!("{stem}.git")].into_iter().chain((2..).map(|number| format!("{stem}_{number}.git")));
         names.find(|name| self.0.values().filter_map(|all| all.get(name)).all(is_same)).unwrap_or_default()
     }
 
@@ -149,5 +154,41 @@ impl DefaultBranch {
             latest.members = Member::without_teams(students, self.has_unrelated_students);
         }
         timeline
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the timeline of a repository of `login`, which was collected at `second`, or could never be fetched.
+    fn timeline(address: &str, login: &str, second: Option<i64>) -> Timeline {
+        let student = Submitter { login: login.to_owned(), ..Submitter::default() };
+        let time = Time::from_unix_seconds(second.unwrap_or(0)).unwrap();
+        let sightings =
+            vec![Sighting { members: Member::without_teams(&[student], false), ..Sighting::at(time) }];
+        let (collections, failures) =
+            if second.is_some() { (sightings, Vec::new()) } else { (Vec::new(), sightings) };
+        Timeline { address: address.to_owned(), collections, failures, ..Timeline::default() }
+    }
+
+    #[test]
+    fn a_repository_keeps_its_name_and_never_takes_that_of_another() {
+        for (case, stem, stored, expected) in [
+            ("the same address", "red", timeline("x/ann", "bo", Some(1)), "red.git"),
+            ("another address", "ann", timeline("x/other", "ann", Some(9)), "ann_2.git"),
+            ("format 4, the same collection", "ann", timeline("", "ann", Some(9)), "ann.git"),
+            ("format 4, another collection", "ann", timeline("", "ann", Some(1)), "ann_2.git"),
+            ("the student's failed address", "ann", timeline("x/typo", "ann", None), "ann.git"),
+            ("a namesake's failed address", "ann", timeline("x/typo", "ann2", None), "ann_2.git"),
+        ] {
+            let mut timelines = Timelines::default();
+            timelines.add("project2aa", stem, stored);
+            assert_eq!(
+                timelines.add("project2ab", "ann", timeline("x/ann", "ann", Some(9))).0,
+                expected,
+                "{case}"
+            );
+        }
     }
 }

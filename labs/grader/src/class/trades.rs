@@ -1,70 +1,132 @@
-//! Finds late commits that gain fewer points than their free late days would save in later parts.
+//! *Wasted free days*: finds late commits that gain fewer points than their free late days would save in later parts.
 //!
 //! A student does not choose the commit that counts, and so has not chosen to spend those days.
 
 use super::cells::{Cell, Column, StudentContext, number, round};
+use super::index::ColumnIndex;
 use super::policy::SUBMISSIONS;
 use crate::report::Problem;
+
+/// The parts of one deadline, and the parts that are due after it.
+struct Deadline<'a> {
+    due: &'a [ColumnIndex],
+    later: &'a [ColumnIndex],
+}
 
 impl StudentContext<'_> {
     /// Adds an entry to `cells` for each deadline at which a less late commit would give the student a higher total.
     pub fn report_trades(&self, columns: &[Column], cells: &mut [Cell]) {
         let groups = self.by_deadline(columns);
-        for (position, together) in groups.iter().enumerate() {
-            let later = groups[position + 1..].concat();
-            let missing = |n: &usize| Some(columns[*n].weight - cells[*n].final_points?);
-            let missing: f64 = later.iter().filter_map(missing).sum();
-            let days = together.iter().filter_map(|n| Some(cells[*n].commit.as_ref()?.late_days)).max();
-            let days = days.filter(|_| missing > 0.0).unwrap_or(0).min(self.exceptions.policy.free_late_days);
-            let mut best = (0.0, Vec::new());
-            for limit in 0..days {
-                let mut other =
-                    self.cells(columns, &|n| if together.contains(&n) { limit } else { u32::MAX });
-                let loss = -gain(together, cells, &other);
-                if loss >= missing || together.iter().any(|n| other[*n].final_points.is_none()) {
-                    continue;
-                }
-                // With more free days, a commit may count that is not graded yet.
-                later.iter().for_each(|n| cells[*n].needed_commits.append(&mut other[*n].needed_commits));
-                let net = round(gain(&later, cells, &other) - loss);
-                if net > best.0 {
-                    best = (net, other);
-                }
+        for (position, due) in groups.iter().enumerate() {
+            let deadline = Deadline { due, later: &groups[position + 1..].concat() };
+            let alternatives = self.alternatives(&deadline, columns, cells);
+            let Some(better) = best_alternative(&deadline, cells, &alternatives) else { continue };
+            if let Some(column) = deadline.later.iter().find(|column| gain(&[**column], cells, better) > 0.0)
+            {
+                let entry = describe(&deadline, columns, cells, better);
+                cells[column.0].remarks.push((Some(Problem::Review), entry));
             }
-            let (_, other) = best;
-            let Some(n) = later.iter().find(|n| !other.is_empty() && gain(&[**n], cells, &other) > 0.0)
-            else {
-                continue;
-            };
-            let entry = describe(columns, together, cells, &other);
-            cells[*n].remarks.push((Some(Problem::Review), entry));
         }
+    }
+
+    /// Returns the cells that the student would have with each smaller number of late days at `deadline`, unless they
+    /// cannot be better. Adds the commits that they need to `cells`.
+    fn alternatives(
+        &self,
+        deadline: &Deadline<'_>,
+        columns: &[Column],
+        cells: &mut [Cell],
+    ) -> Vec<Vec<Cell>> {
+        let lacking = |column: &ColumnIndex| Some(columns[column.0].weight - cells[column.0].final_points?);
+        let lacking_later: f64 = deadline.later.iter().filter_map(lacking).sum();
+        if lacking_later <= 0.0 {
+            return Vec::new();
+        }
+        let late_days =
+            deadline.due.iter().filter_map(|column| Some(cells[column.0].commit.as_ref()?.late_days));
+        let free_days_used = late_days.max().unwrap_or(0).min(self.exceptions.policy.free_late_days);
+        let mut alternatives = Vec::new();
+        for late_days_max in 0..free_days_used {
+            let limit = |column| if deadline.due.contains(&column) { late_days_max } else { u32::MAX };
+            let mut other = self.cells(columns, &limit);
+            let is_known = deadline.due.iter().all(|column| other[column.0].final_points.is_some());
+            if is_known && -gain(deadline.due, cells, &other) < lacking_later {
+                // With more free days, a commit may count that is not graded yet.
+                for column in deadline.later {
+                    cells[column.0].needed_commits.append(&mut other[column.0].needed_commits);
+                }
+                alternatives.push(other);
+            }
+        }
+        alternatives
     }
 }
 
-/// Returns the points that `other` has more than `cells`, in those of the `columns` in which both are known.
-fn gain(columns: &[usize], cells: &[Cell], other: &[Cell]) -> f64 {
-    columns.iter().filter_map(|n| Some(other[*n].final_points? - cells[*n].final_points?)).sum()
+/// Returns the first of the `alternatives` that raises the total of `cells` the most, if any raises it.
+fn best_alternative<'a>(
+    deadline: &Deadline<'_>,
+    cells: &[Cell],
+    alternatives: &'a [Vec<Cell>],
+) -> Option<&'a [Cell]> {
+    let net_gain =
+        |other: &[Cell]| round(gain(deadline.later, cells, other) + gain(deadline.due, cells, other));
+    let better = alternatives.iter().map(Vec::as_slice).filter(|other| net_gain(other) > 0.0);
+    better.reduce(|best, other| if net_gain(other) > net_gain(best) { other } else { best })
 }
 
-/// Describes the `other` cells, which less late commits in the columns `together` would give.
-fn describe(columns: &[Column], together: &[usize], cells: &[Cell], other: &[Cell]) -> String {
-    let changed = || (0..cells.len()).filter(|n| gain(&[*n], cells, other) != 0.0);
-    let commits = changed().filter(|n| together.contains(n)).map(|n| {
-        format!(
-            "{} for {}",
-            other[n].commit.as_ref().map_or("no commit", |commit| &commit.name),
-            columns[n].part
-        )
-    });
-    let points = changed().map(|n| {
-        let [then, now] = [other, cells].map(|cells| number(cells[n].final_points));
-        format!("{} would have {then} instead of {now}", columns[n].part)
-    });
+/// Returns the points that `other` has more than `cells`, in those of the `columns` in which both are known.
+fn gain(columns: &[ColumnIndex], cells: &[Cell], other: &[Cell]) -> f64 {
+    columns
+        .iter()
+        .filter_map(|column| Some(other[column.0].final_points? - cells[column.0].final_points?))
+        .sum()
+}
+
+/// Describes the `other` cells, which less late commits at `deadline` would give.
+fn describe(deadline: &Deadline<'_>, columns: &[Column], cells: &[Cell], other: &[Cell]) -> String {
+    let (mut commits, mut points) = (Vec::new(), Vec::new());
+    for column in (0..cells.len()).map(ColumnIndex).filter(|column| gain(&[*column], cells, other) != 0.0) {
+        let (part, now, then) = (&columns[column.0].part, &cells[column.0], &other[column.0]);
+        if deadline.due.contains(&column) {
+            commits.push(format!(
+                "{} for {part}",
+                then.commit.as_ref().map_or("no commit", |commit| &commit.name)
+            ));
+        }
+        points.push(format!(
+            "{part} would have {} instead of {}",
+            number(then.final_points),
+            number(now.final_points)
+        ));
+    }
     format!(
         "a late commit has used free days that would save more points here. With {}, {}: to choose either commit, \
          name its student in {SUBMISSIONS}",
-        Vec::from_iter(commits).join(" and "),
-        Vec::from_iter(points).join(", and ")
+        commits.join(" and "),
+        points.join(", and ")
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_alternative_with_the_highest_total_is_reported() {
+        let deadline = Deadline { due: &[ColumnIndex(0)], later: &[ColumnIndex(1)] };
+        let cells = |points: &[f64; 2]| {
+            Vec::from(points.map(|points| Cell { final_points: Some(points), ..Cell::default() }))
+        };
+        for (alternatives, expected) in [
+            (&[[99.0, 100.0]][..], Some(99.0)),
+            (&[[50.0, 100.0]], None),
+            (&[[70.0, 100.0]], None),
+            (&[[80.0, 100.0], [99.0, 90.0]], Some(99.0)),
+            (&[[80.0, 100.0], [90.0, 90.0]], Some(80.0)),
+        ] {
+            let others = Vec::from_iter(alternatives.iter().map(cells));
+            let best = best_alternative(&deadline, &cells(&[100.0, 70.0]), &others);
+            assert_eq!(best.and_then(|best| best[0].final_points), expected, "{alternatives:?}");
+        }
+    }
 }

@@ -179,14 +179,14 @@ impl Collection {
         let progress = progress::Progress::new("reading commits", wanted.len() as u64);
         for (name, Repository { timeline, mirrors }) in repositories {
             let students = timeline.students();
-            for node in Graph::new(timeline).nodes {
+            for node in Graph::new(timeline).nodes.iter() {
                 let (id, commit) = (&node.commit.id, node.commit.name(name));
                 let Some(mirror) = mirrors.get(id).filter(|_| wanted.contains(&commit)) else { continue };
                 let file = folder.join(format!("{commit}.tar"));
                 progress.update(download.with_code().count() as u64, commit);
                 let exported =
                     Mirror::of(&self.folder, mirror).export(id, &file).context("cannot read the commit");
-                download.add_commit(name, &students, &node, file, exported.err());
+                download.add_commit(name, &students, node, file, exported.err());
             }
             download.add_repository(name, &students, timeline.clone());
         }

@@ -1,85 +1,110 @@
 //! The commits of a [`Timeline`] as a graph, with the evidence about when each was pushed.
 
 use std::collections::HashMap;
+use std::ops::{Index, IndexMut};
 
 use super::timeline::{Commit, Sighting, Timeline};
 use crate::time::Time;
 
-/// The commits that a collection has seen. A commit is identified by its index, which exceeds those of its parents.
+/// The position of a commit in a [`Graph`]. It exceeds those of the commit's parents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CommitIndex(usize);
+
+/// One value for each commit of a [`Graph`].
+pub struct PerCommit<T>(Vec<T>);
+
+/// The commits that any collection has seen.
 pub struct Graph<'a> {
     pub timeline: &'a Timeline,
-    pub nodes: Vec<Node<'a>>,
-    indices: HashMap<&'a str, usize>,
+    pub nodes: PerCommit<Node<'a>>,
+    indexes: HashMap<&'a str, CommitIndex>,
 }
 
 /// One commit.
 pub struct Node<'a> {
     pub commit: &'a Commit,
-    pub parents: Vec<usize>,
-    /// The date that the commit claims, or `seen` if that is earlier.
+    pub parents: Vec<CommitIndex>,
+    /// The date that the commit claims, or `first_collection` if that is earlier.
     pub time: Time,
-    /// Whether the commit claims a date after `seen`.
-    pub is_postdated: bool,
+    /// Whether the commit claims a date after `first_collection`.
+    pub has_future_date: bool,
     /// The time of the first collection that had the commit.
-    pub seen: Time,
+    pub first_collection: Time,
     /// The branch on which that collection found the commit, if its name is known.
     pub branch: Option<&'a str>,
-    /// The time of the collection before that one.
-    pub missed: Option<Time>,
-    /// The latest date of an ancestor that is not postdated, if that is after `time`.
-    pub later_ancestor: Option<Time>,
+    /// The time of the last collection that lacked the commit.
+    pub previous_collection: Option<Time>,
+    /// The latest date of an ancestor, if that is after `time`. Future dates do not count.
+    pub newer_ancestor: Option<Time>,
 }
 
 impl<'a> Graph<'a> {
     pub fn new(timeline: &'a Timeline) -> Graph<'a> {
-        let (mut graph, first) =
-            (Graph { timeline, nodes: Vec::new(), indices: HashMap::new() }, first_sightings(timeline));
+        let mut graph = Graph { timeline, nodes: PerCommit::new(), indexes: HashMap::new() };
+        let first_sightings = first_sightings(timeline);
         for commit in &timeline.commits {
-            let Some(&(collection, branch)) = first.get(&*commit.id) else { continue };
-            let seen = timeline.collections[collection].time;
-            let date = Time::from_unix_seconds(commit.date).filter(|date| date.seconds() <= seen.seconds());
-            let time = date.unwrap_or(seen);
+            let Some(&(collection, branch)) = first_sightings.get(&*commit.id) else { continue };
+            let first_collection = timeline.collections[collection].time;
+            let date = Time::from_unix_seconds(commit.date)
+                .filter(|date| date.seconds() <= first_collection.seconds());
+            let time = date.unwrap_or(first_collection);
             let parents = Vec::from_iter(commit.parents.iter().filter_map(|id| graph.index_of(id)));
-            let dates = parents
+            let newest_ancestor = parents
                 .iter()
-                .map(|n| &graph.nodes[*n])
-                .filter_map(|parent| parent.later_ancestor.or((!parent.is_postdated).then_some(parent.time)));
-            let newest = dates.max_by_key(|date| date.seconds());
-            graph.indices.insert(&commit.id, graph.nodes.len());
-            graph.nodes.push(Node {
+                .map(|parent| &graph.nodes[*parent])
+                .filter_map(|parent| {
+                    parent.newer_ancestor.or((!parent.has_future_date).then_some(parent.time))
+                })
+                .max_by_key(|date| date.seconds());
+            let index = graph.nodes.push(Node {
                 commit,
                 parents,
                 time,
-                is_postdated: date.is_none(),
-                seen,
+                has_future_date: date.is_none(),
+                first_collection,
                 branch,
-                missed: timeline.collections[..collection].last().map(|sighting| sighting.time),
-                later_ancestor: newest.filter(|newest| newest.seconds() > time.seconds()),
+                previous_collection: timeline.collections[..collection].last().map(|sighting| sighting.time),
+                newer_ancestor: newest_ancestor.filter(|newest| newest.seconds() > time.seconds()),
             });
+            graph.indexes.insert(&commit.id, index);
         }
         graph
     }
 
-    pub fn index_of(&self, id: &str) -> Option<usize> {
-        self.indices.get(id).copied()
+    /// Returns all commits, parents first.
+    pub fn commits(&self) -> impl DoubleEndedIterator<Item = CommitIndex> + use<> {
+        (0..self.nodes.0.len()).map(CommitIndex)
+    }
+
+    pub fn index_of(&self, id: &str) -> Option<CommitIndex> {
+        self.indexes.get(id).copied()
+    }
+
+    /// Returns the hash of the files that can affect the grade of `commit`. It is empty if there are none.
+    pub fn code(&self, commit: CommitIndex) -> &'a str {
+        &self.nodes[commit].commit.code
+    }
+
+    pub fn first_parent(&self, commit: CommitIndex) -> Option<CommitIndex> {
+        self.nodes[commit].parents.first().copied()
     }
 
     /// Returns the last commit of each branch at `sighting`, starting with the default branch.
-    pub fn tips(&self, sighting: &Sighting) -> impl Iterator<Item = usize> {
+    pub fn tips(&self, sighting: &Sighting) -> impl Iterator<Item = CommitIndex> {
         sighting.tips().filter_map(|id| self.index_of(id))
     }
 
     /// Returns the last commit that the [lines](Graph::line) of two commits have in common.
-    pub fn fork(&self, mut one: usize, mut other: usize) -> Option<usize> {
+    pub fn fork(&self, mut one: CommitIndex, mut other: CommitIndex) -> Option<CommitIndex> {
         while one != other {
-            (one, other) = (one.min(other), *self.nodes[one.max(other)].parents.first()?);
+            (one, other) = (one.min(other), self.first_parent(one.max(other))?);
         }
         Some(one)
     }
 
-    /// Returns the commit `n`, its first parent, and so on.
-    pub fn line(&self, n: usize) -> impl Iterator<Item = usize> {
-        std::iter::successors(Some(n), |n| self.nodes[*n].parents.first().copied())
+    /// Returns `commit`, its first parent, and so on.
+    pub fn line(&self, commit: CommitIndex) -> impl Iterator<Item = CommitIndex> {
+        std::iter::successors(Some(commit), |commit| self.first_parent(*commit))
     }
 }
 
@@ -98,4 +123,40 @@ fn first_sightings(timeline: &Timeline) -> HashMap<&str, (usize, Option<&str>)> 
         }
     }
     first
+}
+
+impl<T> PerCommit<T> {
+    pub fn new() -> PerCommit<T> {
+        PerCommit(Vec::new())
+    }
+
+    /// Adds the value of the next commit, and returns that commit.
+    pub fn push(&mut self, value: T) -> CommitIndex {
+        self.0.push(value);
+        CommitIndex(self.0.len() - 1)
+    }
+
+    pub fn iter(&self) -> std::slice::Iter<'_, T> {
+        self.0.iter()
+    }
+}
+
+impl<T> FromIterator<T> for PerCommit<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(values: I) -> PerCommit<T> {
+        PerCommit(Vec::from_iter(values))
+    }
+}
+
+impl<T> Index<CommitIndex> for PerCommit<T> {
+    type Output = T;
+
+    fn index(&self, commit: CommitIndex) -> &T {
+        &self.0[commit.0]
+    }
+}
+
+impl<T> IndexMut<CommitIndex> for PerCommit<T> {
+    fn index_mut(&mut self, commit: CommitIndex) -> &mut T {
+        &mut self.0[commit.0]
+    }
 }

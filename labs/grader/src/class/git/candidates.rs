@@ -1,0 +1,148 @@
+//! Finds the commits of a repository that are tried for one part.
+//!
+//! A candidate is a commit at which a line of work on the part has ended. Trying all commits instead would take hours,
+//! and would give a solution that fails only with some seeds a new chance with each commit.
+
+use std::cmp::Reverse;
+
+use labs::manifest::Course;
+
+use super::facts::TestResult;
+use crate::download::graph::{CommitIndex, Graph, PerCommit};
+use crate::download::timeline::Sighting;
+use crate::time::Time;
+
+/// The history of a repository, seen from one part.
+pub struct PartHistory<'a> {
+    graph: &'a Graph<'a>,
+    part: &'a str,
+    progress: PerCommit<Progress>,
+}
+
+/// The state of the work on the part at one commit.
+#[derive(Clone, Copy)]
+struct Progress {
+    /// The number of the part's holes that are unwritten.
+    unwritten: i32,
+    /// Whether the part's holes are all as they were handed out.
+    is_untouched: bool,
+    /// Whether the commit edits a hole of a later part.
+    edits_later_part: bool,
+    /// Whether the last change to the code has filled a hole of this part, or has edited none of a later part.
+    is_working_on_part: bool,
+}
+
+/// Returns whether a commit belongs to the day that is being searched, or to an earlier one.
+type InTime<'f> = &'f dyn Fn(CommitIndex) -> bool;
+
+impl<'a> PartHistory<'a> {
+    pub fn new(graph: &'a Graph<'a>, part: &'a str, course: &Course) -> PartHistory<'a> {
+        let mut parts = course.parts.iter().skip_while(|other| other.id != part);
+        let holes = parts.next().into_iter().flat_map(|part| &part.holes);
+        let todo_count = holes.filter(|hole| hole.stub.is_none()).count();
+        let later_parts = Vec::from_iter(parts.map(|part| &part.id));
+        let mut progress = PerCommit::<Progress>::new();
+        for commit in graph.commits() {
+            let edits = &graph.nodes[commit].commit.edits;
+            let added_todos = edits.get(part).copied().unwrap_or(0);
+            let edits_later_part = later_parts.iter().any(|later| edits.contains_key(*later));
+            progress.push(
+                match graph.first_parent(commit).filter(|parent| !graph.code(*parent).is_empty()) {
+                    None => Progress {
+                        unwritten: added_todos,
+                        is_untouched: added_todos > 0 && added_todos as usize >= todo_count,
+                        edits_later_part: false,
+                        is_working_on_part: true,
+                    },
+                    Some(parent) if graph.code(parent) == graph.code(commit) => {
+                        Progress { edits_later_part: false, ..progress[parent] }
+                    }
+                    Some(parent) => Progress {
+                        unwritten: progress[parent].unwritten + added_todos,
+                        is_untouched: progress[parent].is_untouched && !edits.contains_key(part),
+                        edits_later_part,
+                        is_working_on_part: added_todos < 0 || !edits_later_part,
+                    },
+                },
+            );
+        }
+        PartHistory { graph, part, progress }
+    }
+
+    /// Returns the number of the part's holes that are unwritten at `commit`.
+    pub fn unwritten(&self, commit: CommitIndex) -> i32 {
+        self.progress[commit].unwritten
+    }
+
+    /// Returns the candidates of one day, the most promising first. `collection` is the first one after that day, so
+    /// branches and merges that are made later add no candidate.
+    pub fn candidates(&self, collection: &Sighting, in_time: InTime<'_>) -> Vec<CommitIndex> {
+        let mut tips = self.last_commits(collection, in_time);
+        let Some(default_tip) = tips.first().copied() else { return Vec::new() };
+        tips.sort_by_key(|tip| Reverse(self.graph.nodes[*tip].time.seconds()));
+        let found = [self.before_later_part(in_time), tips, self.merge_sides(collection)].concat();
+        let mut others =
+            Vec::from_iter(found.into_iter().filter_map(|commit| self.last_in_time(commit, in_time)));
+        // These would earn nothing.
+        others.retain(|commit| !self.graph.code(*commit).is_empty() && !self.progress[*commit].is_untouched);
+        others.sort_by_key(|commit| self.unwritten(*commit));
+        [vec![default_tip], others].concat()
+    }
+
+    /// *Last commit*: of each branch at `collection`, starting with the default branch, and of each line of work that
+    /// has no successor in time, such as a deleted or rewritten branch.
+    fn last_commits(&self, collection: &Sighting, in_time: InTime<'_>) -> Vec<CommitIndex> {
+        let graph = self.graph;
+        let mut is_continued = PerCommit::from_iter(graph.commits().map(|_| false));
+        for commit in graph.commits().rev() {
+            if in_time(commit) || is_continued[commit] {
+                graph.nodes[commit].parents.iter().for_each(|parent| is_continued[*parent] = true);
+            }
+        }
+        let ends = graph.commits().filter(|commit| in_time(*commit) && !is_continued[*commit]);
+        graph.tips(collection).filter_map(|tip| self.last_in_time(tip, in_time)).chain(ends).collect()
+    }
+
+    /// *Merge side*: the parents of each merge that `collection` has seen. `git pull` makes the student's line the first
+    /// parent, and `git merge` the second. A side that has changed no code is only an older state of the other.
+    fn merge_sides(&self, collection: &Sighting) -> Vec<CommitIndex> {
+        let (graph, mut sides) = (self.graph, Vec::new());
+        let collected = |time: Time| time.seconds() <= collection.time.seconds();
+        for merge in graph.nodes.iter().rev().filter(|node| collected(node.first_collection)) {
+            let [first, others @ ..] = &merge.parents[..] else { continue };
+            for other in others {
+                let base = graph.fork(*first, *other).map(|fork| graph.code(fork));
+                sides.extend([*other, *first].into_iter().filter(|side| Some(graph.code(*side)) != base));
+            }
+        }
+        sides
+    }
+
+    /// *Before a later part*: the parent of each commit that turns from this part to the holes of a later one.
+    fn before_later_part(&self, in_time: InTime<'_>) -> Vec<CommitIndex> {
+        let commits = self.graph.commits().rev();
+        commits
+            .filter(|commit| in_time(*commit) && self.progress[*commit].edits_later_part)
+            .filter_map(|commit| self.graph.first_parent(commit))
+            .filter(|parent| self.progress[*parent].is_working_on_part)
+            .collect()
+    }
+
+    /// *Before a breakage*: returns the version of the code before `commit`, if its `result` shows work on a later part
+    /// outside that part's holes. Such a result does not depend on the seeds.
+    pub fn before_breakage(&self, commit: CommitIndex, result: TestResult) -> Option<CommitIndex> {
+        let graph = self.graph;
+        let change =
+            graph.line(commit).take_while(|older| graph.code(*older) == graph.code(commit)).last()?;
+        let previous = graph.first_parent(change).filter(|parent| !graph.code(*parent).is_empty())?;
+        let edits_this_part = graph.nodes[change].commit.edits.contains_key(self.part);
+        let is_breakage =
+            result.is_broken && !edits_this_part || result.reaches_todo && self.unwritten(commit) == 0;
+        (is_breakage && self.unwritten(previous) <= self.unwritten(commit)).then_some(previous)
+    }
+
+    /// Returns `commit` if it is in time, and otherwise the nearest of its first parents that is.
+    fn last_in_time(&self, commit: CommitIndex, in_time: InTime<'_>) -> Option<CommitIndex> {
+        self.graph.line(commit).find(|older| in_time(*older))
+    }
+}

@@ -1,0 +1,169 @@
+//! Gathers the facts about one repository, for one student and one part. Nothing is decided here.
+
+use std::collections::HashMap;
+
+use labs::manifest::Course;
+
+use super::candidates::PartHistory;
+use super::dates::{Dates, Moment};
+use crate::class::choice::{Choice, Submissions};
+use crate::class::index::{RepositoryIndex, StudentIndex, SubmissionIndex};
+use crate::class::policy::OVERRIDES;
+use crate::class::schedule::Schedule;
+use crate::download::graph::{Graph, PerCommit};
+use crate::report::Problem;
+use crate::time::Time;
+
+const NOT_GRADED: &str =
+    "it is not graded yet: run `grade-all` again, on the folder into which it was collected";
+
+/// The student and the part for which a commit is chosen.
+pub struct Context<'a, 's> {
+    pub submissions: &'a Submissions<'a>,
+    pub student: StudentIndex,
+    pub part: &'a str,
+    pub course: &'s Course,
+    pub schedule: &'s Schedule<'s>,
+    /// The highest number of free late days that the student may have left.
+    pub free_days: u32,
+    /// The number of late days after which commits are disregarded.
+    pub late_days_max: u32,
+}
+
+/// The facts about one repository.
+pub struct Repository<'a> {
+    pub name: &'a str,
+    pub graph: &'a Graph<'a>,
+    pub history: PartHistory<'a>,
+    pub commits: PerCommit<CommitFacts<'a>>,
+    /// The time of each successful collection, oldest first.
+    pub collections: Vec<Moment>,
+    /// The time of the last collection that found the default branch rewritten, unless an earlier part reports it.
+    pub rewritten_at: Option<Time>,
+    pub penalty: Penalty,
+    /// The number of late days after which commits are disregarded.
+    pub late_days_max: u32,
+}
+
+/// The facts about one commit.
+pub struct CommitFacts<'a> {
+    /// The commit's name as a submission.
+    pub name: String,
+    /// Whether `submissions.csv` names the student for this commit.
+    pub is_chosen: bool,
+    /// Whether `submissions.csv` says `ignore` for this commit.
+    pub is_ignored: bool,
+    pub dates: Dates,
+    /// The result of the tests, or the reason why there is none.
+    pub result: Result<TestResult, &'a str>,
+}
+
+/// The result of a commit in one part.
+#[derive(Clone, Copy)]
+pub struct TestResult {
+    pub submission: SubmissionIndex,
+    /// The fraction of the part's points.
+    pub earned: f64,
+    /// Whether the commit does not compile or is rejected.
+    pub is_broken: bool,
+    /// Whether a test has reached a `todo!`.
+    pub reaches_todo: bool,
+}
+
+/// The cost of late days for one student.
+#[derive(Clone, Copy)]
+pub struct Penalty {
+    pub percent_per_day: f64,
+    pub free_days: u32,
+}
+
+impl Penalty {
+    /// Returns the percentage of the points that remains after `late_days`.
+    pub fn remaining_percent(self, late_days: u32) -> f64 {
+        100.0 - (f64::from(late_days.saturating_sub(self.free_days)) * self.percent_per_day).min(100.0)
+    }
+}
+
+impl<'a> Context<'a, '_> {
+    pub fn name(&self, repository: RepositoryIndex) -> &'a str {
+        self.submissions.attempts[repository.0].name
+    }
+
+    pub fn graph(&self, repository: RepositoryIndex) -> &'a Graph<'a> {
+        &self.submissions.graphs[&repository]
+    }
+
+    /// Returns whether `time` may be after the student's deadline.
+    pub fn is_late(&self, time: Time) -> bool {
+        self.schedule.late_days_at(time) != Ok(0)
+    }
+
+    /// Returns the facts about `repository`. Fails with an entry if its copy is damaged, or if one of its times cannot
+    /// be compared with the student's deadline.
+    pub fn repository(&self, repository: RepositoryIndex) -> Result<Repository<'a>, Choice> {
+        let (name, graph) = (self.name(repository), self.graph(repository));
+        if let Some(why) = &graph.timeline.damage {
+            let advice = format!("collect it into a new folder, or enter the points in {OVERRIDES}");
+            let remark = format!("the copy of {name} cannot be read ({why}): {advice}");
+            return Err(Choice::unknown(Problem::NotGraded, remark));
+        }
+        let sightings = &graph.timeline.collections;
+        let collections: Vec<Moment> =
+            sightings.iter().map(|sighting| self.moment(sighting.time)).collect::<Result<_, _>>()?;
+        let by_second: HashMap<i64, Moment> =
+            collections.iter().map(|collection| (collection.time.seconds(), *collection)).collect();
+        let collection_at = |time: Time| by_second[&time.seconds()];
+        let mut commits = PerCommit::new();
+        for node in graph.nodes.iter() {
+            let name = node.commit.name(name);
+            let submission = self.submissions.index_of(&name).map(SubmissionIndex);
+            let given = submission.and_then(|submission| self.submissions.attempts[submission.0].given_time);
+            let dates = Dates {
+                given: given.map(|time| self.moment(time)).transpose()?,
+                committed: (!node.has_future_date).then(|| self.moment(node.time)).transpose()?,
+                first_collection: collection_at(node.first_collection),
+                previous_collection: node.previous_collection.map(collection_at),
+                newer_ancestor: node.newer_ancestor.map(|time| self.moment(time)).transpose()?,
+            };
+            commits.push(CommitFacts {
+                is_chosen: self.submissions.is_chosen_for(&name, self.student.0),
+                is_ignored: self.submissions.is_ignored(&name),
+                name,
+                dates,
+                result: submission.map_or(Err(NOT_GRADED), |submission| self.result(submission)),
+            });
+        }
+        let deadlines = self.schedule.class_deadlines();
+        let rewritten = sightings.iter().rfind(|sighting| {
+            sighting.is_rewritten && !deadlines.is_for_earlier_part(sighting.time.minutes())
+        });
+        Ok(Repository {
+            name,
+            graph,
+            history: PartHistory::new(graph, self.part, self.course),
+            commits,
+            collections,
+            rewritten_at: rewritten.map(|sighting| self.schedule.local(sighting.time)),
+            penalty: Penalty { percent_per_day: self.schedule.percent_per_day(), free_days: self.free_days },
+            late_days_max: self.late_days_max,
+        })
+    }
+
+    fn moment(&self, time: Time) -> Result<Moment, Choice> {
+        let days = self.schedule.late_days_at(time).map_err(|why| Choice::unknown(Problem::Review, why))?;
+        // If lateness costs nothing, all late commits are treated as those of one day.
+        let late_days = if self.schedule.percent_per_day() == 0.0 { days.min(1) } else { days };
+        Ok(Moment { time: self.schedule.local(time), late_days })
+    }
+
+    fn result(&self, submission: SubmissionIndex) -> Result<TestResult, &'a str> {
+        let (submissions, SubmissionIndex(index)) = (self.submissions, submission);
+        submissions.entries[index].graded.as_ref().map_err(String::as_str)?;
+        Ok(TestResult {
+            submission,
+            earned: submissions.earned_fraction(index, self.part).ok_or(NOT_GRADED)?,
+            is_broken: submissions.has_run_no_tests(index),
+            reaches_todo: submissions.calls_unwritten_code(index, self.part),
+        })
+    }
+}
