@@ -52,7 +52,7 @@ pub struct Cell {
 pub struct CountedCommit {
     /// The commit's name as a submission.
     pub name: String,
-    /// The commit's id, branch and time, for the student.
+    /// The commit's id, reference and time, for the student.
     pub description: String,
     pub late_days: u32,
 }
@@ -430,9 +430,11 @@ impl StudentContext<'_> {
 impl Version<'_> {
     fn counted_commit(&self) -> Option<CountedCommit> {
         let Counted { node, late_days, .. } = self.commit?;
-        let branch = node.branch.map_or("the default branch".to_owned(), |name| format!("the branch {name}"));
+        let place = node
+            .reference
+            .map_or("the default branch".to_owned(), |(kind, name)| format!("the {kind} {name}"));
         let time = self.schedule.local(self.attempt.time?);
-        let description = format!("commit {} of {branch}, from {time}", node.commit.short_id());
+        let description = format!("commit {} of {place}, from {time}", node.commit.short_id());
         Some(CountedCommit { name: self.attempt.name.to_owned(), description, late_days })
     }
 

@@ -141,7 +141,7 @@ pub(crate) fn needed_commits(
 ) -> Result<BTreeSet<String>> {
     let book = Gradebook::open(out)?;
     let ledger = Ledger::open(out, &book)?;
-    let policy = Policy::read(out, course)?;
+    let policy = Policy::read_with_commits(out, course, &ledger.timelines)?;
     let class = Class::compute(&book, &ledger, course, config, &policy)?;
     let index = ledger.targets.keys().position(|name| name == target);
     let needed = class.cells.into_iter().flatten().flat_map(|cell| cell.needed_commits);
@@ -252,7 +252,7 @@ fn reopen(out: &Path, roster: Option<Roster>, worksheet: Option<Worksheet>) -> R
 /// that later take their place.
 fn remember_times(out: &Path, ledger: &mut Ledger, course: &Course) -> Result<()> {
     // Writing the gradebook reports a mistake in these files.
-    let Ok(policy) = Policy::read(out, course) else { return Ok(()) };
+    let Ok(policy) = Policy::read_with_commits(out, course, &ledger.timelines) else { return Ok(()) };
     for target in Vec::from_iter(ledger.targets.keys().cloned()) {
         for (source, versions) in ledger.versions.get_mut(&target).into_iter().flatten() {
             *versions = download_times::dated(versions, &download_times::rows_for(&policy, &target, source));
@@ -290,7 +290,7 @@ fn compute(
     course: &Course,
     config: &CourseConfig,
 ) -> Result<Class> {
-    let policy = Policy::read(out, course);
+    let policy = Policy::read_with_commits(out, course, &ledger.timelines);
     let class = policy.and_then(|policy| Class::compute(book, ledger, course, config, &policy));
     class.context("the gradebook was not updated; correct this, and run `make gradebook`")
 }

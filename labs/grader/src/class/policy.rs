@@ -8,6 +8,7 @@
 //! | `overrides.csv` | points that replace the computed ones |
 //! | `submissions.csv` | the student and the time of a submission, where the download does not give them |
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -16,6 +17,7 @@ use jiff::tz::TimeZone;
 use labs::manifest::Course;
 use serde::Deserialize;
 
+use super::timelines::Timelines;
 use crate::gradebook::plain;
 use crate::table::{self, Row, simplified};
 use crate::time::{DateOrder, Time};
@@ -96,6 +98,17 @@ pub struct Extension {
     pub student: String,
     pub scope: Scope,
     pub due: Due,
+    /// Whether `due` is before the deadline of each of its parts, so that it is mistyped or outdated.
+    pub is_before_deadline: bool,
+}
+
+impl Extension {
+    /// Returns the entry for an extension that ends before the deadline, if this one does.
+    pub fn mistake(&self) -> Option<String> {
+        let advice = "correct its date, or remove the row";
+        self.is_before_deadline
+            .then(|| format!("{}: the extension ends before the deadline: {advice}", self.at))
+    }
 }
 
 /// The deadline that an extension sets.
@@ -163,19 +176,16 @@ impl Policy {
         policy.extensions =
             read(out, EXTENSIONS, "student,part,due,days", 2, |at, [student, part, due, days]| {
                 let scope = parse_scope(course, part)?;
-                ensure!(
-                    policy
-                        .deadlines
-                        .iter()
-                        .any(|deadline| scope.parts.iter().any(|part| deadline.scope.includes_part(part))),
-                    "{part} has no deadline to extend: add it to {DEADLINES}"
-                );
-                Ok(Extension {
-                    at,
-                    student: student.to_owned(),
-                    scope,
-                    due: parse_extension(due, days, date_order)?,
-                })
+                let is_extended =
+                    |row: &&Deadline| scope.parts.iter().any(|part| row.scope.includes_part(part));
+                let deadlines = Vec::from_iter(policy.deadlines.iter().filter(is_extended));
+                ensure!(!deadlines.is_empty(), "{part} has no deadline to extend: add it to {DEADLINES}");
+                let due = parse_extension(due, days, date_order)?;
+                let is_before_deadline = deadlines.iter().all(|row| match due {
+                    Due::At(time) => time.compare(row.due, policy.zone.as_ref()).is_some_and(Ordering::is_lt),
+                    Due::DaysLater(_) => false,
+                });
+                Ok(Extension { at, student: student.to_owned(), scope, due, is_before_deadline })
             })?;
         policy.overrides =
             read(out, OVERRIDES, "student,part,points,reason", 4, |at, [student, part, points, reason]| {
@@ -199,6 +209,21 @@ impl Policy {
             let (submission, students) = (submission.trim_end_matches('/').to_owned(), students.to_owned());
             Ok(Correction { at, scope: parse_scope(course, part)?, submission, students, time })
         })?;
+        Ok(policy)
+    }
+
+    /// Does what [`Policy::read`] does, and gives each commit of `timelines` that a row names its name as a submission.
+    pub fn read_with_commits(out: &Path, course: &Course, timelines: &Timelines) -> Result<Policy> {
+        let mut policy = Policy::read(out, course)?;
+        for row in &mut policy.corrections {
+            match &timelines.commits_named(&row.scope.target, &row.submission)[..] {
+                [] => {}
+                [name] => row.submission.clone_from(name),
+                names => {
+                    bail!("{}: `{}` may be {}: write more digits", row.at, row.submission, names.join(" or "))
+                }
+            }
+        }
         Ok(policy)
     }
 }

@@ -82,12 +82,16 @@ impl<'a> Exceptions<'a> {
         let certain = grants().filter_map(|(due, is_certain)| due.filter(|_| *is_certain));
         let extended = time.into_iter().chain(certain).map(|time| (time, 0));
         let limits = extended.chain(deadline.map(|row| (row.due, days))).collect();
-        let schedule = Schedule { policy: self.policy, deadline, limits, has_uncertain_grant: false };
+        let schedule = Schedule { policy: self.policy, deadline, limits, unclear_extension: None };
         // Moodle also lists the due date of the whole class, which extends nothing.
         let may_extend = |(due, is_certain): &Grant| {
             !is_certain && due.is_none_or(|due| schedule.late_days_at(due) != Ok(0))
         };
-        Schedule { has_uncertain_grant: extension.is_none() && grants().any(may_extend), ..schedule }
+        let unclear_extension = match extension {
+            Some(row) => row.mistake(),
+            None => grants().any(may_extend).then(uncertain_grant_advice),
+        };
+        Schedule { unclear_extension, ..schedule }
     }
 }
 
@@ -118,7 +122,8 @@ pub struct Schedule<'a> {
     pub deadline: Option<&'a Deadline>,
     /// The deadline and the extensions, each as a time and a number of further days. The latest applies.
     limits: Vec<(Time, u32)>,
-    has_uncertain_grant: bool,
+    /// The entry for an extension whose end is unknown, if the student has one.
+    unclear_extension: Option<String>,
 }
 
 impl Schedule<'_> {
@@ -172,16 +177,16 @@ impl Schedule<'_> {
             None => Err(format!(
                 "the time {time} cannot be compared with the deadline: set `time_zone` in {SETTINGS}"
             )),
-            Some(1..) if self.has_uncertain_grant => Err(uncertain_grant_advice()),
-            Some(days) => Ok(days),
+            Some(0) => Ok(0),
+            Some(days) => self.unclear_extension.clone().map_or(Ok(days), Err),
         }
     }
 
     /// Returns the reason why a student with `free` days left may submit without a penalty after the last of
     /// `downloads`, if that is possible. `advice` says how to settle that.
     pub fn why_still_open(&self, free: u32, downloads: &[Time], advice: &str) -> Option<String> {
-        if self.has_uncertain_grant {
-            return Some(uncertain_grant_advice());
+        if self.unclear_extension.is_some() {
+            return self.unclear_extension.clone();
         }
         let zone = self.policy.zone.as_ref();
         let limits = self.limits.iter().map(|(due, days)| (*due, days.saturating_add(free)));

@@ -12,7 +12,7 @@ use super::cells::{Cell, Column, StudentContext, Target};
 use super::choice::{Choice, Submissions};
 use super::ledger::Ledger;
 use super::owners::{self, Assignment};
-use super::policy::{Policy, SETTINGS, SUBMISSIONS};
+use super::policy::{EXTENSIONS, Extension, Policy, SETTINGS, SUBMISSIONS};
 use super::schedule::Exceptions;
 use crate::download::names::Site;
 use crate::gradebook::Gradebook;
@@ -160,6 +160,8 @@ impl Class {
             sheet.actions.extend(notes);
             if *name == ledger.latest {
                 sheet.actions.extend(class.roster_notes(&exceptions));
+                let mistakes = policy.extensions.iter().filter_map(Extension::mistake);
+                sheet.actions.extend(mistakes.map(|what| review(EXTENSIONS, what)));
             }
             class.add_sheet(sheet, choices);
         }

@@ -48,6 +48,20 @@ impl Timelines {
         self.0.get(target)?.get(name)
     }
 
+    /// Returns the names of the commits that `text` may stand for in `target`. Like git, it accepts any four or more
+    /// leading digits of the id, as in `jdoe@1a2b3c4`.
+    pub fn commits_named(&self, target: &str, text: &str) -> Vec<String> {
+        let Some((stem, digits)) = text.rsplit_once('@').filter(|(_, digits)| digits.len() >= 4) else {
+            return Vec::new();
+        };
+        let (repository, digits) = (format!("{stem}.git"), digits.to_lowercase());
+        let commits = self.get(target, &repository).into_iter().flat_map(|timeline| &timeline.commits);
+        commits
+            .filter(|commit| commit.id.starts_with(&digits))
+            .map(|commit| commit.name(&repository))
+            .collect()
+    }
+
     /// Adds `timeline` to the evidence for `target`, together with all stored evidence about the same repository.
     /// Returns the name of the repository's submission, which is usually `stem.git`, and the completed timeline.
     pub fn add(&mut self, target: &str, stem: &str, mut timeline: Timeline) -> (String, Timeline) {

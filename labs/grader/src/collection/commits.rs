@@ -1,16 +1,20 @@
-//! Reads the commits of a mirror, and finds the parts whose holes each of them edits.
+//! Reads the commits of a mirror, and finds the parts that each of them edits or has received solved.
 //!
 //! The code is searched as text, because a commit need not compile, and a class has too many commits to parse.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::BufRead as _;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use labs::manifest::Course;
+use labs::stamp::MARK;
+use labs::submission::handout::Mark;
 
 use super::git;
 use super::mirror::Mirror;
 use crate::download::timeline::{Commit, Sighting};
+use crate::intake::DOCS;
 
 /// The maximum number of commits in a repository.
 const COMMITS_MAX: usize = 20_000;
@@ -31,10 +35,13 @@ struct Holes {
 
 /// Reads the commits of the repositories of one class.
 pub struct CommitReader<'a> {
+    course: &'a Course,
     /// The part and the function's name of each hole, by the end of its file's path, such as `raft/src/log.rs`.
     holes: BTreeMap<String, Vec<(&'a str, &'a str)>>,
     /// The holes in each file that was read, by part. All repositories start with the same files.
     files: HashMap<Blob, Vec<(&'a str, Holes)>>,
+    /// The parts that are solved according to each `labs/stamped.toml` that was read.
+    marks: HashMap<Blob, Vec<&'a str>>,
 }
 
 impl<'a> CommitReader<'a> {
@@ -49,7 +56,7 @@ impl<'a> CommitReader<'a> {
                 }
             }
         }
-        CommitReader { holes, files: HashMap::new() }
+        CommitReader { course, holes, files: HashMap::new(), marks: HashMap::new() }
     }
 
     /// Returns the commits that the `collections` have seen in `mirror`, parents first.
@@ -64,11 +71,18 @@ impl<'a> CommitReader<'a> {
         ensure!(commits.len() <= COMMITS_MAX, "it has more than {COMMITS_MAX} commits");
         let changes = changed_files(mirror, &commits)?;
         self.read_files(mirror, changes.iter().flatten().map(|(blob, _)| blob))?;
-        let mut codes = HashMap::<String, u128>::new();
+        let (mut codes, mut solved) =
+            (HashMap::<String, u128>::new(), HashMap::<String, BTreeSet<String>>::new());
         for (commit, changes) in commits.iter_mut().zip(changes) {
             let mut code = commit.parents.first().and_then(|parent| codes.get(parent)).copied().unwrap_or(0);
             let mut edits = BTreeMap::<&str, Holes>::new();
+            // A solution stays in the code, even if `make update` later replaces the file that shows its origin.
+            commit.solved_parts =
+                commit.parents.iter().filter_map(|id| solved.get(id)).flatten().cloned().collect();
             for (blob, sign) in changes {
+                commit
+                    .solved_parts
+                    .extend(self.marks.get(&blob).into_iter().flatten().map(|part| (*part).to_owned()));
                 code ^= hash(&format!("{} {}", blob.0, blob.1));
                 for (part, holes) in self.files.get(&blob).into_iter().flatten() {
                     let sum = edits.entry(part).or_default();
@@ -79,6 +93,7 @@ impl<'a> CommitReader<'a> {
                 }
             }
             codes.insert(commit.id.clone(), code);
+            solved.insert(commit.id.clone(), commit.solved_parts.clone());
             commit.code = if code == 0 { String::new() } else { format!("{code:x}") };
             edits.retain(|_, difference| *difference != Holes::default());
             commit.edits =
@@ -87,14 +102,17 @@ impl<'a> CommitReader<'a> {
         Ok(commits)
     }
 
-    /// Returns the holes of `file`. The course's tree may be in any folder of the repository.
+    /// Returns the holes of `file`. The course's tree may be in any folder of the repository, but a released
+    /// solution in [`DOCS`] is not the student's work.
     fn holes_in(&self, file: &str) -> Option<&Vec<(&'a str, &'a str)>> {
         let mut ends = std::iter::successors(Some(file), |path| Some(path.split_once('/')?.1));
-        ends.find_map(|end| self.holes.get(end))
+        ends.find_map(|end| self.holes.get(end)).filter(|_| !file.split('/').any(|folder| folder == DOCS))
     }
 
     fn read_files<'b>(&mut self, mirror: &Mirror, blobs: impl Iterator<Item = &'b Blob>) -> Result<()> {
-        let new = blobs.filter(|blob| !self.files.contains_key(*blob) && self.holes_in(&blob.0).is_some());
+        let is_mark = |(file, _): &Blob| Path::new(file).ends_with(MARK);
+        let new = blobs.filter(|blob| !self.files.contains_key(*blob));
+        let new = new.filter(|blob| is_mark(blob) || self.holes_in(&blob.0).is_some());
         let new = BTreeSet::from_iter(new);
         let ids = lines(new.iter().map(|(_, id)| id));
         let output = git::bytes(mirror.command().args(["cat-file", "--batch=%(objectsize)"]), &ids)?;
@@ -107,9 +125,21 @@ impl<'a> CommitReader<'a> {
             let text = String::from_utf8_lossy(bytes.with_context(|| format!("git cannot read {}", blob.0))?);
             let holes = find_holes(&text, self.holes_in(&blob.0).map_or(&[], Vec::as_slice));
             self.files.insert(blob.clone(), holes);
+            if is_mark(blob) {
+                self.marks.insert(blob.clone(), solved_parts(&text, self.course));
+            }
         }
         Ok(())
     }
+}
+
+/// Returns the parts whose readable solutions are in a tree with this `mark`. A sealed part earns no points anyway.
+fn solved_parts<'a>(mark: &str, course: &'a Course) -> Vec<&'a str> {
+    let Some(Mark { open, sealed: false, .. }) = Mark::parse(mark.as_bytes()) else { return Vec::new() };
+    // The tree's release may not have had the parts after its last open one.
+    let last_open =
+        course.parts.iter().rposition(|part| open.contains(&part.id)).unwrap_or(course.parts.len());
+    course.parts[..last_open].iter().filter(|part| !open.contains(&part.id)).map(|part| &*part.id).collect()
 }
 
 fn parse_commit(line: &str) -> Option<Commit> {
@@ -179,9 +209,38 @@ mod tests {
 
     use super::*;
 
+    fn course() -> Course {
+        Course::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap()
+    }
+
+    #[test]
+    fn the_readable_parts_before_the_last_open_one_are_solved() {
+        let course = course();
+        for (mark, expected) in [
+            ("open = ['2ab', '2ac']", &["1", "2aa"][..]),
+            ("open = ['1', '2ab']", &["2aa"]),
+            ("open = ['1', '2aa']", &[]),
+            ("open = ['2ab']\nsealed = true", &[]),
+            ("<<<<<<<", &[]),
+        ] {
+            assert_eq!(solved_parts(mark, &course), expected, "{mark}");
+        }
+        assert_eq!(solved_parts("open = []", &course).len(), course.parts.len());
+    }
+
+    #[test]
+    fn a_released_solution_has_none_of_the_students_holes() {
+        let course = course();
+        let has_holes = |file| CommitReader::new(&course).holes_in(file).is_some();
+        assert_eq!(
+            ["lab/raft/src/election.rs", "docs/2aa/raft/src/election.rs"].map(has_holes),
+            [true, false]
+        );
+    }
+
     #[test]
     fn writing_any_hole_is_an_edit_of_its_part_alone() {
-        let stamper = Stamper::new(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap();
+        let stamper = Stamper::new(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap();
         let reader = CommitReader::new(stamper.course());
         for (part, hole) in
             stamper.course().parts.iter().flat_map(|part| part.holes.iter().map(move |hole| (part, hole)))

@@ -44,7 +44,7 @@ pub fn collect(roster: &Path, pattern: Option<&str>, folder: &Path) -> Result<u8
          as in REPOSITORY='git@github.com:my-course/tinykv-{{login}}.git'",
         roster.display()
     );
-    let (mut records, remote) = (record::open_for_writing(folder)?, Remote::new(folder));
+    let (mut records, remote) = (record::open_for_writing(folder)?, Remote::default());
     // A collection is identified by its second.
     if record::last_collection(&records).is_some_and(|last| last.seconds() == Time::now().seconds()) {
         std::thread::sleep(Duration::from_secs(1));

@@ -17,6 +17,8 @@ use crate::time::Time;
 
 /// The reference that receives the default branch of the student's repository.
 const DEFAULT_BRANCH: &str = "refs/default";
+/// The prefix under which all references of the server are copied, so that none of them can replace one of ours.
+const OFFERED: &str = "refs/offered/";
 
 /// The path of a mirror.
 pub struct Mirror(PathBuf);
@@ -37,7 +39,7 @@ impl Mirror {
         report: &dyn Fn(&str),
     ) -> Result<Sighting> {
         let time = Time::now();
-        let has_default = self.fetch_branches(remote, address, report)?;
+        let has_default = self.fetch_references(remote, address, report)?;
         let branches = self.branches()?;
         let head = if has_default {
             Some(self.git(&["rev-parse", &format!("{DEFAULT_BRANCH}^{{commit}}")])?)
@@ -50,22 +52,30 @@ impl Mirror {
             }
             (old, _) => old.is_some(),
         };
-        let sighting = Sighting { head, is_rewritten, branches, ..Sighting::at(time) };
+        let mut sighting = Sighting { head, is_rewritten, branches, ..Sighting::at(time) };
+        for (name, commit) in self.offered_commits()? {
+            if let Some(tag) = name.strip_prefix("tags/") {
+                sighting.tags.insert(tag.to_owned(), commit);
+            } else if !name.starts_with("heads/") {
+                sighting.other_references.insert(format!("refs/{name}"), commit);
+            }
+        }
         self.keep(&sighting)?;
         Ok(sighting)
     }
 
-    /// Fetches all branches from `address`. Returns whether there is a default branch.
-    fn fetch_branches(&self, remote: &Remote, address: &str, report: &dyn Fn(&str)) -> Result<bool> {
+    /// Fetches all references from `address`. Returns whether there is a default branch.
+    fn fetch_references(&self, remote: &Remote, address: &str, report: &dyn Fn(&str)) -> Result<bool> {
         if !self.0.join("HEAD").exists() {
             self.create("sha1")?;
         }
         let fetch = |has_default: bool, may_retry: bool| {
-            let default = format!("+HEAD:{DEFAULT_BRANCH}");
+            let (all, default) = (format!("+refs/*:{OFFERED}*"), format!("+HEAD:{DEFAULT_BRANCH}"));
             let mut arguments =
                 vec!["fetch", "--quiet", "--no-tags", "--prune", "--no-recurse-submodules", "--", address];
-            arguments
-                .extend(["+refs/heads/*:refs/heads/*"].into_iter().chain(has_default.then_some(&*default)));
+            arguments.extend(
+                ["+refs/heads/*:refs/heads/*", &all].into_iter().chain(has_default.then_some(&*default)),
+            );
             remote.git(&self.0, address, &arguments, may_retry, report).map(|_| has_default)
         };
         // Over ssh, git also reports the failures below as a hang-up, so they cannot be told from throttling.
@@ -103,6 +113,17 @@ impl Mirror {
             .collect())
     }
 
+    /// Returns the name below `refs/` and the commit of each reference that the server offered at the last fetch. A tag of
+    /// a file or folder has no commit, and is left out.
+    fn offered_commits(&self) -> Result<Vec<(String, String)>> {
+        let objects =
+            self.git(&["for-each-ref", "--format=%(objectname)^{commit} %(refname:strip=2)", OFFERED])?;
+        let peel = ["cat-file", "--batch-check=%(objectname) %(objecttype) %(rest)"];
+        let lines = git::text(self.command().args(peel), &objects)?;
+        let commits = lines.lines().filter_map(|line| line.split_once(" commit "));
+        Ok(commits.map(|(commit, name)| (name.to_owned(), commit.to_owned())).collect())
+    }
+
     /// Returns the number of commits that `sighting` has, and the `earlier` ones lack.
     pub fn count_new(&self, sighting: &Sighting, earlier: &[Sighting]) -> Result<usize> {
         let old = earlier.iter().flat_map(Sighting::tips).map(|id| format!("^{id}\n"));
@@ -112,7 +133,7 @@ impl Mirror {
             .count())
     }
 
-    /// Keeps the commits of `sighting`, even if the student later deletes or rewrites their branches.
+    /// Keeps the commits of `sighting`, even if the student later deletes or rewrites their references.
     pub fn keep(&self, sighting: &Sighting) -> Result<()> {
         let updates =
             BTreeSet::from_iter(sighting.tips().map(|id| format!("update refs/collected/{id} {id}\n")));

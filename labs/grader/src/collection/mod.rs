@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   collection.toml   the version of the folder's format
-//!   jdoe.toml         the address of one repository, and the branches and students that each collection saw
+//!   jdoe.toml         the address of one repository, and the references and students that each collection saw
 //!   jdoe.git/         its commits, including those that a rewritten history has dropped
 //! ```
 //!
@@ -11,7 +11,7 @@
 //! | `record` | the contents of `jdoe.toml` |
 //! | `git`, `remote` | run git, locally and against a server |
 //! | `mirror` | fetches into `jdoe.git`, and exports its commits |
-//! | `commits` | finds the parts that each commit works on |
+//! | `commits` | finds the parts that each commit works on, or has received solved |
 //! | `fetch` | `make collect` |
 //!
 //! [`Collection`] offers `grade-all` the commits that the gradebook needs.

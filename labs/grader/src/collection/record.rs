@@ -1,4 +1,4 @@
-//! The record of one repository: its address, and the branches and students that each collection saw.
+//! The record of one repository: its address, and the references and students that each collection saw.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::formats::put;
 use crate::time::Time;
 
 /// The newest version of the folder's format that this grader can read.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 /// The contents of [`COLLECTION_FILE`].
 #[derive(Serialize, Deserialize)]

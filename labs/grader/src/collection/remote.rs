@@ -48,10 +48,9 @@ const OTHER_ERRORS: [(&str, &str); 2] = [
 /// removes its lock files on SIGTERM, and a process that has read from the terminal is stopped until SIGCONT.
 const WATCHDOG: &str = "trap '' TERM HUP TTIN TTOU; read -r _; kill -s TERM 0; kill -s CONT 0";
 
-/// The settings for contacting servers.
+/// The state that all fetches of one collection share.
+#[derive(Default)]
 pub struct Remote {
-    /// The instructor's ssh command with our options, unless it is another program, which may not know them.
-    ssh: Option<String>,
     /// The outcome of logging in to each server. Servers block a client that keeps failing.
     logins: Mutex<HashMap<String, Result<(), String>>>,
     /// Held during the gap before a retry.
@@ -59,20 +58,6 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// Reads the instructor's settings for the repositories in `folder`.
-    pub fn new(folder: &Path) -> Remote {
-        let configured = || git::text(git::command(folder).args(["config", "core.sshCommand"]), "").ok();
-        let ssh = std::env::var("GIT_SSH_COMMAND").ok().or_else(configured).or(std::env::var("GIT_SSH").ok());
-        let ssh = ssh.unwrap_or_else(|| "ssh".to_owned());
-        let is_openssh =
-            ssh.split_whitespace().next().is_some_and(|program| Path::new(program).ends_with("ssh"));
-        Remote {
-            ssh: is_openssh.then(|| format!("{ssh} -o BatchMode=yes -o ConnectTimeout=30")),
-            logins: Mutex::default(),
-            retry_turn: Mutex::default(),
-        }
-    }
-
     /// Runs a git command for `address` in `repository`, and returns its output. If it `may_retry` a throttled
     /// command, it calls `report` before each retry. The error is a [`Failure`] unless it is known to concern the
     /// connection.
@@ -116,18 +101,30 @@ impl Remote {
     }
 
     fn run(&self, repository: &Path, arguments: &[&str]) -> Result<String> {
+        let ssh = ssh_command(repository)?;
         let mut watchdog = Command::new("sh");
         watchdog.args(["-c", WATCHDOG]).stdin(Stdio::piped()).process_group(0);
         let mut watchdog = watchdog.spawn().context("cannot run sh")?;
         let mut git = git::command(repository);
         git.args(arguments).process_group(watchdog.id().cast_signed());
-        git.envs(self.ssh.iter().map(|ssh| ("GIT_SSH_COMMAND", ssh)));
+        git.envs(ssh.map(|ssh| ("GIT_SSH_COMMAND", ssh)));
         // Our options reach neither a jump host's ssh nor one that a script starts.
         git.env("SSH_ASKPASS", "false").env("SSH_ASKPASS_REQUIRE", "force");
         let output = git::text(&mut git, "");
         watchdog.wait()?;
         output
     }
+}
+
+/// Returns the instructor's ssh command for `repository` with our options, unless it is another program, which may not
+/// know them. Git's configuration can depend on the repository's path.
+fn ssh_command(repository: &Path) -> Result<Option<String>> {
+    let configured =
+        git::text(git::command(repository).args(["config", "--default=", "core.sshCommand"]), "")?;
+    let ssh = std::env::var("GIT_SSH_COMMAND").ok().or((!configured.is_empty()).then_some(configured));
+    let ssh = ssh.or(std::env::var("GIT_SSH").ok()).unwrap_or_else(|| "ssh".to_owned());
+    let is_openssh = ssh.split_whitespace().next().is_some_and(|program| Path::new(program).ends_with("ssh"));
+    Ok(is_openssh.then(|| format!("{ssh} -o BatchMode=yes -o ConnectTimeout=30")))
 }
 
 /// Splits `address` into the server with its user and port, and the path. Returns `None` for a local path.

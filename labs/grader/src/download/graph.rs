@@ -30,12 +30,38 @@ pub struct Node<'a> {
     pub has_future_date: bool,
     /// The time of the first collection that had the commit.
     pub first_collection: Time,
-    /// The branch on which that collection found the commit, if its name is known.
-    pub branch: Option<&'a str>,
+    /// The kind and the name of the reference through which that collection found the commit, if they are known.
+    pub reference: Option<Reference<'a>>,
     /// The time of the last collection that lacked the commit.
     pub previous_collection: Option<Time>,
     /// The latest date of an ancestor, if that is after `time`. Future dates do not count.
     pub newer_ancestor: Option<Time>,
+    /// When the commit has entered the history of a branch or tag.
+    pub on_branch_or_tag: Reached<Time>,
+    /// When the commit has entered the [line](Graph::line) of the default branch.
+    pub on_default_branch: Reached<Time>,
+}
+
+type Reference<'a> = (&'static str, &'a str);
+
+/// When a commit has reached a place in the repository, as far as the collections show it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Reached<T> {
+    /// The first collection that had the commit found it there.
+    AtOnce,
+    /// The collection at this time was the last that found it only elsewhere.
+    After(T),
+    Never,
+}
+
+impl<T> Reached<T> {
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reached<U> {
+        match self {
+            Reached::AtOnce => Reached::AtOnce,
+            Reached::After(time) => Reached::After(convert(time)),
+            Reached::Never => Reached::Never,
+        }
+    }
 }
 
 impl<'a> Graph<'a> {
@@ -43,7 +69,7 @@ impl<'a> Graph<'a> {
         let mut graph = Graph { timeline, nodes: PerCommit::new(), indexes: HashMap::new() };
         let first_sightings = first_sightings(timeline);
         for commit in &timeline.commits {
-            let Some(&(collection, branch)) = first_sightings.get(&*commit.id) else { continue };
+            let Some(&(collection, reference)) = first_sightings.get(&*commit.id) else { continue };
             let first_collection = timeline.collections[collection].time;
             let date = Time::from_unix_seconds(commit.date)
                 .filter(|date| date.seconds() <= first_collection.seconds());
@@ -62,13 +88,43 @@ impl<'a> Graph<'a> {
                 time,
                 has_future_date: date.is_none(),
                 first_collection,
-                branch,
+                reference,
+                on_branch_or_tag: Reached::Never,
+                on_default_branch: Reached::Never,
                 previous_collection: timeline.collections[..collection].last().map(|sighting| sighting.time),
                 newer_ancestor: newest_ancestor.filter(|newest| newest.seconds() > time.seconds()),
             });
             graph.indexes.insert(&commit.id, index);
         }
+        let mut previous_collection = None;
+        for sighting in &timeline.collections {
+            graph.record_places(sighting, previous_collection);
+            previous_collection = Some(sighting.time);
+        }
         graph
+    }
+
+    /// Records the commits that `sighting` is the first to find on a branch or tag, or on the default branch.
+    fn record_places(&mut self, sighting: &Sighting, previous_collection: Option<Time>) {
+        let reached = |node: &Node<'_>| {
+            let elsewhere =
+                previous_collection.filter(|time| time.seconds() >= node.first_collection.seconds());
+            elsewhere.map_or(Reached::AtOnce, Reached::After)
+        };
+        let mut pending = Vec::from_iter(sighting.branch_and_tag_tips().filter_map(|id| self.index_of(id)));
+        while let Some(commit) = pending.pop() {
+            let node = &mut self.nodes[commit];
+            if node.on_branch_or_tag == Reached::Never {
+                node.on_branch_or_tag = reached(node);
+                pending.extend(&node.parents);
+            }
+        }
+        let mut next = sighting.head.as_ref().and_then(|id| self.index_of(id));
+        while let Some(commit) = next.filter(|commit| self.nodes[*commit].on_default_branch == Reached::Never)
+        {
+            self.nodes[commit].on_default_branch = reached(&self.nodes[commit]);
+            next = self.first_parent(commit);
+        }
     }
 
     /// Returns all commits, parents first.
@@ -89,11 +145,6 @@ impl<'a> Graph<'a> {
         self.nodes[commit].parents.first().copied()
     }
 
-    /// Returns the last commit of each branch at `sighting`, starting with the default branch.
-    pub fn tips(&self, sighting: &Sighting) -> impl Iterator<Item = CommitIndex> {
-        sighting.tips().filter_map(|id| self.index_of(id))
-    }
-
     /// Returns the last commit that the [lines](Graph::line) of two commits have in common.
     pub fn fork(&self, mut one: CommitIndex, mut other: CommitIndex) -> Option<CommitIndex> {
         while one != other {
@@ -108,8 +159,8 @@ impl<'a> Graph<'a> {
     }
 }
 
-/// Returns the index of the first collection that had each commit, and the branch on which it was.
-fn first_sightings(timeline: &Timeline) -> HashMap<&str, (usize, Option<&str>)> {
+/// Returns the index of the first collection that had each commit, and the reference through which it found it.
+fn first_sightings(timeline: &Timeline) -> HashMap<&str, (usize, Option<Reference<'_>>)> {
     let mut unseen: HashMap<_, _> = timeline.commits.iter().map(|commit| (&commit.id, commit)).collect();
     let mut first = HashMap::new();
     for (collection, sighting) in timeline.collections.iter().enumerate() {
@@ -117,7 +168,7 @@ fn first_sightings(timeline: &Timeline) -> HashMap<&str, (usize, Option<&str>)> 
             let mut pending = vec![tip];
             while let Some(id) = pending.pop() {
                 let Some(commit) = unseen.remove(id) else { continue };
-                first.insert(&*commit.id, (collection, sighting.branch_at(tip)));
+                first.insert(&*commit.id, (collection, sighting.reference_to(tip)));
                 pending.extend(&commit.parents);
             }
         }

@@ -1,6 +1,6 @@
 //! The evidence about a collected repository: its commits, when they were there, and whose repository it was.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ use crate::time::Time;
 pub struct Timeline {
     /// The address without its protocol and credentials. Empty if it is unknown.
     pub address: String,
-    /// The commits of all branches, parents first.
+    /// The commits of all references, parents first.
     pub commits: Vec<Commit>,
     /// The successful collections, oldest first.
     pub collections: Vec<Sighting>,
@@ -41,6 +41,9 @@ pub struct Commit {
     pub code: String,
     /// The parts whose holes differ from the first parent's, each with the change in its number of unwritten holes.
     pub edits: BTreeMap<String, i32>,
+    /// The parts whose readable solutions came with the tree of this commit or of an ancestor. Release 0.6.0 recorded none.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub solved_parts: BTreeSet<String>,
 }
 
 /// The state of a repository at one collection.
@@ -54,6 +57,12 @@ pub struct Sighting {
     /// The last commit of each branch, by the branch's name.
     #[serde(default)]
     pub branches: BTreeMap<String, String>,
+    /// The commit of each tag, by the tag's name. Release 0.6.0 collected none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, String>,
+    /// The commit of each other reference, by its full name, such as `refs/pull/1/head`. Release 0.6.0 collected none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_references: BTreeMap<String, String>,
     /// The students to whom the roster gave the repository. Empty if they were not recorded.
     #[serde(default)]
     pub members: Vec<Member>,
@@ -88,18 +97,35 @@ impl Member {
 impl Sighting {
     /// Returns a collection at `time` that has seen nothing.
     pub fn at(time: Time) -> Sighting {
-        Sighting { time, head: None, is_rewritten: false, branches: BTreeMap::new(), members: Vec::new() }
+        let [branches, tags, other_references] = Default::default();
+        Sighting {
+            time,
+            head: None,
+            is_rewritten: false,
+            branches,
+            tags,
+            other_references,
+            members: Vec::new(),
+        }
     }
 
-    /// Returns the last commit of each branch, starting with the default branch.
+    /// Returns the commit of each branch and tag, starting with the default branch.
+    pub fn branch_and_tag_tips(&self) -> impl Iterator<Item = &String> {
+        self.head.iter().chain(self.branches.values()).chain(self.tags.values())
+    }
+
+    /// Returns the commit of each reference, starting with the default branch.
     pub fn tips(&self) -> impl Iterator<Item = &String> {
-        self.head.iter().chain(self.branches.values())
+        self.branch_and_tag_tips().chain(self.other_references.values())
     }
 
-    /// Returns the name of a branch that ends at `commit`.
-    pub fn branch_at(&self, commit: &str) -> Option<&str> {
-        let names = self.branches.iter().filter(|(_, tip)| *tip == commit).map(|(name, _)| name.as_str());
-        names.min_by_key(|name| !["main", "master"].contains(name))
+    /// Returns the kind and the name of a reference to `commit`. It is a branch if possible.
+    pub fn reference_to(&self, commit: &str) -> Option<(&'static str, &str)> {
+        let kinds = [("branch", &self.branches), ("tag", &self.tags), ("reference", &self.other_references)];
+        kinds.into_iter().find_map(|(kind, references)| {
+            let names = references.iter().filter(|(_, tip)| *tip == commit).map(|(name, _)| name.as_str());
+            Some((kind, names.min_by_key(|name| !["main", "master"].contains(name))?))
+        })
     }
 }
 

@@ -18,6 +18,8 @@ const SIMILAR_PERCENT_MIN: usize = 30;
 const UNUSED_FILES_MAX: usize = 50;
 /// The start of the note about a source file that was submitted beside the graded tree.
 pub const UNUSED_CODE: &str = "This file is outside the submitted course tree, and was not graded.";
+/// The folder of a course tree in which the instructor hands out notes and released solutions.
+pub const DOCS: &str = "docs";
 
 /// Returns the folders among the submitted files `listed` that may be the root of the student's copy of the
 /// course. Such a folder contains one of the course's source folders, such as `raft/src`.
@@ -59,8 +61,13 @@ pub fn find_course_tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sourc
     }
     for (inner, outer) in roots.iter().filter_map(|root| Some((root, outer_of(root)?))) {
         let differs = |(file, bytes): (&Path, &[u8])| {
-            let file = file.strip_prefix(inner).ok().filter(|file| rules.is_source(file));
-            file.is_some_and(|file| tree.get(file) != Some(bytes))
+            // The course's own files are no second version of the student's work.
+            let is_handed_out = |file: &Path| {
+                file.starts_with(DOCS) || rules.files().get(file).is_some_and(|given| given.bytes == bytes)
+            };
+            let source = file.strip_prefix(inner).ok().filter(|source| rules.is_source(source));
+            source.is_some_and(|source| tree.get(source) != Some(bytes))
+                && !file.strip_prefix(outer).is_ok_and(is_handed_out)
         };
         if listed.iter().any(differs) {
             if listed.get(outer.join("Makefile")).is_none() {

@@ -17,7 +17,7 @@ use labs::syntax::is_rust;
 #[doc(hidden)]
 pub use crate::compat::intake::{Submission, read};
 pub(crate) use archive::is_archive;
-pub(crate) use locate::UNUSED_CODE;
+pub(crate) use locate::{DOCS, UNUSED_CODE};
 
 /// Maximum number of archives inside each other.
 const NESTING_MAX: usize = 4;

@@ -8,9 +8,8 @@ use std::cmp::Reverse;
 use labs::manifest::Course;
 
 use super::facts::TestResult;
-use crate::download::graph::{CommitIndex, Graph, PerCommit};
+use crate::download::graph::{CommitIndex, Graph, Node, PerCommit, Reached};
 use crate::download::timeline::Sighting;
-use crate::time::Time;
 
 /// The history of a repository, seen from one part.
 pub struct PartHistory<'a> {
@@ -32,8 +31,18 @@ struct Progress {
     is_working_on_part: bool,
 }
 
-/// Returns whether a commit belongs to the day that is being searched, or to an earlier one.
+/// Returns whether a commit belongs to the day that is being searched, or to an earlier one. A commit in doubt is never
+/// in time for a search among those without a doubt.
 type InTime<'f> = &'f dyn Fn(CommitIndex) -> bool;
+
+/// The references and merges that give the candidates of one day.
+#[derive(Clone, Copy)]
+pub enum Scope<'s> {
+    /// The branches and tags at the first collection after the day. Later ones cannot make an old commit a candidate.
+    Plain(&'s Sighting),
+    /// All references at that collection and at the last one, because a commit in doubt may have arrived at any time.
+    InDoubt([&'s Sighting; 2]),
+}
 
 impl<'a> PartHistory<'a> {
     pub fn new(graph: &'a Graph<'a>, part: &'a str, course: &Course) -> PartHistory<'a> {
@@ -74,13 +83,12 @@ impl<'a> PartHistory<'a> {
         self.progress[commit].unwritten
     }
 
-    /// Returns the candidates of one day, the most promising first. `collection` is the first one after that day, so
-    /// branches and merges that are made later add no candidate.
-    pub fn candidates(&self, collection: &Sighting, in_time: InTime<'_>) -> Vec<CommitIndex> {
-        let mut tips = self.last_commits(collection, in_time);
+    /// Returns the candidates of one day, the most promising first.
+    pub fn candidates(&self, scope: Scope<'_>, in_time: InTime<'_>) -> Vec<CommitIndex> {
+        let mut tips = self.last_commits(scope, in_time);
         let Some(default_tip) = tips.first().copied() else { return Vec::new() };
         tips.sort_by_key(|tip| Reverse(self.graph.nodes[*tip].time.seconds()));
-        let found = [self.before_later_part(in_time), tips, self.merge_sides(collection)].concat();
+        let found = [self.before_later_part(in_time), tips, self.merge_sides(scope)].concat();
         let mut others =
             Vec::from_iter(found.into_iter().filter_map(|commit| self.last_in_time(commit, in_time)));
         // These would earn nothing.
@@ -89,9 +97,9 @@ impl<'a> PartHistory<'a> {
         [vec![default_tip], others].concat()
     }
 
-    /// *Last commit*: of each branch at `collection`, starting with the default branch, and of each line of work that
+    /// *Last commit*: of each reference in `scope`, starting with the default branch, and of each line of work that
     /// has no successor in time, such as a deleted or rewritten branch.
-    fn last_commits(&self, collection: &Sighting, in_time: InTime<'_>) -> Vec<CommitIndex> {
+    fn last_commits(&self, scope: Scope<'_>, in_time: InTime<'_>) -> Vec<CommitIndex> {
         let graph = self.graph;
         let mut is_continued = PerCommit::from_iter(graph.commits().map(|_| false));
         for commit in graph.commits().rev() {
@@ -100,15 +108,27 @@ impl<'a> PartHistory<'a> {
             }
         }
         let ends = graph.commits().filter(|commit| in_time(*commit) && !is_continued[*commit]);
-        graph.tips(collection).filter_map(|tip| self.last_in_time(tip, in_time)).chain(ends).collect()
+        let tips = match scope {
+            Scope::Plain(collection) => Vec::from_iter(collection.branch_and_tag_tips()),
+            Scope::InDoubt(collections) => collections.into_iter().flat_map(Sighting::tips).collect(),
+        };
+        let tips = tips.into_iter().filter_map(|id| graph.index_of(id));
+        tips.filter_map(|tip| self.last_in_time(tip, in_time)).chain(ends).collect()
     }
 
-    /// *Merge side*: the parents of each merge that `collection` has seen. `git pull` makes the student's line the first
+    /// *Merge side*: the parents of each merge in `scope`. `git pull` makes the student's line the first
     /// parent, and `git merge` the second. A side that has changed no code is only an older state of the other.
-    fn merge_sides(&self, collection: &Sighting) -> Vec<CommitIndex> {
+    fn merge_sides(&self, scope: Scope<'_>) -> Vec<CommitIndex> {
         let (graph, mut sides) = (self.graph, Vec::new());
-        let collected = |time: Time| time.seconds() <= collection.time.seconds();
-        for merge in graph.nodes.iter().rev().filter(|node| collected(node.first_collection)) {
+        let is_in_scope = |merge: &&Node<'_>| match (scope, merge.on_branch_or_tag) {
+            (Scope::InDoubt(_), _) => true,
+            (Scope::Plain(collection), Reached::AtOnce) => {
+                merge.first_collection.seconds() <= collection.time.seconds()
+            }
+            (Scope::Plain(collection), Reached::After(time)) => time.seconds() < collection.time.seconds(),
+            (Scope::Plain(_), Reached::Never) => false,
+        };
+        for merge in graph.nodes.iter().rev().filter(is_in_scope) {
             let [first, others @ ..] = &merge.parents[..] else { continue };
             for other in others {
                 let base = graph.fork(*first, *other).map(|fork| graph.code(fork));

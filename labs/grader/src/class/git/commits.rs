@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
+use super::authorship::{self, Question};
+use super::candidates::Scope;
 use super::dates::{self, Contradiction};
-use super::facts::{Repository, TestResult};
+use super::facts::{CommitFacts, Repository, TestResult};
 use crate::class::choice::Choice;
 use crate::class::policy::{OVERRIDES, SUBMISSIONS};
 use crate::download::graph::{CommitIndex, Node, PerCommit};
@@ -52,17 +54,35 @@ struct Group {
     late_days: u32,
 }
 
+/// The reason why a commit does not count by itself.
+#[derive(Clone, Copy)]
+enum Doubt {
+    Authorship(Question),
+    Date(Contradiction),
+}
+
+/// A commit in doubt that would give more points than the counted one.
+#[derive(Clone, Copy)]
+struct GainInDoubt {
+    commit: CommitIndex,
+    doubt: Doubt,
+    percent: f64,
+}
+
 /// The state of the search in one repository.
 struct Search<'a, 'r> {
     repository: &'r Repository<'a>,
     selection: Selection<'a>,
+    /// The greatest gain in doubt so far.
+    gain_in_doubt: Option<GainInDoubt>,
     /// The result of each version of the code that was tried, by its hash.
     tried: HashMap<&'a str, TestResult>,
 }
 
 /// Chooses the commit of `repository` that counts.
 pub fn select<'a>(repository: &Repository<'a>) -> Selection<'a> {
-    let mut search = Search { repository, selection: Selection::default(), tried: HashMap::new() };
+    let mut search =
+        Search { repository, selection: Selection::default(), gain_in_doubt: None, tried: HashMap::new() };
     match search.run() {
         Ok(()) => Selection { notes: notes(repository), ..search.selection },
         Err(entry) => Selection { unknown: Some(entry), ..search.selection },
@@ -75,7 +95,8 @@ impl<'a> Search<'a, '_> {
         let Repository { graph, commits, late_days_max, .. } = self.repository;
         // *Chosen commit*
         if let Some(chosen) = graph.commits().rfind(|commit| commits[*commit].is_chosen) {
-            return self.try_commit(chosen).map(drop);
+            self.try_commit(chosen)?;
+            return self.check_gain_in_doubt();
         }
         let groups = PerCommit::from_iter(graph.commits().map(|commit| {
             let (late_days, doubt) = self.assess(commit);
@@ -86,28 +107,34 @@ impl<'a> Search<'a, '_> {
                 self.try_group(group, &groups)?;
             }
         }
+        self.check_gain_in_doubt()?;
         self.check_missing_work()
     }
 
     /// Returns the least number of late days that `commit` may have, and the doubt that keeps it from counting.
-    fn assess(&self, commit: CommitIndex) -> (u32, Option<Contradiction>) {
+    fn assess(&self, commit: CommitIndex) -> (u32, Option<Doubt>) {
         let Repository { commits, penalty, .. } = self.repository;
-        dates::late_days(&commits[commit].dates, penalty.percent_per_day > 0.0)
+        let facts = &commits[commit];
+        let (late_days, contradiction) = dates::late_days(&facts.dates, penalty.percent_per_day > 0.0);
+        // Choosing a commit settles whose work it is, but not when it arrived.
+        let question = authorship::question(&facts.origin, late_days).filter(|_| !facts.is_chosen);
+        (late_days, question.map(Doubt::Authorship).or(contradiction.map(Doubt::Date)))
     }
 
     /// Tries the candidates in `group`, while one of them may be the best. `groups` has no group for an ignored commit.
     fn try_group(&mut self, group: Group, groups: &PerCommit<Option<Group>>) -> Result<(), Choice> {
         let Repository { graph, history, collections, .. } = self.repository;
-        // A commit in doubt may have arrived at any time, so the last collection applies to it.
-        let first_after = collections
-            .iter()
-            .position(|collection| !group.is_in_doubt && collection.late_days > group.late_days);
-        let collection = &graph.timeline.collections[first_after.unwrap_or(collections.len() - 1)];
+        let last = collections.len() - 1;
+        let first_after = collections.iter().position(|collection| collection.late_days > group.late_days);
+        let [first_after, last] =
+            [first_after.unwrap_or(last), last].map(|at| &graph.timeline.collections[at]);
+        let scope =
+            if group.is_in_doubt { Scope::InDoubt([last, first_after]) } else { Scope::Plain(first_after) };
         let in_time = |commit: CommitIndex| {
             groups[commit].is_some_and(|other| other <= group && other.late_days <= group.late_days)
         };
         // A commit before a breakage comes with the fraction of the points that the broken one has earned.
-        let candidates = history.candidates(collection, &in_time);
+        let candidates = history.candidates(scope, &in_time);
         let mut queue = VecDeque::from_iter(candidates.into_iter().map(|commit| (commit, 0.0)));
         let versions_max = self.tried.len() + VERSIONS_MAX;
         while self.may_gain(group.late_days)
@@ -117,6 +144,7 @@ impl<'a> Search<'a, '_> {
                 continue;
             }
             if self.tried.len() == versions_max && !self.tried.contains_key(graph.code(commit)) {
+                self.check_gain_in_doubt()?;
                 self.check_too_many_versions(commit)?;
                 continue;
             }
@@ -133,7 +161,7 @@ impl<'a> Search<'a, '_> {
 
     /// *Most points*: makes `commit` the counted one if it gives more than those before it.
     fn try_commit(&mut self, commit: CommitIndex) -> Result<TestResult, Choice> {
-        let Repository { graph, commits, penalty, .. } = self.repository;
+        let Repository { graph, penalty, .. } = self.repository;
         let result = match self.tried.get(graph.code(commit)) {
             Some(result) => *result,
             None => self.require_result(commit)?,
@@ -141,18 +169,42 @@ impl<'a> Search<'a, '_> {
         self.tried.insert(graph.code(commit), result);
         let (late_days, doubt) = self.assess(commit);
         let percent = result.earned * penalty.remaining_percent(late_days);
-        let gains = percent > self.selection.percent();
-        // *Gain in doubt*
+        let gains = percent > self.best_percent().unwrap_or(0.0);
         if gains && let Some(doubt) = doubt {
             // The instructor's row applies only to a commit that has a result under its name.
             self.require_result(commit)?;
-            let (name, why) = (&commits[commit].name, doubt.describe(&commits[commit].dates));
-            return Err(review(format!("{name} {why}: give its time in {SUBMISSIONS}")));
-        }
-        if gains || self.selection.counted.is_none() {
+            self.gain_in_doubt = Some(GainInDoubt { commit, doubt, percent });
+        } else if gains || self.best_percent().is_none() {
             self.selection.counted = Some(Counted { node: &graph.nodes[commit], result, late_days, percent });
         }
         Ok(result)
+    }
+
+    /// *Gain in doubt*: fails if a commit in doubt would give the most points.
+    fn check_gain_in_doubt(&self) -> Result<(), Choice> {
+        let Some(GainInDoubt { commit, doubt, percent }) = self.gain_in_doubt else { return Ok(()) };
+        let (CommitFacts { name, dates, .. }, node) =
+            (&self.repository.commits[commit], &self.repository.graph.nodes[commit]);
+        Err(review(match doubt {
+            Doubt::Date(contradiction) => {
+                format!("{name} {}: give its time in {SUBMISSIONS}", contradiction.describe(dates))
+            }
+            Doubt::Authorship(question) => {
+                let place =
+                    node.reference.map(|(kind, name)| format!(" of the {kind} `{name}`")).unwrap_or_default();
+                let otherwise = match self.selection.counted.filter(|counted| counted.percent > 0.0) {
+                    Some(Counted { node, percent, .. }) => {
+                        format!("do so for {} to give {percent:.0}%", node.commit.name(self.repository.name))
+                    }
+                    None => format!("enter 0 in {OVERRIDES}"),
+                };
+                format!(
+                    "{name}{place} would give {percent:.0}%, but {}: name its student in {SUBMISSIONS} to accept it, \
+                     or {otherwise}",
+                    question.describe()
+                )
+            }
+        }))
     }
 
     /// *Not graded*: fails if `commit` has no result. `grade-all` then grades it, because it is recorded as needed.
@@ -204,10 +256,15 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    /// Returns whether a commit with full points and `late_days` would be better than the counted one.
+    /// Returns whether a commit with full points and `late_days` would be the best so far.
     fn may_gain(&self, late_days: u32) -> bool {
         let most = self.repository.penalty.remaining_percent(late_days);
-        self.selection.counted.is_none_or(|best| best.percent < most)
+        self.best_percent().is_none_or(|best| best < most)
+    }
+
+    /// Returns the percentage of the best commit so far, even if it is in doubt.
+    fn best_percent(&self) -> Option<f64> {
+        self.gain_in_doubt.map(|gain| gain.percent).or(self.selection.counted.map(|counted| counted.percent))
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use labs::manifest::Course;
 
+use super::authorship::Origin;
 use super::candidates::PartHistory;
 use super::dates::{Dates, Moment};
 use crate::class::choice::{Choice, Submissions};
@@ -54,6 +55,7 @@ pub struct CommitFacts<'a> {
     /// Whether `submissions.csv` says `ignore` for this commit.
     pub is_ignored: bool,
     pub dates: Dates,
+    pub origin: Origin,
     /// The result of the tests, or the reason why there is none.
     pub result: Result<TestResult, &'a str>,
 }
@@ -130,6 +132,11 @@ impl<'a> Context<'a, '_> {
                 is_ignored: self.submissions.is_ignored(&name),
                 name,
                 dates,
+                origin: Origin {
+                    is_handed_out_solved: node.commit.solved_parts.contains(self.part),
+                    on_branch_or_tag: node.on_branch_or_tag.map(collection_at),
+                    on_default_branch: node.on_default_branch.map(collection_at),
+                },
                 result: submission.map_or(Err(NOT_GRADED), |submission| self.result(submission)),
             });
         }

@@ -7,11 +7,13 @@
 //! |---|---|---|
 //! | `rosters` | Which roster decides, and which others are compared with it? | Whose repository counts |
 //! | `dates` | How late is a commit, and is its date in doubt? | When a commit arrived |
+//! | `authorship` | Is a commit plainly the student's submission? | Whose work a commit is |
 //! | `candidates` | Which commits are tried? | Which commits are tried |
 //! | `commits` | Which commit of a repository counts? | Which commit counts |
 //! | `repositories` | What if two rosters give different repositories? | Whose repository counts |
 //! | `caveats` | Is the evidence for a cell weak? | Entries that leave the cell filled |
 
+mod authorship;
 mod candidates;
 mod caveats;
 mod commits;

@@ -267,6 +267,19 @@ fn parts_that_are_due_together_use_free_days_once() {
 }
 
 #[test]
+fn an_extension_that_ends_before_the_deadline_gets_an_entry() {
+    for (day, expected) in [(6, "100"), (8, "?")] {
+        let term = term("login\nann", 0);
+        submit(&term, "2aa", day, handin(100));
+        assert_eq!(term.put("out/extensions.csv", "student,part,due\nann,2aa,2024-10-09").cells(), expected);
+        term.says("line 2: the extension ends before the deadline");
+        // This row extends 2aa, although 2ac is due later.
+        term.put("out/extensions.csv", "student,part,due\nann,2a,2025-10-09");
+        assert_eq!((term.cells(), term.entries()), ("100".into(), vec![]));
+    }
+}
+
+#[test]
 fn a_missing_submission_gets_0_only_from_a_download_after_the_last_moment() {
     let term = term("login\nann\nbo", 2);
     term.put("one/Lab_ann_attempt_2025-10-06-12-00-00_a.zip", handin(100));
@@ -276,7 +289,7 @@ fn a_missing_submission_gets_0_only_from_a_download_after_the_last_moment() {
     for (time, expected) in [("07T08:00", "100, ?"), ("08T23:58", "100, ?"), ("08T23:59", "100, 0")] {
         assert_eq!(term.date("2aa", "one", &format!("2025-10-{time}Z")).cells(), expected, "{time}");
     }
-    term.put("out/extensions.csv", "student,part,due\nbo,2aa,2025-10-05");
+    term.put("out/extensions.csv", "student,part,due\nbo,2aa,2025-10-10");
     assert_eq!(
         term.put("out/deadlines.csv", "part,due,penalty_per_day\n2aa,2025-10-10,10%").cells(),
         "100, ?"

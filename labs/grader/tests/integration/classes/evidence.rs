@@ -112,25 +112,53 @@ fn the_roster_of_one_section_does_not_affect_the_other() {
     }
 }
 
+/// Unpacks the repositories, the collection and the gradebook of `release`.
+fn fixture(release: &str) -> Term {
+    let (term, file) = (Term::new(""), format!("labs/grader/tests/golden/git-{release}.tar.gz"));
+    let archive = flate2::read::GzDecoder::new(std::fs::File::open(root().join(file)).unwrap());
+    tar::Archive::new(archive).unpack(term.path("")).unwrap();
+    term
+}
+
+/// Completes the addresses of the repositories `names`, which a fixture stores relative to its folder.
+fn complete_addresses(term: &Term, names: &[&str]) {
+    for name in names {
+        let file = format!("repos/{name}.toml");
+        term.put(&file, term.read(&file).replace("server/", &term.path("server/").display().to_string()));
+    }
+}
+
+/// In the fixture, Ann and Bo were on time, Bo on another branch, and Cy was late. Di has pushed a tag, and Ed a pull
+/// request. Flo's work is late on the branch `feedback`, and Gus has continued in a solved tree.
+#[test]
+fn the_right_grades_of_release_8501972f_stay_and_the_others_get_entries() {
+    let term = fixture("8501972f");
+    assert_eq!(term.exported_cells(), "100, 100, 90, 24, 24, 90, 90");
+    assert_eq!(term.cells(), "100, 100, 90, 24, 24, ?, 90");
+    assert_eq!(graded(&term), "100, 100, 90, 24, 24, ?, ?");
+    complete_addresses(&term, &["ann", "bo", "cy", "di", "ed", "flo", "gus"]);
+    let stored = term.read("out/repositories/project2aa.json");
+    term.put(
+        "out/repositories/project2aa.json",
+        stored.replace("server/", &term.path("server/").display().to_string()),
+    );
+    assert_eq!((term.collect(after(9)), graded(&term)), (0, "100, 100, 90, ?, ?, ?, ?".into()));
+}
+
 /// In the fixture, Bo and Cy have swapped teams after 2aa was graded. Ed was late, Flo has finished on another
 /// branch, and Gus has backdated a commit.
 #[test]
 fn a_collection_and_a_gradebook_of_release_fb1d24d4_keep_their_evidence() {
-    let term = Term::new("");
-    let fixture = std::fs::File::open(root().join("labs/grader/tests/golden/git-fb1d24d4.tar.gz")).unwrap();
-    tar::Archive::new(flate2::read::GzDecoder::new(fixture)).unpack(term.path("")).unwrap();
+    let term = fixture("fb1d24d4");
     let before = term.read("out/gradebook.csv");
-    for _ in ["version 4", "version 5"] {
+    for _ in ["version 4", "version 6"] {
         assert_eq!(term.cells(), "100, 100, 40, 40, 80, 40, ?");
         assert_eq!(term.read("out/gradebook.csv"), before);
     }
     // That release has kept only the branches of its last collection, so the time of Flo's work is not proved.
     assert_eq!(graded(&term), "100, 100, 40, 40, 80, ?, ?");
-    for name in ["red", "blue", "ed", "flo", "gus"] {
-        let file = format!("repos/{name}.toml");
-        term.put(&file, term.read(&file).replace("server/", &term.path("server/").display().to_string()));
-    }
+    complete_addresses(&term, &["red", "blue", "ed", "flo", "gus"]);
     assert_eq!(term.enrol(&format!("{SWAPPED}\ned,,\nflo,,\ngus,,")).collect(after(21)), 0);
     assert_eq!(graded(&term), "100, 100, 40, 40, 80, ?, ?");
-    assert_eq!(term.read("repos/collection.toml"), "version = 2\n");
+    assert_eq!(term.read("repos/collection.toml"), "version = 3\n");
 }

@@ -225,11 +225,11 @@ fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
     let golden = root().join("labs/grader/tests/golden/grades-e380d085");
     tree::write(&tree::files(&golden, &[]).unwrap(), out.0.path(), false).unwrap();
     let before: Vec<String> = out.read("gradebook.csv").lines().skip(1).map(Into::into).collect();
-    for _ in ["version 1", "version 5"] {
+    for _ in ["version 1", "version 6"] {
         assert_eq!(out.rows(None), before);
     }
     assert!(
-        out.read("class.toml").starts_with("version = 5") && out.read("index.html").contains("teams = true")
+        out.read("class.toml").starts_with("version = 6") && out.read("index.html").contains("teams = true")
     );
     let book = Gradebook::open(out.0.path()).unwrap();
     assert!(book.grades().all(|grade| grade.sealed(&seeds(), &book.result(grade).unwrap()) == grade.seal));
@@ -243,7 +243,7 @@ fn a_folder_of_release_fd29a721_gives_the_same_gradebook() {
     let golden = root().join("labs/grader/tests/golden/grades-fd29a721");
     tree::write(&tree::files(&golden, &[]).unwrap(), &term.path("out"), false).unwrap();
     let before = term.read("out/gradebook.csv");
-    for _ in ["version 2", "version 5"] {
+    for _ in ["version 2", "version 6"] {
         term.rewrite().unwrap();
         assert_eq!(term.read("out/gradebook.csv"), before);
     }
@@ -263,7 +263,7 @@ fn a_folder_of_release_db97552a_gives_the_same_grades() {
     // The advice for the open extension has been reworded.
     let grades = || term.read("out/gradebook.csv").split(": grade a").next().unwrap().to_owned();
     let before = grades();
-    for _ in ["version 3", "version 5"] {
+    for _ in ["version 3", "version 6"] {
         assert_eq!((term.cells().as_str(), grades()), ("90, 80, 50, 0, ?", before.clone()));
     }
 }

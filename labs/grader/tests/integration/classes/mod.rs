@@ -1,5 +1,6 @@
 //! Tests for bulk downloads, rosters and gradebooks. None of them runs a compiler.
 
+mod authorship;
 mod candidates;
 mod changes;
 mod downloads;

@@ -193,7 +193,7 @@ fn mistakes_in_collecting_name_their_cause() {
         assert!(error.contains(cause), "{error}");
     }
     assert!(!folder.exists());
-    term.put("repos/collection.toml", "version = 3");
+    term.put("repos/collection.toml", "version = 4");
     let error = grader::collection::Collection::open(&folder).err().unwrap().to_string();
     assert!(error.contains("use a newer grader"), "{error}");
 }

@@ -76,6 +76,21 @@ fn ssh_may_not_ask_and_its_failure_comes_with_advice() {
 }
 
 #[test]
+fn an_ssh_command_that_is_configured_for_the_collections_folder_is_used() {
+    let term = class(&["ann"], 0);
+    let mut grader = collect(&term, "case $* in *course-key*BatchMode=yes*) ;; *) exit 255; esac");
+    let folder = term.path("").canonicalize().unwrap().display().to_string();
+    term.put("course.gitconfig", format!("[core]\nsshCommand = {folder}/ssh -i course-key"));
+    let general = format!("[core]\nsshCommand = {folder}/ssh -i other-key");
+    term.put(
+        "gitconfig",
+        format!("{general}\n[includeIf \"gitdir:{folder}/repos/\"]\npath = course.gitconfig"),
+    );
+    grader.env_remove("GIT_SSH_COMMAND").env("GIT_CONFIG_GLOBAL", term.path("gitconfig"));
+    assert_prints(&mut grader, "ann: 1 new commit");
+}
+
+#[test]
 fn a_throttled_fetch_is_retried() {
     let script =
         "echo >>tries; [ $(wc -l <tries) -gt 2 ] || { echo 'Connection reset by peer' >&2; exit 255; }";

@@ -1,11 +1,12 @@
 //! Tables of histories, and of the commit that counts in each.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
 use labs::manifest::Course;
 
 use super::select;
+use crate::class::git::authorship::Origin;
 use crate::class::git::candidates::PartHistory;
 use crate::class::git::dates::Dates;
 use crate::class::git::dates::tests::at;
@@ -23,6 +24,7 @@ static COURSE: LazyLock<Course> =
 /// - `collect HOUR` is a collection, and `fail` a failed one.
 /// - `BRANCH HOUR PERCENT FLAGS` is a commit. A new branch starts at `main`, and `+BRANCH` merges that branch.
 /// - `BRANCH = OTHER` moves a branch, and `delete BRANCH` deletes it.
+/// - A name that starts with `tag` is a tag, and one that starts with `pull` is a pull request.
 ///
 /// A commit's id is its step, from which [`outcome`] reads the points and the other flags.
 fn timeline(history: &str) -> Timeline {
@@ -32,7 +34,9 @@ fn timeline(history: &str) -> Timeline {
             ["fail"] => timeline.error = Some("no such repository".to_owned()),
             ["collect", hour] => timeline.collections.push(Sighting {
                 head: tips.get("main").cloned(),
-                branches: tips.iter().map(|(name, tip)| ((*name).to_owned(), tip.clone())).collect(),
+                branches: references(&tips, &["main", "side", "done"]),
+                tags: references(&tips, &["tag"]),
+                other_references: references(&tips, &["pull"]),
                 ..Sighting::at(at(hour.parse().unwrap()).time)
             }),
             ["delete", branch] => _ = tips.remove(branch),
@@ -52,6 +56,7 @@ fn timeline(history: &str) -> Timeline {
                     date: at(hour.parse().unwrap()).time.unix_seconds(),
                     code: step.to_owned(),
                     edits: edited.map(|part| (part.to_owned(), 0)).collect(),
+                    ..Commit::default()
                 });
                 tips.insert(branch, step.to_owned());
             }
@@ -59,6 +64,12 @@ fn timeline(history: &str) -> Timeline {
         }
     }
     timeline
+}
+
+/// Returns those of `tips` whose names start with one of `prefixes`.
+fn references(tips: &HashMap<&str, String>, prefixes: &[&str]) -> BTreeMap<String, String> {
+    let matching = tips.iter().filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+    matching.map(|(name, tip)| ((*name).to_owned(), tip.clone())).collect()
 }
 
 /// Returns the cell of `history` with a penalty of 10% a day, or its entry.
@@ -84,6 +95,11 @@ fn outcome(history: &str) -> Result<f64, String> {
                 first_collection: moment(node.first_collection),
                 previous_collection: node.previous_collection.map(moment),
                 newer_ancestor: node.newer_ancestor.map(moment),
+            },
+            origin: Origin {
+                is_handed_out_solved: words.contains(&"solved"),
+                on_branch_or_tag: node.on_branch_or_tag.map(moment),
+                on_default_branch: node.on_default_branch.map(moment),
             },
             result,
         }
@@ -157,5 +173,40 @@ fn the_best_candidate_counts_unless_a_rule_gives_an_entry() {
         ("too many versions", &format!("{}collect 1", branches(11)), Err("more than 10")),
         ("failed fetch", "main -9 80, collect 1, fail", Err("cannot be fetched")),
         ("failed fetch", "main -9 90, collect 1, fail", Ok(90)),
+    ]);
+}
+
+#[test]
+fn only_a_plain_submission_gains_points_by_itself() {
+    check(&[
+        ("plain submission", "main -9 24, tag -5 100, collect 1", Ok(100)),
+        ("plain submission", "main -9 100, tag = main, main -5 24, collect 1", Ok(100)),
+        ("plain submission", "main -9 24, pull -5 100, collect -4, main = pull, collect 1", Ok(100)),
+        ("plain submission", "main -9 24, side 5 100, main 6 100 +side, collect 30", Ok(90)),
+        ("outside the branches", "main -9 24, pull -5 100, collect 1", Err("no branch or tag")),
+        (
+            "outside the branches",
+            "main -9 24, pull -5 100, collect 1, main = pull, collect 9",
+            Err("no branch"),
+        ),
+        ("outside the branches", "main -9 24, pull -5 24, collect 1", Ok(24)),
+        ("outside the branches", "main -9 100, pull = main, main -5 24, collect 1", Ok(24)),
+        (
+            "outside the branches",
+            "main -9 0, pull -8 0, main -7 90, pull -6 0 +main, main -5 24, collect 1",
+            Ok(24),
+        ),
+        (
+            "late on the side",
+            "main -9 24, collect 1, side 5 100, collect 9",
+            Err("not on the default branch"),
+        ),
+        ("late on the side", "main -9 24, collect 1, tag 5 100, collect 9", Err("not on the default branch")),
+        ("late on the side", "main -9 24, side 5 100, main 50 100 +side, collect 60", Err("to give 70%")),
+        ("solved tree", "main -9 24, collect 1, main 5 100 solved, collect 9", Err("handed out solved")),
+        ("solved tree", "main -9 100, main -5 100 solved, collect 1", Ok(100)),
+        ("gain in doubt", "main -9 24, pull1 -6 100, pull2 -5 50, collect 1", Err("would give 100%")),
+        ("chosen commit", "main -9 24, pull -5 100 chosen, collect 1", Ok(100)),
+        ("chosen commit", "main -9 24, collect 1, pull -5 100 chosen, collect 9", Err("lacks it")),
     ]);
 }

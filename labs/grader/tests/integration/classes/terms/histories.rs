@@ -1,6 +1,6 @@
-//! Generates terms in which teams use branches, merges, rebases and wrong clocks, and change their members, while two
-//! assistants collect and grade. The oracle bounds each cell by what was really on the server at each hour. It looks
-//! neither at the dates of commits nor at their parents.
+//! Generates terms in which teams use branches, tags, merges, rebases, solved trees and wrong clocks, and change their
+//! members. Other people push to a branch and open a pull request, and two assistants collect and grade. The oracle
+//! bounds each cell by what was really on the server at each hour. It does not look at the dates of commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,16 @@ use crate::classes::stub::Term;
 
 const STUDENTS: [&str; 4] = ["ann", "bob", "cyd", "dee"];
 const TEAMS: [&str; 2] = ["red", "blue"];
-const BRANCHES: [&str; 3] = ["main", "feature", "master"];
+/// The references, each with the person who pushes to it.
+const REFERENCES: [(&str, &str); 6] = [
+    ("refs/heads/main", "student"),
+    ("refs/heads/feature", "student"),
+    ("refs/heads/master", "student"),
+    ("refs/tags/done", "student"),
+    ("refs/heads/feedback", "assistant"),
+    ("refs/pull/1/head", "visitor"),
+];
+const PULL_REQUEST: usize = 5;
 /// Each part, with the first hour after its deadline.
 const PARTS: [(&str, i64); 2] = [("2aa", 6 * 24), ("2ac", 20 * 24)];
 
@@ -29,6 +38,9 @@ enum Edit {
     Merge,
     /// Merges the next branch, whose last commit is the first parent.
     Pull,
+    MergePullRequest,
+    /// Continues in a tree in which both parts are solved.
+    SolvedTree,
     Rebase,
     DeleteBranch,
 }
@@ -61,11 +73,14 @@ struct Period {
 }
 
 fn period() -> impl Strategy<Value = Period> {
-    use Edit::{Amend, DeleteBranch, LaterPart, Merge, Pull, Readme, Rebase, Work};
+    use Edit::{
+        Amend, DeleteBranch, LaterPart, Merge, MergePullRequest, Pull, Readme, Rebase, SolvedTree, Work,
+    };
     let steps = || {
-        let edit =
-            select(&[Work, Work, Work, Readme, LaterPart, Amend, Merge, Pull, Rebase, DeleteBranch][..]);
-        let step = (0..20, select(&[0, 0, 1][..]), select(&[0, 0, 1, 2][..]), edit, 1..=5u32);
+        let common = [Work, Work, Work, Readme, LaterPart, Amend, Merge, Pull, Rebase, DeleteBranch];
+        let edit = select([&common[..], &common, &[MergePullRequest, MergePullRequest, SolvedTree]].concat());
+        let step =
+            (0..20, select(&[0, 0, 1][..]), select(&[0, 0, 0, 0, 1, 1, 2, 3, 4, 5, 5][..]), edit, 1..=5u32);
         let step = step.prop_map(|(kind, team, branch, edit, fifths)| {
             let push = |clock_error| Step::Push { team, branch, edit, points: fifths * 20, clock_error };
             match kind {
@@ -97,6 +112,12 @@ struct Commit {
     finished: [u32; 2],
     later_edits: u32,
     parents: Vec<usize>,
+    /// Whether the commit or an ancestor has come from a solved tree.
+    is_solved: bool,
+    /// The hour at which the commit has entered the history of a branch or tag.
+    on_branch_or_tag: Option<i64>,
+    /// Whether `main` has ever led to the commit through first parents.
+    was_on_main: bool,
 }
 
 #[derive(Default)]
@@ -106,10 +127,28 @@ struct Server {
     has_wrong_clock: bool,
 }
 
+impl Server {
+    /// Records the places that the commits have at `hour`.
+    fn record_places(&mut self, hour: i64) {
+        let tips = self.branches.iter().filter(|(reference, _)| **reference != PULL_REQUEST);
+        let mut pending = Vec::from_iter(tips.map(|(_, tip)| *tip));
+        while let Some(commit) = pending.pop().map(|index| &mut self.commits[index]) {
+            if commit.on_branch_or_tag.is_none() {
+                commit.on_branch_or_tag = Some(hour);
+                pending.extend(&commit.parents);
+            }
+        }
+        let mut next = Some(self.branches[&0]);
+        while let Some(commit) = next.map(|index| &mut self.commits[index]) {
+            (commit.was_on_main, next) = (true, commit.parents.first().copied());
+        }
+    }
+}
+
 /// The truth about a part whose deadline has passed.
 struct Deadline {
     teams: [usize; 4],
-    /// For each team, the points of the best branch at the deadline, if the team was collected then.
+    /// For each team, the points of the best reference at the deadline, if the team was collected then.
     proved: [Option<u32>; 2],
     /// Each student's last cell without an entry.
     cells: [f64; 4],
@@ -157,16 +196,13 @@ impl Run {
         (part, points): (usize, u32),
     ) -> Option<Commit> {
         let Server { commits, branches, .. } = &mut self.servers[team];
-        let [tip, other] = [branch, (branch + 1) % 2].map(|n| *branches.get(&n).unwrap_or(&branches[&0]));
+        let other = if edit == Edit::MergePullRequest { PULL_REQUEST } else { (branch + 1) % 2 };
+        let [tip, other] = [branch, other].map(|n| *branches.get(&n).unwrap_or(&branches[&0]));
         let mut commit = Commit { parents: vec![tip], ..commits[tip].clone() };
         match edit {
             Edit::DeleteBranch if branch > 0 => {
                 branches.remove(&branch)?;
-                self.term.git(
-                    TEAMS[team],
-                    &["update-ref", "-d", &format!("refs/heads/{}", BRANCHES[branch])],
-                    "",
-                );
+                self.term.git(TEAMS[team], &["update-ref", "-d", REFERENCES[branch].0], "");
                 return None;
             }
             Edit::Readme | Edit::DeleteBranch => return Some(commit),
@@ -175,12 +211,14 @@ impl Run {
                 return Some(Commit { points, later_edits: commit.later_edits + 1, ..commit });
             }
             Edit::Amend => commit.parents.clone_from(&commits[tip].parents),
-            Edit::Merge if tip != other => commit.parents = vec![tip, other],
+            Edit::Merge | Edit::MergePullRequest if tip != other => commit.parents = vec![tip, other],
             Edit::Pull if tip != other => commit.parents = vec![other, tip],
             Edit::Rebase => commit.parents = vec![other],
-            Edit::Work | Edit::Merge | Edit::Pull => {}
+            Edit::SolvedTree => (commit.is_solved, commit.points) = (true, [100; 2]),
+            Edit::Work | Edit::Merge | Edit::MergePullRequest | Edit::Pull => {}
         }
-        if edit != Edit::Rebase {
+        commit.is_solved |= commit.parents.iter().any(|parent| commits[*parent].is_solved);
+        if ![Edit::Rebase, Edit::SolvedTree].contains(&edit) {
             commit.points[part] = points;
         }
         let later_edits = commit.parents.first().map_or(0, |parent| commits[*parent].later_edits);
@@ -188,10 +226,11 @@ impl Run {
     }
 
     fn push(&mut self, team: usize, branch: usize, commit: Commit, clock_error: i64) {
-        let (server, name, date) = (&mut self.servers[team], BRANCHES[branch], at(self.hour + clock_error));
+        let (server, (name, person), date) =
+            (&mut self.servers[team], REFERENCES[branch], at(self.hour + clock_error));
         let mark = server.commits.len() + 1;
         let mut script =
-            format!("commit refs/heads/{name}\nmark :{mark}\ncommitter a <a@x> {date} +0000\ndata 0\n");
+            format!("commit {name}\nmark :{mark}\ncommitter {person} <{person}@x> {date} +0000\ndata 0\n");
         for (word, parent) in ["from", "merge"].iter().zip(&commit.parents) {
             script += &format!("{word} :{}\n", parent + 1);
         }
@@ -199,14 +238,23 @@ impl Run {
         let code = format!(
             "// 2aa earns {first}\n// 2ac earns {second}\nfn has_unapplied_conf_change() {{ {later_edits} }}"
         );
-        for (file, text) in [("raft/src/election.rs", code), ("README.md", mark.to_string())] {
+        let solved = commit.is_solved.then(|| ("labs/stamped.toml", "open = ['2b']".to_owned()));
+        for (file, text) in
+            [("raft/src/election.rs", code), ("README.md", mark.to_string())].into_iter().chain(solved)
+        {
             script += &format!("M 644 inline {file}\ndata {}\n{text}\n", text.len());
         }
         let marks = self.term.path(TEAMS[team]).display().to_string();
         let marks = [format!("--import-marks-if-exists={marks}"), format!("--export-marks={marks}")];
         self.term.git(TEAMS[team], &["fast-import", "--quiet", "--force", &marks[0], &marks[1]], &script);
         server.branches.insert(branch, server.commits.len());
-        server.commits.push(Commit { pushed: self.hour, ..commit });
+        server.commits.push(Commit {
+            pushed: self.hour,
+            on_branch_or_tag: None,
+            was_on_main: false,
+            ..commit
+        });
+        server.record_places(self.hour);
         server.has_wrong_clock |= clock_error != 0;
     }
 
@@ -237,7 +285,13 @@ impl Run {
                     |text: &str| actions.iter().any(|own| own.who == *name && own.what.contains(text));
                 let context = format!("{name} in {} at hour {}: {actions:#?}", PARTS[part].0, self.hour);
                 let Some(cell) = scores.rows[student].values[part] else {
+                    let may_be_in_doubt = |commit: &Commit| {
+                        let is_punctual_on_branch =
+                            commit.on_branch_or_tag.is_some_and(|hour| hour < PARTS[part].1);
+                        commit.points[part] > 0 && (commit.is_solved || !is_punctual_on_branch)
+                    };
                     let has_reason = proved.is_none()
+                        || has_entry("would give") && server.commits.iter().any(may_be_in_doubt)
                         || server.has_wrong_clock
                         || has_entry("more than 10")
                         || has_entry("on the folder");
@@ -251,7 +305,12 @@ impl Run {
                 let days_max = if server.has_wrong_clock { 1 } else { 10 };
                 let value = |commit: &Commit| {
                     let days = ((commit.pushed - PARTS[part].1).div_euclid(24) + 1).clamp(0, days_max);
-                    f64::from(commit.points[part]) * (10 - days) as f64 / 10.0
+                    // Without a collection at the deadline, the time of a merge is unknown.
+                    let is_punctual = |hour| days == 0 && (hour < PARTS[part].1 || proved.is_none());
+                    let is_plain =
+                        commit.was_on_main && days > 0 || commit.on_branch_or_tag.is_some_and(is_punctual);
+                    let points = if is_plain && !commit.is_solved { commit.points[part] } else { 0 };
+                    f64::from(points) * (10 - days) as f64 / 10.0
                 };
                 let most = server.commits.iter().map(value).fold(0.0, f64::max);
                 let least = proved.map_or(0.0, |points| deadline.cells[student].max(points.into()));
@@ -279,7 +338,7 @@ proptest! {
 
     #[test]
     #[ignore = "builds many git repositories"]
-    fn punctual_work_keeps_its_points_and_late_work_is_never_punctual(periods in [period(), period()]) {
+    fn punctual_work_keeps_its_points_and_only_plain_submissions_count(periods in [period(), period()]) {
         let mut run = Run {
             term: term("", 0),
             hour: 0,

@@ -199,14 +199,15 @@ impl Run {
     }
 
     /// Returns whether the grader may leave a decision about `student` to the instructor: for namesakes
-    /// without ids, a late resubmission, or a return to earlier files.
+    /// without ids, a late resubmission, a return to earlier files, or an extension that the deadline has passed.
     fn may_ask_about(&self, student: usize) -> bool {
         let is_unclear = |part: usize| {
             let all = &self.model.work[student][part].attempts;
             let is_return = |n: usize| all[..n - 1].iter().any(|old| old.points == all[n].points);
-            (1..all.len()).any(|n| {
-                all[n].is_graded && (self.model.late_days(student, part, &all[n]) > 0 || is_return(n))
-            })
+            (1..self.model.due[part]).contains(&self.model.work[student][part].extension)
+                || (1..all.len()).any(|n| {
+                    all[n].is_graded && (self.model.late_days(student, part, &all[n]) > 0 || is_return(n))
+                })
         };
         self.platform == Brightspace && self.was_listed[0] && self.was_listed[1] || (0..PARTS).any(is_unclear)
     }

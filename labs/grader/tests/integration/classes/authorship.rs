@@ -1,0 +1,106 @@
+//! A class on git: every reference is collected, and only a plain submission counts by itself.
+
+use crate::classes::git::{after, noon};
+use crate::classes::repositories::{assert_only_entry, class, commit_name, graded};
+use crate::classes::stub::Term;
+
+/// Returns a term in which Ann's `main` earns 24% at the deadline.
+fn unfinished() -> Term {
+    let term = class(&["ann"], 0);
+    term.push("ann", noon(3), 24);
+    term
+}
+
+/// Pushes a finished commit on `day`, to which only `reference` points.
+fn push_finished(term: &Term, reference: &str, day: i64) {
+    term.branch("ann", "work", "main").push_to("ann", "work", noon(day), 100);
+    term.git("ann", &["update-ref", reference, "work"], "");
+    term.git("ann", &["update-ref", "-d", "refs/heads/work"], "");
+}
+
+fn choose(term: &Term, commit: &str) -> (String, Vec<String>) {
+    term.put("out/submissions.csv", format!("part,submission,student\n2aa,{commit},ann"));
+    (term.cells(), term.entries())
+}
+
+#[test]
+fn a_punctual_tag_counts_even_after_it_is_deleted() {
+    let term = unfinished();
+    push_finished(&term, "refs/tags/light", 5);
+    let tag = |arguments: &[&str]| {
+        term.git("ann", &[&["-c", "user.name=a", "-c", "user.email=a@x", "tag"], arguments].concat(), "");
+    };
+    tag(&["-m", "Done", "final", "light"]);
+    tag(&["-d", "light"]);
+    tag(&["folder", "main^{tree}"]);
+    assert_eq!(term.collect(after(6)), 0);
+    tag(&["-d", "final"]);
+    term.collect(after(7));
+    assert_eq!((graded(&term), term.entries()), ("100".into(), vec![]));
+    assert!(term.read("out/feedback/project2aa/ann.html").contains("of the tag final"));
+}
+
+#[test]
+fn work_under_any_other_reference_needs_a_decision() {
+    for reference in ["refs/pull/1/head", "refs/merge-requests/1/head", "refs/default", "refs/collected/x/y"]
+    {
+        let term = unfinished();
+        push_finished(&term, reference, 5);
+        assert_eq!((term.collect(after(6)), graded(&term)), (0, "?".into()));
+        assert_only_entry(&term, &format!("`{reference}` would give 100%, but it was on no branch or tag"));
+        assert_eq!(choose(&term, &commit_name(&term, "ann")), ("100".into(), vec![]));
+    }
+}
+
+#[test]
+fn late_work_on_another_branch_needs_a_decision() {
+    let term = unfinished();
+    term.collect(after(6));
+    push_finished(&term, "refs/heads/feedback", 7);
+    term.collect(after(7));
+    assert_eq!(graded(&term), "?");
+    assert_only_entry(&term, "`feedback` would give 90%, but it is late, and was not on the default branch");
+    let punctual = format!("ann@{}", &term.read("server/ann.git/refs/heads/main")[..10]);
+    assert_only_entry(&term, &format!("{punctual} to give 24%"));
+    assert_eq!(choose(&term, &punctual), ("24".into(), vec![]));
+}
+
+#[test]
+fn a_part_that_was_handed_out_solved_needs_a_decision_and_later_parts_do_not() {
+    let term = unfinished();
+    term.collect(after(6));
+    let solved = [("raft/src/election.rs", "// earns 100"), ("labs/stamped.toml", "open = ['2ab', '2ac']")];
+    term.push_files("ann", "main", noon(7), &solved);
+    // `make update` may restore the course's version of the file.
+    term.push_files("ann", "main", noon(7), &[("labs/stamped.toml", "open = ['1', '2aa', '2ab', '2ac']")]);
+    term.collect(after(7));
+    term.grade_commits("2ac");
+    assert_eq!(graded(&term), "? 100");
+    assert_only_entry(&term, "handed out solved");
+}
+
+#[test]
+fn a_commit_is_named_by_any_leading_digits_of_its_id() {
+    let term = class(&["ann"], 0);
+    let id = term.push("ann", noon(4), 100).read("server/ann.git/refs/heads/main");
+    term.push("ann", noon(5), 70).collect(after(6));
+    for digits in [&id[..7], &id[..40], &id[..12].to_uppercase()] {
+        term.put("out/submissions.csv", format!("part,submission,student\n2aa,ann@{digits},ann"));
+        assert_eq!((graded(&term), term.entries()), ("100".into(), vec![]), "{digits}");
+    }
+    assert_eq!(choose(&term, &format!("ann@{}x", &id[..10])).0, "70");
+    assert_only_entry(&term, "there is no submission");
+}
+
+#[test]
+fn a_released_solution_is_no_second_course_tree() {
+    let term = class(&["ann", "bo"], 0);
+    for (student, folder) in [("ann", "docs/solutions"), ("bo", "backup")] {
+        let copy = format!("{folder}/raft/src/election.rs");
+        let files = [("Makefile", ""), ("raft/src/election.rs", "// earns 70"), (&copy, "// earns 100")];
+        term.push_files(student, "main", noon(5), &files);
+    }
+    term.collect(after(6));
+    assert_eq!(graded(&term), "70, 70");
+    assert_only_entry(&term, "two course trees, the top folder and `backup`");
+}
