@@ -20,6 +20,7 @@ use crate::report::Problem;
 use crate::report::similar::{self, Prints};
 use crate::roster::Roster;
 use crate::similarity::Fingerprints;
+use crate::stored;
 
 /// Grades `submissions` into the folder `out`. Returns status 0 if all have a result, and 3 otherwise.
 ///
@@ -218,7 +219,7 @@ fn fingerprints_of(grader: &Grader, path: &Path) -> Prints {
 
 /// Returns the fingerprints in the output folder `other`, or those of the submissions in it.
 fn other_class_fingerprints(grader: &Grader, other: &Path, target: &str) -> Result<BTreeMap<String, Prints>> {
-    if other.join("grades.csv").is_file() && other.join(class::ledger::FILE).is_file() {
+    if stored::exists(&other.join("grades.csv"))? && stored::exists(&other.join(class::ledger::FILE))? {
         return Fingerprints::of_other_class(other, target);
     }
     let download = Download::open(other, &[])?;

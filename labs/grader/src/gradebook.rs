@@ -3,7 +3,7 @@
 //! A submission has one result for each assignment that it was graded for. Each result is stored with a
 //! digest, a hash of everything that can affect it. A submission is graded again only if that digest changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::formats::put;
 use crate::grading::SUBMISSION;
 use crate::key::Seeds;
+use crate::stored;
 
 /// The newest version of the output folder's format that this grader can read. The format includes how
 /// results are signed.
@@ -25,7 +26,11 @@ pub(crate) const VERSION_FILE: &str = "class.toml";
 /// the error is reported later when the file is loaded.
 pub(crate) fn check_version(folder: &Path) -> Result<()> {
     let file = folder.join(VERSION_FILE);
-    let table = std::fs::read_to_string(&file).ok().and_then(|text| text.parse::<toml::Table>().ok());
+    if !stored::exists(&file)? {
+        return Ok(());
+    }
+    let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let table = toml::from_slice::<toml::Table>(&bytes).ok();
     let version = table.and_then(|table| table.get("version")?.as_integer()).unwrap_or(1);
     ensure!(
         version <= VERSION,
@@ -100,6 +105,8 @@ pub struct Gradebook {
     folder: PathBuf,
     /// The rows of `grades.csv`, by submission name and assignment name.
     grades: BTreeMap<(String, String), Grade>,
+    /// The [subfolder files](subfolder_file) that exist.
+    subfolder_files: BTreeSet<String>,
 }
 
 impl Gradebook {
@@ -113,7 +120,7 @@ impl Gradebook {
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let file = folder.join("grades.csv");
         let mut grades = BTreeMap::new();
-        if file.exists() {
+        if stored::exists(&file)? {
             let mut reader = csv::Reader::from_path(&file)?;
             for grade in reader.deserialize() {
                 let grade: Grade = grade.with_context(|| {
@@ -124,7 +131,13 @@ impl Gradebook {
             let is_ours = !grades.is_empty() || reader.headers()?.iter().next() == Some("submission");
             ensure!(is_ours, "{} is not a gradebook that this grader wrote", file.display());
         }
-        Ok(Gradebook { folder: folder.to_owned(), grades })
+        let mut subfolder_files = BTreeSet::new();
+        for file in grades.values().map(subfolder_file) {
+            if stored::exists(&folder.join(&file))? {
+                subfolder_files.insert(file);
+            }
+        }
+        Ok(Gradebook { folder: folder.to_owned(), grades, subfolder_files })
     }
 
     /// Returns the grade of the submission `name`. If it was graded for several assignments, returns the
@@ -161,7 +174,7 @@ impl Gradebook {
     }
 
     fn is_in_subfolder(&self, grade: &Grade) -> bool {
-        self.folder.join(subfolder_file(grade)).exists()
+        self.subfolder_files.contains(&subfolder_file(grade))
     }
 
     /// Reads the result that belongs to `grade`, as JSON.
@@ -217,7 +230,11 @@ impl Gradebook {
         let is_taken = self
             .grades_of(&grade.submission)
             .any(|other| other.target != grade.target && !self.is_in_subfolder(other));
-        let file = self.folder.join(if is_taken { subfolder_file(&grade) } else { self.file(&grade) });
+        // An interrupted run may have left a file without its row, which the next run would take for the result.
+        if is_taken || stored::exists(&self.folder.join(subfolder_file(&grade)))? {
+            self.subfolder_files.insert(subfolder_file(&grade));
+        }
+        let file = self.folder.join(self.file(&grade));
         let parent = file.parent().unwrap_or(&self.folder);
         std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
         put(&file, json)?;

@@ -65,6 +65,7 @@ mod scratch;
 pub mod seals;
 pub mod shapes;
 mod similarity;
+mod stored;
 mod table;
 mod test_version;
 mod time;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::formats::put;
 use crate::report::similar::{self, Alike, Prints};
+use crate::stored;
 
 /// Maximum number of pairs that are stored. The report shows fewer, after it has left out those within a
 /// team.
@@ -28,7 +29,7 @@ impl Fingerprints {
     pub fn open(out: &Path, target: &str) -> Result<Fingerprints> {
         let file = fingerprint_path(out, target);
         let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&file)?)?);
-        let stored = if file.exists() { read() } else { Ok(Fingerprints::default()) };
+        let stored = if stored::exists(&file)? { read() } else { Ok(Fingerprints::default()) };
         stored
             .with_context(|| format!("cannot read {}: delete it, and run `grade-all` again", file.display()))
     }

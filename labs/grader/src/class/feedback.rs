@@ -28,7 +28,7 @@ const CSS: &str = "body { font: 15px/1.45 system-ui, sans-serif; max-width: 60re
 pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<()> {
     let (scores, sheet) = (&class.scores, &class.scores.targets[target]);
     let folder = out.join(FOLDER).join(sheet.target.replace(['/', '.'], "_"));
-    clear(&folder).with_context(|| format!("cannot write to {}", folder.display()))?;
+    clear(&folder, &sheet.target).with_context(|| format!("cannot write to {}", folder.display()))?;
     let columns: Vec<usize> =
         (0..class.columns.len()).filter(|n| class.columns[*n].targets.contains(&target)).collect();
     let (mut used, mut uploads) = (BTreeSet::new(), BTreeMap::<_, Vec<Option<String>>>::new());
@@ -54,8 +54,7 @@ pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<()> {
         let page = is_final
             .then(|| render_page(&format!("{}: {}", sheet.target, row.student.title()), &points, report));
         if let Some(page) = &page {
-            let name: String =
-                row.student.title().chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect();
+            let name = file_stem(row.student.title());
             // Some file systems ignore case.
             let name = if used.insert(name.to_lowercase()) { name } else { format!("{name}-{}", n + 1) };
             put(&folder.join(format!("{}.html", names::shorten(&name))), page)?;
@@ -81,22 +80,50 @@ pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<()> {
         archives.entry(*site).or_default().insert(PathBuf::from(path), content);
     }
     archives.iter().try_for_each(|(site, files)| {
-        let file = folder.join(format!("{site:?}.zip").to_lowercase());
+        let file = folder.join(archive_name(*site));
         std::fs::write(&file, handout::zip(files)?)
             .with_context(|| format!("cannot write {}", file.display()))
     })
 }
 
-/// Creates `folder`, or deletes the pages and archives in it, which may be outdated.
-fn clear(folder: &Path) -> std::io::Result<()> {
+fn file_stem(student: &str) -> String {
+    student.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect()
+}
+
+fn archive_name(site: Site) -> String {
+    format!("{site:?}.zip").to_lowercase()
+}
+
+/// Creates `folder`, or deletes the pages and archives for `target` in it, which may be outdated. Other files stay.
+fn clear(folder: &Path, target: &str) -> std::io::Result<()> {
     std::fs::create_dir_all(folder)?;
+    let archives = [Site::Canvas, Site::Moodle, Site::Brightspace].map(archive_name);
     for entry in std::fs::read_dir(folder)? {
-        let file = entry?.path();
-        if file.extension().is_some_and(|end| end == "html" || end == "zip") {
-            std::fs::remove_file(file)?;
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_ours = match name.strip_suffix(".html") {
+            Some(stem) => is_page(stem, &String::from_utf8_lossy(&std::fs::read(entry.path())?), target),
+            None => archives.contains(&name),
+        };
+        if is_ours {
+            std::fs::remove_file(entry.path())?;
         }
     }
     Ok(())
+}
+
+/// Returns whether `html` is a student's page for `target`, and `stem` the file name that the grader gives to that page.
+fn is_page(stem: &str, html: &str, target: &str) -> bool {
+    let title =
+        html.split_once(&format!("<title>{target}: ")).and_then(|(_, rest)| rest.split_once("</title>"));
+    let Some((escaped, _)) = title else { return false };
+    let name = file_stem(
+        &["&lt;", "&gt;", "&quot;", "&amp;"]
+            .iter()
+            .fold(escaped.to_owned(), |text, entity| text.replace(entity, "_")),
+    );
+    let row = stem.rsplit_once('-').map(|(_, row)| row).filter(|row| row.parse::<usize>().is_ok());
+    stem == names::shorten(&row.map_or(name.clone(), |row| format!("{name}-{row}")))
 }
 
 fn render_page(title: &str, points: &Markup, report: Option<&Report>) -> String {

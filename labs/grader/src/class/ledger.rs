@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::download_times::DownloadVersion;
 use super::enrolment::{Enrolment, History};
+use super::export;
 use super::timelines::Timelines;
 use crate::download::names::{shorten, split_copy_number};
 use crate::download::worksheet::{Grant, Grants, Worksheet};
@@ -21,6 +22,7 @@ use crate::formats::result::Report;
 use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version, plain};
 use crate::report::similar::Alike;
 use crate::roster::Roster;
+use crate::stored;
 use crate::test_version::TestVersion;
 use crate::time::Time;
 
@@ -129,12 +131,12 @@ impl Ledger {
     /// record in `class.toml`. Each of those gets a default record.
     ///
     /// # Errors
-    /// The file is damaged, or a newer grader wrote it.
+    /// The file is damaged, a newer grader wrote it, or a new output folder has a file that would be overwritten.
     pub fn open(out: &Path, book: &Gradebook) -> Result<Ledger> {
         check_version(out)?;
         let file = out.join(FILE);
         let mut ledger = Ledger::default();
-        if file.exists() {
+        if stored::exists(&file)? {
             let damaged =
                 || format!("cannot read {}: restore it, or delete it and grade again", file.display());
             let table: toml::Table =
@@ -147,6 +149,8 @@ impl Ledger {
             {
                 ensure!(students.iter().flat_map(|s| &s.partners).all(|n| *n < students.len()), damaged());
             }
+        } else if book.grades().next().is_none() {
+            check_nothing_is_overwritten(out)?;
         }
         if ledger.version < 2 {
             ledger.ordered_runs = ledger.runs;
@@ -451,6 +455,19 @@ impl Ledger {
     }
 }
 
+/// Fails if the new output folder `out` has a file that the gradebook would replace.
+fn check_nothing_is_overwritten(out: &Path) -> Result<()> {
+    for file in export::FILES.into_iter().chain(["index.html"]).map(|name| out.join(name)) {
+        ensure!(
+            !stored::exists(&file)?,
+            "the grader would overwrite {}, but has no results in that folder: move the file, or choose another \
+             output folder",
+            file.display()
+        );
+    }
+    Ok(())
+}
+
 /// Returns whether `new` is in the place of `old`, and no time shows that it was submitted separately.
 fn is_edited_in_place(old: &Details, new: &Details) -> bool {
     let times_differ = old.time.zip(new.time).is_some_and(|(old, new)| old != new);
@@ -460,5 +477,6 @@ fn is_edited_in_place(old: &Details, new: &Details) -> bool {
 /// Returns whether the download at `current` is the one that was at `recorded`. It may have been moved since.
 fn is_same_download(recorded: &str, current: &str) -> bool {
     let (recorded, current) = (Path::new(recorded), Path::new(current));
-    recorded == current || (!recorded.exists() && recorded.file_name() == current.file_name())
+    recorded == current
+        || (matches!(stored::exists(recorded), Ok(false)) && recorded.file_name() == current.file_name())
 }

@@ -54,6 +54,7 @@ use crate::download::{Download, Submission};
 use crate::formats::put;
 use crate::gradebook::Gradebook;
 use crate::roster::Roster;
+use crate::stored;
 use crate::test_version::TestVersion;
 use crate::time::Time;
 use attempts::Attempt;
@@ -63,6 +64,8 @@ use scores::{Class, Scores};
 
 /// The error of a submission that a run has not reached.
 const INTERRUPTED: &str = "this submission is not graded yet: run `grade-all` again";
+/// The context of an error in one of the instructor's files.
+const NOT_UPDATED: &str = "the gradebook was not updated; correct this, and run `make gradebook`";
 
 /// Reads the list of the class's students from the CSV `file`. Also checks that the grader will not overwrite
 /// that file when it writes its own files to the output folder `out`.
@@ -72,11 +75,13 @@ const INTERRUPTED: &str = "this submission is not graded yet: run `grade-all` ag
 pub fn read_roster(file: &Path, out: &Path) -> Result<Roster> {
     let roster = Roster::read(file)?;
     let path = file.canonicalize()?;
-    ensure!(
-        !export::FILES.iter().any(|table| out.join(table).canonicalize().is_ok_and(|table| table == path)),
-        "the grader would overwrite the roster {}: rename it, or move it out of the output folder",
-        file.display()
-    );
+    for table in export::FILES.map(|name| out.join(name)) {
+        ensure!(
+            !stored::exists(&table)? || table.canonicalize()? != path,
+            "the grader would overwrite the roster {}: rename it, or move it out of the output folder",
+            file.display()
+        );
+    }
     for name in policy::FILES {
         let beside = path.with_file_name(name);
         if beside != path
@@ -235,7 +240,7 @@ pub fn rewrite_for_import(
 /// Opens the results in the folder `out`, and stores `roster` and the extensions of `worksheet` in it.
 fn reopen(out: &Path, roster: Option<Roster>, worksheet: Option<Worksheet>) -> Result<(Gradebook, Ledger)> {
     ensure!(
-        out.join("grades.csv").is_file() || out.join(ledger::FILE).is_file(),
+        stored::exists(&out.join("grades.csv"))? || stored::exists(&out.join(ledger::FILE))?,
         "{} contains no results: give the folder that `grade-all` wrote",
         out.display()
     );
@@ -251,8 +256,7 @@ fn reopen(out: &Path, roster: Option<Roster>, worksheet: Option<Worksheet>) -> R
 /// Stores in `ledger` which files the times in `submissions.csv` now apply to, so that they do not pass to other files
 /// that later take their place.
 fn remember_times(out: &Path, ledger: &mut Ledger, course: &Course) -> Result<()> {
-    // Writing the gradebook reports a mistake in these files.
-    let Ok(policy) = Policy::read_with_commits(out, course, &ledger.timelines) else { return Ok(()) };
+    let policy = Policy::read_with_commits(out, course, &ledger.timelines).context(NOT_UPDATED)?;
     for target in Vec::from_iter(ledger.targets.keys().cloned()) {
         for (source, versions) in ledger.versions.get_mut(&target).into_iter().flatten() {
             *versions = download_times::dated(versions, &download_times::rows_for(&policy, &target, source));
@@ -292,7 +296,7 @@ fn compute(
 ) -> Result<Class> {
     let policy = Policy::read_with_commits(out, course, &ledger.timelines);
     let class = policy.and_then(|policy| Class::compute(book, ledger, course, config, &policy));
-    class.context("the gradebook was not updated; correct this, and run `make gradebook`")
+    class.context(NOT_UPDATED)
 }
 
 /// Writes the files of `class`. If `only` is given, the import files have only those parts.

@@ -19,6 +19,7 @@ use serde::Deserialize;
 
 use super::timelines::Timelines;
 use crate::gradebook::plain;
+use crate::stored;
 use crate::table::{self, Row, simplified};
 use crate::time::{DateOrder, Time};
 
@@ -56,7 +57,7 @@ struct Settings {
 impl Settings {
     /// Reads `file`, if it exists, and looks up its time zone.
     fn read(file: &Path) -> Result<(Settings, Option<TimeZone>)> {
-        let text = if file.exists() { table::read(file)? } else { String::new() };
+        let text = if stored::exists(file)? { table::read(file)? } else { String::new() };
         let settings: Settings = toml::from_str(&text)?;
         let zone = settings.time_zone.as_deref().map(|name| {
             TimeZone::get(name).ok().with_context(|| {
@@ -230,7 +231,12 @@ impl Policy {
 
 /// Fails if a file in `out` is named almost like one of [`FILES`], which is missing.
 fn check_names(out: &Path) -> Result<()> {
-    for entry in std::fs::read_dir(out).into_iter().flatten().flatten() {
+    if !stored::exists(out)? {
+        return Ok(());
+    }
+    let unreadable = || format!("cannot list {}", out.display());
+    for entry in std::fs::read_dir(out).with_context(unreadable)? {
+        let entry = entry.with_context(unreadable)?;
         let name = entry.file_name().to_string_lossy().into_owned();
         let (stem, extension) = name.split_once('.').unwrap_or((&name, ""));
         let is_table = ["csv", "csv.txt", "csv.csv", "txt", "tsv", "xls", "xlsx", "ods", "toml", "toml.txt"]
@@ -240,8 +246,8 @@ fn check_names(out: &Path) -> Result<()> {
                 .next()
                 .is_some_and(|own| own.trim_end_matches('s') == stem.to_lowercase().trim_end_matches('s'))
         };
-        if let Some(file) =
-            FILES.into_iter().find(is_meant).filter(|file| is_table && !out.join(file).exists())
+        if let Some(file) = FILES.into_iter().find(is_meant).filter(|_| is_table)
+            && !stored::exists(&out.join(file))?
         {
             bail!("{} is not read: save it as {file}", entry.path().display());
         }
@@ -260,7 +266,7 @@ fn read<const N: usize, T>(
 ) -> Result<Vec<T>> {
     let file = out.join(name);
     let in_file = || format!("in {}", file.display());
-    let text = if file.exists() { table::read(&file).with_context(in_file)? } else { String::new() };
+    let text = if stored::exists(&file)? { table::read(&file).with_context(in_file)? } else { String::new() };
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use crate::download::Submitter;
 use crate::download::timeline::{Commit, Member, Sighting, Timeline};
 use crate::formats::put;
+use crate::stored;
 use crate::time::Time;
 
 const FOLDER: &str = "repositories";
@@ -112,7 +113,7 @@ fn file(out: &Path, folder: &str, target: &str) -> PathBuf {
 }
 
 fn read<T: DeserializeOwned>(file: &Path) -> Result<BTreeMap<String, T>> {
-    if !file.exists() {
+    if !stored::exists(file)? {
         return Ok(BTreeMap::new());
     }
     serde_json::from_str(&labs::read_text(file)?).with_context(|| {

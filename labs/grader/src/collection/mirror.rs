@@ -13,6 +13,7 @@ use anyhow::{Result, ensure};
 use super::git::{self, Failure};
 use super::remote::Remote;
 use crate::download::timeline::Sighting;
+use crate::stored;
 use crate::time::Time;
 
 /// The reference that receives the default branch of the student's repository.
@@ -27,6 +28,10 @@ impl Mirror {
     /// Returns the mirror of the repository `name` in the collection `folder`.
     pub fn of(folder: &Path, name: &str) -> Mirror {
         Mirror(folder.join(format!("{name}.git")))
+    }
+
+    pub fn exists(&self) -> Result<bool> {
+        stored::exists(&self.0.join("HEAD"))
     }
 
     /// Fetches the repository at `address`. `previous` is the last head of its default branch, and `report` receives
@@ -66,7 +71,7 @@ impl Mirror {
 
     /// Fetches all references from `address`. Returns whether there is a default branch.
     fn fetch_references(&self, remote: &Remote, address: &str, report: &dyn Fn(&str)) -> Result<bool> {
-        if !self.0.join("HEAD").exists() {
+        if !self.exists()? {
             self.create("sha1")?;
         }
         let fetch = |has_default: bool, may_retry: bool| {
@@ -93,12 +98,13 @@ impl Mirror {
             && self.git(&["rev-parse", "--show-object-format"])? != hash_function(id)
         {
             ensure!(
-                self.git(&["for-each-ref", "--count=1"])?.is_empty(),
+                self.git(&["cat-file", "--batch-all-objects", "--batch-check"])?.is_empty(),
                 "it now uses {}, unlike its collected commits: collect it into a new folder",
                 hash_function(id)
             );
-            std::fs::remove_dir_all(&self.0)?;
-            self.create(hash_function(id))?;
+            // A repository without objects differs only in these settings, so nothing has to be deleted.
+            self.git(&["config", "core.repositoryFormatVersion", "1"])?;
+            self.git(&["config", "extensions.objectFormat", hash_function(id)])?;
         }
         fetch(references.lines().any(|line| line.ends_with("\tHEAD")), true)
     }
@@ -169,7 +175,9 @@ impl Mirror {
 
     fn create(&self, hash_function: &str) -> Result<()> {
         let init = ["init", "--quiet", "--bare", "--template="];
-        git::text(self.command().env("GIT_DEFAULT_HASH", hash_function).args(init), "").map(drop)
+        // The other format of references depends on the hash function.
+        let formats = [("GIT_DEFAULT_HASH", hash_function), ("GIT_DEFAULT_REF_FORMAT", "files")];
+        git::text(self.command().envs(formats).args(init), "").map(drop)
     }
 
     /// Runs git in this mirror, and returns its output.

@@ -36,7 +36,7 @@ use crate::download::timeline::Timeline;
 use crate::download::{COLLECTION_FILE, Download};
 use crate::gradebook::{Gradebook, plain};
 use crate::roster::Roster;
-use crate::table;
+use crate::{stored, table};
 use commits::CommitReader;
 pub use fetch::collect;
 use mirror::Mirror;
@@ -63,7 +63,7 @@ impl Collection {
     /// # Errors
     /// A record is damaged, or a newer grader wrote the folder.
     pub fn open(folder: &Path) -> Result<Option<Collection>> {
-        if !folder.join(COLLECTION_FILE).is_file() {
+        if !stored::exists(&folder.join(COLLECTION_FILE))? {
             return Ok(None);
         }
         Ok(Some(Collection { records: record::read_all(folder)?, folder: folder.canonicalize()? }))

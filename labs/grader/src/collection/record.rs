@@ -10,6 +10,7 @@ use super::mirror::Mirror;
 use crate::download::timeline::{Member, Sighting};
 use crate::download::{COLLECTION_FILE, Submitter};
 use crate::formats::put;
+use crate::stored;
 use crate::time::Time;
 
 /// The newest version of the folder's format that this grader can read.
@@ -83,15 +84,21 @@ pub fn open_for_writing(folder: &Path) -> Result<BTreeMap<String, Record>> {
     std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let is_new = std::fs::read_dir(folder)?.next().is_none();
     ensure!(
-        is_new || folder.join(COLLECTION_FILE).exists(),
+        is_new || stored::exists(&folder.join(COLLECTION_FILE))?,
         "{} holds other files: choose a new or empty folder, or one that `make collect` wrote",
         folder.display()
     );
-    let records = if is_new { BTreeMap::new() } else { read_all(folder)? };
+    let mut records = if is_new { BTreeMap::new() } else { read_all(folder)? };
     put(&folder.join(COLLECTION_FILE), &toml::to_string(&Header { version: VERSION })?)?;
-    for (name, record) in records.iter().filter(|(_, record)| !record.students.is_empty()) {
-        if let Some(latest) = record.collections.last().filter(|latest| !latest.branches.is_empty()) {
-            Mirror::of(folder, name).keep(latest)?;
+    for (name, record) in records.iter_mut().filter(|(_, record)| !record.students.is_empty()) {
+        let mirror = Mirror::of(folder, name);
+        // Only the mirror has the branches of format 1, and the next fetch replaces them.
+        if let Some(latest) = record.collections.last_mut()
+            && mirror.exists()?
+        {
+            latest.branches =
+                mirror.branches().with_context(|| format!("cannot read {name}.git: restore it"))?;
+            mirror.keep(latest)?;
         }
         record.save(folder, name)?;
     }

@@ -19,7 +19,7 @@ const EPOCH_SECONDS: i64 = 59 * 24 * 60 * 60;
 /// folder name. The map is empty if the export has no metadata file.
 pub fn read(folder: &Path) -> Result<BTreeMap<String, (Origin, Option<Time>)>> {
     let file = folder.join(FILE);
-    if !file.is_file() {
+    if !crate::stored::exists(&file)? || !file.metadata()?.is_file() {
         return Ok(BTreeMap::new());
     }
     let unreadable = || format!("cannot read {FILE}: export the submissions from Gradescope again");

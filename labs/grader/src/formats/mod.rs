@@ -112,7 +112,7 @@ impl Output {
 pub fn put(file: &Path, text: &str) -> Result<()> {
     let unwritable = || format!("cannot write {}", file.display());
     // Write to a device directly, because a rename would replace it.
-    if file.exists() && !file.is_file() {
+    if crate::stored::exists(file)? && !file.metadata().with_context(unwritable)?.is_file() {
         return std::fs::write(file, text).with_context(unwritable);
     }
     let mut fresh = file.as_os_str().to_owned();

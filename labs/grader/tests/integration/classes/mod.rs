@@ -14,6 +14,7 @@ mod policies;
 mod repositories;
 mod rosters;
 mod servers;
+mod storage;
 mod stub;
 mod terms;
 
