@@ -230,7 +230,8 @@ impl Gradebook {
         let is_taken = self
             .grades_of(&grade.submission)
             .any(|other| other.target != grade.target && !self.is_in_subfolder(other));
-        // An interrupted run may have left a file without its row, which the next run would take for the result.
+        // An interrupted run may have left a file without its row, which the next run would take for the
+        // result.
         if is_taken || stored::exists(&self.folder.join(subfolder_file(&grade)))? {
             self.subfolder_files.insert(subfolder_file(&grade));
         }

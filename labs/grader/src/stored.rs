@@ -1,13 +1,13 @@
-//! Finds out whether stored data exists. `Path::exists` is false for every error, so a passing fault would make the grader
-//! start again with nothing, and overwrite what it has.
+//! Finds out whether stored data exists. `Path::exists` is false for every error, so a passing fault would
+//! make the grader start again with nothing, and overwrite what it has.
 
 use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-/// Returns whether `path` exists. Fails if that is unknown, or if the path leads through a link without a target, as to a
-/// volume that is not mounted.
+/// Returns whether `path` exists. Fails if that is unknown, or if the path leads through a link without a
+/// target, as to a volume that is not mounted.
 pub fn exists(path: &Path) -> Result<bool> {
     let unknown = || format!("cannot access {}", path.display());
     let is_found = |result: std::io::Result<std::fs::Metadata>| match result {

@@ -367,8 +367,8 @@ impl StudentContext<'_> {
         (cell, Days::exactly(days))
     }
 
-    /// *Time left*: returns why the student may still be working on `version`. An unsolved tree is like a missing
-    /// submission, and a repository is not submitted before the deadline.
+    /// *Time left*: returns why the student may still be working on `version`. An unsolved tree is like a
+    /// missing submission, and a repository is not submitted before the deadline.
     fn why_unfinished(
         &self,
         column: &Column,

@@ -94,7 +94,8 @@ fn archive_name(site: Site) -> String {
     format!("{site:?}.zip").to_lowercase()
 }
 
-/// Creates `folder`, or deletes the pages and archives for `target` in it, which may be outdated. Other files stay.
+/// Creates `folder`, or deletes the pages and archives for `target` in it, which may be outdated. Other files
+/// stay.
 fn clear(folder: &Path, target: &str) -> std::io::Result<()> {
     std::fs::create_dir_all(folder)?;
     let archives = [Site::Canvas, Site::Moodle, Site::Brightspace].map(archive_name);
@@ -112,7 +113,8 @@ fn clear(folder: &Path, target: &str) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Returns whether `html` is a student's page for `target`, and `stem` the file name that the grader gives to that page.
+/// Returns whether `html` is a student's page for `target`, and `stem` the file name that the grader gives to
+/// that page.
 fn is_page(stem: &str, html: &str, target: &str) -> bool {
     let title =
         html.split_once(&format!("<title>{target}: ")).and_then(|(_, rest)| rest.split_once("</title>"));

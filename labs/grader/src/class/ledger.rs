@@ -131,7 +131,8 @@ impl Ledger {
     /// record in `class.toml`. Each of those gets a default record.
     ///
     /// # Errors
-    /// The file is damaged, a newer grader wrote it, or a new output folder has a file that would be overwritten.
+    /// The file is damaged, a newer grader wrote it, or a new output folder has a file that would be
+    /// overwritten.
     pub fn open(out: &Path, book: &Gradebook) -> Result<Ledger> {
         check_version(out)?;
         let file = out.join(FILE);

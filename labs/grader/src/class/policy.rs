@@ -213,7 +213,8 @@ impl Policy {
         Ok(policy)
     }
 
-    /// Does what [`Policy::read`] does, and gives each commit of `timelines` that a row names its name as a submission.
+    /// Does what [`Policy::read`] does, and gives each commit of `timelines` that a row names its name as a
+    /// submission.
     pub fn read_with_commits(out: &Path, course: &Course, timelines: &Timelines) -> Result<Policy> {
         let mut policy = Policy::read(out, course)?;
         for row in &mut policy.corrections {

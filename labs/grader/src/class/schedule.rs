@@ -95,8 +95,8 @@ impl<'a> Exceptions<'a> {
     }
 }
 
-/// The minute of a part's deadline without extensions, and those of the deadlines before and after it. A part without a
-/// deadline comes last.
+/// The minute of a part's deadline without extensions, and those of the deadlines before and after it. A part
+/// without a deadline comes last.
 #[derive(Clone, Copy)]
 pub struct ClassDeadlines {
     pub previous: Option<i64>,

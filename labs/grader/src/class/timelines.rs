@@ -49,8 +49,8 @@ impl Timelines {
         self.0.get(target)?.get(name)
     }
 
-    /// Returns the names of the commits that `text` may stand for in `target`. Like git, it accepts any four or more
-    /// leading digits of the id, as in `jdoe@1a2b3c4`.
+    /// Returns the names of the commits that `text` may stand for in `target`. Like git, it accepts any four
+    /// or more leading digits of the id, as in `jdoe@1a2b3c4`.
     pub fn commits_named(&self, target: &str, text: &str) -> Vec<String> {
         let Some((stem, digits)) = text.rsplit_once('@').filter(|(_, digits)| digits.len() >= 4) else {
             return Vec::new();
@@ -75,8 +75,8 @@ impl Timelines {
         (name, timeline)
     }
 
-    /// Returns the name of the stored repository with the address of `new`, or else the first name from `stem.git`,
-    /// `stem_2.git` and so on that no other repository has.
+    /// Returns the name of the stored repository with the address of `new`, or else the first name from
+    /// `stem.git`, `stem_2.git` and so on that no other repository has.
     fn name_for(&self, stem: &str, new: &Timeline) -> String {
         let mut stored = self.0.values().flatten();
         if let Some((name, _)) = stored.find(|(_, old)| !new.address.is_empty() && old.address == new.address)
@@ -176,7 +176,8 @@ impl DefaultBranch {
 mod tests {
     use super::*;
 
-    /// Returns the timeline of a repository of `login`, which was collected at `second`, or could never be fetched.
+    /// Returns the timeline of a repository of `login`, which was collected at `second`, or could never be
+    /// fetched.
     fn timeline(address: &str, login: &str, second: Option<i64>) -> Timeline {
         let student = Submitter { login: login.to_owned(), ..Submitter::default() };
         let time = Time::from_unix_seconds(second.unwrap_or(0)).unwrap();

@@ -1,4 +1,5 @@
-//! *Wasted free days*: finds late commits that gain fewer points than their free late days would save in later parts.
+//! *Wasted free days*: finds late commits that gain fewer points than their free late days would save in
+//! later parts.
 //!
 //! A student does not choose the commit that counts, and so has not chosen to spend those days.
 
@@ -29,8 +30,8 @@ impl StudentContext<'_> {
         }
     }
 
-    /// Returns the cells that the student would have with each smaller number of late days at `deadline`, unless they
-    /// cannot be better. Adds the commits that they need to `cells`.
+    /// Returns the cells that the student would have with each smaller number of late days at `deadline`,
+    /// unless they cannot be better. Adds the commits that they need to `cells`.
     fn alternatives(
         &self,
         deadline: &Deadline<'_>,

@@ -76,7 +76,8 @@ impl<'a> CommitReader<'a> {
         for (commit, changes) in commits.iter_mut().zip(changes) {
             let mut code = commit.parents.first().and_then(|parent| codes.get(parent)).copied().unwrap_or(0);
             let mut edits = BTreeMap::<&str, Holes>::new();
-            // A solution stays in the code, even if `make update` later replaces the file that shows its origin.
+            // A solution stays in the code, even if `make update` later replaces the file that shows its
+            // origin.
             commit.solved_parts =
                 commit.parents.iter().filter_map(|id| solved.get(id)).flatten().cloned().collect();
             for (blob, sign) in changes {
@@ -133,7 +134,8 @@ impl<'a> CommitReader<'a> {
     }
 }
 
-/// Returns the parts whose readable solutions are in a tree with this `mark`. A sealed part earns no points anyway.
+/// Returns the parts whose readable solutions are in a tree with this `mark`. A sealed part earns no points
+/// anyway.
 fn solved_parts<'a>(mark: &str, course: &'a Course) -> Vec<&'a str> {
     let Some(Mark { open, sealed: false, .. }) = Mark::parse(mark.as_bytes()) else { return Vec::new() };
     // The tree's release may not have had the parts after its last open one.

@@ -18,7 +18,8 @@ use crate::time::Time;
 
 /// The reference that receives the default branch of the student's repository.
 const DEFAULT_BRANCH: &str = "refs/default";
-/// The prefix under which all references of the server are copied, so that none of them can replace one of ours.
+/// The prefix under which all references of the server are copied, so that none of them can replace one of
+/// ours.
 const OFFERED: &str = "refs/offered/";
 
 /// The path of a mirror.
@@ -119,8 +120,8 @@ impl Mirror {
             .collect())
     }
 
-    /// Returns the name below `refs/` and the commit of each reference that the server offered at the last fetch. A tag of
-    /// a file or folder has no commit, and is left out.
+    /// Returns the name below `refs/` and the commit of each reference that the server offered at the last
+    /// fetch. A tag of a file or folder has no commit, and is left out.
     fn offered_commits(&self) -> Result<Vec<(String, String)>> {
         let objects =
             self.git(&["for-each-ref", "--format=%(objectname)^{commit} %(refname:strip=2)", OFFERED])?;

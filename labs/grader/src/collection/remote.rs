@@ -116,8 +116,8 @@ impl Remote {
     }
 }
 
-/// Returns the instructor's ssh command for `repository` with our options, unless it is another program, which may not
-/// know them. Git's configuration can depend on the repository's path.
+/// Returns the instructor's ssh command for `repository` with our options, unless it is another program,
+/// which may not know them. Git's configuration can depend on the repository's path.
 fn ssh_command(repository: &Path) -> Result<Option<String>> {
     let configured =
         git::text(git::command(repository).args(["config", "--default=", "core.sshCommand"]), "")?;

@@ -30,7 +30,8 @@ pub struct Node<'a> {
     pub has_future_date: bool,
     /// The time of the first collection that had the commit.
     pub first_collection: Time,
-    /// The kind and the name of the reference through which that collection found the commit, if they are known.
+    /// The kind and the name of the reference through which that collection found the commit, if they are
+    /// known.
     pub reference: Option<Reference<'a>>,
     /// The time of the last collection that lacked the commit.
     pub previous_collection: Option<Time>,
@@ -159,7 +160,8 @@ impl<'a> Graph<'a> {
     }
 }
 
-/// Returns the index of the first collection that had each commit, and the reference through which it found it.
+/// Returns the index of the first collection that had each commit, and the reference through which it found
+/// it.
 fn first_sightings(timeline: &Timeline) -> HashMap<&str, (usize, Option<Reference<'_>>)> {
     let mut unseen: HashMap<_, _> = timeline.commits.iter().map(|commit| (&commit.id, commit)).collect();
     let mut first = HashMap::new();

@@ -41,7 +41,8 @@ pub struct Commit {
     pub code: String,
     /// The parts whose holes differ from the first parent's, each with the change in its number of unwritten holes.
     pub edits: BTreeMap<String, i32>,
-    /// The parts whose readable solutions came with the tree of this commit or of an ancestor. Release 0.6.0 recorded none.
+    /// The parts whose readable solutions came with the tree of this commit or of an ancestor. Release 0.6.0
+    /// recorded none.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub solved_parts: BTreeSet<String>,
 }
@@ -60,7 +61,8 @@ pub struct Sighting {
     /// The commit of each tag, by the tag's name. Release 0.6.0 collected none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
-    /// The commit of each other reference, by its full name, such as `refs/pull/1/head`. Release 0.6.0 collected none.
+    /// The commit of each other reference, by its full name, such as `refs/pull/1/head`. Release 0.6.0
+    /// collected none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub other_references: BTreeMap<String, String>,
     /// The students to whom the roster gave the repository. Empty if they were not recorded.
@@ -97,7 +99,7 @@ impl Member {
 impl Sighting {
     /// Returns a collection at `time` that has seen nothing.
     pub fn at(time: Time) -> Sighting {
-        let [branches, tags, other_references] = Default::default();
+        let (branches, tags, other_references) = Default::default();
         Sighting {
             time,
             head: None,

@@ -27,20 +27,23 @@ struct Progress {
     is_untouched: bool,
     /// Whether the commit edits a hole of a later part.
     edits_later_part: bool,
-    /// Whether the last change to the code has filled a hole of this part, or has edited none of a later part.
+    /// Whether the last change to the code has filled a hole of this part, or has edited none of a later
+    /// part.
     is_working_on_part: bool,
 }
 
-/// Returns whether a commit belongs to the day that is being searched, or to an earlier one. A commit in doubt is never
-/// in time for a search among those without a doubt.
+/// Returns whether a commit belongs to the day that is being searched, or to an earlier one. A commit in
+/// doubt is never in time for a search among those without a doubt.
 type InTime<'f> = &'f dyn Fn(CommitIndex) -> bool;
 
 /// The references and merges that give the candidates of one day.
 #[derive(Clone, Copy)]
 pub enum Scope<'s> {
-    /// The branches and tags at the first collection after the day. Later ones cannot make an old commit a candidate.
+    /// The branches and tags at the first collection after the day. Later ones cannot make an old commit a
+    /// candidate.
     Plain(&'s Sighting),
-    /// All references at that collection and at the last one, because a commit in doubt may have arrived at any time.
+    /// All references at that collection and at the last one, because a commit in doubt may have arrived at
+    /// any time.
     InDoubt([&'s Sighting; 2]),
 }
 
@@ -97,8 +100,8 @@ impl<'a> PartHistory<'a> {
         [vec![default_tip], others].concat()
     }
 
-    /// *Last commit*: of each reference in `scope`, starting with the default branch, and of each line of work that
-    /// has no successor in time, such as a deleted or rewritten branch.
+    /// *Last commit*: of each reference in `scope`, starting with the default branch, and of each line of
+    /// work that has no successor in time, such as a deleted or rewritten branch.
     fn last_commits(&self, scope: Scope<'_>, in_time: InTime<'_>) -> Vec<CommitIndex> {
         let graph = self.graph;
         let mut is_continued = PerCommit::from_iter(graph.commits().map(|_| false));
@@ -117,7 +120,8 @@ impl<'a> PartHistory<'a> {
     }
 
     /// *Merge side*: the parents of each merge in `scope`. `git pull` makes the student's line the first
-    /// parent, and `git merge` the second. A side that has changed no code is only an older state of the other.
+    /// parent, and `git merge` the second. A side that has changed no code is only an older state of the
+    /// other.
     fn merge_sides(&self, scope: Scope<'_>) -> Vec<CommitIndex> {
         let (graph, mut sides) = (self.graph, Vec::new());
         let is_in_scope = |merge: &&Node<'_>| match (scope, merge.on_branch_or_tag) {
@@ -138,7 +142,8 @@ impl<'a> PartHistory<'a> {
         sides
     }
 
-    /// *Before a later part*: the parent of each commit that turns from this part to the holes of a later one.
+    /// *Before a later part*: the parent of each commit that turns from this part to the holes of a later
+    /// one.
     fn before_later_part(&self, in_time: InTime<'_>) -> Vec<CommitIndex> {
         let commits = self.graph.commits().rev();
         commits
@@ -148,8 +153,8 @@ impl<'a> PartHistory<'a> {
             .collect()
     }
 
-    /// *Before a breakage*: returns the version of the code before `commit`, if its `result` shows work on a later part
-    /// outside that part's holes. Such a result does not depend on the seeds.
+    /// *Before a breakage*: returns the version of the code before `commit`, if its `result` shows work on a
+    /// later part outside that part's holes. Such a result does not depend on the seeds.
     pub fn before_breakage(&self, commit: CommitIndex, result: TestResult) -> Option<CommitIndex> {
         let graph = self.graph;
         let change =

@@ -1,4 +1,5 @@
-//! Finds weak evidence that leaves a cell filled. One entry for the part lists all students with the same caveat.
+//! Finds weak evidence that leaves a cell filled. One entry for the part lists all students with the same
+//! caveat.
 
 use super::facts::Context;
 use super::repositories::Outcome;
@@ -14,14 +15,16 @@ pub enum Caveat {
     OtherRoster,
     /// *Late by date*: only its date says that the counted commit is late.
     LateByDate,
-    /// *Punctual by date*: only its date says that the counted commit is on time, although the class was collected.
+    /// *Punctual by date*: only its date says that the counted commit is on time, although the class was
+    /// collected.
     PunctualByDate,
 }
 
 /// The evidence for the date of a counted commit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Evidence {
-    /// The instructor has given the time, or a collection shows on which side of the deadline the commit arrived.
+    /// The instructor has given the time, or a collection shows on which side of the deadline the commit
+    /// arrived.
     Confirmed,
     /// The class was collected after the deadline, but this repository failed or had another address.
     RepositoryMissed,
@@ -36,8 +39,8 @@ fn caveat_for(evidence: Evidence, late_days: u32) -> Option<Caveat> {
     }
 }
 
-/// Returns the caveat about the date of the counted commit, with the commit's name. There is none if the date cannot
-/// change the cell.
+/// Returns the caveat about the date of the counted commit, with the commit's name. There is none if the date
+/// cannot change the cell.
 pub fn about_date(
     context: &Context<'_, '_>,
     outcome: &Outcome<'_>,

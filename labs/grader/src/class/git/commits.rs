@@ -1,7 +1,7 @@
 //! Chooses the commit of one repository that counts.
 //!
-//! The student's deadline and each late day have their own [`candidates`](super::candidates). A candidate is not graded
-//! if even full points would not make it the best.
+//! The student's deadline and each late day have their own [`candidates`](super::candidates). A candidate is
+//! not graded if even full points would not make it the best.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -46,8 +46,8 @@ impl Selection<'_> {
     }
 }
 
-/// The commits that are searched together. Groups are searched in this order: those without a doubt first, and of
-/// those the least late.
+/// The commits that are searched together. Groups are searched in this order: those without a doubt first,
+/// and of those the least late.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Group {
     is_in_doubt: bool,
@@ -111,7 +111,8 @@ impl<'a> Search<'a, '_> {
         self.check_missing_work()
     }
 
-    /// Returns the least number of late days that `commit` may have, and the doubt that keeps it from counting.
+    /// Returns the least number of late days that `commit` may have, and the doubt that keeps it from
+    /// counting.
     fn assess(&self, commit: CommitIndex) -> (u32, Option<Doubt>) {
         let Repository { commits, penalty, .. } = self.repository;
         let facts = &commits[commit];
@@ -121,7 +122,8 @@ impl<'a> Search<'a, '_> {
         (late_days, question.map(Doubt::Authorship).or(contradiction.map(Doubt::Date)))
     }
 
-    /// Tries the candidates in `group`, while one of them may be the best. `groups` has no group for an ignored commit.
+    /// Tries the candidates in `group`, while one of them may be the best. `groups` has no group for an
+    /// ignored commit.
     fn try_group(&mut self, group: Group, groups: &PerCommit<Option<Group>>) -> Result<(), Choice> {
         let Repository { graph, history, collections, .. } = self.repository;
         let last = collections.len() - 1;
@@ -207,7 +209,8 @@ impl<'a> Search<'a, '_> {
         }))
     }
 
-    /// *Not graded*: fails if `commit` has no result. `grade-all` then grades it, because it is recorded as needed.
+    /// *Not graded*: fails if `commit` has no result. `grade-all` then grades it, because it is recorded as
+    /// needed.
     fn require_result(&mut self, commit: CommitIndex) -> Result<TestResult, Choice> {
         let facts = &self.repository.commits[commit];
         self.selection.needed.push(facts.name.clone());
@@ -215,7 +218,8 @@ impl<'a> Search<'a, '_> {
         facts.result.map_err(entry)
     }
 
-    /// *Too many versions*: fails unless the `omitted` candidate has more unwritten holes than a best commit with points.
+    /// *Too many versions*: fails unless the `omitted` candidate has more unwritten holes than a best commit
+    /// with points.
     fn check_too_many_versions(&self, omitted: CommitIndex) -> Result<(), Choice> {
         let Repository { graph, history, commits, .. } = self.repository;
         let best = self.selection.counted.and_then(|counted| graph.index_of(&counted.node.commit.id));

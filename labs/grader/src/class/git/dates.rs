@@ -32,8 +32,8 @@ pub enum Contradiction {
     NewerAncestor { dated: Time, ancestor: Time },
 }
 
-/// Returns the least number of late days that a commit may have, and the contradiction if it may have more. The first
-/// rule that applies decides.
+/// Returns the least number of late days that a commit may have, and the contradiction if it may have more.
+/// The first rule that applies decides.
 pub fn late_days(dates: &Dates, has_penalty: bool) -> (u32, Option<Contradiction>) {
     let latest_possible = dates.first_collection.late_days;
     // *Given time*
@@ -102,7 +102,8 @@ pub mod tests {
     fn the_first_rule_that_applies_dates_a_commit() {
         let missed = Some(MissedCollection { dated: at(-5).time, collection: at(1).time });
         let ancestor = Some(NewerAncestor { dated: at(-5).time, ancestor: at(3).time });
-        // The hours of the given time, the commit's date, the previous collection, the first one, and an ancestor.
+        // The hours of the given time, the commit's date, the previous collection, the first one, and an
+        // ancestor.
         for (rule, (given, committed, previous, first, newer), has_penalty, expected) in [
             ("given time", (Some(30), Some(-5), Some(1), 50, None), true, (2, None)),
             ("no penalty", (None, Some(-5), Some(1), 50, None), false, (0, None)),

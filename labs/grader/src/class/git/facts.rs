@@ -39,7 +39,8 @@ pub struct Repository<'a> {
     pub commits: PerCommit<CommitFacts<'a>>,
     /// The time of each successful collection, oldest first.
     pub collections: Vec<Moment>,
-    /// The time of the last collection that found the default branch rewritten, unless an earlier part reports it.
+    /// The time of the last collection that found the default branch rewritten, unless an earlier part
+    /// reports it.
     pub rewritten_at: Option<Time>,
     pub penalty: Penalty,
     /// The number of late days after which commits are disregarded.
@@ -100,8 +101,8 @@ impl<'a> Context<'a, '_> {
         self.schedule.late_days_at(time) != Ok(0)
     }
 
-    /// Returns the facts about `repository`. Fails with an entry if its copy is damaged, or if one of its times cannot
-    /// be compared with the student's deadline.
+    /// Returns the facts about `repository`. Fails with an entry if its copy is damaged, or if one of its
+    /// times cannot be compared with the student's deadline.
     pub fn repository(&self, repository: RepositoryIndex) -> Result<Repository<'a>, Choice> {
         let (name, graph) = (self.name(repository), self.graph(repository));
         if let Some(why) = &graph.timeline.damage {

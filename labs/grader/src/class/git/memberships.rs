@@ -121,7 +121,8 @@ impl<'a> Memberships<'a> {
         self.assign(student, &of_partners.collect(), deadlines)
     }
 
-    /// Does what [`Memberships::of`] does. `of_partners` are the repositories of the partners in the gradebook's roster.
+    /// Does what [`Memberships::of`] does. `of_partners` are the repositories of the partners in the
+    /// gradebook's roster.
     fn assign(
         &self,
         student: StudentIndex,
@@ -155,7 +156,8 @@ impl<'a> Memberships<'a> {
             let is_other_team = self.is_other_team(deciding, other);
             assigned.add(Alternative { repositories: self.with_teammates(other), relation, is_other_team });
         }
-        // The gradebook's roster may name new partners. Students with a common address have no other repository.
+        // The gradebook's roster may name new partners. Students with a common address have no other
+        // repository.
         if !deciding.is_shared() {
             assigned.add(Alternative {
                 repositories: &assigned.deciding | of_partners,
@@ -207,8 +209,8 @@ impl<'a> Memberships<'a> {
         {
             return one != other;
         }
-        // The rosters name no teams, so only shared addresses show them. An address that only one roster shares, between
-        // unrelated students, is a wrong address.
+        // The rosters name no teams, so only shared addresses show them. An address that only one roster
+        // shares, between unrelated students, is a wrong address.
         let is_team =
             |membership: &Membership<'_>| membership.is_shared() && !self.is_shared_without_team(membership);
         let [students, other_students] =
@@ -219,8 +221,8 @@ impl<'a> Memberships<'a> {
 }
 
 impl Assigned {
-    /// Adds `new` unless it has the deciding repositories. Rosters that agree make one alternative, which is for another
-    /// part only if all of them are.
+    /// Adds `new` unless it has the deciding repositories. Rosters that agree make one alternative, which is
+    /// for another part only if all of them are.
     fn add(&mut self, new: Alternative) {
         let agrees = |old: &&mut Alternative| {
             old.repositories == new.repositories && old.relation.is_newer == new.relation.is_newer
@@ -243,7 +245,8 @@ impl Membership<'_> {
         self.sighting.members.len() > 1
     }
 
-    /// Returns a text that identifies the team and the partners, and is empty without them. Release 0.5.0 recorded none.
+    /// Returns a text that identifies the team and the partners, and is empty without them. Release 0.5.0
+    /// recorded none.
     fn team_name(&self) -> Option<String> {
         self.member.team.as_ref().map(|team| format!("{team}{}", self.member.partners))
     }

@@ -25,8 +25,8 @@ struct Disagreement {
     change: Change,
     /// Whether the compared roster is the newer one.
     is_newer: bool,
-    /// Whether the compared roster is for another part: by its time, or because it is newer and its repositories have
-    /// only commits from after the deadline.
+    /// Whether the compared roster is for another part: by its time, or because it is newer and its
+    /// repositories have only commits from after the deadline.
     is_for_other_part: bool,
     /// The percentage of the points with the deciding roster, if it is known.
     deciding: Option<f64>,
@@ -110,8 +110,9 @@ pub fn choose<'a>(context: &Context<'a, '_>) -> Outcome<'a> {
     outcome
 }
 
-/// *Better repository*: returns the best commit of a team's `repositories`. If the points of one are unknown, so are the
-/// team's, unless another has full points on time. Adds the commits whose results this needs to `needed`.
+/// *Better repository*: returns the best commit of a team's `repositories`. If the points of one are unknown,
+/// so are the team's, unless another has full points on time. Adds the commits whose results this needs to
+/// `needed`.
 fn best_of<'a>(
     context: &Context<'a, '_>,
     repositories: &Repositories,

@@ -1,4 +1,5 @@
-//! Decides which collection's roster says where a student has worked on a part, and which others are compared with it.
+//! Decides which collection's roster says where a student has worked on a part, and which others are compared
+//! with it.
 
 use crate::class::schedule::ClassDeadlines;
 
@@ -76,8 +77,9 @@ fn is_near_deadline(roster: RosterTime, deadlines: ClassDeadlines) -> bool {
 mod tests {
     use super::*;
 
-    /// Each roster is an hour after the deadline, with a `g` if it was graded. Other parts are due 200 hours before and
-    /// after. In the outcome, the deciding roster is `D`, a compared one `c`, or `o` if it is for another part.
+    /// Each roster is an hour after the deadline, with a `g` if it was graded. Other parts are due 200 hours
+    /// before and after. In the outcome, the deciding roster is `D`, a compared one `c`, or `o` if it is for
+    /// another part.
     #[test]
     fn one_roster_decides_and_those_that_may_be_right_are_compared() {
         for (rosters, has_deadline, expected) in [

@@ -128,8 +128,8 @@ fn complete_addresses(term: &Term, names: &[&str]) {
     }
 }
 
-/// In the fixture, Ann and Bo were on time, Bo on another branch, and Cy was late. Di has pushed a tag, and Ed a pull
-/// request. Flo's work is late on the branch `feedback`, and Gus has continued in a solved tree.
+/// In the fixture, Ann and Bo were on time, Bo on another branch, and Cy was late. Di has pushed a tag, and
+/// Ed a pull request. Flo's work is late on the branch `feedback`, and Gus has continued in a solved tree.
 #[test]
 fn the_right_grades_of_release_8501972f_stay_and_the_others_get_entries() {
     let term = fixture("8501972f");

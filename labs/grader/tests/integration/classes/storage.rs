@@ -1,4 +1,5 @@
-//! The grader neither takes a file that it cannot reach for absent, nor deletes or overwrites other people's files.
+//! The grader neither takes a file that it cannot reach for absent, nor deletes or overwrites other people's
+//! files.
 
 use std::os::unix::fs::symlink;
 

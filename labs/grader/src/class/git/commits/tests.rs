@@ -19,7 +19,8 @@ use crate::time::Time;
 static COURSE: LazyLock<Course> =
     LazyLock::new(|| Course::load(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap());
 
-/// Builds the timeline of `history`, whose steps are separated by commas. Hours count from the deadline of 2aa.
+/// Builds the timeline of `history`, whose steps are separated by commas. Hours count from the deadline of
+/// 2aa.
 ///
 /// - `collect HOUR` is a collection, and `fail` a failed one.
 /// - `BRANCH HOUR PERCENT FLAGS` is a commit. A new branch starts at `main`, and `+BRANCH` merges that branch.

@@ -1,6 +1,7 @@
-//! Generates terms in which teams use branches, tags, merges, rebases, solved trees and wrong clocks, and change their
-//! members. Other people push to a branch and open a pull request, and two assistants collect and grade. The oracle
-//! bounds each cell by what was really on the server at each hour. It does not look at the dates of commits.
+//! Generates terms in which teams use branches, tags, merges, rebases, solved trees and wrong clocks, and
+//! change their members. Other people push to a branch and open a pull request, and two assistants collect
+//! and grade. The oracle bounds each cell by what was really on the server at each hour. It does not look at
+//! the dates of commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -264,7 +265,12 @@ impl Run {
             let Server { commits, branches, .. } = &self.servers[team];
             let is_collected =
                 matches!(collection, Some(Step::Collect { only }) if only.is_none_or(|only| only == team));
-            branches.values().map(|tip| commits[*tip].finished[part]).max().filter(|_| is_collected)
+            // Later work in a pull request does not make a commit of the repository a candidate.
+            let points = |(reference, tip): (&usize, &usize)| match *reference {
+                PULL_REQUEST => commits[*tip].points[part],
+                _ => commits[*tip].finished[part],
+            };
+            branches.iter().map(points).max().filter(|_| is_collected)
         });
         self.deadlines.push(Deadline { teams: self.teams, proved, cells: [0.0; 4] });
         collection.into_iter().chain([Step::Grade]).try_for_each(|step| self.apply(step, part))

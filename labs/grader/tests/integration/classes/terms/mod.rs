@@ -199,7 +199,8 @@ impl Run {
     }
 
     /// Returns whether the grader may leave a decision about `student` to the instructor: for namesakes
-    /// without ids, a late resubmission, a return to earlier files, or an extension that the deadline has passed.
+    /// without ids, a late resubmission, a return to earlier files, or an extension that the deadline has
+    /// passed.
     fn may_ask_about(&self, student: usize) -> bool {
         let is_unclear = |part: usize| {
             let all = &self.model.work[student][part].attempts;
