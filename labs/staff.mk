@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults proof kill9 failover placement compat
+.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults sweep proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -261,6 +261,11 @@ faults:
 	$(RUN_CARGO) test --no-run $(TESTED) --test integration
 	CELLS="$${ONLY:-all}" cargo test $(TESTED) --test integration -- --nocapture faults:: --skip client_faults::
 	$(if $(ONLY),,TIMED=1 cargo test $(TESTED) --test integration client_faults::)
+
+# Makes each file operation of a server's start, a restore and the writing of a gradebook fail once.
+sweep:
+	$(RUN_CARGO) build --profile test $(TESTED) --bins --test releases
+	SWEEP=all cargo test $(TESTED) --test releases -- --nocapture sweep::
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q

@@ -16,7 +16,7 @@ struct Area {
 
 /// The steps that build the servers.
 const SERVERS: &[&str] =
-    &["api", "upgrades", "compat", "faults", "install-check", "guided", "sealed", "open", "guide"];
+    &["api", "upgrades", "compat", "faults", "sweep", "install-check", "guided", "sealed", "open", "guide"];
 /// The steps that run the grader, and `api`.
 const GRADER: &[&str] = &[
     "api",
@@ -27,6 +27,7 @@ const GRADER: &[&str] = &[
     "why",
     "class",
     "attacks",
+    "sweep",
     "install-check",
     "guide",
 ];
@@ -55,7 +56,7 @@ const AREAS: &[Area] = &[
     // The record of a step has its command, so the list of steps is not an input.
     Area { paths: &["labs/staff/src/checks"], dependent_steps: &[] },
     Area { paths: &["docs", mutants::table::FILE, ".ci", ".github"], dependent_steps: &[] },
-    Area { paths: &["kv/server/tests/integration"], dependent_steps: &["upgrades", "faults"] },
+    Area { paths: &["kv/server/tests/integration"], dependent_steps: &["upgrades", "faults", "sweep"] },
     Area { paths: &["labs/grader/tests/integration"], dependent_steps: &["upgrades", "git-histories"] },
     // CI runs these tests. The rolling upgrade borrows one of their fixtures.
     Area {
@@ -78,7 +79,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["labs/mutants"], dependent_steps: &["mutants"] },
     Area { paths: &["labs/cores"], dependent_steps: &["open"] },
     Area { paths: &["labs/packaging"], dependent_steps: &["install-check"] },
-    Area { paths: &["tests/releases"], dependent_steps: &["api", "upgrades"] },
+    Area { paths: &["tests/releases"], dependent_steps: &["api", "upgrades", "sweep"] },
     Area { paths: &["tests/compat"], dependent_steps: &["compat"] },
 ];
 

@@ -145,12 +145,16 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
     steps.extend(levels::cores(root)?.iter().map(|name| open(name)));
     steps.extend([
         // The other tests of the grader have steps of their own.
-        make("grader-tests", "FLAGS='additions:: debugging:: git_class:: publishing:: term:: update::'"),
+        make(
+            "grader-tests",
+            "FLAGS='additions:: debugging:: git_class:: isolation:: publishing:: term:: update::'",
+        ),
         make("submissions", ""),
         make("proof", ""),
         make("upgrades", ""),
         make("compat", ""),
         make("faults", ""),
+        make("sweep", ""),
         make("why", "BLAMED=4"),
         make("class", "CLASS=8 ALONE=2 TURNS=0"),
         make("attacks", "ATTACKS=sample,endless-loop,macro-bomb LEVELS=best"),
