@@ -202,5 +202,5 @@ fn adding_to_a_gradebook_keeps_its_results() {
         return book.add("bob", "digest", &graded, "{}", &Seeds::Open(1)).unwrap();
     }
     let command = format!("ADD_RESULT=1 {:?} adding_to_a_gradebook", std::env::current_exe().unwrap());
-    sweep_gradebook(&["open64 /grades.csv"], &command);
+    sweep_gradebook(&["open64 /grades.csv", "statx /grades.csv"], &command);
 }
