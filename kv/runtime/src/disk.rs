@@ -30,6 +30,7 @@ pub const DIRECTORY_FORMAT: u32 = 2;
 /// # Errors
 /// The version in [`PURPOSE_FILE`] is above [`DIRECTORY_FORMAT`], or that file cannot be read.
 pub fn check_format(path: &Path) -> Result<()> {
+    check_access(path)?;
     let file = path.join(PURPOSE_FILE);
     if !exists(&file)? {
         return Ok(());
@@ -44,6 +45,19 @@ pub fn check_format(path: &Path) -> Result<()> {
         path.display()
     );
     Ok(())
+}
+
+/// Checks that this user may enter the data directory `path`, if it exists.
+///
+/// # Errors
+/// The permission is denied. Other errors are left to the operations that follow.
+pub fn check_access(path: &Path) -> Result<()> {
+    match fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            Err(integrity::name_denied_file(path, error)).context("cannot open the data directory")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Makes the files and directories that this process creates accessible only to their owner.

@@ -21,9 +21,9 @@ const CLUSTER: &str = "tinykv store of a cluster, directory format ";
 /// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a standalone store. The
 /// format version follows it.
 const STANDALONE: &str = "tinykv standalone store, directory format ";
-/// The file with which the engine marks a database that it has yet to create. A new standalone store writes it
-/// before [`PURPOSE_FILE`], so that an interrupted first start does not look like a lost database.
-const CREATION_MARKER: &str = "kv/making";
+/// The file with which the engine marks a database that it has yet to create. A new store writes it before
+/// [`PURPOSE_FILE`], so that an interrupted first start does not look like a lost database.
+const CREATION_MARKER: &str = "making";
 
 const _: () = assert!(
     DIRECTORY_FORMAT >= FORMAT_VERSION,
@@ -54,25 +54,40 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
         Some(STANDALONE) if !is_standalone => {
             bail!("{shown} belongs to a standalone store: add --standalone, or choose another --path")
         }
-        // A store of a cluster notices a missing database by its identity.
-        Some(STANDALONE) if !has("kv/data")? && !has(CREATION_MARKER)? => bail!(
-            "the database in {shown}/{KV_DIR} is missing: mount its disk, or delete {} to start without data",
-            file.display()
-        ),
-        Some(CLUSTER | STANDALONE) => Ok(()),
+        Some(CLUSTER | STANDALONE) => check_databases(path, is_standalone),
         Some(_) => bail!("the file {} is damaged: delete it, and restart the store", file.display()),
         // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the
         // identity in kvdb decides.
         None if is_standalone && has(SNAP_DIR)? => bail!(cluster_directory_error(path)),
         None if has(KV_DIR)? || has(RAFT_DIR)? => Ok(()),
-        None if is_standalone => {
-            let marked = fs::create_dir_all(path.join(KV_DIR))
-                .and_then(|()| fs::write(path.join(CREATION_MARKER), ""));
-            marked.with_context(|| format!("cannot use the directory {shown} for the store's data"))?;
-            record(path, true)
+        None => {
+            for database in databases(is_standalone).iter().map(|name| path.join(name)) {
+                let marked = fs::create_dir_all(&database)
+                    .and_then(|()| fs::write(database.join(CREATION_MARKER), ""));
+                marked.with_context(|| format!("cannot use the directory {shown} for the store's data"))?;
+            }
+            record(path, is_standalone)
         }
-        None => record(path, is_standalone),
     }
+}
+
+/// Returns the folders of a store's databases.
+fn databases(is_standalone: bool) -> &'static [&'static str] {
+    if is_standalone { &[KV_DIR] } else { &[KV_DIR, RAFT_DIR] }
+}
+
+/// Fails if a database of the store at `path` has gone. Opening it would create an empty one.
+fn check_databases(path: &Path, is_standalone: bool) -> Result<()> {
+    for database in databases(is_standalone).iter().map(|name| path.join(name)) {
+        if !exists(&database.join("data"))? && !exists(&database.join(CREATION_MARKER))? {
+            let remedy = match is_standalone {
+                true => format!("delete {} to start without data", path.join(PURPOSE_FILE).display()),
+                false => "replace the store if the database is lost (docs/src/recover-store.md)".to_owned(),
+            };
+            bail!("the database in {} is missing: mount its disk, or {remedy}", database.display());
+        }
+    }
+    Ok(())
 }
 
 /// Checks that a standalone server has not opened the data of a cluster member. `kvdb` is the database in the

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use integrity::{SyncMark, exists, name_denied_file};
-use runtime::disk::{capacity, deny_other_users, replace_file};
+use runtime::disk::{capacity, check_access, deny_other_users, replace_file};
 use runtime::open_directory::OpenDirectory;
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
@@ -58,6 +58,7 @@ impl Disk {
     /// newer release wrote it.
     pub fn open(path: &Path) -> Result<Disk> {
         let cannot = || format!("cannot open {}", path.display());
+        check_access(path)?;
         for folder in STORE_FOLDERS {
             let is_store = exists(&path.join(folder))?;
             ensure!(

@@ -136,6 +136,10 @@ fn an_inaccessible_file_is_named() {
             server.expect_rejection(as_user, &[&format!("{}/{name}", server.db), "Permission denied"]);
             server.run(&format!("chmod 700 $db/{name}"));
         }
+        let top = server.db.trim_end_matches("/kv/data/db");
+        server.run(&format!("chmod 0 {top}"));
+        server.expect_rejection(as_user, &[&format!("correct the owner or the mode of {top}")]);
+        server.run(&format!("chmod 700 {top}"));
         server.start(as_user).unwrap();
     }
 }

@@ -50,7 +50,7 @@ fn the_units_restart_only_errors_that_time_may_cure() {
         (format!("{STORE} --path scheduler"), "belongs to a scheduler"),
         (format!("{STORE} --path newer-store"), "use a newer release"),
         (format!("{STORE} --path foreign"), "is not a data directory"),
-        (format!("{STORE} --path half"), "raftdb"),
+        (format!("{STORE} --path half"), "half/raft is missing"),
         (format!("{STORE} --path file"), "cannot use the directory"),
         (format!("{STORE} --path unmarked --standalone"), "belongs to a store of a cluster"),
         (format!("{STORE} --config missing.toml"), "cannot read the configuration"),

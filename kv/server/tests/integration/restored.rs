@@ -43,8 +43,11 @@ fn a_store_that_has_lost_writes_refuses_to_start() {
     site.run("cp -R data/store2 newest").unwrap();
     site.start_store(3);
     let damages = [
-        ("rm -r kv", "but kvdb is empty"),
-        ("rm -r raft", "but raftdb is empty"),
+        ("rm -r kv", "store2/kv is missing: mount its disk"),
+        ("rm -r raft/*", "store2/raft is missing: mount its disk"),
+        ("rm -r kv/* raft/*", "store2/kv is missing: mount its disk"),
+        ("rm -r kv purpose", "but kvdb is empty"),
+        ("rm -r raft purpose", "but raftdb is empty"),
         ("rm -r kv; cp -R ../../old/kv .", "kvdb is an older copy than raftdb"),
         ("rm -r raft; cp -R ../../old/raft .", "raftdb is an older copy than kvdb"),
         ("rm -r kv; cp -R ../store1/kv .", "kvdb to store 1"),
