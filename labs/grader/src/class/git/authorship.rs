@@ -50,7 +50,9 @@ impl Question {
         match self {
             Question::SolvedTree => "it comes from a tree in which this part was handed out solved",
             Question::OutsideBranches => "it was on no branch or tag of the repository",
-            Question::LateOnTheSide => "it is late, and was not on the default branch",
+            Question::LateOnTheSide => {
+                "it is late, and was not on the default branch, or only as the second parent of a merge"
+            }
         }
     }
 }

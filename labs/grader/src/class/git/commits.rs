@@ -198,7 +198,7 @@ impl<'a> Search<'a, '_> {
                     Some(Counted { node, percent, .. }) => {
                         format!("do so for {} to give {percent:.0}%", node.commit.name(self.repository.name))
                     }
-                    None => format!("enter 0 in {OVERRIDES}"),
+                    None => format!("do so for another commit, or enter the points in {OVERRIDES}"),
                 };
                 format!(
                     "{name}{place} would give {percent:.0}%, but {}: name its student in {SUBMISSIONS} to accept it, \
@@ -272,13 +272,22 @@ impl<'a> Search<'a, '_> {
     }
 }
 
-/// Returns the entries *Harmless failed fetch* and *Rewritten history*, which leave the cell filled.
-fn notes(Repository { name, graph, rewritten_at, .. }: &Repository<'_>) -> Vec<String> {
+/// Returns the entries *Harmless failed fetch*, *Rewritten history* and *Impossible time*, which leave the cell
+/// filled.
+fn notes(Repository { name, graph, commits, rewritten_at, .. }: &Repository<'_>) -> Vec<String> {
     let failed = |error| format!("{name} cannot be fetched ({error}), so its collected commits count");
     let rewritten = |time| {
         format!("the collection of {time} found the history of {name} rewritten; the old commits still count")
     };
-    graph.timeline.error.iter().map(failed).chain(rewritten_at.map(rewritten)).collect()
+    let impossible = |CommitFacts { name, dates, .. }: &CommitFacts<'_>| {
+        let given = dates.given.filter(|given| given.late_days > dates.first_collection.late_days)?;
+        Some(format!(
+            "{SUBMISSIONS} gives {name} the time {}, but the collection of {} already had it: correct the row",
+            given.time, dates.first_collection.time
+        ))
+    };
+    let failed = graph.timeline.error.iter().map(failed);
+    failed.chain(rewritten_at.map(rewritten)).chain(commits.iter().filter_map(impossible)).collect()
 }
 
 fn review(remark: String) -> Choice {

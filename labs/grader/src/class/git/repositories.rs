@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::caveats::{self, Caveat};
 use super::commits::{self, Selection};
-use super::facts::Context;
+use super::facts::{Context, Repository};
 use super::memberships::{Alternative, Repositories};
 use crate::class::choice::Choice;
 use crate::class::policy::{SETTINGS, SUBMISSIONS};
@@ -122,8 +122,16 @@ fn best_of<'a>(
         selection.counted.map(|commit| (commit.percent, Reverse(commit.late_days)))
     };
     let mut best = Selection::default();
-    for repository in repositories {
-        let mut selection = match context.repository(*repository) {
+    let mut all_facts = Vec::from_iter(repositories.iter().map(|repository| context.repository(*repository)));
+    // *Chosen commit*: no other is tried, also in a partner's repository.
+    let has_chosen = |facts: &Result<Repository<'_>, Choice>| {
+        facts.as_ref().is_ok_and(|facts| facts.commits.iter().any(|commit| commit.is_chosen))
+    };
+    if all_facts.iter().any(has_chosen) {
+        all_facts.retain(has_chosen);
+    }
+    for facts in all_facts {
+        let mut selection = match facts {
             Ok(facts) => commits::select(&facts),
             Err(entry) => Selection { unknown: Some(entry), ..Selection::default() },
         };

@@ -104,3 +104,28 @@ fn a_released_solution_is_no_second_course_tree() {
     assert_eq!(graded(&term), "70, 70");
     assert_only_entry(&term, "two course trees, the top folder and `backup`");
 }
+
+#[test]
+fn a_chosen_commit_settles_the_doubt_about_a_partners_repository() {
+    let term = class(&["ann", "bo"], 0);
+    term.put("roster.csv", "login,team\nann,Red\nbo,Red");
+    term.put("out/policy.toml", "teams = true\ntime_zone = 'UTC'");
+    term.push("bo", noon(3), 24);
+    push_finished(&term, "refs/pull/1/head", 5);
+    term.collect(after(6));
+    assert_eq!(graded(&term), "?, ?");
+    let plain = &term.read("server/bo.git/refs/heads/main")[..10];
+    term.put("out/submissions.csv", format!("part,submission,student\n2aa,bo@{plain},ann; bo"));
+    assert_eq!((graded(&term), term.entries()), ("24, 24".into(), vec![]));
+}
+
+#[test]
+fn a_given_time_after_the_first_collection_gets_an_entry() {
+    let term = unfinished();
+    term.collect(after(6));
+    assert_eq!(graded(&term), "24");
+    let commit = &term.read("server/ann.git/refs/heads/main")[..10];
+    term.put("out/submissions.csv", format!("part,submission,submitted\n2aa,ann@{commit},2099-01-01 12:00"));
+    graded(&term);
+    assert_only_entry(&term, "already had it: correct the row");
+}
