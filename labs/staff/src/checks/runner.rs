@@ -212,7 +212,8 @@ impl Runner {
     /// Returns the last `count` lines of the log of `step`, without empty lines and those of passed tests.
     fn last_lines(&self, step: &Step, count: usize) -> String {
         let text = self.read_log(step);
-        let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty() && !line.ends_with(" ... ok")).collect();
+        let lines: Vec<&str> =
+            text.lines().filter(|line| !line.trim().is_empty() && !line.ends_with(" ... ok")).collect();
         lines[lines.len().saturating_sub(count)..].join("\n")
     }
 }

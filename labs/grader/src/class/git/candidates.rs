@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 use labs::manifest::Course;
 
-use super::facts::TestResult;
+use super::test_result::TestResult;
 use crate::download::graph::{CommitIndex, Graph, Node, PerCommit, Reached};
 use crate::download::timeline::Sighting;
 

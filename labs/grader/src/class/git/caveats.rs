@@ -1,8 +1,9 @@
 //! Finds weak evidence that leaves a cell filled. One entry for the part lists all students with the same
 //! caveat.
 
+use super::commits::Counted;
 use super::facts::Context;
-use super::repositories::Outcome;
+use super::memberships::Repositories;
 use crate::class::policy::SUBMISSIONS;
 use crate::time::Time;
 
@@ -43,10 +44,10 @@ fn caveat_for(evidence: Evidence, late_days: u32) -> Option<Caveat> {
 /// cannot change the cell.
 pub fn about_date(
     context: &Context<'_, '_>,
-    outcome: &Outcome<'_>,
+    repositories: &Repositories,
+    counted: Counted<'_>,
     has_new_address: bool,
 ) -> Option<(Caveat, String)> {
-    let counted = outcome.selection.counted?;
     if context.schedule.percent_per_day() == 0.0 || counted.result.earned == 0.0 {
         return None;
     }
@@ -56,7 +57,7 @@ pub fn about_date(
     let hides_arrival =
         |failure: Time| context.is_late(failure) && failure.seconds() < node.first_collection.seconds();
     let mut failures =
-        outcome.repositories.iter().flat_map(|repository| &context.graph(*repository).timeline.failures);
+        repositories.iter().flat_map(|repository| &context.graph(*repository).timeline.failures);
     let evidence = if attempt.given_time.is_some() || is_proved_late || is_collected_promptly {
         Evidence::Confirmed
     } else if has_new_address || failures.any(|failure| hides_arrival(failure.time)) {

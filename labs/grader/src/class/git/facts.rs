@@ -7,6 +7,7 @@ use labs::manifest::Course;
 use super::authorship::Origin;
 use super::candidates::PartHistory;
 use super::dates::{Dates, Moment};
+use super::test_result::TestResult;
 use crate::class::choice::{Choice, Submissions};
 use crate::class::index::{RepositoryIndex, StudentIndex, SubmissionIndex};
 use crate::class::policy::OVERRIDES;
@@ -59,18 +60,6 @@ pub struct CommitFacts<'a> {
     pub origin: Origin,
     /// The result of the tests, or the reason why there is none.
     pub result: Result<TestResult, &'a str>,
-}
-
-/// The result of a commit in one part.
-#[derive(Clone, Copy)]
-pub struct TestResult {
-    pub submission: SubmissionIndex,
-    /// The fraction of the part's points.
-    pub earned: f64,
-    /// Whether the commit does not compile or is rejected.
-    pub is_broken: bool,
-    /// Whether a test has reached a `todo!`.
-    pub reaches_todo: bool,
 }
 
 /// The cost of late days for one student.

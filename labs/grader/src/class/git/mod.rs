@@ -23,6 +23,7 @@ mod facts;
 mod memberships;
 mod repositories;
 mod rosters;
+mod test_result;
 
 pub use caveats::Caveat;
 pub use commits::Counted;

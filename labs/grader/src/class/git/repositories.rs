@@ -106,7 +106,9 @@ pub fn choose<'a>(context: &Context<'a, '_>) -> Outcome<'a> {
         ));
     }
     let has_new_address = outcome.repositories != assigned.deciding;
-    outcome.caveats.extend(caveats::about_date(context, &outcome, has_new_address));
+    if let Some(counted) = outcome.selection.counted {
+        outcome.caveats.extend(caveats::about_date(context, &outcome.repositories, counted, has_new_address));
+    }
     outcome
 }
 
