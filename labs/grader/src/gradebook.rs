@@ -4,6 +4,7 @@
 //! digest, a hash of everything that can affect it. A submission is graded again only if that digest changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -11,6 +12,7 @@ use labs::grade::Graded;
 use serde::{Deserialize, Serialize};
 
 use crate::formats::put;
+use crate::formats::result::Report;
 use crate::grading::SUBMISSION;
 use crate::key::Seeds;
 use crate::stored;
@@ -184,6 +186,19 @@ impl Gradebook {
     pub fn result(&self, grade: &Grade) -> Result<String> {
         let file = self.folder.join(self.file(grade));
         std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
+    }
+
+    /// Returns the parsed result for `grade`. The inner error says that its file is missing or damaged.
+    ///
+    /// # Errors
+    /// The file cannot be read for another reason, which may pass.
+    pub(crate) fn report(&self, grade: &Grade) -> Result<Result<Report>> {
+        let may_pass =
+            |error: &io::Error| ![ErrorKind::NotFound, ErrorKind::InvalidData].contains(&error.kind());
+        match self.result(grade) {
+            Err(error) if error.downcast_ref().is_some_and(may_pass) => Err(error),
+            json => Ok(json.and_then(|json| Report::read(&json))),
+        }
     }
 
     /// Signs and stores the result of grading the submission `name`. It replaces an earlier result of that

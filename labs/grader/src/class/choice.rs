@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use anyhow::Context;
-
 use super::attempts::{Attempt, latest};
 use super::download_times::key;
 use super::git::Memberships;
@@ -73,7 +71,7 @@ impl<'a> Submissions<'a> {
         mut assignment: Assignment,
         students: Vec<Student>,
         policy: &Policy,
-    ) -> Self {
+    ) -> anyhow::Result<Self> {
         let mut chosen_commits = HashMap::new();
         // A commit belongs to the students of its repository, which also has the problems in matching them.
         for (n, name) in
@@ -103,12 +101,12 @@ impl<'a> Submissions<'a> {
             }
         }
         teams_with_code.remove("");
-        let entries = attempts.iter().map(|attempt| entry(book, attempt)).collect();
+        let entries = attempts.iter().map(|attempt| entry(book, attempt)).collect::<Result<_, _>>()?;
         let graphs = (0..)
             .map(RepositoryIndex)
             .zip(&attempts)
             .filter_map(|(n, attempt)| Some((n, Graph::new(attempt.timeline?))));
-        Submissions {
+        Ok(Submissions {
             graphs: graphs.collect(),
             memberships: Memberships::new(&attempts, &assignment, policy),
             chosen_commits,
@@ -121,7 +119,7 @@ impl<'a> Submissions<'a> {
             teams_with_code,
             has_unmatched,
             ignored,
-        }
+        })
     }
 
     /// Replaces each result that `is_outdated` with an error.
@@ -368,15 +366,15 @@ fn may_have_code(attempt: &Attempt<'_>) -> bool {
     attempt.record.has_code || !attempt.record.remark.is_empty() || attempt.timeline.is_some()
 }
 
-fn entry(book: &Gradebook, attempt: &Attempt<'_>) -> Entry {
-    let read = || {
-        let grade = book.grade_for(attempt.name, attempt.target);
-        let grade = grade.context("this submission is not graded yet: run `grade-all` again")?;
-        anyhow::Ok((grade.clone(), Report::read(&book.result(grade)?)?))
+fn entry(book: &Gradebook, attempt: &Attempt<'_>) -> anyhow::Result<Entry> {
+    let graded = match (&attempt.record.error, book.grade_for(attempt.name, attempt.target)) {
+        (Some(error), _) => Err(error.clone()),
+        (None, None) => Err("this submission is not graded yet: run `grade-all` again".to_owned()),
+        (None, Some(grade)) => {
+            book.report(grade)?.map(|report| (grade.clone(), report)).map_err(|error| format!("{error:#}"))
+        }
     };
-    let graded =
-        attempt.record.error.clone().map_or_else(|| read().map_err(|error| format!("{error:#}")), Err);
-    Entry { name: attempt.name.to_owned(), graded }
+    Ok(Entry { name: attempt.name.to_owned(), graded })
 }
 
 /// Returns the id and the points of each part in which a submission earned points, for comparing two

@@ -18,7 +18,6 @@ use crate::download::names::{shorten, split_copy_number};
 use crate::download::worksheet::{Grant, Grants, Worksheet};
 use crate::download::{Details, Download, Origin, Platform, SUPERSEDED, Submission};
 use crate::formats::put;
-use crate::formats::result::Report;
 use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version, plain};
 use crate::report::similar::Alike;
 use crate::roster::Roster;
@@ -239,16 +238,22 @@ impl Ledger {
     }
 
     /// Records the points of the results in `book` that the changed files of `download` will replace.
-    pub(super) fn remember_replaced_points(&mut self, target: &str, download: &Download, book: &Gradebook) {
+    pub(super) fn remember_replaced_points(
+        &mut self,
+        target: &str,
+        download: &Download,
+        book: &Gradebook,
+    ) -> Result<()> {
         for (name, old) in self.details.get_mut(target).into_iter().flatten() {
             let is_changed = download.details.get(name).is_some_and(|new| new.content != old.content);
             let grade = book.grade_for(name, target).filter(|_| is_changed);
-            let report = grade.and_then(|grade| Report::read(&book.result(grade).ok()?).ok());
+            let report = grade.map(|grade| book.report(grade)).transpose()?.and_then(Result::ok);
             for part in report.into_iter().flat_map(|report| report.parts) {
                 let most = old.replaced_points.entry(part.part).or_default();
                 *most = part.points.max(*most);
             }
         }
+        Ok(())
     }
 
     /// Gives the assignment that was graded last the teams of a roster that has just been supplied.

@@ -174,7 +174,7 @@ pub fn record_run(
     let mut ledger = Ledger::open(out, &book)?;
     let download = ledger.with_stored_names(target, download);
     ledger.update_roster(roster);
-    ledger.remember_replaced_points(target, &download, &book);
+    ledger.remember_replaced_points(target, &download, &book)?;
     ledger.begin(target, &download);
     ledger.timelines.save(out, target, &download.timelines)?;
     // If the run is interrupted, a result for other files of the same name must not count.

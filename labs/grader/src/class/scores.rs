@@ -339,7 +339,7 @@ fn assign_owners<'a>(
         let targets = targets.map(|(attempts, assignment)| {
             Submissions::new(book, attempts, assignment, students.clone(), policy)
         });
-        let targets = targets.zip(notes).collect();
+        let targets = targets.collect::<Result<Vec<_>>>()?.into_iter().zip(notes).collect();
         return Ok((students, targets));
     };
     let (roster, mut targets) = (&history.everyone, Vec::new());
@@ -366,7 +366,7 @@ fn assign_owners<'a>(
             );
             notes.push(review("the roster", what));
         }
-        targets.push((Submissions::new(book, attempts, assignment, students, policy), notes));
+        targets.push((Submissions::new(book, attempts, assignment, students, policy)?, notes));
     }
     Ok((history.everyone.students, targets))
 }

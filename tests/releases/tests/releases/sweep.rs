@@ -190,7 +190,7 @@ fn rewrite_gradebook() -> String {
 
 #[test]
 fn rewriting_a_gradebook_keeps_its_results() {
-    sweep_gradebook(&["open64 /grades.csv"], &rewrite_gradebook());
+    sweep_gradebook(&["open64 /grades.csv", "open64 /alice.json"], &rewrite_gradebook());
 }
 
 #[test]
