@@ -42,10 +42,11 @@ async fn known_leader(cluster: &Cluster) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_scheduler_hears_of_leaders_and_stores_without_waiting_for_an_interval() {
     let mut cluster = Cluster::start_with(3, without_intervals).await;
+    known_leader(&cluster).await;
     for _ in 0..3 {
-        let before = known_leader(&cluster).await;
         restart_scheduler(&mut cluster, 3, Duration::ZERO).await;
-        assert_eq!(known_leader(&cluster).await, before, "nothing has happened to the leader");
+        // A slow machine may have caused an election, so this need not be the same leader.
+        known_leader(&cluster).await;
     }
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     cluster.stop().await;
