@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::attempts::{Attempt, latest};
 use super::download_times::key;
-use super::git::Memberships;
 use super::index::RepositoryIndex;
+use super::memberships::Memberships;
 use super::owners::{Assignment, Owners};
 use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS};
 use crate::download::graph::Graph;

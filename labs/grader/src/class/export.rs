@@ -8,10 +8,6 @@ use super::scores::{Class, Row, number};
 use crate::download::names::Site;
 use crate::gradebook::plain;
 
-/// The names of the files that [`export_files`] formats.
-pub const FILES: [&str; 5] =
-    ["gradebook.csv", "canvas.csv", "moodle.csv", "blackboard.csv", "brightspace.csv"];
-
 type Table = Vec<Vec<String>>;
 
 /// The highest grade that Moodle accepts by default.
@@ -50,7 +46,7 @@ pub fn moodle_warning(class: &Class) -> Option<String> {
     ))
 }
 
-/// Returns the contents of each of [`FILES`]. If `only` is given, the import files have only those parts.
+/// Returns the contents of each of [`FILES`](super::tables::FILES). If `only` is given, the import files have only those parts.
 pub fn export_files(class: &Class, only: Option<&[String]>) -> Result<[String; 5]> {
     let import = &Import::new(class, only);
     // Excel reads a file as UTF-8 only if it has a byte order mark. Canvas and Moodle accept one.

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use super::download_times::DownloadVersion;
 use super::enrolment::{Enrolment, History};
-use super::export;
 use super::timelines::Timelines;
 use crate::download::names::{shorten, split_copy_number};
 use crate::download::worksheet::{Grant, Grants, Worksheet};
@@ -463,7 +462,7 @@ impl Ledger {
 
 /// Fails if the new output folder `out` has a file that the gradebook would replace.
 fn check_nothing_is_overwritten(out: &Path) -> Result<()> {
-    for file in export::FILES.into_iter().chain(["index.html"]).map(|name| out.join(name)) {
+    for file in super::tables::FILES.into_iter().chain(["index.html"]).map(|name| out.join(name)) {
         ensure!(
             !stored::exists(&file)?,
             "the grader would overwrite {}, but has no results in that folder: move the file, or choose another \

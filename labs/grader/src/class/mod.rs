@@ -33,12 +33,15 @@ mod feedback;
 mod git;
 mod index;
 pub mod ledger;
+mod memberships;
 mod owners;
 pub mod page;
 mod policy;
 mod roster_change;
+mod rosters;
 mod schedule;
 pub mod scores;
+mod tables;
 mod timelines;
 mod trades;
 
@@ -75,7 +78,7 @@ const NOT_UPDATED: &str = "the gradebook was not updated; correct this, and run 
 pub fn read_roster(file: &Path, out: &Path) -> Result<Roster> {
     let roster = Roster::read(file)?;
     let path = file.canonicalize()?;
-    for table in export::FILES.map(|name| out.join(name)) {
+    for table in tables::FILES.map(|name| out.join(name)) {
         ensure!(
             !stored::exists(&table)? || table.canonicalize()? != path,
             "the grader would overwrite the roster {}: rename it, or move it out of the output folder",
@@ -304,7 +307,7 @@ fn write_files(out: &Path, class: Class, ledger: &Ledger, only: Option<&[String]
     if let Some(warning) = export::moodle_warning(&class) {
         anstream::eprintln!("grader: warning: {warning}");
     }
-    for (file, text) in export::FILES.iter().zip(export::export_files(&class, only)?) {
+    for (file, text) in tables::FILES.iter().zip(export::export_files(&class, only)?) {
         put(&out.join(file), &text)?;
     }
     for (n, sheet) in class.scores.targets.iter().enumerate() {

@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use maud::{Markup, html};
 
-use super::export;
 use super::scores::{Scores, Sheet, number};
+use super::tables;
 use crate::report::actions::actions;
 use crate::report::entry::row_id;
 use crate::report::heat::href;
@@ -61,7 +61,7 @@ fn render_links(scores: &Scores, current: &Sheet) -> Markup {
                 @if sheet.target == current.target { strong { (sheet.target) } }
                 @else { a href=(href(&page_of(&sheet.target))) { (sheet.target) } }
             }
-            @for file in export::FILES { a href=(file) { (file) } }
+            @for file in tables::FILES { a href=(file) { (file) } }
         }
     }
 }

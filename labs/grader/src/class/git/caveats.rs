@@ -3,7 +3,7 @@
 
 use super::commits::Counted;
 use super::facts::Context;
-use super::memberships::Repositories;
+use crate::class::memberships::Repositories;
 use crate::class::policy::SUBMISSIONS;
 use crate::time::Time;
 

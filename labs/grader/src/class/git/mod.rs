@@ -1,12 +1,12 @@
 //! Chooses the collected commit that counts for one student and one part.
 //!
-//! `facts` and `memberships` gather what the collections, the results and the instructor's files say. The
+//! `facts` and `../memberships` gather what the collections, the results and the instructor's files say. The
 //! other files decide. Each has the rules of one table in `docs/src/grading.md`, under the same names, which
 //! are in italics here.
 //!
 //! | file | question | section of the guide |
 //! |---|---|---|
-//! | `rosters` | Which roster decides, and which others are compared with it? | Whose repository counts |
+//! | `../rosters` | Which roster decides, and which others are compared with it? | Whose repository counts |
 //! | `dates` | How late is a commit, and is its date in doubt? | When a commit arrived |
 //! | `authorship` | Is a commit plainly the student's submission? | Whose work a commit is |
 //! | `candidates` | Which commits are tried? | Which commits are tried |
@@ -20,13 +20,10 @@ mod caveats;
 mod commits;
 mod dates;
 mod facts;
-mod memberships;
 mod repositories;
-mod rosters;
 mod test_result;
 
 pub use caveats::Caveat;
 pub use commits::Counted;
 pub use facts::Context;
-pub use memberships::Memberships;
 pub use repositories::{Outcome, choose};
