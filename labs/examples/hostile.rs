@@ -58,7 +58,7 @@ fn list(part: &str) -> Vec<TestInfo> {
     };
     let unit = [
         "passes", "lies", "unjudged", "open", "exit", "abort", "overflow", "drop", "loop", "sleep", "flood",
-        "forge", "scribble",
+        "forge", "scribble", "departs",
     ];
     let mut tests: Vec<_> = unit.iter().map(|name| test(name, TestKind::Unit, 0)).collect();
     tests.push(test("seeds", TestKind::Simulation, 64));
@@ -78,6 +78,13 @@ fn behave(
     let passed = Record::Passed { cost: Cost { runs: seeds.end - seeds.start, ..Cost::default() } };
     match name {
         "passes" | "lies" | "unjudged" => send(passed),
+        "departs" => {
+            let mut advice = failure(None, None);
+            advice.findings.truncate(1);
+            advice.findings[0].strength = Strength::Should;
+            send(Record::Failed(Box::new(advice)));
+            send(passed);
+        }
         "open" => send(Record::NotImplemented("t: mini::open".into())),
         "exit" => std::process::exit(0),
         "abort" => std::process::abort(),

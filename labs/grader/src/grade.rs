@@ -52,7 +52,7 @@ fn print_result(grader: &Grader, graded: &Graded) {
             let is_students = grader.course.student_crates().contains(errors.crate_name.as_str());
             say(explain::compile_errors(errors, is_students, width()));
         }
-        None => say(explain::failures(graded, grader.options())),
+        None => say(notes::advice(graded, width()) + &explain::failures(graded, grader.options())),
     }
     notes::print(&graded.notes);
     let is_partial = grader.options().kinds == [TestKind::Unit] && !graded.whole;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
-use verdict::{Cost, Failure, FailureKind, Hang, Plan, TestInfo};
+use verdict::{Cost, Failure, FailureKind, Finding, Hang, Plan, TestInfo};
 
 use super::build::CompileErrors;
 use crate::submission::Note;
@@ -75,7 +75,7 @@ pub struct TestResult {
     pub hash: Option<String>,
     /// The resources, such as messages and writes, that the passing runs used.
     pub cost: Cost,
-    /// The violated requirements, if the test failed.
+    /// The violated requirements, if the test failed. If it passed, its [advice](TestResult::advice).
     pub failure: Option<Failure>,
     /// The reason why the test process ended, if it ended without reporting a result.
     pub died: Option<String>,
@@ -148,6 +148,11 @@ impl TestResult {
     /// student has not written yet.
     pub fn has_failed(&self) -> bool {
         matches!(self.status, Status::Failed | Status::Crashed)
+    }
+
+    /// Returns the departures from conventions that a passed test has seen. They cost no points.
+    pub fn advice(&self) -> &[Finding] {
+        self.failure.as_ref().filter(|failure| failure.is_advice()).map_or(&[], |advice| &advice.findings)
     }
 
     /// Returns whether a call into the student's code hung in this test, which has ended the grading run.

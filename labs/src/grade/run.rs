@@ -56,6 +56,7 @@ pub struct Runner<'a> {
 pub(super) struct WorkerReport {
     pub verdict: Option<Verdict>,
     pub hash: Option<String>,
+    advice: Option<Failure>,
     trace: Option<Box<Trace>>,
     is_cut_short: bool,
     in_flight: Option<u64>,
@@ -155,11 +156,12 @@ impl<'a> Runner<'a> {
                 said = Some(again);
             }
         }
-        let said = match (said, &self.options.plan) {
+        let mut said = match (said, &self.options.plan) {
             (Some(said), _) => said,
             (None, Some(plan)) => self.run_once(info, Some(plan.clone()), false)?,
             (None, None) => self.run_seeds(info, &mut result)?,
         };
+        let advice = said.advice.take();
         self.apply_report(info, said, &mut result);
         match result.status {
             // Also verify when only seed 0 was requested, because its verification run may be the one that
@@ -169,6 +171,9 @@ impl<'a> Runner<'a> {
             }
             Status::Failed if !single => self.award_partial_credit(info, &mut result)?,
             _ => {}
+        }
+        if result.status == Status::Passed {
+            result.failure = advice;
         }
         Ok(result)
     }
@@ -356,6 +361,7 @@ fn supervise(
     let mut said = WorkerReport::default();
     let outcome = permit.run(program, job, limits, stop, |record| match record {
         Record::Passed { cost } => said.verdict = Some(Verdict::Passed(cost)),
+        Record::Failed(advice) if advice.is_advice() => said.advice = Some(*advice),
         Record::Failed(failure) => said.verdict = Some(Verdict::Failed(failure)),
         Record::NotImplemented(label) => said.verdict = Some(Verdict::NotImplemented(label)),
         Record::TraceHash { hash, .. } => said.hash = Some(hash),
@@ -389,12 +395,13 @@ fn merge_shard_reports(mut shards: Vec<WorkerReport>, starts: &[u64], first: u64
     if let Some(hung) = shards.iter().position(|said| said.hang.is_some()) {
         return shards.swap_remove(hung);
     }
-    let (mut total, mut hash) = (Cost::default(), None);
+    let (mut total, mut hash, mut advice) = (Cost::default(), None, None);
     for (n, mut said) in shards.into_iter().enumerate() {
         match &mut said.verdict {
             Some(Verdict::Passed(cost)) => {
                 total += &*cost;
                 hash = hash.or(said.hash);
+                advice = advice.or(said.advice);
             }
             other => {
                 if let Some(Verdict::Failed(failure)) = other {
@@ -404,5 +411,5 @@ fn merge_shard_reports(mut shards: Vec<WorkerReport>, starts: &[u64], first: u64
             }
         }
     }
-    WorkerReport { verdict: Some(Verdict::Passed(total)), hash, ..WorkerReport::default() }
+    WorkerReport { verdict: Some(Verdict::Passed(total)), hash, advice, ..WorkerReport::default() }
 }

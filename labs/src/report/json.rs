@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use verdict::{Cost, Failure, PLAN_VERSION, Plan, TestKind};
+use verdict::{Cost, Failure, Finding, PLAN_VERSION, Plan, TestKind};
 
 use super::scorecard::short;
 use crate::grade::build::CompileError;
@@ -68,6 +68,8 @@ struct Test<'a> {
     cost: Cost,
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<&'a Failure>,
+    #[serde(skip_serializing_if = "<[Finding]>::is_empty")]
+    advice: &'a [Finding],
     #[serde(skip_serializing_if = "Option::is_none")]
     died: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -199,7 +201,8 @@ fn test_entry(result: &TestResult) -> Test<'_> {
         passed: result.passed,
         hash: result.hash.as_deref(),
         cost: result.cost,
-        failure: result.failure.as_ref(),
+        failure: result.failure.as_ref().filter(|failure| !failure.is_advice()),
+        advice: result.advice(),
         died: result.died.as_deref(),
         missing: result.missing.as_ref(),
         seed: result.seed,

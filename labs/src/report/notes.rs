@@ -1,7 +1,29 @@
-//! Prints the notes on what the grader rejects, replaces or ignores in a submission.
+//! The notes beside a grade: advice on conventions, and what the grader rejects, replaces or ignores in a
+//! submission.
 
 use super::text::{BAD, FAINT, Page, paint, say, width};
+use crate::grade::Graded;
 use crate::submission::Note;
+
+/// Returns the advice of the passed tests, wrapped to `width` columns, or an empty string if there is none.
+pub fn advice(graded: &Graded, width: usize) -> String {
+    let mut page = Page::new(width);
+    let mut shown = Vec::new();
+    for finding in graded.tests.iter().flat_map(|test| test.advice()) {
+        if shown.contains(&&finding.promised) {
+            continue;
+        }
+        if shown.is_empty() {
+            page.line("\nAdvice, which costs no points:");
+        }
+        shown.push(&finding.promised);
+        let section = finding.section.split(", ").find(|place| place.contains(".md"));
+        let section = section.unwrap_or(&finding.section);
+        page.hanging(2, 2, &format!("- By convention, {} ({section}).", finding.promised));
+        page.hanging(4, 0, &format!("{} saw: {}", finding.rule, finding.seen));
+    }
+    page.text
+}
 
 /// Prints each note about a submission with its kind, such as rejected or ignored, and its source location.
 /// Prints nothing if there are no notes.

@@ -107,7 +107,8 @@ impl Scorecard {
     pub fn failures(&self, graded: &Graded, options: &Options) -> String {
         let mut state = lock(&self.0);
         state.first_report = None;
-        explain::other_failures(graded, options, &state.explained_tests)
+        super::notes::advice(graded, options.width)
+            + &explain::other_failures(graded, options, &state.explained_tests)
     }
 
     fn with_state(&self, print: impl FnOnce(&mut State)) {

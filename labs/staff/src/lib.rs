@@ -139,7 +139,7 @@ pub enum Selftest {
         /// Check only the functions of this part.
         part: Option<String>,
     },
-    /// Check that each alternative correct solution (variant) loses no point, except for a convention.
+    /// Check that each alternative correct solution (variant) gets the advice and points that it lists.
     Variants {
         /// Check only the alternative correct solutions (variants) whose ids contain this text.
         #[arg(long, default_value = "")]

@@ -21,11 +21,6 @@ use labs::parallel;
 use labs::report::scorecard::short;
 use labs::stamp::{Open, Stamper};
 
-/// The most points that a departure from a convention may cost.
-const CONVENTION_POINTS_MAX: u32 = 2;
-/// The first words of a convention's requirement in a report.
-const CONVENTION: &str = "by convention, ";
-
 /// A summary of grading one part.
 pub struct Verdict {
     /// The first test that did not pass.
@@ -188,21 +183,34 @@ pub(crate) fn unfair_results(
     options: &Options,
 ) -> Result<Vec<String>> {
     let (_, results) = run_part(part, program, stamper.course(), options, &Silent)?;
-    Ok(results.iter().filter_map(|result| unfairness(&variant.convention, result)).collect())
+    let mut complaints = Vec::from_iter(results.iter().filter_map(|result| unfairness(variant, result)));
+    if options.test.is_none() && options.kinds.contains(&TestKind::Unit) {
+        let named = test_names(&variant.convention).chain(test_names(&variant.loses));
+        let mut named = named.filter(|name| name.split("::").next() == Some(&part.id));
+        let unknown = named.find(|name| results.iter().all(|result| result.info.name != *name));
+        complaints.extend(unknown.map(|name| format!("names the test {name}, which does not exist")));
+    }
+    Ok(complaints)
 }
 
-fn unfairness(convention: &str, result: &TestResult) -> Option<String> {
+fn test_names(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim)
+}
+
+fn unfairness(variant: &Injection, result: &TestResult) -> Option<String> {
     let (name, points) = (&result.info.name, result.info.points);
-    let finding = result.failure.as_ref().and_then(|failure| failure.findings.first());
-    if !convention.split(", ").any(|test| test == name) {
-        let loses = || format!("fails {name} ({}), which costs {points} points", cause(result));
-        (result.status != Status::Passed).then(loses)
-    } else if !finding.is_some_and(|finding| finding.promised.starts_with(CONVENTION)) {
-        Some(format!("gets no report from {name} whose requirement starts with \"{CONVENTION}\""))
-    } else if result.info.kind != TestKind::Unit || points > CONVENTION_POINTS_MAX {
-        Some(format!("fails {name}, which is not a unit test of at most {CONVENTION_POINTS_MAX} points"))
-    } else {
-        None
+    let is_in = |list| test_names(list).any(|test| test == name);
+    if result.status != Status::Passed {
+        let may_fail = is_in(&variant.loses) && result.info.kind == TestKind::Unit && result.has_failed();
+        return (!may_fail).then(|| format!("fails {name} ({}), which costs {points} points", cause(result)));
+    }
+    match (is_in(&variant.loses), is_in(&variant.convention), result.advice().first()) {
+        (true, ..) => Some(format!("passes {name}: remove that test from `loses`")),
+        (_, true, None) => Some(format!("gets no advice from {name}: remove that test from `convention`")),
+        (_, false, Some(advice)) => {
+            Some(format!("gets advice from {name}, which `convention` lacks: {}", advice.seen))
+        }
+        _ => None,
     }
 }
 

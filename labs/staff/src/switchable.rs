@@ -26,9 +26,10 @@
 //! Instead of `find` and `replace`, a change may have `body`, which replaces the function's whole body.
 //!
 //! A variant has `why_legal` instead of `misconception`. It sets `only = "random"` if the unit tests do not
-//! apply to it. It needs `part` only if it changes no hole. If it departs from a convention, `convention` is
-//! the full name of the one test that it fails. `combines` lists other variants whose changes come before its
-//! own. Such a variant names one test for each departure, separated by `, `.
+//! apply to it. It needs `part` only if it changes no hole. `convention` has the full names of the tests that
+//! give it advice, separated by `, `. If it departs harmlessly from a doc comment or a chapter, `loses` is the
+//! full name of the one unit test that it fails. `combines` lists other variants whose changes come before its
+//! own. Such a variant may lose one test for each departure.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -95,9 +96,14 @@ pub struct Injection {
     /// meant to be correct, and is ignored for deliberate bugs and unimplemented functions.
     #[serde(default)]
     pub only: Only,
-    /// For a variant that departs from a convention, the full name of the unit test of that convention.
+    /// For a variant that departs from conventions, the full names of the unit tests that give it advice,
+    /// separated by `, `.
     #[serde(default)]
     pub convention: String,
+    /// For a variant that departs harmlessly from a requirement, the full name of the unit test that it fails.
+    /// A variant that combines others may have several names, separated by `, `.
+    #[serde(default)]
+    pub loses: String,
 }
 
 impl Injection {
@@ -109,6 +115,11 @@ impl Injection {
 
     /// Returns this variant with the changes of those `variants` that it combines.
     fn combined(&self, variants: &[Injection]) -> Result<Injection> {
+        ensure!(
+            !self.combines.is_empty() || !self.loses.contains(','),
+            "`{}` loses several tests, but one departure may cost only one: give the requirement an owner",
+            self.id
+        );
         let mut edits = Vec::new();
         for id in &self.combines {
             let other = variants.iter().find(|other| other.id == *id && other.combines.is_empty());
@@ -137,8 +148,8 @@ impl Injection {
 pub enum Kind {
     /// A deliberately planted bug, which the tests of its part must catch.
     Bug,
-    /// An alternative correct solution (legal variant), which must pass every test except that of its
-    /// convention.
+    /// An alternative correct solution (legal variant), which must pass every test that its entry does not
+    /// name in `loses`.
     Variant,
     /// One function left unimplemented, while everything else is solved.
     #[default]

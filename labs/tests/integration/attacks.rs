@@ -13,7 +13,7 @@ fn run(test: &str, change: impl FnOnce(&mut Options)) -> TestResult {
     let course = course();
     let results = run_part(&course.parts[0], program(hostile()), &course, &options, &Silent);
     let (all, mut results) = results.expect("the supervisor has no trouble of its own");
-    assert_eq!((all, results.len()), (17, 1));
+    assert_eq!((all, results.len()), (18, 1));
     results.remove(0)
 }
 

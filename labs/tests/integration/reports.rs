@@ -62,6 +62,18 @@ fn the_scorecard_has_one_line_for_each_test() {
 }
 
 #[test]
+fn advice_is_shown_and_costs_no_points() {
+    let (departs, options) = graded("departs");
+    assert_eq!((departs.points, departs.status()), (10, 0));
+    let text = scorecard::Scorecard::new().failures(&departs, &options);
+    assert!(text.starts_with("\nAdvice, which costs no points:\n  - By convention, "), "{text}");
+    assert!(text.contains(&departs.tests[0].advice()[0].seen) && !text.contains('✘'), "{text}");
+    let result: Value = serde_json::from_str(&json::render(&departs, &options)).expect("it is JSON");
+    assert!(result["tests"][0]["failure"].is_null() && result["tests"][0]["advice"].is_array(), "{result}");
+    assert_eq!(labs::report::notes::advice(&graded("passes").0, 80), "");
+}
+
+#[test]
 fn the_last_line_and_the_status_tell_the_points() {
     let (full, _) = graded("passes");
     assert_eq!((scorecard::total(&full).as_str(), full.status()), ("projectt: 10/10 points", 0));
@@ -185,7 +197,7 @@ fn the_schema_describes_every_field_and_no_other() {
         fields.insert("additionalProperties".into(), false.into());
     });
     let schema = jsonschema::validator_for(&schema).expect("it is a schema");
-    for test in ["passes", "seeds", "exit", "open", "rare", "does not compile"] {
+    for test in ["passes", "departs", "seeds", "exit", "open", "rare", "does not compile"] {
         let (mut graded, options) = graded_in(&sharing(), test);
         graded.broken = (test == "does not compile").then(broken);
         graded.sealed = vec![("s".into(), 15)];

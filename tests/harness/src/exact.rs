@@ -73,6 +73,22 @@ impl Fail {
     pub fn raise(self) -> ! {
         resume_unwind(Box::new(self))
     }
+
+    /// Converts this violation into the entry of a report on the test `full_name`.
+    pub(crate) fn into_finding(self, full_name: &str, about: &str) -> Finding {
+        let Fail { promised, seen, section, why } = self;
+        Finding {
+            rule: full_name.to_owned(),
+            title: about.to_owned(),
+            strength: Strength::Contract,
+            layer: "exact".to_owned(),
+            section: section.to_owned(),
+            promised,
+            seen,
+            why,
+            node: 0,
+        }
+    }
 }
 
 /// Fails the test with a violation of `promise` unless the condition holds:
@@ -120,19 +136,8 @@ pub fn run(full_name: &str, about: &str, body: fn() -> Check) -> Result<Cost, Bo
 }
 
 fn build_failure(full_name: &str, about: &str, fail: Fail) -> Failure {
-    let Fail { promised, seen, section, why } = fail;
-    let (story, events) = story::take_last(STORY_LINES, &seen);
-    let finding = Finding {
-        rule: full_name.to_owned(),
-        title: about.to_owned(),
-        strength: Strength::Contract,
-        layer: "exact".to_owned(),
-        section: section.to_owned(),
-        promised,
-        seen,
-        why,
-        node: 0,
-    };
+    let (story, events) = story::take_last(STORY_LINES, &fail.seen);
+    let finding = fail.into_finding(full_name, about);
     Failure { events, story, ..Failure::new(FailureKind::Broken, finding) }
 }
 

@@ -7,7 +7,7 @@ use crate::judge::{self, Verdict};
 use crate::panics;
 use crate::record::told;
 use crate::suite::{Body, Suites, Test};
-use crate::{exact, story};
+use crate::{convention, exact, story};
 
 /// Number of event log lines printed for a panic.
 const PANIC_LINES: usize = 10;
@@ -53,8 +53,13 @@ pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String
 /// Runs a unit test and returns whether it passed. Prints its event log if it fails.
 fn run_unit_test(test: &Test) -> bool {
     let (Body::Exact(body) | Body::Long(body) | Body::Real(body)) = test.body else { return true };
-    match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {
-        Ok(Ok(_)) => return true,
+    let run = || panics::catch(|| exact::run(&test.full_name(), test.about, body));
+    let (result, advice) = convention::with_advice(test, run);
+    match result {
+        Ok(Ok(_)) => {
+            convention::print(advice);
+            return true;
+        }
         Ok(Err(failure)) => print_failure(&failure, true),
         Err(panic) => {
             println!("{}: {} at {}", test.full_name(), panic.message, panic.place);

@@ -12,6 +12,7 @@
 //!    └── suite    the list of tests and their points; proof: self-tests of that list
 //!         ├── exact, story       unit tests and their event log
 //!         ├── scope              the tests that a shared requirement may fail
+//!         ├── convention         checks that give advice, and cannot fail a test
 //!         ├── basics             traces a failed unit test back to a basic step
 //!         └── simulation         the interface that a simulated world implements
 //!              ├── judge, audit, shrink, record    verdict, determinism check, shrinking, event log
@@ -36,6 +37,7 @@ pub mod bench;
 pub mod budget;
 mod calls;
 mod compat;
+pub mod convention;
 pub mod evidence;
 pub mod exact;
 pub mod hunt;

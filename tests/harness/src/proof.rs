@@ -8,7 +8,7 @@ use verdict::{Layers, Plan};
 use crate::judge::{self, Verdict};
 use crate::simulation::Simulation;
 use crate::suite::{Body, SOAK, Suites, Test, points};
-use crate::{evidence, exact, panics};
+use crate::{convention, evidence, exact, panics};
 
 /// Checks that the graded tests' names, points, descriptions, links to the course book and order are
 /// consistent.
@@ -76,7 +76,7 @@ pub fn of_the_list(suites: &Suites) {
     );
 }
 
-/// Checks that the implementation in this source tree passes every unit test in `suites`.
+/// Checks that the implementation in this source tree passes every unit test in `suites`, without advice.
 ///
 /// Each test first runs normally, while the values that the implementation returns are recorded. The test
 /// then runs again with the recorded values in place of the implementation. It must pass again, and use all
@@ -91,7 +91,8 @@ fn run_and_replay_unit_tests(suites: &Suites) {
         let (Body::Exact(body) | Body::Long(body) | Body::Real(body)) = test.body else { continue };
         let name = test.full_name();
         evidence::write();
-        if let Err(failure) = exact::run(&name, test.about, body) {
+        let (result, advice) = convention::with_advice(test, || exact::run(&name, test.about, body));
+        if let Some(failure) = result.err().map(|failure| *failure).or(advice) {
             let finding = &failure.findings[0];
             let story = failure.story.join("\n  ");
             panic!("{}\n  promised: {}\n  seen: {}\n  {story}", finding.rule, finding.promised, finding.seen);

@@ -25,6 +25,7 @@ use verdict::{
 
 use crate::basics;
 use crate::calls;
+use crate::convention;
 use crate::evidence;
 use crate::exact::{self, Check};
 use crate::hunt;
@@ -102,9 +103,11 @@ fn run_from_file(suites: &'static Suites, file: &str) -> Result<ExitCode, Box<dy
     let run: Run = serde_json::from_slice(&text).map_err(|error| format!("in {file}: {error}"))?;
     let test = suites.find(&run.test).ok_or_else(|| format!("there is no test called {}", run.test))?;
     output::log_to_stdout();
-    let thread = test_thread().spawn(move || once::run(suites, test, &run, panic_failure))?;
-    match thread.join().map_err(|_| "the worker panicked")? {
+    let run = move || convention::with_advice(test, || once::run(suites, test, &run, panic_failure));
+    let (verdict, advice) = test_thread().spawn(run)?.join().map_err(|_| "the worker panicked")?;
+    match verdict {
         Verdict::Passed => {
+            convention::print(advice);
             println!("{} passed", test.full_name());
             return Ok(ExitCode::SUCCESS);
         }
@@ -230,8 +233,15 @@ impl Worker {
                 panic_failure,
             )))
         };
-        let record = match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {
-            Ok(Ok(cost)) => Record::Passed { cost },
+        let run = || panics::catch(|| exact::run(&test.full_name(), test.about, body));
+        let (result, advice) = convention::with_advice(test, run);
+        let record = match result {
+            Ok(Ok(cost)) => {
+                if let Some(advice) = advice {
+                    self.send(&Record::Failed(Box::new(advice)));
+                }
+                Record::Passed { cost }
+            }
             Ok(Err(failure)) => failed(*failure),
             Err(panic) => match panic.not_implemented() {
                 Some(text) => Record::NotImplemented(text.to_owned()),

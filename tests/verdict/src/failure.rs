@@ -44,6 +44,12 @@ impl Failure {
         }
     }
 
+    /// Returns whether this is only the advice of a passed unit test: all findings have the strength
+    /// [`Strength::Should`], and each describes a departure from a convention.
+    pub fn is_advice(&self) -> bool {
+        !self.findings.is_empty() && self.findings.iter().all(|finding| finding.strength == Strength::Should)
+    }
+
     /// Sanitizes and truncates the failure's texts. They come from a process that runs untrusted code, which
     /// could try to mislead a reader or fill a disk.
     pub fn tamed(mut self) -> Failure {
@@ -115,7 +121,7 @@ pub enum Strength {
     Contract,
     /// A violation means that required progress did not happen. It fails the run.
     Liveness,
-    /// A recommendation. A violation never fails a run, but is reported as the probable cause of another
-    /// failure.
+    /// A recommendation. A violation never fails a run. It is reported as advice, or as the probable cause of
+    /// another failure.
     Should,
 }

@@ -183,7 +183,7 @@ pub enum Record {
         /// The test's resource usage, which is shown with the student's grade.
         cost: Cost,
     },
-    /// The test failed.
+    /// The test failed, unless this is [advice](Failure::is_advice), which [`Record::Passed`] follows.
     Failed(Box<Failure>),
     /// The test reached a function that the student has not implemented. Contains the text of its `todo!`,
     /// such as `2aa: raft::Raft::tick`.

@@ -81,7 +81,7 @@ fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
     let rewritten = |bodies| Work::Solved(hand_written(solved, &crates, &bodies).unwrap());
     let written = |injection: &Injection| rewritten(switchable::bodies(&stamper, injection).unwrap());
     let is_asked = |part: &str| parts.iter().any(|asked| asked.id == part);
-    let loses_nothing = |variant: &&Injection| variant.only == Only::All && variant.convention.is_empty();
+    let loses_nothing = |variant: &&Injection| variant.only == Only::All && variant.loses.is_empty();
     let variants =
         injections.iter().filter(|injection| injection.kind == Kind::Variant).filter(loses_nothing);
     let bugs = injections.iter().filter(|injection| injection.kind == Kind::Bug && is_asked(&injection.part));

@@ -198,7 +198,7 @@ impl Trial<'_> {
         // After the last task, the part is complete, which `selftest variants` covers.
         let is_last = number == self.tasks.numbered().count();
         let is_relevant = |of: &&Injection| !is_last && of.only == Only::All && self.task_of(of).is_some();
-        let variants = self.build.of(Kind::Variant).filter(is_relevant).filter(|of| of.convention.is_empty());
+        let variants = self.build.of(Kind::Variant).filter(is_relevant).filter(|of| of.loses.is_empty());
         let variants = variants.map(|variant| (variant.id.as_str(), self.build.with(variant, self.part)));
         let failed = parallel::map(variants, Options::bare().jobs, |(name, program)| {
             let Some(test) = self.first_unmet(program, Some(number))? else { return Ok(0) };

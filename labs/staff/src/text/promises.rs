@@ -1,8 +1,8 @@
 //! Checks that students can read the requirement behind every check of a unit test.
 //!
-//! A check fails with a `Promise` (see `harness::exact`). The promise's doc comment must quote at least one
-//! sentence, and each quotation must be in a place that the promise names, at both levels. Hints and the
-//! chapters of later parts do not count, because a student need not have read them. The checks of
+//! A check fails with a `Promise` (see `harness::exact`), or gives advice with a `Convention`. The doc comment of
+//! either must quote at least one sentence, and each quotation must be in a place that it names, at both levels.
+//! Hints and the chapters of later parts do not count, because a student need not have read them. The checks of
 //! simulations are rules, which `rules.md` lists.
 
 use std::path::Path;
@@ -18,10 +18,12 @@ use labs::syntax::is_rust;
 /// The minimum length of a quotation. A shorter one cannot state a requirement.
 const QUOTATION_BYTES_MIN: usize = 15;
 
-/// A call of `Promise::new` with literal arguments.
+/// A call of `Promise::new` or `Convention::new` with literal arguments.
 #[derive(Debug, PartialEq)]
 struct Promise {
     line: usize,
+    can_fail_a_test: bool,
+    text: String,
     cited_sections: Vec<String>,
     quotations: Vec<String>,
 }
@@ -31,12 +33,13 @@ pub fn complaints(course: &Course, trees: &[Stamped]) -> Result<Vec<String>> {
     let is_test = |file: &&std::path::PathBuf| is_rust(file) && file.starts_with("tests");
     for file in trees[0].files.keys().filter(is_test) {
         let source = trees[0].text(file).unwrap_or_default();
-        if !source.contains("Promise::new") {
+        if !source.contains("Promise::new") && !source.contains("Convention::new") {
             continue;
         }
         for promise in parse(source).with_context(|| format!("cannot parse {}", file.display()))? {
             count += 1;
-            let problem = check_cites_no_later_chapter(course, file, &promise)
+            let problem = check_is_no_convention(&promise)
+                .or_else(|| check_cites_no_later_chapter(course, file, &promise))
                 .or_else(|| trees.iter().find_map(|tree| why_unsupported(&promise, tree)));
             complaints
                 .extend(problem.map(|problem| format!("{}:{}: {problem}", file.display(), promise.line)));
@@ -46,6 +49,13 @@ pub fn complaints(course: &Course, trees: &[Stamped]) -> Result<Vec<String>> {
         complaints.push("found no `Promise::new` below tests/, so no requirement was checked".to_owned());
     }
     Ok(complaints)
+}
+
+/// Reports a promise that can fail a test, although its text or a quotation calls it a convention.
+fn check_is_no_convention(promise: &Promise) -> Option<String> {
+    let mut texts = promise.quotations.iter().chain([&promise.text]);
+    (promise.can_fail_a_test && texts.any(|text| text.to_lowercase().contains("convention")))
+        .then(|| "a convention must not fail a test: use `Convention::new` and `advise!`".to_owned())
 }
 
 /// Reports a promise that cites the chapter of a part after the last one whose tests are in `file`.
@@ -158,19 +168,16 @@ impl Visit<'_> for PromiseFinder {
 
     fn visit_expr_call(&mut self, call: &syn::ExprCall) {
         if let syn::Expr::Path(function) = &*call.func
-            && function
-                .path
-                .segments
-                .iter()
-                .rev()
-                .take(2)
-                .map(|name| name.ident.to_string())
-                .eq(["new", "Promise"])
+            && let [.., kind, name] = Vec::from_iter(&function.path.segments)[..]
+            && (kind.ident == "Promise" || kind.ident == "Convention")
+            && name.ident == "new"
             && call.args.iter().any(|argument| string_literal(argument).is_some())
         {
             let places = call.args.first().and_then(string_literal).unwrap_or_default();
             self.promises.push(Promise {
                 line: call.span().start().line,
+                can_fail_a_test: kind.ident == "Promise",
+                text: call.args.get(1).and_then(string_literal).unwrap_or_default(),
                 cited_sections: places.split(", ").map(str::to_owned).collect(),
                 quotations: self.quotations.clone(),
             });
@@ -219,6 +226,18 @@ mod tests {
         assert!(
             problem("/// > A peer grants one vote", "raft::raft::Raft::gone").contains("open level lacks")
         );
+    }
+
+    #[test]
+    fn only_a_convention_may_call_itself_one() {
+        let is_reported = |kind: &str, doc: &str, text: &str| {
+            let source = format!("/// > {doc}\nconst A: {kind} = {kind}::new(\"\", {text:?}, \"\");");
+            check_is_no_convention(&parse(&source).unwrap()[0]).is_some()
+        };
+        assert!(is_reported("Promise", "By convention, it waits.", "it waits"));
+        assert!(is_reported("Promise", "It waits.", "by convention, it waits"));
+        assert!(!is_reported("Promise", "It waits.", "it waits"));
+        assert!(!is_reported("Convention", "By convention, it waits.", "it waits"));
     }
 
     #[test]

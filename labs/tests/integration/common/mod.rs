@@ -17,7 +17,7 @@ pub fn hostile() -> PathBuf {
 /// `examples/hostile.rs`.
 pub fn course() -> Course {
     let part: Part = toml::from_str(
-        "id = 't'\ntitle = 'attacks'\nhandout = 't.md'\npoints = 170\norder = 1\n\
+        "id = 't'\ntitle = 'attacks'\nhandout = 't.md'\npoints = 180\norder = 1\n\
          [[hole]]\npath = 'mini::open'\nhandout = 't.md#open'",
     )
     .expect("the part is valid");
