@@ -39,12 +39,24 @@ pub fn judge(stamper: &Stamper, part: &Part, program: Program, options: &Options
     Ok(Verdict { failed: failed.len(), first: failed.into_iter().next(), all_open })
 }
 
-/// Returns the tests of `part` that catch the planted bug or mutant which `program` has switched on.
+/// Returns the tests of `part` that the planted bug or mutant which `program` has switched on does not pass.
+pub(crate) fn catches(
+    stamper: &Stamper,
+    part: &Part,
+    program: Program,
+    options: &Options,
+) -> Result<Vec<TestResult>> {
+    let mut results = detections(stamper, part, program, options)?;
+    results.retain(|result| result.status != Status::Passed);
+    Ok(results)
+}
+
+/// Returns the tests of `part` that `program` does not pass, followed by those that give it advice.
 ///
 /// # Errors
 /// A test's process has died, for example at its time limit, and the reference solution does not pass that test
 /// with the same `options` either.
-pub(crate) fn catches(
+pub(crate) fn detections(
     stamper: &Stamper,
     part: &Part,
     program: Program,
@@ -52,7 +64,8 @@ pub(crate) fn catches(
 ) -> Result<Vec<TestResult>> {
     let reference = Runner::new(planted::alive(program.clone(), 0), stamper.course(), options, &|_, _, _| ());
     let (_, mut results) = run_part(part, program, stamper.course(), options, &Silent)?;
-    results.retain(|result| result.status != Status::Passed);
+    results.retain(|result| result.status != Status::Passed || !result.advice().is_empty());
+    results.sort_by_key(|result| result.status == Status::Passed);
     for result in results.iter().filter(|result| result.status == Status::Crashed) {
         let control = reference.test(&result.info)?;
         ensure!(

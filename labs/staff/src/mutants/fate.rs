@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use verdict::TestKind;
 
 use super::mutant::Mutant;
-use crate::selftest::{catches, cause};
+use crate::selftest::{cause, detections};
 use labs::grade::worker::Program;
 use labs::grade::{Options, TestResult};
 use labs::manifest::Part;
@@ -170,7 +170,7 @@ impl MutantRunner<'_> {
             topics: vec![self.topic.clone()],
             ..Options::bare()
         };
-        let failed = catches(self.stamper, part, program.clone(), &options)?;
+        let failed = detections(self.stamper, part, program.clone(), &options)?;
         let kill = |by: TestResult| Kill {
             part: part.id.clone(),
             test: short(&by.info.name).into(),

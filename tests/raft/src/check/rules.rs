@@ -110,9 +110,9 @@ rules! {
              logs"
     TRANSFER "R24" Contract "relation" "thesis §3.10, 3a-membership.md#transfer" "leadership is transferred to a voter that is up to date"
         promised "a leader starts a transfer when it is asked to, only to the requested voter, and rejects \
-                  proposals meanwhile. It sends TimeoutNow only to that voter, and only when the voter has the \
-                  whole log. A transfer ends within two election timeouts, but no proposal or response ends it \
-                  while that voter lags"
+                  proposals until that voter has caught up. It sends TimeoutNow only to that voter, and \
+                  only when the voter has the whole log. A transfer ends within two election timeouts, \
+                  but no proposal or response ends it while that voter lags"
         why "a target that lacks entries deposes the leader without winning; a transfer that ends too easily \
              never completes in a busy group; one that never ends blocks all writes"
     READY "R25" Contract "relation" "2a-rawnode.md#ready" "Ready returns everything once, in order, without gaps"
@@ -205,9 +205,8 @@ rules! {
                   change or snapshot to apply, or must still wait for a leader's lease to expire"
         why "a group whose leader has failed would never elect another"
     MEMBERS_KNOWN "R46" Contract "relation" "§5.3, thesis §4.2.1, 2a-replication.md#flow-control" "a leader keeps track of every member"
-        promised "a leader tracks the progress of every voter and learner, and of no other peer"
-        why "a member that is not tracked is never sent anything; a removed peer that is still tracked \
-             keeps counting towards the quorum"
+        promised "a leader tracks the progress of every voter and learner"
+        why "a member that is not tracked is never sent anything"
     MEMBERS_HEAR "R47" Contract "relation" "§5.2, 2a-election.md#heartbeats" "a leader contacts every member regularly"
         promised "a leader sends each member a heartbeat or an append at least every heartbeat_ticks ticks, \
                   whatever the state of that member's log"

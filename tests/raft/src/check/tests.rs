@@ -194,6 +194,17 @@ fn a_commit_beyond_what_is_proved() {
 }
 
 #[test]
+fn a_read_index_commits_only_an_entry_of_the_leaders_term() {
+    let read = |index, term| Message { index, ..message(2, term, MessageType::MsgReadIndexResp) };
+    let heartbeat = |term| Message { commit: 2, ..message(2, term, MessageType::MsgHeartbeat) };
+    Fixture::follower(3).step(&heartbeat(1), &read(2, 1)).expect("entry 2 is the leader's");
+    trips(Fixture::follower(3).step(&heartbeat(1), &read(1, 1)), &rules::FOLLOWER_COMMIT);
+    let mut fixture = Fixture::follower(3);
+    fixture.checker.history.record_leader(2, 2);
+    trips(fixture.step(&heartbeat(2), &read(2, 2)), &rules::FOLLOWER_COMMIT);
+}
+
+#[test]
 fn a_commit_without_a_quorum() {
     let mut fixture = Fixture::leader();
     let ack = Message { index: 1, ..message(2, 1, MessageType::MsgAppendResponse) };

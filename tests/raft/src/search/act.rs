@@ -29,7 +29,7 @@ pub enum Act {
         /// Identifies the in-flight message to drop, by a hash of its contents.
         key: u64,
     },
-    /// An election timer runs out.
+    /// The peer is told to campaign.
     Campaign(u64),
     /// A heartbeat interval passes at a leader.
     Beat(u64),

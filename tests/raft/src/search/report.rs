@@ -88,7 +88,7 @@ fn describe(world: &World, step: Step) -> String {
             format!("{} arrives, and a duplicate stays in flight", message(key))
         }
         Act::Lose { key } => format!("{} is lost", message(key)),
-        Act::Campaign(node) => format!("the election timer of peer {node} expires"),
+        Act::Campaign(node) => format!("peer {node} is told to campaign"),
         Act::Beat(node) => format!("a heartbeat interval passes at peer {node}"),
         Act::Wait(node) => format!("more than two election timeouts pass at peer {node}"),
         Act::Lag(node) => format!("the state machine of peer {node} begins to lag, or catches up"),

@@ -35,7 +35,7 @@ rules! {
         promised "Without client requests, a group exchanges at most eight messages per follower and \
                   heartbeat interval."
         why "Ten thousand idle groups on one machine would keep it busy. Only the unit test \
-             calm_group_is_quiet checks this."
+             calm_group_is_quiet gives this advice."
     WORKS "L10" Liveness "liveness" "§5.2, 2a-election.md#campaign" "a group makes progress"
         promised "Among thousands of random event orders, some elect a leader and commit entries."
         why "A group that does nothing satisfies every safety rule but is useless."

@@ -1,6 +1,6 @@
 //! Part 2aa, leader election: the unit tests.
 
-use harness::suite::{Test, exact, points};
+use harness::suite::{Test, exact, long, points};
 
 use crate::unit::p2aa::{campaign, group, modes, roles, terms, timers, votes};
 
@@ -38,15 +38,9 @@ pub static EXACT: &[Test] = &[
     exact(PART, "refused_candidate_is_told", 1, VOTES, "a peer that cannot grant its vote responds with a rejection", votes::refused_candidate_is_told),
     exact(PART, "same_candidate_is_granted_again", 1, VOTES, "a repeated vote request from the candidate that has the vote is granted again", votes::same_candidate_is_granted_again),
     exact(PART, "new_term_frees_the_vote", 1, VOTES, "a peer can vote again in each new term", votes::new_term_frees_the_vote),
-    exact(PART, "votes_from_any_role", 1, VOTES, "followers, candidates and leaders can all vote for a candidate with a higher term", votes::votes_from_any_role),
     exact(PART, "candidate_keeps_its_own_vote", 1, VOTES, "candidates and leaders reject other candidates of their own term", votes::candidate_keeps_its_own_vote),
     exact(PART, "stale_candidate_gets_nothing", 1, VOTES, "a candidate with an older term gets no vote", votes::stale_candidate_gets_nothing),
     exact(PART, "vote_is_kept_when_a_candidate_gives_up", 1, VOTES, "a candidate that steps down within its term does not vote again in that term", votes::vote_is_kept_when_a_candidate_gives_up),
-    exact(PART, "higher_term_makes_a_follower", 1, TERMS, "a message with a higher term makes its receiver a follower in that term", terms::higher_term_makes_a_follower),
-    exact(PART, "leader_is_known_only_from_its_own_messages", 1, TERMS, "a peer learns who leads a term only from that leader's messages", terms::leader_is_known_only_from_its_own_messages),
-    exact(PART, "older_terms_change_nothing", 1, TERMS, "a message with an older term does not change the receiver's state", terms::older_terms_change_nothing),
-    exact(PART, "deposed_leader_learns_of_its_end", 1, TERMS, "a response to a leader of an older term carries the current term", terms::deposed_leader_learns_of_its_end),
-    exact(PART, "messages_carry_the_term", 1, TERMS, "every message carries its sender's term", terms::messages_carry_the_term),
     exact(PART, "candidate_follows_the_winner", points(1, 2), ROLES, "a candidate becomes a follower when it receives a heartbeat of its own term", roles::candidate_follows_the_winner),
     exact(PART, "late_votes_do_not_depose", 1, ROLES, "a leader ignores vote responses that arrive after it has won", roles::late_votes_do_not_depose),
     exact(PART, "leader_does_not_campaign", 1, ROLES, "a leader ignores a request to campaign", roles::leader_does_not_campaign),
@@ -54,16 +48,22 @@ pub static EXACT: &[Test] = &[
     exact(PART, "leader_follows_nobody_in_its_term", 1, ROLES, "a leader never follows another leader of the same term", roles::leader_follows_nobody_in_its_term),
     exact(PART, "heartbeat_is_answered", points(1, 2), HEARTBEATS, "a follower responds to its leader's heartbeats", roles::heartbeat_is_answered),
     exact(PART, "beat_sends_heartbeats", 1, HEARTBEATS, "MsgBeat makes a leader send heartbeats immediately", roles::beat_sends_heartbeats),
+    exact(PART, "leader_is_known_only_from_its_own_messages", 1, TERMS, "a peer learns who leads a term only from that leader's messages", terms::leader_is_known_only_from_its_own_messages),
+    exact(PART, "older_terms_change_nothing", 1, TERMS, "a message with an older term does not change the receiver's state", terms::older_terms_change_nothing),
+    exact(PART, "deposed_leader_learns_of_its_end", 1, TERMS, "a response to a leader of an older term carries the current term", terms::deposed_leader_learns_of_its_end),
+    exact(PART, "messages_carry_the_term", 1, TERMS, "every message carries its sender's term", terms::messages_carry_the_term),
+    exact(PART, "higher_term_makes_a_follower", 1, TERMS, "a higher term makes its receiver a follower, and a follower in any state handles every message of an election", terms::higher_term_makes_a_follower),
     exact(PART, "timeout_is_in_range", points(1, 2), TIMERS, "a peer that receives no messages campaigns after one to two election timeouts", timers::timeout_is_in_range),
     exact(PART, "timeout_is_random", 1, TIMERS, "election timeouts are randomized for each peer and each election", timers::timeout_is_random),
     exact(PART, "heartbeat_restarts_the_wait", 1, TIMERS, "a heartbeat resets a follower's election timer", timers::heartbeat_restarts_the_wait),
-    exact(PART, "new_leader_restarts_the_wait", 1, TIMERS, "a heartbeat from the leader of a new term resets the election timer", timers::new_leader_restarts_the_wait),
+    exact(PART, "new_leader_restarts_the_wait", 1, TIMERS, "the election timer restarts on a new leader's heartbeat, and when a leader steps down", timers::new_leader_restarts_the_wait),
     exact(PART, "given_vote_restarts_the_wait", 1, TIMERS, "granting a vote resets the election timer", timers::given_vote_restarts_the_wait),
     exact(PART, "refused_vote_does_not_restart_the_wait", 1, TIMERS, "rejecting a vote request does not reset the election timer", timers::refused_vote_does_not_restart_the_wait),
-    exact(PART, "old_messages_do_not_restart_the_wait", 1, TIMERS, "messages with an older term do not reset the election timer", timers::old_messages_do_not_restart_the_wait),
     exact(PART, "leader_sends_heartbeats", points(1, 2), HEARTBEATS, "a leader sends one heartbeat per interval to every other member", timers::leader_sends_heartbeats),
-    exact(PART, "only_leaders_send_heartbeats", 1, HEARTBEATS, "followers and candidates send no heartbeats", timers::only_leaders_send_heartbeats),
     exact(PART, "learners_follow_and_elect_nobody", 1, HEARTBEATS, "learners receive heartbeats, but their votes do not count and they never campaign", modes::learners_follow_and_elect_nobody),
+    exact(PART, "only_leaders_send_heartbeats", 1, HEARTBEATS, "in every state, a leader sends heartbeats when they are due, and any other voter campaigns instead", timers::only_leaders_send_heartbeats),
+    exact(PART, "votes_from_any_role", 1, VOTES, "candidates and leaders can vote in a higher term, and handle every other message of an election", votes::votes_from_any_role),
+    long(PART, "old_messages_do_not_restart_the_wait", 1, TIMERS, "in every state, the leader's messages reset the election timer, and stale messages, responses and rejected requests do not", timers::old_messages_do_not_restart_the_wait),
     exact(PART, "undisturbed_campaign_wins", 1, ROLES, "without faults, a campaign elects one leader in groups of one to seven peers", group::undisturbed_campaign_wins),
     exact(PART, "leadership_changes_hands", 1, ROLES, "each peer of a group can be elected in turn", group::leadership_changes_hands),
     exact(PART, "majority_must_be_reachable", 1, ROLES, "a candidate wins if and only if it can reach a majority", group::majority_must_be_reachable),
@@ -76,10 +76,10 @@ pub static EXACT: &[Test] = &[
 /// The tests of Raft's extensions, which run only if the core has them.
 #[rustfmt::skip]
 pub static EXTENSIONS: &[Test] = &[
-    exact(PART, "late_pre_candidate_is_told", points(1, 0), PRE_VOTE, "a pre-vote request with an older term is rejected with the current term", terms::late_pre_candidate_is_told),
+    exact(PART, "late_pre_candidate_is_told", points(1, 0), PRE_VOTE, "a stale pre-vote request is rejected with the current term, and a granted one gets the requested term", terms::late_pre_candidate_is_told),
     exact(PART, "heartbeat_context_comes_back", points(1, 0), READ_INDEX, "a heartbeat response echoes the heartbeat's context", roles::heartbeat_context_comes_back),
     exact(PART, "pre_votes_come_once_a_timeout", points(1, 0), PRE_VOTE, "a peer that gets no responses requests pre-votes at most once per election timeout", modes::pre_votes_come_once_a_timeout),
-    exact(PART, "pre_candidate_follows_the_leader", points(1, 0), PRE_VOTE, "a pre-candidate becomes a follower when it receives a heartbeat of its own term", modes::pre_candidate_follows_the_leader),
+    exact(PART, "pre_candidate_follows_the_leader", points(1, 0), PRE_VOTE, "a pre-candidate follows the leader of its term, and handles every other message of an election", modes::pre_candidate_follows_the_leader),
     exact(PART, "new_leader_has_its_full_time", points(1, 0), CHECK_QUORUM, "with check-quorum, a new leader waits a full election timeout for responses, and then steps down", modes::new_leader_has_its_full_time),
-    exact(PART, "heartbeats_carry_their_context", points(1, 0), LEASES, "with leases, the heartbeats of each tick carry a new context", modes::heartbeats_carry_their_context),
+    exact(PART, "heartbeats_carry_their_context", points(1, 0), LEASES, "with leases, the heartbeats of each tick carry a new context, and a peer grants no vote while a lease may last", modes::heartbeats_carry_their_context),
 ];

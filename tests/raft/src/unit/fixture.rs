@@ -5,6 +5,7 @@
 mod basics;
 
 use bytes::Bytes;
+use harness::evidence;
 use harness::panics;
 use prost::Message as _;
 use proto::eraftpb::MessageType::{MsgHeartbeat, MsgHeartbeatResponse};
@@ -75,7 +76,7 @@ const WINS: Scoped = Promise::new(
 /// > A follower that receives nothing from a leader for its election timeout starts an election, or
 /// > campaigns.
 ///
-/// > The other tests wait for up to `4 * election_ticks`.
+/// > The tests wait for up to `4 * election_ticks`.
 const TIMES_OUT: Scoped = Promise::new(
     "§5.2, 2a-election.md#timers",
     "a peer that receives no messages campaigns within 4 * election_ticks ticks",
@@ -351,12 +352,7 @@ impl Peer {
         let line =
             format!("peer {} receives {} (a panic is allowed here)", self.id(), msg::describe(&message));
         story::note_at(self.id(), message.from, line);
-        match panics::catch(|| self.core.step(message)) {
-            Ok(answer) => self.answer = answer,
-            Err(panic) if panic.not_implemented().is_some() => panic!("{}", panic.message),
-            Err(_) => return false,
-        }
-        true
+        allow_panic(|| self.answer = self.core.step(message)).is_some()
     }
 
     /// Ticks the peer `ticks` times, and handles its `Ready`s after each tick.
@@ -573,6 +569,19 @@ impl Peer {
         self.core.storage_mut().sync();
         last
     }
+}
+
+/// Runs `steps`, in which the code under test may panic, and returns `None` if it does. A function that is not
+/// written yet, a hang and a panic of the test itself still end the test.
+pub(super) fn allow_panic<T>(steps: impl FnOnce() -> T) -> Option<T> {
+    let panic = match panics::catch(steps) {
+        Ok(result) => return Some(result),
+        Err(panic) => panic,
+    };
+    // In a replay, the harness raises the recorded panics.
+    let is_ours = panic.is_ours() && evidence::mode() != evidence::Mode::Read;
+    assert!(!is_ours && panic.not_implemented().is_none() && !panic.is_interruption(), "{}", panic.message);
+    None
 }
 
 /// Returns whether a `Ready` contains no work.

@@ -53,6 +53,8 @@ pub use harness::exact::{Check, Fail, Promise};
 #[cfg(feature = "fixtures")]
 use harness::scope::Scoped;
 pub use harness::story;
+#[cfg(feature = "fixtures")]
+use harness::{advise, convention::Convention};
 
 #[cfg(test)]
 mod tests {

@@ -68,6 +68,9 @@ fn check_follower_commit(settings: &RuleSettings, case: &Transition<'_>) -> Verd
         matched.unwrap_or(0).min(append.commit)
     } else if let Some(heartbeat) = case.current_term_message(MessageType::MsgHeartbeat) {
         heartbeat.commit
+    } else if let Some(read) = case.current_term_message(MessageType::MsgReadIndexResp) {
+        // A read index is committed, and an entry of the leader's term there proves that the logs match.
+        if case.view.log.term(read.index) == Some(read.term) { read.index } else { 0 }
     } else if let Some(told) = commit_from_vote_message(case) {
         told
     } else {

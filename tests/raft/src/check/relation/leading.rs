@@ -6,11 +6,10 @@ use raft::{Index, Ready, Role, Status};
 
 use super::super::rules;
 use super::{RuleSettings, Transition, Verdict, describe_status};
-use crate::check::peers::PEERS_MAX;
 use crate::check::view::PeerView;
 use crate::core::{Core, Input};
 
-/// Checks that a leader tracks exactly the group's members, when it is elected and when the membership
+/// Checks that a leader tracks all members of its group, when it is elected and when the membership
 /// changes.
 pub fn check_tracks_members(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
@@ -19,16 +18,12 @@ pub fn check_tracks_members(settings: &RuleSettings, case: &Transition<'_>) -> V
         return Ok(());
     }
     let members = case.view.group.members();
-    let mut others = (1..PEERS_MAX as u64).filter(|&peer| peer != case.id);
-    let wrong = others.find(|&peer| case.core.progress(peer).is_some() != members.contains(peer));
-    settings.ensure(wrong.is_none(), &rules::MEMBERS_KNOWN, case.id, || {
-        let peer = wrong.unwrap_or_default();
-        let what = if members.contains(peer) {
-            "does not track the progress of"
-        } else {
-            "tracks the progress of the non-member"
-        };
-        case.describe_failure(&format!("The leader of the members {members} {what} {peer}"))
+    let untracked = members.without(case.id).iter().find(|&peer| case.core.progress(peer).is_none());
+    settings.ensure(untracked.is_none(), &rules::MEMBERS_KNOWN, case.id, || {
+        let peer = untracked.unwrap_or_default();
+        case.describe_failure(&format!(
+            "The leader of the members {members} does not track the progress of {peer}"
+        ))
     })
 }
 

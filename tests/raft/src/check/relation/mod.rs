@@ -24,7 +24,7 @@ use proto::eraftpb::{ConfChange, ConfChangeType, MessageType};
 use raft::{NONE, Role};
 
 use super::observe::Change;
-use super::peers::Group;
+use super::peers::{Group, PeerSet};
 use super::view::CLEAN;
 use super::{RuleSettings, Verdict, describe_status, rules};
 use crate::core::Input;
@@ -113,7 +113,9 @@ fn is_result_of_conf_change(before: Group, change: &ConfChange, after: Group) ->
             after == Group { voters: voters.with(peer), learners: learners.without(peer) }
         }
         ConfChangeType::RemoveNode => {
-            after == Group { voters: voters.without(peer), learners: learners.without(peer) }
+            // A peer may refuse to remove the last voter.
+            let is_refused = voters == PeerSet::default().with(peer) && after == before;
+            is_refused || after == Group { voters: voters.without(peer), learners: learners.without(peer) }
         }
         ConfChangeType::AddLearnerNode => {
             let demoted = Group { voters: voters.without(peer), learners: learners.with(peer) };

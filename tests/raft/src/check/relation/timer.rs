@@ -11,8 +11,8 @@ use crate::core::Input;
 /// A tick count larger than any run's. It marks an election timer whose last reset the checker does not know.
 const LONG_AGO: u32 = u32::MAX / 2;
 
-/// Returns the longest election timeout that the rules and the tests accept. Only the test of the convention
-/// asks for at most `2 * election_ticks`.
+/// Returns the longest election timeout that the rules and the tests accept. The convention is at most
+/// `2 * election_ticks`.
 pub const fn timeout_ticks_max(election_ticks: u32) -> u32 {
     4 * election_ticks
 }

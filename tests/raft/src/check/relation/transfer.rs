@@ -37,7 +37,9 @@ pub fn check_transfer(settings: &RuleSettings, case: &Transition<'_>) -> Verdict
     )?;
     let proposed =
         matches!(case.input, Input::Propose(_) | Input::ProposeConfChange(_)) && pre.transferee == target;
-    ensure(!proposed || case.is_rejected, "is in progress, but a proposal was accepted")?;
+    // Once the target has caught up and can be told to campaign, rejecting proposals is only a convention.
+    let may_accept = case.view.leader_record.caught_up.contains(target);
+    ensure(!proposed || case.is_rejected || may_accept, "is in progress, but a proposal was accepted")?;
     let ticks = if pre.transferee == target { case.view.timers.since_transfer_start } else { 0 };
     let limit = 2 * settings.election_ticks + 2;
     ensure(

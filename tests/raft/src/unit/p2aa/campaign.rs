@@ -1,6 +1,6 @@
 //! Tests of starting a peer, campaigning and counting votes.
 
-use proto::eraftpb::MessageType::{MsgHup, MsgRequestVote, MsgRequestVoteResponse};
+use proto::eraftpb::MessageType::{MsgRequestVote, MsgRequestVoteResponse};
 use raft::{NONE, PeerId, Role};
 
 use crate::unit::fixture::Setup;
@@ -342,7 +342,7 @@ pub fn non_member_never_campaigns() -> Check {
         ensure!(
             NOT_A_MEMBER,
             quiet,
-            "the members are {voters:?}, and the non-member got 60 ticks and a {MsgHup:?}; state now: {}",
+            "the members are {voters:?}, and the non-member got 60 ticks, and was then told to campaign; state now: {}",
             peer.describe()
         );
         let sent = peer.take_messages();

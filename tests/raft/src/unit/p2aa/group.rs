@@ -73,7 +73,7 @@ pub fn leadership_changes_hands() -> Check {
 const QUORUM: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "a leader is elected if, and only if, the candidate reaches a majority",
-    "both sides of a network partition would have a leader",
+    "both sides of a network partition would have a leader, or neither would",
 );
 
 /// Tests that a candidate wins if and only if it can reach a majority. The test runs a campaign in groups in

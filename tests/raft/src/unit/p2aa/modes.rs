@@ -129,6 +129,42 @@ pub fn new_leader_has_its_full_time() -> Check {
             peer.describe()
         );
     }
+    Ok(())
+}
+
+/// > The heartbeats of one tick all carry the same `context`, which includes a timestamp and so differs from
+/// > those of earlier ticks.
+const CONTEXT: Promise = Promise::new(
+    "thesis §6.4, 2a-extensions.md#leases",
+    "with leases, the heartbeats of one tick share a context that no earlier tick has used",
+    "the leader could not match responses to heartbeats, and so could not tell when its lease ends",
+);
+
+/// Tests that with leases, the `context` of heartbeats differs from tick to tick, because it encodes the time
+/// of sending.
+pub fn heartbeats_carry_their_context() -> Check {
+    let mut peer = Setup::bare(1, 3).mode(Mode::Leases).leader()?;
+    let mut seen = BTreeSet::new();
+    for tick in 1..=3 * HEARTBEAT {
+        peer.tick(1)?;
+        let beats = peer.take_messages_of_type(MsgHeartbeat);
+        let contexts: BTreeSet<Bytes> = beats.into_iter().map(|beat| beat.context).collect();
+        let one = contexts.len() <= 1 && !contexts.contains(&b""[..]);
+        ensure!(
+            CONTEXT,
+            one,
+            "with leases enabled, the heartbeats of tick {tick} should share one non-empty context, but \
+             have the contexts {contexts:?}"
+        );
+        let news = contexts.is_disjoint(&seen);
+        ensure!(
+            CONTEXT,
+            news,
+            "the heartbeats of tick {tick} reuse the context of earlier heartbeats: {contexts:?}"
+        );
+        seen.extend(contexts);
+    }
+    ensure!(CONTEXT, !seen.is_empty(), "the leader sent no heartbeat for {} ticks", 3 * HEARTBEAT);
     higher_term_keeps_leader_lease()
 }
 
@@ -178,42 +214,6 @@ fn new_peer_may_vote_at_once() -> Check {
         "the peer has never run before, and candidate 2 requested its vote; state now: {}",
         peer.describe()
     );
-    Ok(())
-}
-
-/// > The heartbeats of one tick all carry the same `context`, which includes a timestamp and so differs from
-/// > those of earlier ticks.
-const CONTEXT: Promise = Promise::new(
-    "thesis §6.4, 2a-extensions.md#leases",
-    "with leases, the heartbeats of one tick share a context that no earlier tick has used",
-    "the leader could not match responses to heartbeats, so a store could not serve reads",
-);
-
-/// Tests that with leases, the `context` of heartbeats differs from tick to tick, because it encodes the time
-/// of sending.
-pub fn heartbeats_carry_their_context() -> Check {
-    let mut peer = Setup::bare(1, 3).mode(Mode::Leases).leader()?;
-    let mut seen = BTreeSet::new();
-    for tick in 1..=3 * HEARTBEAT {
-        peer.tick(1)?;
-        let beats = peer.take_messages_of_type(MsgHeartbeat);
-        let contexts: BTreeSet<Bytes> = beats.into_iter().map(|beat| beat.context).collect();
-        let one = contexts.len() <= 1 && !contexts.contains(&b""[..]);
-        ensure!(
-            CONTEXT,
-            one,
-            "with leases enabled, the heartbeats of tick {tick} should share one non-empty context, but \
-             have the contexts {contexts:?}"
-        );
-        let news = contexts.is_disjoint(&seen);
-        ensure!(
-            CONTEXT,
-            news,
-            "the heartbeats of tick {tick} reuse the context of earlier heartbeats: {contexts:?}"
-        );
-        seen.extend(contexts);
-    }
-    ensure!(CONTEXT, !seen.is_empty(), "the leader sent no heartbeat for {} ticks", 3 * HEARTBEAT);
     Ok(())
 }
 
@@ -283,7 +283,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     ensure!(
         LEARNERS,
         quiet,
-        "the learner 4 received nothing for {} ticks; state now: {}; it sent {}",
+        "the learner 4 received nothing for {} ticks, and was then told to campaign; state now: {}; it sent {}",
         4 * ELECTION,
         learner.describe(),
         msg::describe_all(&asked)

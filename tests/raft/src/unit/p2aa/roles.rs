@@ -5,7 +5,7 @@ use proto::eraftpb::MessageType::{MsgBeat, MsgHeartbeat, MsgHeartbeatResponse, M
 use raft::{PeerId, Role};
 
 use crate::unit::fixture::{ELECTION, Setup};
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 
 /// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
 /// > follower.
@@ -95,7 +95,7 @@ pub fn leader_does_not_campaign() -> Check {
 const PATIENT: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "a leader stays leader until it learns of a higher term: it has no election timeout",
-    "leadership would change in a healthy group",
+    "a short outage of the network would cost an election, although check-quorum is off",
 );
 
 /// Tests that a leader does not step down or campaign when an election timeout passes. The test ticks a
@@ -170,9 +170,9 @@ pub fn heartbeat_context_comes_back() -> Check {
 
 /// > A leader should never receive a message from another leader of the same term. By convention it ignores
 /// > such a message
-const ONE_LEADER: Promise = Promise::new(
+const ONE_LEADER: Convention = Convention::new(
     "§5.2, 2a-election.md#roles",
-    "by convention, a leader never follows another leader of its own term",
+    "a leader never follows another leader of its own term",
     "two leaders in one term mean that a peer has voted twice, and following the other leader hides that \
      bug",
 );
@@ -185,7 +185,7 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
     if peer.receive_allowing_panic(msg::heartbeat(2, 1, 1, 0)) {
         peer.handle_readys()?;
         let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
-        ensure!(
+        advise!(
             ONE_LEADER,
             leads,
             "the leader of term 1 received a heartbeat of term 1 from member 2; state now: {}",
@@ -193,7 +193,7 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
         );
         let answers = peer.take_messages_of_type(MsgHeartbeatResponse);
         let agrees = answers.iter().any(|answer| !answer.reject);
-        ensure!(
+        advise!(
             ONE_LEADER,
             !agrees,
             "the leader of term 1 responded to member 2 as if it were that member's follower: {}",
@@ -209,7 +209,7 @@ const BEAT: Promise = Promise::new(
     "2a-election.md#heartbeats",
     "MsgBeat makes a leader send a heartbeat to every other member immediately; peers in other roles ignore \
      it",
-    "followers that receive no heartbeats start an election",
+    "a caller could not make the leader contact its followers before the next interval",
 );
 
 /// Tests that `MsgBeat` makes a leader send heartbeats immediately. The test passes `MsgBeat` to a leader and

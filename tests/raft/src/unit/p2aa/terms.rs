@@ -170,7 +170,7 @@ const LATE_LEADER: Promise = Promise::new(
 const CURRENT_TERM: Promise = Promise::new(
     "§5.1, figure 2, 2a-election.md#terms",
     "a response to a message of an older term carries the current term",
-    "the old leader would take the response for one of its own term",
+    "the old leader would not learn that it is deposed, and might count the response in its own term",
 );
 
 /// Returns what peer 1 sends when it receives `message` in term 3, as the leader if `leads` is set.
@@ -246,6 +246,35 @@ pub fn late_pre_candidate_is_told() -> Check {
             LATE_PRE_CANDIDATE,
             told,
             "a {role:?} of term 3 was asked for a pre-vote of term 2; it sent {all}"
+        );
+    }
+    granted_pre_vote_carries_the_requested_term()
+}
+
+/// > The receiver changes no state. Unless check-quorum makes it drop the request, it grants the pre-vote if
+/// > that term is above its own and the sender's log is up to date.
+///
+/// > A granted `MsgRequestPreVoteResponse` carries the requested term
+const GRANTED_TERM: Promise = Promise::new(
+    "thesis §9.6, 2a-extensions.md#pre-vote",
+    "a granted pre-vote carries the requested term, which the voter does not enter",
+    "a pre-candidate with a higher term would drop the response as stale, and might never start an \
+     election",
+);
+
+/// Requests a pre-vote for the next term, and for a much later one, from a peer that knows no leader.
+fn granted_pre_vote_carries_the_requested_term() -> Check {
+    for term in [4, 9] {
+        let mut peer = Setup::bare(1, 3).mode(Mode::PreVote).hard(3, NONE, 0).start()?;
+        peer.receive(kinds::sample(MsgRequestPreVote, 2, 1, term))?;
+        let sent = peer.take_messages_of_type(MsgRequestPreVoteResponse);
+        let is_granted = sent.iter().any(|response| !response.reject && response.term == term);
+        ensure!(
+            GRANTED_TERM,
+            is_granted && peer.term() == 3,
+            "a peer of term 3 was asked for a pre-vote of term {term}; it sent {}; now {}",
+            msg::describe_all(&sent),
+            peer.describe()
         );
     }
     Ok(())

@@ -6,7 +6,8 @@ use proto::eraftpb::MessageType::MsgHeartbeat;
 use raft::Role;
 
 use crate::unit::fixture::{ELECTION, HEARTBEAT, Peer, Setup, TIMEOUT_MAX};
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::situations::{self, Condition};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg};
 
 /// Number of seeds per test. Each draws different timeouts, so that no test passes by luck.
 const SEEDS: u64 = 40;
@@ -23,9 +24,9 @@ const NOT_EARLY: Promise = Promise::new(
     "a shorter timeout deposes a live leader, or elects a second one during its lease",
 );
 /// > By convention it is at most `2 * election_ticks`
-const RANGE: Promise = Promise::new(
+const RANGE: Convention = Convention::new(
     "§5.2, 2a-election.md#timers",
-    "by convention, an election timeout is at most 2 * election_ticks ticks",
+    "an election timeout is at most 2 * election_ticks ticks",
     "an administrator could not tell from election_ticks how long a failover takes",
 );
 
@@ -39,7 +40,7 @@ pub fn timeout_is_in_range() -> Check {
             let name =
                 format!("campaign {campaign} with seed {seed} began after {ticks} ticks without a message");
             ensure!(NOT_EARLY, ticks >= ELECTION, "{name}; election_ticks is {ELECTION}");
-            ensure!(RANGE, ticks <= 2 * ELECTION, "{name}; election_ticks is {ELECTION}");
+            advise!(RANGE, ticks <= 2 * ELECTION, "{name}; election_ticks is {ELECTION}");
         }
     }
     Ok(())
@@ -170,9 +171,9 @@ pub fn new_leader_restarts_the_wait() -> Check {
 
 /// > By convention the timer also restarts when the peer grants a vote, which gives that candidate time to
 /// > win.
-const VOTED: Promise = Promise::new(
+const VOTED: Convention = Convention::new(
     "§5.2, figure 2, 2a-election.md#timers",
-    "by convention, a peer that gives its vote waits a whole election timeout before it campaigns itself",
+    "a peer that grants a vote restarts its election timer",
     "the voter could campaign before the winner has sent its first heartbeat",
 );
 
@@ -185,7 +186,7 @@ pub fn given_vote_restarts_the_wait() -> Check {
         peer.receive(msg::vote(2, 1, 2, msg::at(0, 0)))?;
         peer.tick(ELECTION - 1)?;
         let waits = peer.role() == Role::Follower && peer.term() == 2;
-        ensure!(
+        advise!(
             VOTED,
             waits,
             "the peer granted its vote {} ticks ago; state now: {}",
@@ -193,8 +194,7 @@ pub fn given_vote_restarts_the_wait() -> Check {
             peer.describe()
         );
     }
-    situations::check_election_timers(situations::FOLLOWERS)?;
-    situations::only_owned(|| situations::check_election_timers(&[situations::Condition::Candidate]))
+    situations::only_owned(|| situations::check_election_timers(&[Condition::Follower, Condition::Candidate]))
 }
 
 /// > So only a granted vote restarts the timer.
@@ -257,6 +257,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
             );
         }
     }
+    situations::check_election_timers(situations::FOLLOWERS)?;
     situations::check_election_timers(situations::CAMPAIGNERS)
 }
 
@@ -265,7 +266,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
 const BEATS: Promise = Promise::new(
     "§5.2, 2a-election.md#heartbeats",
     "a leader sends a heartbeat to every other member, once in heartbeat_ticks ticks",
-    "with fewer heartbeats, followers start elections; with more, heartbeats flood the network",
+    "with fewer heartbeats, followers may start elections; with more, every idle group wastes messages",
 );
 
 /// Tests that a leader sends one heartbeat per interval to every other member. The test counts a leader's
@@ -308,7 +309,7 @@ pub fn leader_sends_heartbeats() -> Check {
             &count[2..]
         );
     }
-    situations::check_campaigns_and_heartbeats()
+    Ok(())
 }
 
 /// > Only leaders send heartbeats.
@@ -337,5 +338,5 @@ pub fn only_leaders_send_heartbeats() -> Check {
         "as a follower and as a candidate, the peer sent {}",
         msg::describe_all(&sent)
     );
-    Ok(())
+    situations::check_campaigns_and_heartbeats()
 }

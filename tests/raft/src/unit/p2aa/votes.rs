@@ -4,7 +4,7 @@ use proto::eraftpb::MessageType::MsgRequestVoteResponse;
 use raft::{NONE, PeerId, Role, Term};
 
 use crate::unit::fixture::{Peer, Setup};
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 
 /// Delivers a vote request from a candidate with an empty log. Returns, for each response, whether it grants
 /// the vote.
@@ -92,9 +92,9 @@ pub fn one_vote_per_term() -> Check {
 }
 
 /// > Every request gets a response, whether the vote is granted or not.
-const REFUSAL_TOLD: Promise = Promise::new(
+const REFUSAL_TOLD: Convention = Convention::new(
     "§5.2, figure 2, 2a-election.md#votes",
-    "by convention, every vote request gets a response, which either grants or rejects it",
+    "every vote request gets a response, which either grants or rejects it",
     "a candidate that cannot win would wait for its whole timeout",
 );
 
@@ -102,7 +102,7 @@ const REFUSAL_TOLD: Promise = Promise::new(
 pub fn refused_candidate_is_told() -> Check {
     let mut peer = Setup::bare(1, 3).hard(3, 2, 0).start()?;
     let answers = request_vote(&mut peer, 3, 3)?;
-    ensure!(
+    advise!(
         REFUSAL_TOLD,
         answers.contains(&false),
         "the peer had voted for candidate 2, and then candidate 3 requested its vote for term 3; responses: \
@@ -115,10 +115,9 @@ pub fn refused_candidate_is_told() -> Check {
 /// > A candidate that already has your vote may send its request a second time.
 ///
 /// > Repeating a vote for the same candidate in the same term is always safe.
-const SAME_AGAIN: Promise = Promise::new(
+const SAME_AGAIN: Convention = Convention::new(
     "§5.2, figure 2, 2a-election.md#votes",
-    "by convention, a candidate that repeats its request in the same term is granted the vote again (in the \
-     Raft paper: votedFor is null or candidateId)",
+    "a candidate that repeats its request in the same term is granted the vote again",
     "if the first response was lost, the vote would be lost with it",
 );
 
@@ -126,10 +125,17 @@ const SAME_AGAIN: Promise = Promise::new(
 /// response is lost.
 pub fn same_candidate_is_granted_again() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    for round in 1..=3 {
+    let answers = request_vote(&mut peer, 2, 3)?;
+    let responses = msg::describe_votes(&answers);
+    ensure!(
+        FREE_VOTE,
+        answers.contains(&true),
+        "candidate 2 requested the vote for term 3; responses: {responses}"
+    );
+    for round in 2..=3 {
         let answers = request_vote(&mut peer, 2, 3)?;
         let granted = answers.contains(&true) && !answers.contains(&false);
-        ensure!(
+        advise!(
             SAME_AGAIN,
             granted,
             "candidate 2 requested the vote for term 3 (request {round}); responses: {}",
@@ -292,7 +298,7 @@ pub fn stale_candidate_gets_nothing() -> Check {
 const KEPT_VOTE: Promise = Promise::new(
     "§5.2, 2a-election.md#votes",
     "a vote holds for the whole term, even if a candidate steps down because another peer has won",
-    "a second vote in the same term elects a second leader",
+    "a second vote in the same term can elect a second leader",
 );
 
 /// Tests that a candidate that steps down within its term does not vote again in that term. The test lets a

@@ -6,7 +6,7 @@ use raft::{Index, NONE, PeerId, ProgressState, ProgressStatus};
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::kinds::{self, Since};
 use crate::unit::msg::at;
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 
 /// Returns the leader of term 2 in a group of `voters`. Its log has entry 1 of term 1, its empty entry at
 /// index 2 and proposals up to index 6.
@@ -30,14 +30,11 @@ fn expect_progress(promise: Promise, peer: &Peer, follower: PeerId) -> Check<Pro
     Ok(progress.expect("just checked"))
 }
 
-/// > A successful response raises `matched` to the response's `index`, and allows more appends to be sent.
-///
-/// > `matched` never decreases during a term. `next` stays above `matched`, and is at most the last index
-/// > plus one.
-const NEVER_BACK: Promise = Promise::new(
+/// > By convention `matched` never decreases during a term
+const NEVER_BACK: Convention = Convention::new(
     "§5.3, figure 2, 2a-replication.md#responses",
-    "by convention, a delayed acknowledgement does not lower the match index",
-    "the commit index would lag behind what is replicated, or entries would be resent unnecessarily",
+    "a delayed acknowledgement does not lower the match index",
+    "the leader would send entries again that the follower has",
 );
 
 /// Tests that a delayed acknowledgement does not lower a follower's match index. The test delivers an old
@@ -47,14 +44,15 @@ pub fn late_success_does_not_lower_match() -> Check {
     peer.receive(msg::append_ok(2, 1, 2, 6))?;
     for late in [4, 2, 6] {
         peer.receive(msg::append_ok(2, 1, 2, late))?;
-        let ProgressStatus { matched, next, .. } = expect_progress(NEVER_BACK, &peer, 2)?;
-        let right = matched == 6 && next == 7 && peer.commit() == 6;
-        ensure!(
+        let ProgressStatus { matched, next, .. } = expect_progress(ANY_ORDER, &peer, 2)?;
+        let seen = format!(
+            "follower 2 acknowledged 6 entries, and then its delayed acknowledgement of index {late} arrived"
+        );
+        ensure!(ANY_ORDER, peer.commit() == 6, "{seen}; state now: {}", peer.describe());
+        advise!(
             NEVER_BACK,
-            right,
-            "follower 2 acknowledged 6 entries, and then its delayed acknowledgement of index {late} \
-             arrived; its match index is {matched} and its next index is {next}; state now: {}",
-            peer.describe()
+            (matched, next) == (6, 7),
+            "{seen}; its match index is {matched} and its next index is {next}"
         );
     }
     situations::owned_in_replication(situations::Responses::Repeated)
@@ -227,7 +225,7 @@ pub fn followers_ignore_answers() -> Check {
 const HIGHER: Promise = Promise::new(
     "§5.1, 2a-election.md#terms",
     "a message of any type with a higher term makes a leader step down",
-    "two leaders would be active at the same time",
+    "a deposed leader would keep accepting proposals that it can never commit",
 );
 
 /// Tests that a leader steps down when it receives a response or any other message with a higher term.
@@ -249,16 +247,24 @@ pub fn higher_answer_deposes() -> Check {
     Ok(())
 }
 
-/// > `matched` never decreases during a term. `next` stays above `matched`, and is at most the last index
-/// > plus one.
+/// > `next` is at most the last index plus one.
+///
+/// > A delayed message never lowers the commit index.
 ///
 /// > A leader's `matched` index for a follower (the paper's `matchIndex`) never exceeds what that follower
 /// > has acknowledged in this term.
 const ANY_ORDER: Promise = Promise::new(
-    "§5.3, figure 2, 2a-replication.md#responses, 2a-replication.md#invariants-to-keep-in-mind",
-    "in whatever order responses arrive, the commit index never decreases. The match index stays \
-     below the next index, which is at most the leader's last index plus one",
+    "§5.3, figure 2, 2a-replication.md#responses, 2a-replication.md#commit, 2a-replication.md#invariants-to-keep-in-mind",
+    "in whatever order responses arrive, the commit index covers what a majority has acknowledged, and no \
+     more. The next index is at most the leader's last index plus one",
     "the leader would send entries that do not exist, or commit entries that are not replicated",
+);
+
+/// > By convention `matched` never decreases during a term, and `next` stays above it.
+const NEXT_AHEAD: Convention = Convention::new(
+    "2a-replication.md#responses",
+    "a follower's next index stays above its match index",
+    "the leader would send entries again that the follower has",
 );
 
 /// Tests that a leader's indexes stay valid when responses are reordered. The test delivers the
@@ -301,9 +307,13 @@ pub fn answers_in_any_order() -> Check {
             );
             ensure!(
                 ANY_ORDER,
-                matched < next && next <= 7,
-                "the next index must exceed the match index and be at most 7, because the last index is 6; \
-                 {name}"
+                (1..=7).contains(&next),
+                "the next index must be between 1 and 7, because the last index is 6; {name}"
+            );
+            advise!(
+                NEXT_AHEAD,
+                next > matched,
+                "after {heard}, the follower's match index is {matched} and its next index is {next}"
             );
             commit = peer.commit();
         }

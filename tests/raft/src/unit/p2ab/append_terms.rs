@@ -36,7 +36,7 @@ pub fn candidate_follows_an_append() -> Check {
         "the append carried 2@2 (index@term); the receiver's log is {}",
         describe_log(&peer.log())
     );
-    situations::check_appends(situations::CAMPAIGNERS)
+    situations::check_appends(&[situations::Condition::Candidate])
 }
 
 /// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
@@ -50,7 +50,7 @@ const HIGHER: Promise = Promise::new(
     "§5.1, §5.3, 2a-replication.md#append, 2a-replication.md#conflicts, 2a-replication.md#commit",
     "an append with a higher term makes any peer a follower of its sender, and replaces a deposed leader's \
      conflicting entries",
-    "two leaders would be active at the same time",
+    "a deposed leader would keep accepting proposals that it can never commit",
 );
 
 /// Tests that a leader steps down when it receives an append with a higher term. The test delivers an append

@@ -3,7 +3,7 @@
 use proto::eraftpb::MessageType::{MsgAppend, MsgSnapshot};
 use raft::{Index, Term};
 
-use crate::unit::fixture::Setup;
+use crate::unit::fixture::{Setup, allow_panic};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, describe_log, ids};
 use crate::unit::{Check, Promise, ensure, msg, situations};
@@ -97,7 +97,7 @@ const HINT: Promise = Promise::new(
     "§5.3, 2a-replication.md#responses",
     "a leader backs up no further than a rejection requires, and does not resend entries that the follower \
      is likely to have",
-    "a follower that misses two entries would be sent the whole log, or a snapshot",
+    "a follower that misses two entries could be sent the whole log, or a snapshot",
 );
 
 /// Tests that after a rejection, a leader backs up no further than the follower's hint. The test uses a
@@ -199,7 +199,7 @@ const UNREADABLE: Promise = Promise::new(
 );
 
 /// Tests that entries that storage temporarily cannot read are sent later. The test makes the leader's disk
-/// temporarily unreadable while a follower lacks all entries.
+/// temporarily unreadable while a follower lacks all entries. The leader may also stop with a panic.
 pub fn unreadable_log_is_sent_later() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1; 9]).start()?;
     peer.win_election()?;
@@ -207,10 +207,15 @@ pub fn unreadable_log_is_sent_later() -> Check {
     // The first proposal makes the leader read the entries that it inherited.
     peer.propose("first")?;
     peer.core.storage_mut().unreadable = true;
-    peer.exchange_for(2, &mut models)?;
-    // The leader may accept or reject this proposal.
-    peer.propose("a")?;
-    peer.exchange_for(2, &mut models)?;
+    let survived = allow_panic(|| {
+        peer.exchange_for(2, &mut models)?;
+        // The leader may accept or reject this proposal.
+        peer.propose("a")?;
+        peer.exchange_for(2, &mut models)
+    });
+    if survived.transpose()?.is_none() {
+        return unreadable_log_is_not_cut_off();
+    }
     let sent = msg::of_kind(&models[0].heard, MsgSnapshot).len();
     ensure!(
         UNREADABLE,
@@ -293,5 +298,5 @@ pub fn returning_follower_catches_up() -> Check {
         all[1].commit
     );
     ensure!(REJOINS, ids(&[1, 1]).iter().all(|id| peer.log().contains(id)), "the leader's log changed");
-    Ok(())
+    situations::catch_up_in_other_groups()
 }

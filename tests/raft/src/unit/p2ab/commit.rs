@@ -6,7 +6,7 @@ use raft::{Index, PeerId};
 use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::at;
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Promise, ensure, msg};
 
 /// Returns the leader of term 1 in a group of `voters`. Its log has its empty entry and `proposals` more, so
 /// the last index is `proposals + 1`.
@@ -126,7 +126,7 @@ pub fn single_peer_commits_at_once() -> Check {
             );
         }
     }
-    situations::commits_in_other_groups()
+    Ok(())
 }
 
 /// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term

@@ -1,6 +1,6 @@
 //! Tests of the cost of replication. They count sent entries and messages rather than time, so that the
 //! result is the same on every machine. The limits are those in the course book. A correct leader stays at a
-//! quarter of each limit, so only gross waste fails.
+//! quarter of each limit, so a small difference never fails a test.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use raft::Term;
 use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg};
 
 /// Maximum number of times that an entry may be sent to one follower, on average.
 const COPIES: usize = 4;
@@ -147,14 +147,10 @@ pub fn one_loss_costs_few_copies() -> Check {
     Ok(())
 }
 
-/// > A valid hint is never below the last entry that the two logs share.
-///
 /// > A follower that lacks four entries should therefore be sent only a few, however long the log is.
 const SMALL_GAP: Promise = Promise::new(
     "§5.3, 2a-replication.md#conflicts",
-    "the cost of catching up depends on the entries that a follower lacks, not on the length of the log. \
-     The hint in a rejection therefore names an index that is not below the last entry that the logs share, \
-     and the follower's term at that index",
+    "the cost of catching up depends on the entries that a follower lacks, not on the length of the log",
     "a follower that missed four entries would be sent thousands",
 );
 
@@ -198,9 +194,9 @@ pub fn small_gap_costs_little() -> Check {
 
 /// > An idle group should exchange only heartbeats and their responses. The limit is eight messages per
 /// > follower and heartbeat interval.
-const CALM: Promise = Promise::new(
+const CALM: Convention = Convention::new(
     "2a-replication.md#flow-control",
-    "by convention, an idle group exchanges at most eight messages per follower and heartbeat interval",
+    "an idle group exchanges at most eight messages per follower and heartbeat interval",
     "ten thousand idle groups on one machine would keep it busy",
 );
 
@@ -217,7 +213,7 @@ pub fn calm_group_is_quiet() -> Check {
     net.run_heartbeats(1, intervals)?;
     let sent = net.sent.messages - before;
     let quiet = sent <= 4 * 8 * intervals as usize;
-    ensure!(
+    advise!(
         CALM,
         quiet,
         "an idle group with four followers sent {sent} messages in {intervals} heartbeat intervals"

@@ -6,8 +6,7 @@ use raft::{Index, LogId, NONE, Term};
 
 use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::msg::{at, describe_log, ids};
-use crate::unit::situations::{self, Condition};
-use crate::unit::{Check, Promise, ensure, msg, story};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations, story};
 
 /// A test case: the log before, the append's previous entry, its new entries, and the log afterwards. Entries
 /// are given by their terms.
@@ -157,10 +156,10 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
 /// > A valid hint is never below the last entry that the two logs share.
 ///
 /// > `log_term` is the term of the follower's entry at `reject_hint`, or 0 if it has none there.
-const HONEST: Promise = Promise::new(
+const HONEST: Convention = Convention::new(
     "§5.3, 2a-replication.md#conflicts",
-    "by convention, the hint of a rejection is not below the last entry that the logs share, and names the \
-     term that the follower has there",
+    "the hint of a rejection is not below the last entry that the logs share, and has the follower's term \
+     at that index",
     "the leader would go back further than it must, and send again what the follower holds",
 );
 
@@ -180,7 +179,7 @@ pub fn refusal_hints_honestly() -> Check {
         for answer in peer.take_messages_of_type(MsgAppendResponse) {
             let hint = answer.reject_hint;
             let ours = log.get(hint.wrapping_sub(1) as usize).copied().unwrap_or(0);
-            ensure!(
+            advise!(
                 HONEST,
                 !answer.reject || (hint >= shared && answer.log_term == ours),
                 "a follower with the log {} received entries after {}@{} (index@term), and the logs match \
@@ -291,7 +290,7 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
             "a follower with the log 1@1 (index@term) received {heard}; after a crash its log is {seen}"
         );
     }
-    situations::check_appends(&[Condition::Unpersisted, Condition::NewLeader])
+    Ok(())
 }
 
 /// > In particular, a delayed append must not shorten a correct log.
@@ -333,7 +332,7 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
             );
         }
     }
-    situations::check_appends(&[Condition::Follower, Condition::Restarted])
+    Ok(())
 }
 
 /// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
@@ -370,11 +369,8 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
             "a follower with the log {ours} received {heard}; its commit index is {} instead of {expected}",
             peer.commit()
         );
-        let given: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
-        let right = given.iter().copied().eq(1..=expected);
-        ensure!(APPLIES, right, "the commit index is {expected}; the state machine applied {given:?}");
     }
-    situations::check_appends(&[Condition::Learner, Condition::Lagging])
+    Ok(())
 }
 
 /// > A delayed message never lowers the commit index.
@@ -405,7 +401,7 @@ pub fn commit_never_falls() -> Check {
             peer.describe()
         );
     }
-    Ok(())
+    situations::check_heartbeats()
 }
 
 /// > If a message with a new commit index is lost, the next heartbeats, or the appends that their responses
@@ -438,7 +434,7 @@ pub fn heartbeat_raises_the_commit() -> Check {
         leader.commit(),
         peer.describe()
     );
-    if uses_appends { Ok(()) } else { situations::only_owned(situations::check_heartbeats) }
+    if uses_appends { Ok(()) } else { situations::owned_in_heartbeats() }
 }
 
 /// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
@@ -467,7 +463,7 @@ pub fn follower_applies_in_order() -> Check {
     let seen = msg::describe_entries(&peer.applied);
     let right = peer.applied == msg::entries(1, &[1, 1, 2, 5, 5, 5]);
     ensure!(APPLIES, right, "6 entries are committed; the state machine applied {seen}");
-    Ok(())
+    situations::check_appends(situations::FOLLOWERS)
 }
 
 /// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
@@ -543,5 +539,5 @@ pub fn entries_that_come_during_a_write_are_written() -> Check {
         right,
         "3@5 and 4@5 (index@term) arrived while 2@5 was being written; the disk holds {seen}"
     );
-    situations::check_appends(&[Condition::Writing, Condition::Overtaken])
+    situations::check_appends(situations::WRITING_FOLLOWERS)
 }

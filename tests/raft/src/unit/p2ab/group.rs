@@ -5,7 +5,7 @@ use raft::Role;
 use crate::unit::fixture::{ELECTION, Setup};
 use crate::unit::msg::{describe_log, ids};
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg, story};
+use crate::unit::{Check, Promise, ensure, msg, situations, story};
 
 /// Checks that all peers hold the same log and have committed all of it. A failure is reported as a violation
 /// of the requirement `promise`. `when` describes the test's situation, and begins the failure message.
@@ -119,7 +119,7 @@ pub fn minority_leader_gives_way() -> Check {
         let given = net.applied_data(id);
         ensure!(MAJORITY_SIDE, given == ["a", "b"], "peer {id} applied the commands {given:?}");
     }
-    Ok(())
+    situations::check_leaders()
 }
 
 /// > A candidate without that entry may win a later term and overwrite it. The losing peers follow the winner

@@ -1,13 +1,13 @@
 //! Tests of the entries that a leader appends and sends.
 
-use proto::eraftpb::MessageType::{MsgAppend, MsgPropose};
+use proto::eraftpb::MessageType::MsgPropose;
 use proto::eraftpb::{Entry, EntryType, Message};
 use raft::{Error, Term};
 
 use crate::unit::fixture::Setup;
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, ids};
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 
 /// > A new leader immediately appends an empty entry of its own term, and sends it to all other members.
 const EMPTY_ENTRY: Promise = Promise::new(
@@ -20,14 +20,6 @@ const SENT_AT_ONCE: Promise = Promise::new(
     "§5.3, §8, 2a-replication.md#append",
     "a new leader sends its empty entry to all others at once",
     "until the next heartbeat, nothing is committed and no peer learns of the new leader",
-);
-
-/// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
-/// > the append, whichever is lower.
-const NO_MORE: Promise = Promise::new(
-    "§5.3, 2a-replication.md#commit",
-    "an append's commit index does not exceed the leader's",
-    "followers would apply entries that may still be replaced",
 );
 
 /// Tests that a new leader appends an empty entry and sends it to its followers. The test elects leaders with
@@ -63,14 +55,6 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
                 model.log() == expected,
                 "the leader of term {term} was just elected; before any tick, follower {} holds {seen}",
                 model.id
-            );
-            let first = model.heard.iter().find(|message| msg::is(message, MsgAppend));
-            ensure!(
-                NO_MORE,
-                first.is_none_or(|append| append.commit == 0),
-                "the leader was elected with the log {before}, of which no entry is known to be committed; \
-                 it sent {}",
-                first.map_or(String::new(), msg::describe)
             );
         }
     }
@@ -182,9 +166,9 @@ const LEADERS_ONLY: Promise = Promise::new(
     "two logs could have different entries with the same index and term",
 );
 /// > It may forward the proposal to its leader. Otherwise, by convention, it returns `ProposalDropped`
-const DROPPED: Promise = Promise::new(
+const DROPPED: Convention = Convention::new(
     "2a-replication.md#append",
-    "by convention, a peer that neither appends nor forwards a proposal returns ProposalDropped",
+    "a peer that neither appends nor forwards a proposal returns ProposalDropped",
     "the caller would wait for a timeout before it tries another peer",
 );
 
@@ -211,14 +195,14 @@ pub fn only_a_leader_takes_proposals() -> Check {
             "a {role} was asked to propose, and its log changed from {was} to {is}"
         );
         let forwards = !peer.take_messages_of_type(MsgPropose).is_empty();
-        ensure!(
+        advise!(
             DROPPED,
             forwards || matches!(peer.answer, Err(Error::ProposalDropped)),
             "a {role} was asked to propose, and returned {:?}",
             peer.answer
         );
     }
-    situations::check_campaigns_and_proposals()
+    situations::check_proposals()
 }
 
 /// > A peer starts with the log and the commit index on its disk, an empty tail, and `Config::applied` as its

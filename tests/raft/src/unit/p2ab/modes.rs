@@ -4,9 +4,9 @@
 use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeat, MsgReadIndexResp};
 use raft::Role;
 
-use crate::unit::fixture::{ELECTION, Mode, Setup};
+use crate::unit::fixture::{ELECTION, HEARTBEAT, Mode, Setup};
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 
 /// > Every `election_ticks`, a leader becomes a follower unless a majority of the voters, including itself,
 /// > has responded since the previous check.
@@ -117,6 +117,38 @@ pub fn read_is_confirmed_by_heartbeats() -> Check {
             )
         );
     }
+    no_read_before_the_first_commit()
+}
+
+/// > A peer drops the request if it knows no leader, or is a leader that has not committed an entry of its
+/// > own term.
+const FIRST_COMMIT: Promise = Promise::new(
+    "thesis §6.4, 2a-extensions.md#read-index",
+    "a leader confirms no read at its commit index until it has committed an entry of its own term",
+    "the previous leader may have committed more, so the read could miss an acknowledged write",
+);
+
+/// Requests a read from a new leader whose heartbeats get responses, and whose appends are lost. The leader
+/// may also keep the request, or respond with the index of its own first entry.
+fn no_read_before_the_first_commit() -> Check {
+    let mut peer = Setup::bare(1, 3).log(&[1, 1]).hard(1, 0, 1).leader()?;
+    let mut model = ModelFollower::new(2, &[1, 1]);
+    peer.receive(msg::read_index(2, 1, 2, "a read"))?;
+    peer.tick(HEARTBEAT)?;
+    let mut sent = peer.take_messages();
+    for beat in msg::of_kind(&sent, MsgHeartbeat).into_iter().filter(|beat| beat.to == 2) {
+        model.answer(beat)?.into_iter().try_for_each(|response| peer.receive(response))?;
+    }
+    sent.extend(peer.take_messages());
+    for response in msg::of_kind(&sent, MsgReadIndexResp) {
+        ensure!(
+            FIRST_COMMIT,
+            response.index >= 2,
+            "the leader of term 2 has inherited 2 entries, and has not committed its own entry 3, but \
+             confirmed a read at index {}",
+            response.index
+        );
+    }
     Ok(())
 }
 
@@ -129,9 +161,9 @@ const LAZY: Promise = Promise::new(
 );
 /// > By convention, a leader with the option `lazy_commit` sends no extra message just to announce a commit
 /// > index
-const NO_EXTRA_MESSAGE: Promise = Promise::new(
+const NO_EXTRA_MESSAGE: Convention = Convention::new(
     "2a-replication.md#commit",
-    "by convention, a leader with `lazy_commit` sends no message only to announce a commit index",
+    "a leader with `lazy_commit` sends no message only to announce a commit index",
     "a store could not save these messages, which are up to half of all that it sends",
 );
 
@@ -154,7 +186,7 @@ pub fn lazy_commit_needs_no_messages() -> Check {
     ensure!(LAZY, peer.commit() == 3, "leader 1 and follower 2 have entry 3; state now: {}", peer.describe());
     let sent = peer.take_messages();
     let news = sent.iter().any(|message| msg::is(message, MsgAppend) && message.entries.is_empty());
-    ensure!(
+    advise!(
         NO_EXTRA_MESSAGE,
         !news,
         "entry 3 was committed, and nothing else happened, but the leader sent {}",

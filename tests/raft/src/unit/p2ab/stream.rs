@@ -95,7 +95,7 @@ pub fn empty_appends_take_no_place() -> Check {
 const NO_NEWS: Promise = Promise::new(
     "2a-replication.md#responses",
     "a response that commits nothing triggers no messages to other followers",
-    "every response would trigger a message to every follower, which would trigger more responses",
+    "the number of messages would grow with the square of the group's size",
 );
 
 /// Tests that a response that commits nothing triggers no messages to other followers. The test commits an
@@ -151,8 +151,25 @@ const TOLD: Promise = Promise::new(
     "under load, followers would apply an entry a heartbeat later, or never",
 );
 
+/// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
+/// > the append, whichever is lower.
+const NO_MORE: Promise = Promise::new(
+    "§5.3, 2a-replication.md#commit",
+    "an append's commit index does not exceed the leader's",
+    "followers would apply entries that may still be replaced",
+);
+
 /// Tests that appends carry the leader's commit index. The test commits each proposal before making the next.
 pub fn appends_tell_the_commit() -> Check {
+    let mut peer = Setup::bare(1, 3).log(&[1, 1, 2]).start()?;
+    peer.win_election()?;
+    let sent = peer.take_messages_of_type(MsgAppend);
+    ensure!(
+        NO_MORE,
+        sent.iter().all(|append| append.commit == 0),
+        "none of the new leader's entries is known to be committed, but it sent {}",
+        msg::describe_all(&sent)
+    );
     let (mut peer, mut models) = leader(Setup::bare(1, 3))?;
     for index in 2..=4 {
         let (commit, data) = (peer.commit(), format!("p{index}"));

@@ -57,7 +57,7 @@ pub fn vote_needs_an_up_to_date_log() -> Check {
             );
         }
     }
-    situations::check_votes_and_heartbeats()
+    Ok(())
 }
 
 /// > For this comparison, a vote request names the candidate's last entry, whether or not it is committed.
@@ -86,7 +86,7 @@ pub fn request_names_the_last_entry() -> Check {
             );
         }
     }
-    Ok(())
+    situations::check_campaigns()
 }
 
 /// > A voter that rejects a candidate because of its log still adopts the candidate's higher term and becomes
@@ -129,7 +129,7 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
         "the peer rejected candidate 2 in term 8; then candidate 3, whose log is up to date, requested its \
          vote for term 8; it sent {all}"
     );
-    Ok(())
+    situations::check_votes()
 }
 
 /// > A voter that rejects a candidate because of its log still adopts the candidate's higher term and becomes
@@ -137,7 +137,7 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
 const LEADER_YIELDS: Promise = Promise::new(
     "§5.1, 2a-replication.md#votes",
     "a leader or candidate steps down for a vote request with a higher term, even if it rejects the request",
-    "two leaders would be active at the same time",
+    "a deposed leader would keep accepting proposals that it can never commit",
 );
 
 /// Tests that a leader steps down for a candidate with a higher term, even if it rejects that candidate. The

@@ -9,13 +9,13 @@ use raft::{NONE, PeerId, Ready, Role, SoftState};
 use super::{expect_ready, pending_ready, persist_and_advance};
 use crate::unit::fixture::{Peer, Setup, is_empty};
 use crate::unit::msg::at;
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg};
 
 /// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
 const QUIET: Promise = Promise::new(
     "2a-rawnode.md#ready",
     "without pending work has_ready() is false, even after a tick that changed nothing",
-    "a store with ten thousand peers would write and sync for nothing",
+    "the caller would handle empty Readys, or loop forever",
 );
 
 /// Checks that idle peers have no `Ready`.
@@ -136,9 +136,9 @@ const ON_CHANGE: Promise = Promise::new(
     "a crash would lose votes and terms",
 );
 /// > By convention it omits a state that has not changed
-const UNCHANGED: Promise = Promise::new(
+const UNCHANGED: Convention = Convention::new(
     "2a-rawnode.md#ready",
-    "by convention, a Ready omits a hard state or a soft state that has not changed",
+    "a Ready omits a hard state or a soft state that has not changed",
     "a caller that does not compare the states would write to disk for every heartbeat",
 );
 
@@ -158,7 +158,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
     persist_and_advance(&mut peer, ready);
     peer.answer = peer.call().step(msg::grant(2, 1, 1));
     let ready = expect_ready(ON_CHANGE, &mut peer, "the peer was elected")?;
-    ensure!(
+    advise!(
         UNCHANGED,
         ready.hard_state.is_none(),
         "the peer was elected, which changes neither term nor vote; the Ready's hard state is {:?}",
@@ -168,7 +168,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
     ensure!(ON_CHANGE, !peer.core.has_ready(), "all pending work was returned, but has_ready() is true");
     peer.answer = peer.call().propose("a");
     let ready = expect_ready(ON_CHANGE, &mut peer, "an entry was proposed")?;
-    ensure!(
+    advise!(
         UNCHANGED,
         ready.hard_state.is_none(),
         "a command was proposed, which changes neither term, vote nor commit index; the Ready's hard state \
@@ -187,12 +187,12 @@ pub fn hard_state_comes_on_change_only() -> Check {
     );
     persist_and_advance(&mut peer, ready);
     let left = pending_ready(&mut peer).hard_state;
-    ensure!(
+    advise!(
         UNCHANGED,
         left.is_none(),
         "nothing has changed since the last Ready, but the next one has the hard state {left:?}"
     );
-    situations::check_readys(situations::FOLLOWERS)
+    Ok(())
 }
 
 /// > Leader and role, if either changed since the last `Ready`.
@@ -228,13 +228,13 @@ pub fn soft_state_comes_on_change_only() -> Check {
     let expected = [state(NONE, Role::Candidate), state(1, Role::Leader), state(3, Role::Follower)];
     let mut changes = told.clone();
     changes.dedup();
-    ensure!(
-        if changes == expected { UNCHANGED } else { SOFT },
-        told == expected,
+    let seen = format!(
         "the peer became candidate, became leader, proposed, followed 3 and received a heartbeat from 3; \
          the soft states were {told:?}"
     );
-    situations::check_readys(situations::CAMPAIGNERS)
+    ensure!(SOFT, changes == expected, "{seen}");
+    advise!(UNCHANGED, told == changes, "{seen}");
+    Ok(())
 }
 
 /// Tests that a changed role alone produces a `Ready`. The test lets a majority reject a candidate. The

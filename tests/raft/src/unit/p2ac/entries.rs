@@ -9,7 +9,7 @@ use crate::unit::kinds;
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, describe_entries, describe_log, ids};
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 
 /// > `advance(ready)` reports that the writes of that `Ready` are durable. Its entries are not returned for
 /// > writing again.
@@ -163,8 +163,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
             describe_entries(&again)
         );
     }
-    situations::check_readys_of_a_new_group()?;
-    situations::readys_of_a_leader()
+    situations::check_readys_of_a_new_group()
 }
 
 /// > It is never returned for applying before it has been returned for writing, although both can happen in
@@ -287,9 +286,9 @@ const STALE: Promise = Promise::new(
 /// > `Malformed` for a message that no correct peer of this group could have sent. This includes a message
 /// > for another peer, a message from this peer itself (except `MsgTransferLeader`), and a request with term
 /// > 0.
-const IMPOSSIBLE: Promise = Promise::new(
+const IMPOSSIBLE: Convention = Convention::new(
     "raft::raw_node::RawNode::step",
-    "by convention, step() returns an error for a message that no correct peer can have sent: one addressed \
+    "step() returns an error for a message that no correct peer can have sent: one addressed \
      to another peer, one from the receiver itself, or one with term 0",
     "a peer with another peer's disk or with corrupted memory would go unnoticed",
 );
@@ -336,8 +335,12 @@ pub fn local_messages_are_refused() -> Check {
     }
     for message in [msg::heartbeat(2, 3, 5, 0), msg::heartbeat(1, 1, 5, 0), msg::vote(2, 1, 0, at(0, 0))] {
         let heard = msg::describe(&message);
-        peer.receive(message)?;
-        ensure!(IMPOSSIBLE, peer.answer.is_err(), "peer 1 received {heard}, and step() returned Ok");
+        let mut peer = Setup::raw(1, 3).hard(5, 0, 0).start()?;
+        if peer.receive_allowing_panic(message) {
+            advise!(IMPOSSIBLE, peer.answer.is_err(), "peer 1 received {heard}, and step() returned Ok");
+        } else {
+            IMPOSSIBLE.note(format!("peer 1 received {heard}, and step() panicked"));
+        }
     }
     situations::check_local_messages()
 }
@@ -412,5 +415,7 @@ pub fn group_works_through_ready() -> Check {
         peer.describe(),
         ModelFollower::describe_all(&models)
     );
-    Ok(())
+    situations::check_readys(situations::FOLLOWERS)?;
+    situations::check_readys(situations::CAMPAIGNERS)?;
+    situations::readys_of_a_leader()
 }

@@ -82,9 +82,6 @@ pub fn snapshot_replaces_the_log() -> Check {
     Ok(())
 }
 
-/// > Whether it installs the snapshot or not, the follower sends a `MsgAppendResponse` with the last index
-/// > that is now known to match the leader's log.
-///
 /// > Discard the whole log, adopt the snapshot's membership, commit the snapshot's index, and continue the
 /// > log after it.
 const CONTINUES: Promise = Promise::new(
@@ -316,7 +313,7 @@ pub fn newer_snapshot_is_not_lost() -> Check {
          last entry is {last:?}",
         base.index
     );
-    Ok(())
+    situations::check_snapshots(situations::UNPERSISTED)
 }
 
 /// > Until more entries follow, the snapshot's last entry counts as the last entry of the log, including in
@@ -403,5 +400,7 @@ pub fn snapshot_makes_a_follower() -> Check {
             peer.describe()
         );
     }
-    situations::check_snapshots(situations::CAMPAIGNERS)
+    situations::check_snapshots(situations::FOLLOWERS)?;
+    situations::check_snapshots(situations::CAMPAIGNERS)?;
+    situations::check_snapshot_timers()
 }

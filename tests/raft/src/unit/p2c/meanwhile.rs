@@ -182,8 +182,8 @@ const MEMBERS: Promise = Promise::new(
     "§7, thesis §4.2.1, 2c-snapshots.md#send, 2c-snapshots.md#restore",
     "a snapshot is for the voters and learners that it lists: a learner is sent one and installs it, and a \
      peer that is not listed keeps its state",
-    "learners would never catch up enough to become voters, or a removed peer would revive as a member of \
-     its former group",
+    "learners would never catch up enough to become voters, or a peer would install a membership that \
+     lacks it",
 );
 
 /// Tests that a learner is sent a snapshot and installs it, and that a peer ignores a snapshot whose

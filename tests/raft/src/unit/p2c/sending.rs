@@ -116,7 +116,7 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
 const PREFERS_LOG: Promise = Promise::new(
     "§7, 2c-snapshots.md#send",
     "a follower whose next entry is still in the log gets entries, and no snapshot",
-    "snapshots are a thousand times more expensive than entries",
+    "a snapshot copies the whole state machine, however few entries are missing",
 );
 
 /// Tests that a follower whose missing entries are still in the log is sent entries, not a snapshot. The test

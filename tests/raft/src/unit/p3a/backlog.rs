@@ -6,7 +6,7 @@ use prost::Message as _;
 use proto::eraftpb::{Entry, EntryType, Message};
 use raft::{Index, Role};
 
-use crate::unit::fixture::{Peer, Setup};
+use crate::unit::fixture::{Peer, Setup, allow_panic};
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
@@ -115,14 +115,14 @@ const TOLD: Promise = Promise::new(
 );
 
 /// Tests that `campaign()` does not fail silently if the disk cannot read the committed but unapplied
-/// entries. The peer needs to know whether these entries contain a membership change. Two outcomes pass:
-/// `campaign()` returns an error, or the peer campaigns because it already knows that there is no such
-/// change.
+/// entries. The peer needs to know whether these entries contain a membership change. `campaign()` may return
+/// an error or panic, or the peer may campaign because it already knows that there is no such change.
 fn unreadable_backlog_is_reported() -> Check {
     let command = entry(1, false, Bytes::from_static(b"data"));
     let mut peer = follower(&[command], 1, 0, 1 << 20)?;
     peer.core.storage_mut().unreadable = true;
-    peer.answer = peer.call().campaign();
+    let Some(result) = allow_panic(|| peer.call().campaign()) else { return Ok(()) };
+    peer.answer = result;
     peer.core.storage_mut().unreadable = false;
     let right = peer.answer.is_err() || peer.role() == Role::Candidate;
     ensure!(

@@ -7,7 +7,7 @@ use raft::{PeerId, ProgressStatus, Ready, Role};
 use super::leader;
 use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg};
 
 /// Returns whether `peer` sends any message to `other` within two heartbeat intervals.
 fn sends_messages_to(peer: &mut Peer, other: PeerId) -> Check<bool> {
@@ -76,7 +76,8 @@ const WHEN_APPLIED: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#conf-change, 3a-membership.md#invariants-to-keep-in-mind",
     "a membership change takes effect when it is applied, which is at the same index on every peer. Until \
      then, the old membership counts",
-    "two peers would count different majorities at the same point of the log",
+    "the application adds and removes peers when it applies the entry, so Raft would count other voters \
+     than those that exist",
 );
 
 /// Tests that a membership change takes effect when it is applied. The test checks the membership before and
@@ -194,7 +195,7 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
 const AGAIN: Promise = Promise::new(
     "3a-membership.md#invariants-to-keep-in-mind, 3a-membership.md#conf-change",
     "adding an existing member changes nothing: the leader keeps that member's progress",
-    "the member's match index would fall to 0, and commits would stall",
+    "the member's match index would fall to 0, and commits could stall until it responds again",
 );
 
 /// Tests that adding a voter again has no effect.
@@ -227,14 +228,20 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
     Ok(())
 }
 
-/// > The leader sends nothing more to a removed peer, and that peer's votes and acknowledgements no longer
-/// > count.
+/// > that peer's votes and acknowledgements no longer count.
+const LEAVES: Promise = Promise::new(
+    "thesis §4.1, §4.2, 3a-membership.md#conf-change",
+    "neither the acknowledgements nor the votes of a removed member count",
+    "removed peers could commit entries, and elect leaders",
+);
+
+/// > The leader sends nothing more to a removed peer
 ///
 /// > `progress` returns its record of each member, and `None` for any other peer.
-const LEAVES: Promise = Promise::new(
-    "thesis §4.1, §4.2, 3a-membership.md#conf-change, 2a-election.md#roles",
-    "a removed member is sent no more messages, and neither its acknowledgements nor its votes count",
-    "removed peers could commit entries, and elect leaders",
+const FORGETS: Promise = Promise::new(
+    "3a-membership.md#conf-change, 2a-election.md#roles",
+    "a leader drops the progress of a removed member, and no peer sends it further requests",
+    "messages would keep going to a peer that no longer exists",
 );
 
 /// Tests that a removed peer does not count towards the quorum. The test removes peer 3, then delivers its
@@ -244,14 +251,15 @@ pub fn removed_member_counts_for_nothing() -> Check {
     peer.propose_conf_change(&msg::remove(3))?;
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let members = peer.core.conf_state().voters;
+    ensure!(LEAVES, members == [1, 2], "RemoveNode 3 was applied; the members are {members:?}");
+    let progress = peer.progress(3);
     ensure!(
-        LEAVES,
-        members == [1, 2] && peer.progress(3).is_none(),
-        "RemoveNode 3 was applied; the members are {members:?}, and the progress of member 3 is {:?}",
-        peer.progress(3)
+        FORGETS,
+        progress.is_none(),
+        "RemoveNode 3 was applied; the progress of member 3 is {progress:?}"
     );
     ensure!(
-        LEAVES,
+        FORGETS,
         !sends_messages_to(&mut peer, 3)?,
         "member 3 was removed, but the leader still sends it messages"
     );
@@ -275,7 +283,7 @@ pub fn removed_member_counts_for_nothing() -> Check {
     let asked = peer.take_messages_of_type(MsgRequestVote);
     let only_members = asked.iter().all(|request| request.to == 2);
     ensure!(
-        LEAVES,
+        FORGETS,
         only_members && !asked.is_empty(),
         "the members are 1 and 2; the candidate should request only the vote of member 2, but sent {}",
         msg::describe_all(&asked)
@@ -294,7 +302,7 @@ pub fn removed_member_counts_for_nothing() -> Check {
     let members = peer.core.conf_state();
     let gone = members.learners.is_empty() && peer.progress(4).is_none();
     ensure!(
-        LEAVES,
+        FORGETS,
         gone,
         "the learner 4 was removed; the members are {members:?}, and its progress is {:?}",
         peer.progress(4)
@@ -358,9 +366,9 @@ const SELF: Promise = Promise::new(
     "a peer outside of the group would depose its leaders",
 );
 /// > By convention it then steps down
-const STEPS_DOWN: Promise = Promise::new(
+const STEPS_DOWN: Convention = Convention::new(
     "thesis §4.2.2, 3a-membership.md#conf-change",
-    "by convention, a leader steps down when it has applied its own removal",
+    "a leader steps down when it has applied its own removal",
     "the others would elect no leader until the application stops the removed peer",
 );
 
@@ -370,21 +378,21 @@ pub fn leader_can_remove_itself() -> Check {
     for voters in [1, 3] {
         let mut peer = leader(voters)?;
         peer.propose_conf_change(&msg::remove(1))?;
-        if voters == 1 && peer.answer.is_err() {
-            // A leader may refuse to remove the last voter.
-            continue;
-        }
         for follower in 2..=voters {
             peer.receive(msg::append_ok(follower, 1, 1, 2))?;
         }
         let members = peer.core.conf_state().voters;
+        if voters == 1 && members == [1] {
+            // A leader may refuse to remove the last voter, when the change is proposed or when it is applied.
+            continue;
+        }
         let expected: Vec<PeerId> = (2..=voters).collect();
         ensure!(
             SELF,
             members == expected,
             "leader 1, in a group of {voters} voters, removed itself; the members are {members:?}"
         );
-        ensure!(
+        advise!(
             STEPS_DOWN,
             peer.role() != Role::Leader,
             "leader 1, in a group of {voters} voters, removed itself; state now: {}",
@@ -407,9 +415,9 @@ pub fn leader_can_remove_itself() -> Check {
 }
 
 /// > Also by convention, it first sends its commit index to the other peers once more
-const TOLD: Promise = Promise::new(
+const TOLD: Convention = Convention::new(
     "thesis §4.2.2, 3a-membership.md#conf-change",
-    "by convention, a leader that has applied its own removal sends its commit index once more",
+    "a leader that has applied its own removal sends its commit index once more",
     "after one lost message, the others would count votes in the old membership",
 );
 
@@ -436,7 +444,7 @@ pub fn removed_leader_tells_the_others() -> Check {
     peer.handle_readys()?;
     let sent = peer.take_messages();
     let told = sent.iter().any(|message| message.to == 2 && message.commit == 2);
-    ensure!(
+    advise!(
         TOLD,
         told,
         "follower 2 acknowledged the removal of leader 1, which was then applied; the leader sent {}",

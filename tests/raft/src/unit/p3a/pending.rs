@@ -6,7 +6,7 @@ use proto::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message};
 use raft::{Error, Index, Role};
 
 use super::{leader, peer_with_unapplied_change};
-use crate::unit::fixture::{ELECTION, Peer, Setup};
+use crate::unit::fixture::{ELECTION, Peer, Setup, allow_panic};
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
@@ -14,7 +14,8 @@ use crate::unit::{Check, Promise, ensure, msg};
 const ONE_AT_A_TIME: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#conf-change",
     "a membership change is accepted only when all membership changes before it in the log are applied",
-    "two concurrent changes can create two disjoint majorities, and therefore two leaders",
+    "two concurrent changes can create two disjoint majorities, and therefore two leaders; a leader that \
+     rejects every change cannot replace a failed peer",
 );
 
 /// Returns the indexes of the membership changes in the log after `applied`.
@@ -51,7 +52,7 @@ const NAMED: Promise = Promise::new(
     "3a-membership.md#conf-change",
     "if a membership change is rejected because another is pending, the error contains the pending change's \
      log index",
-    "an application that waits for that index would wait for the wrong entry, or forever",
+    "the error message would name the wrong entry",
 );
 
 /// Checks that if the peer's last proposal failed with `ConfChangePending`, the error names the membership
@@ -115,7 +116,8 @@ pub fn one_change_at_a_time() -> Check {
 const INHERITED: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#conf-change",
     "a new leader accepts no membership change until it has applied those that it inherited in its log",
-    "two concurrent changes can create two disjoint majorities, and therefore two leaders",
+    "two concurrent changes can create two disjoint majorities, and therefore two leaders; a leader that \
+     rejects every change cannot replace a failed peer",
 );
 
 /// Builds an append from leader 2 of term 1, with the commit index `commit`. Its only entry, at index 1, is a
@@ -162,7 +164,8 @@ const AMONG_OTHERS: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#invariants-to-keep-in-mind, 3a-membership.md#conf-change",
     "a membership change is pending until it is applied, even if it was proposed after other entries in one \
      message. Of two changes that are proposed together, at most one takes effect",
-    "two concurrent changes can create two disjoint majorities, and therefore two leaders",
+    "two concurrent changes can create two disjoint majorities, and therefore two leaders; a leader that \
+     rejects every change cannot replace a failed peer",
 );
 
 /// Tests that a membership change that is proposed in a batch with other entries counts as pending. The test
@@ -253,7 +256,7 @@ const KNOWS_ITS_GROUP: Promise = Promise::new(
 /// Tests that a peer does not campaign until it has applied a committed membership change. The test triggers
 /// a campaign in three ways: by calling `campaign()`, by sending `MsgTimeoutNow`, and by letting the election
 /// timer expire. It tries each before and after the change is applied. It also covers a peer that cannot read
-/// its log.
+/// its log, which may stop with a panic.
 pub fn no_campaign_before_a_change_is_applied() -> Check {
     type Act = fn(&mut Peer);
     let acts: [(&str, Act); 3] = [
@@ -279,7 +282,11 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
             "AddNode 4 at index 1 is committed; the Ready returned the indexes {given:?} for applying"
         );
         peer.core.storage_mut().unreadable = unreadable;
-        act(&mut peer);
+        if !unreadable {
+            act(&mut peer);
+        } else if allow_panic(|| act(&mut peer)).is_none() {
+            continue;
+        }
         peer.core.storage_mut().unreadable = false;
         let quiet = peer.role() == Role::Follower && peer.term() == 1;
         ensure!(

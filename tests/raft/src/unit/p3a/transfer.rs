@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use proto::eraftpb::Message;
 use proto::eraftpb::MessageType::{MsgRequestVote, MsgTimeoutNow, MsgTransferLeader};
 use raft::{NONE, PeerId, Role};
 
 use super::leader;
 use crate::unit::fixture::{ELECTION, Peer, Setup};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg};
 
 /// Asks `peer` to transfer leadership to `target`, as the application would.
 fn request_transfer(peer: &mut Peer, target: PeerId) -> Check {
@@ -101,9 +100,9 @@ const NO_PROPOSALS: Promise = Promise::new(
     "new entries would make the target's log stale again: under load the transfer never ends",
 );
 /// > After sending `MsgTimeoutNow`, the leader stays the leader and still rejects proposals
-const WAITS: Promise = Promise::new(
+const WAITS: Convention = Convention::new(
     "3a-membership.md#transfer",
-    "by convention, a leader that has sent MsgTimeoutNow keeps leading and rejecting proposals until the \
+    "a leader that has sent MsgTimeoutNow keeps leading and rejecting proposals until the \
      transfer ends",
     "a lost MsgTimeoutNow would cost an election, or a new entry would make the target lose its own",
 );
@@ -115,46 +114,50 @@ pub fn no_proposals_during_a_transfer() -> Check {
     peer.propose("a")?;
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     request_transfer(&mut peer, 3)?;
-    for (caught_up, promise) in [(false, NO_PROPOSALS), (true, WAITS)] {
-        if caught_up {
-            peer.receive(msg::append_ok(3, 1, 1, 2))?;
-            ensure!(
-                WAITS,
-                peer.role() == Role::Leader,
-                "the target 3 has not campaigned yet, but {}",
-                peer.describe()
-            );
-        }
-        peer.propose("b")?;
-        let (refused, last) = (peer.answer.is_err(), peer.status().last.index);
-        let name = if caught_up {
-            "the transfer target 3 was sent MsgTimeoutNow"
-        } else {
-            "the transfer target 3 is catching up"
-        };
-        ensure!(
-            promise,
-            refused && last == 2,
-            "{name}; a proposal returned {:?}, and the last index is {last}",
-            peer.answer
-        );
-        peer.propose_conf_change(&msg::add(4))?;
-        let (refused, last) = (peer.answer.is_err(), peer.status().last.index);
-        ensure!(
-            promise,
-            refused && last == 2,
-            "{name}; proposing a membership change returned {:?}, and the last index is {last}",
-            peer.answer
-        );
+    let accepted = accepted_proposal(&mut peer)?;
+    ensure!(
+        NO_PROPOSALS,
+        accepted.is_none(),
+        "the transfer target 3 is catching up; {}",
+        accepted.unwrap_or_default()
+    );
+    peer.receive(msg::append_ok(3, 1, 1, 2))?;
+    if peer.role() != Role::Leader {
+        WAITS.note(format!("the target 3 has not campaigned yet, but {}", peer.describe()));
+    } else if let Some(accepted) = accepted_proposal(&mut peer)? {
+        WAITS.note(format!("the transfer target 3 was sent MsgTimeoutNow; {accepted}"));
     }
     Ok(())
 }
 
+/// Proposes a command and then a membership change, and describes the first that `peer` does not reject.
+fn accepted_proposal(peer: &mut Peer) -> Check<Option<String>> {
+    let before = peer.status().last.index;
+    let describe = |peer: &Peer, what: &str| {
+        let last = peer.status().last.index;
+        (peer.answer.is_ok() || last != before)
+            .then(|| format!("proposing {what} returned {:?}, and the last index is {last}", peer.answer))
+    };
+    peer.propose("b")?;
+    if let Some(accepted) = describe(peer, "a command") {
+        return Ok(Some(accepted));
+    }
+    peer.propose_conf_change(&msg::add(4))?;
+    Ok(describe(peer, "a membership change"))
+}
+
 /// > A request for another voter replaces the transfer
-const REPLACED: Promise = Promise::new(
+const REPLACED: Convention = Convention::new(
     "3a-membership.md#transfer",
-    "by convention, a second transfer request with another target replaces the first",
+    "a second transfer request with another target replaces the first",
     "the scheduler would have to wait for an election timeout before it can correct its choice",
+);
+
+/// > As soon as the transferee is up to date, the leader sends it `MsgTimeoutNow`.
+const ONE_TARGET: Promise = Promise::new(
+    "3a-membership.md#transfer",
+    "only the current transfer target is sent MsgTimeoutNow",
+    "two targets would campaign against each other",
 );
 
 /// Tests that a transfer request with another target replaces the transfer in progress. The test requests a
@@ -168,7 +171,7 @@ pub fn second_target_replaces_the_first() -> Check {
     request_transfer(&mut peer, 2)?;
     let told = peer.take_messages_of_type(MsgTimeoutNow);
     let right = !told.is_empty() && told.iter().all(|order| order.to == 2);
-    ensure!(
+    let is_replaced = advise!(
         REPLACED,
         right,
         "a transfer to the lagging follower 3 was requested, and then one to the up-to-date follower 2; the \
@@ -179,8 +182,8 @@ pub fn second_target_replaces_the_first() -> Check {
     let told = peer.take_messages_of_type(MsgTimeoutNow);
     let first = told.iter().any(|message| message.to == 3);
     ensure!(
-        REPLACED,
-        !first,
+        ONE_TARGET,
+        !(is_replaced && first),
         "follower 2 replaced follower 3 as the transfer target, and then follower 3 caught up; the leader \
          sent {}",
         msg::describe_all(&told)
@@ -191,14 +194,18 @@ pub fn second_target_replaces_the_first() -> Check {
 /// > A request that names a learner, a non-member or the leader itself starts no transfer.
 const NOTHING_TO_DO: Promise = Promise::new(
     "3a-membership.md#transfer",
-    "a transfer to the leader itself, or to a peer that is not a member, does nothing: the leader goes on taking proposals",
-    "the group would reject writes, waiting for a peer that never responds",
+    "a transfer to the leader itself, or to a peer that is not a voter, does nothing: the leader goes on \
+     taking proposals",
+    "the group would reject writes, waiting for a transfer that cannot succeed",
 );
 
-/// Tests that a request to transfer to the leader itself or to a non-member starts no transfer.
+/// Tests that a request to transfer to the leader itself, a learner or a non-member starts no transfer.
 pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
-    for target in [1, 9, NONE] {
-        let mut peer = leader(3)?;
+    for target in [1, 4, 9, NONE] {
+        let mut peer = Setup::raw(1, 3).learners(&[4]).leader()?;
+        for member in 2..=4 {
+            peer.receive(msg::append_ok(member, 1, 1, 1))?;
+        }
         request_transfer(&mut peer, target)?;
         let told = peer.take_messages_of_type(MsgTimeoutNow);
         ensure!(
@@ -224,15 +231,18 @@ pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
     Ok(())
 }
 
-/// > A follower forwards the request to its leader, without changing `from`
-///
-/// > Every message from a peer carries the sender's term, and comparing it with the receiver's term shows
-/// > which of the two is out of date.
-const FORWARDED: Promise = Promise::new(
-    "3a-membership.md#transfer, 2a-election.md#terms",
-    "by convention, a follower forwards a transfer request to its leader, with the target's id in the \
-     message's `from` field",
+/// > A follower forwards the request to its leader, so that the application can ask any peer.
+const FORWARDED: Convention = Convention::new(
+    "3a-membership.md#transfer",
+    "a follower forwards a transfer request to its leader, with its own term",
     "the application would have to find the leader before it can request a transfer",
+);
+
+/// > A peer that forwards the request must not change `from`
+const SAME_TARGET: Promise = Promise::new(
+    "3a-membership.md#transfer",
+    "a forwarded transfer request has the target's id in its `from` field",
+    "the leadership would move to the wrong peer",
 );
 
 /// > Only `MsgTimeoutNow` makes the transferee campaign, never the request itself.
@@ -242,7 +252,7 @@ const NO_CAMPAIGN: Promise = Promise::new(
     "a follower that lacks entries would depose the leader, and then lose its election",
 );
 
-/// > It drops the request if it knows no leader.
+/// > and drops the request if it knows no leader.
 const NO_LEADER: Promise = Promise::new(
     "3a-membership.md#transfer",
     "a follower that knows no leader drops a transfer request",
@@ -256,36 +266,21 @@ const NO_RESET: Promise = Promise::new(
     "a caller that keeps retrying would stop the group from replacing a failed leader",
 );
 
-/// Tests that a follower forwards a leader transfer request to its leader. The target is either the follower
-/// itself or a third peer. The request arrives either as a call to `transfer_leader` or as a
-/// `MsgTransferLeader`.
+/// Tests what a follower does when its application requests a leader transfer. The target is either the follower
+/// itself or a third peer.
 pub fn follower_passes_the_request_on() -> Check {
     for target in [1, 3] {
-        for by_message in [false, true] {
-            let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
-            peer.receive(msg::heartbeat(2, 1, 4, 0))?;
-            peer.take_messages();
-            if by_message {
-                peer.receive(msg::transfer(target, 1, 4))?;
-            } else {
-                request_transfer(&mut peer, target)?;
-            }
-            ensure!(
-                NO_CAMPAIGN,
-                (peer.role(), peer.term()) == (Role::Follower, 4),
-                "a follower in term 4 was asked for a transfer to {target}; now {}",
-                peer.describe()
-            );
-            let passed = peer.take_messages_of_type(MsgTransferLeader);
-            let whose = |message: &Message| (message.to, message.from, message.term);
-            let right = passed.len() == 1 && whose(&passed[0]) == (2, target, 4);
-            ensure!(
-                FORWARDED,
-                right,
-                "a follower of leader 2 in term 4 was asked for a transfer to {target}; it sent {}",
-                msg::describe_all(&passed)
-            );
-        }
+        let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
+        peer.receive(msg::heartbeat(2, 1, 4, 0))?;
+        peer.take_messages();
+        request_transfer(&mut peer, target)?;
+        let asked = format!("a follower of leader 2 in term 4 was asked for a transfer to {target}");
+        let follows = (peer.role(), peer.term()) == (Role::Follower, 4);
+        ensure!(NO_CAMPAIGN, follows, "{asked}; now {}", peer.describe());
+        let sent = peer.take_messages_of_type(MsgTransferLeader);
+        let seen = format!("{asked}; it sent {}", msg::describe_all(&sent));
+        ensure!(SAME_TARGET, sent.iter().all(|request| request.from == target), "{seen}");
+        advise!(FORWARDED, sent.iter().any(|request| (request.to, request.term) == (2, 4)), "{seen}");
     }
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 4, 0))?;

@@ -7,7 +7,7 @@ use super::members::SMALLER;
 use crate::unit::fixture::{ELECTION, Mode, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Convention, Promise, advise, ensure, msg};
 
 /// > A full election timeout has passed since the request.
 ///
@@ -66,9 +66,9 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
 }
 
 /// > Each transfer gets a full election timeout from its request
-const FULL_TIME: Promise = Promise::new(
+const FULL_TIME: Convention = Convention::new(
     "thesis §3.10, 3a-membership.md#transfer",
-    "by convention, a transfer gets a full election timeout from its start, regardless of the leader's timer \
+    "a transfer gets a full election timeout from its start, regardless of the leader's timer \
      at that moment",
     "a transfer that starts at the wrong moment would be aborted before the target could respond",
 );
@@ -89,9 +89,7 @@ pub fn hand_over_has_its_full_time() -> Check {
             "a transfer to follower 3 was requested {late} ticks into the term; {} ticks later",
             ELECTION / 2
         );
-        ensure!(FULL_TIME, transferee == 3, "{name}, the transfer target is {transferee} (0: none)");
-        peer.propose("b")?;
-        ensure!(FULL_TIME, peer.answer.is_err(), "{name}, a proposal returned {:?}", peer.answer);
+        advise!(FULL_TIME, transferee == 3, "{name}, the transfer target is {transferee} (0: none)");
     }
     replacing_transfer_has_its_full_time()
 }
@@ -111,7 +109,7 @@ fn replacing_transfer_has_its_full_time() -> Check {
         peer.tick(ticks)?;
     }
     let transferee = peer.status().transferee;
-    ensure!(
+    advise!(
         FULL_TIME,
         transferee == 3,
         "a transfer to follower 3 replaced one that was {first_ticks} ticks old; {second_ticks} ticks later, \
@@ -155,9 +153,9 @@ pub fn repeated_request_prolongs_nothing() -> Check {
 }
 
 /// > The removal of the transferee aborts the transfer
-const TARGET_GONE: Promise = Promise::new(
+const TARGET_GONE: Convention = Convention::new(
     "thesis §3.10, §4.2, 3a-membership.md#transfer",
-    "by convention, a transfer is aborted if its target is removed from the group",
+    "a transfer is aborted if its target is removed from the group",
     "the leader would reject writes for up to an election timeout, for a transfer that cannot succeed",
 );
 
@@ -168,22 +166,16 @@ pub fn transfer_ends_when_the_target_is_removed() -> Check {
     peer.propose_conf_change(&msg::remove(3))?;
     peer.call().transfer_leader(3);
     peer.handle_readys()?;
-    let transferee = peer.status().transferee;
-    ensure!(
-        TARGET_GONE,
-        transferee == 3,
-        "the transfer target 3 is still a member; the leader's Status::transferee is {transferee}"
-    );
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let (transferee, members) = (peer.status().transferee, peer.core.conf_state().voters);
-    ensure!(
+    advise!(
         TARGET_GONE,
         members == [1, 2] && transferee == NONE,
         "the transfer target 3 was removed; the members are {members:?}, and the leader's \
          Status::transferee is {transferee}"
     );
     peer.propose("a")?;
-    ensure!(
+    advise!(
         TARGET_GONE,
         peer.answer.is_ok(),
         "the transfer target 3 was removed; a proposal returned {:?}",

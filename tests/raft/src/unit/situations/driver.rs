@@ -47,7 +47,7 @@ const WRITES_ONCE: Scoped = Promise::new(
 const APPLIED: Scoped = Promise::new(
     "2a-rawnode.md#advance",
     "advance does not change the applied index",
-    "entries that the state machine has not applied could be compacted",
+    "the peer would count a membership change as applied too early",
 )
 .needed();
 /// > It is never returned for applying before it has been returned for writing, although both can happen in

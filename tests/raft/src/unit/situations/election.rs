@@ -13,7 +13,7 @@ use crate::disk::Disk;
 use crate::unit::fixture::Setup;
 use crate::unit::kinds::is_from_leader;
 use crate::unit::msg::{self, at};
-use crate::unit::{Check, Promise, Scoped, ensure};
+use crate::unit::{Check, Convention, Promise, Scoped, advise, ensure};
 
 /// > Adopt that term, become a follower, and then handle the message. If the message is an append, a
 /// > heartbeat or a snapshot, its sender is the new leader. Otherwise the leader is not known yet.
@@ -79,9 +79,9 @@ const RESTARTS: Scoped = Promise::new(
 .needed();
 /// > By convention the timer also restarts when the peer grants a vote, which gives that candidate time to
 /// > win.
-const VOTED: Scoped = Promise::new(
+const VOTED: Convention = Convention::new(
     "2a-election.md#timers",
-    "by convention, the election timer restarts on each new vote",
+    "a peer that grants a vote restarts its election timer",
     "the voter could campaign before the winner has sent its first heartbeat",
 )
 .owned_by("2aa::given_vote_restarts_the_wait");
@@ -146,7 +146,7 @@ const BEATS: Scoped = Promise::new(
 const LEADS_ON: Scoped = Promise::new(
     "2a-election.md#roles",
     "without check-quorum, ticks never end a leadership",
-    "the group would be unavailable during needless elections",
+    "a short outage of the network would cost an election, although check-quorum is off",
 )
 .owned_by("2aa::leader_stays_leader");
 
@@ -229,10 +229,14 @@ pub fn check_timer_resets(state: &Driver, messages: &[Message]) -> Check {
             let is_deposed = before.role == Role::Leader && after.role != Role::Leader;
             let is_new_vote = grants && (after.term, after.vote) != (before.term, before.vote);
             let hears_leader = is_from_leader(message.msg_type()) && message.term >= before.term;
-            let resets = [(hears_leader, RESTARTS), (is_deposed, DEPOSED), (is_new_vote, VOTED)];
-            if let Some((_, promise)) = resets.iter().find(|(applies, _)| *applies) {
+            if hears_leader || is_deposed || is_new_vote {
                 let ticks = ticks_until_campaign(peer, timeout - 1);
-                ensure!(promise, ticks.is_none(), "peer {ID} campaigns {} ticks later", ticks.unwrap_or(0));
+                let seen = format!("peer {ID} campaigns {} ticks later", ticks.unwrap_or(0));
+                if hears_leader || is_deposed {
+                    ensure!(if hears_leader { RESTARTS } else { DEPOSED }, ticks.is_none(), "{seen}");
+                } else {
+                    advise!(VOTED, ticks.is_none(), "after {}, {seen}", msg::describe(message));
+                }
             } else if !grants && after == before && after.role != Role::Leader {
                 let undisturbed = ticks_until_campaign(&state, timeout_ticks_max(timeout));
                 // A peer may draw its timeout again without restarting the timer.

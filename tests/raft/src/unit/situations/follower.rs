@@ -8,7 +8,7 @@ use raft::{Index, NONE, Status};
 
 use super::driver::{Driver, ID};
 use super::{election, history};
-use crate::unit::{Check, Promise, Scoped, ensure, msg};
+use crate::unit::{Check, Convention, Promise, Scoped, advise, ensure, msg};
 
 /// > A follower that has this preceding entry accepts the append. It responds with the last index that this
 /// > message proves to match, which is `index + entries.len()`.
@@ -33,10 +33,10 @@ const REJECTS: Scoped = Promise::new(
 /// > `log_term` is the term of the follower's entry at `reject_hint`
 ///
 /// > A valid hint is never below the last entry that the two logs share.
-const HINTS: Scoped = Promise::new(
+const HINTS: Convention = Convention::new(
     "2a-replication.md#conflicts",
-    "by convention, the hint of a rejection is not below the last shared entry, and has the term of the \
-     follower's entry",
+    "the hint of a rejection is not below the last entry that the logs share, and has the follower's term \
+     at that index",
     "the leader would send entries again that the follower already has",
 )
 .owned_by("2ab::refusal_hints_honestly");
@@ -94,9 +94,9 @@ const RESTORES: Scoped = Promise::new(
 .needed();
 /// > Whether it installs the snapshot or not, the follower sends a `MsgAppendResponse` with the last index
 /// > that is now known to match the leader's log.
-const ACKNOWLEDGES: Scoped = Promise::new(
+const ACKNOWLEDGES: Convention = Convention::new(
     "2c-snapshots.md#restore",
-    "by convention, a follower responds to every snapshot with the last index that is known to match",
+    "a follower responds to every snapshot with the last index that is known to match",
     "the leader would send no entries until its caller reports the snapshot's outcome",
 )
 .owned_by("2c-raft::snapshot_is_answered");
@@ -177,7 +177,7 @@ fn check_append(peer: &Driver, before: &StateBefore, append: &Message, responses
             .take_while(|&index| term_at(index) == term_at(append.index.min(after.last.index)));
         let is_valid = hint + skipped.count() as Index >= shared
             && term_at(hint).is_none_or(|term| term == rejection.log_term);
-        ensure!(HINTS, is_valid, "the logs match up to index {shared}; {}", seen());
+        advise!(HINTS, is_valid, "the logs match up to index {shared}; {}", seen());
     }
     Ok(())
 }
@@ -212,7 +212,7 @@ fn check_snapshot(peer: &Driver, before: &StateBefore, message: &Message, respon
             after.first_index
         );
     }
-    ensure!(ACKNOWLEDGES, acknowledges(responses, after.commit), "{}", seen());
+    advise!(ACKNOWLEDGES, acknowledges(responses, after.commit), "{}", seen());
     Ok(())
 }
 

@@ -141,8 +141,8 @@ pub fn snapshots(peer: &Driver) -> Vec<Message> {
 }
 
 /// Returns vote requests for this term and the next, from candidates whose logs end near the log of `peer` or
-/// near its disk. Also returns the [`heartbeats`].
-pub fn votes_and_heartbeats(peer: &Driver) -> Vec<Message> {
+/// near its disk.
+pub fn votes(peer: &Driver) -> Vec<Message> {
     let status = peer.status();
     let ends =
         [status.last.index.saturating_sub(1), status.last.index, peer.core().storage().view().last_index()];
@@ -154,7 +154,12 @@ pub fn votes_and_heartbeats(peer: &Driver) -> Vec<Message> {
     let next = lasts.iter().map(|&last| msg::vote(5, ID, status.term.max(last.term) + 1, last));
     let current =
         lasts.iter().filter(|last| last.term < status.term).map(|&last| msg::vote(6, ID, status.term, last));
-    next.chain(current).chain(heartbeats(peer)).collect()
+    next.chain(current).collect()
+}
+
+/// Returns the [`votes`] and the [`heartbeats`].
+pub fn votes_and_heartbeats(peer: &Driver) -> Vec<Message> {
+    [votes(peer), heartbeats(peer)].concat()
 }
 
 /// Returns an early and a late heartbeat of each leader.

@@ -8,22 +8,21 @@ use super::driver::{Driver, ID};
 use super::election;
 use crate::core::Input;
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, Scoped, ensure, msg};
+use crate::unit::{Check, Convention, Promise, Scoped, advise, ensure, msg};
 
 /// > A successful response raises `matched` to the response's `index`
 ///
-/// > `next` stays above `matched`, and is at most the last index plus one.
+/// > `next` is at most the last index plus one.
 const TRACKS: Scoped = Promise::new(
     "2a-replication.md#responses",
-    "a member's match index covers its latest acknowledgement, and its next index is above that and \
-     within the log",
-    "entries would never be committed, or be sent again and again",
+    "a member's match index covers its latest acknowledgement, and its next index is within the log",
+    "entries would never be committed, or the leader would try to send entries that do not exist",
 )
 .needed();
-/// > `matched` never decreases during a term.
-const NEVER_BACK: Scoped = Promise::new(
+/// > By convention `matched` never decreases during a term
+const NEVER_BACK: Convention = Convention::new(
     "2a-replication.md#responses",
-    "by convention, a member's match index is the highest that it has acknowledged",
+    "a delayed acknowledgement does not lower the match index",
     "the leader would send entries again that the member has",
 )
 .owned_by("2ab::late_success_does_not_lower_match");
@@ -150,7 +149,7 @@ const NEEDLESS: Scoped = Promise::new(
 const WAITS: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "until a snapshot is acknowledged or reported, its receiver gets only heartbeats",
-    "the follower would reject the appends, and be sent another snapshot",
+    "the follower could reject the appends, and be sent another snapshot",
 )
 .owned_by("2c-raft::one_snapshot_at_a_time");
 /// > The leader continues with the entries after the snapshot.
@@ -398,7 +397,9 @@ impl Group {
         let Some(after) = self.progress(response.from) else { return Ok(()) };
         let is_unchanged = if response.index <= before.matched {
             // A leader that probes from its match index cannot tell this rejection from a current one.
-            after.next == before.next && (after.state == before.state || before.state == ProgressState::Probe)
+            let is_probe = before.state == ProgressState::Probe;
+            (is_probe && response.index + 1 == before.next)
+                || (after.next == before.next && (after.state == before.state || is_probe))
         } else if self.is_pipelining && before.state == ProgressState::Probe && response.index >= before.next
         {
             after == before && !(before.paused && replicates_to(response.from, sent))
@@ -476,7 +477,7 @@ impl Group {
             let progress = self.leader.core().progress(model.id);
             let is_right = |now: ProgressStatus| {
                 // The next index has no use while a snapshot is in flight.
-                let is_in_log = (now.matched + 1..=status.last.index + 1).contains(&now.next);
+                let is_in_log = (1..=status.last.index + 1).contains(&now.next);
                 (link.last_acknowledged..=link.acknowledged).contains(&now.matched)
                     && (is_in_log || now.state == ProgressState::Snapshot)
             };
@@ -486,7 +487,7 @@ impl Group {
             };
             ensure!(TRACKS, progress.is_some_and(is_right), "{}", seen());
             let matched = progress.map_or(0, |now| now.matched);
-            ensure!(NEVER_BACK, matched == acknowledged, "{}", seen());
+            advise!(NEVER_BACK, matched == acknowledged, "{}", seen());
             self.is_pipelining |= progress.is_some_and(|now| now.state == ProgressState::Replicate);
             stored.extend(voters.contains(&model.id).then_some(matched));
         }

@@ -5,6 +5,9 @@
 //! simulations ([`crate::check`]) finds what a peer must not do, and the promises here find what it must do.
 //! Many tests share these checks, so each promise has a [scope](harness::scope).
 //!
+//! A check can fail for many reasons. The test that runs it in full says so in its description, and is listed
+//! after the tests that try those requirements one by one. Any other test runs it with `only_owned`.
+//!
 //! | module | contents |
 //! |---|---|
 //! | `driver` | the peer under test, whose `Ready`s can be left pending; the promises about `Ready` |
@@ -33,17 +36,18 @@ use driver::{Driver, ID};
 use states::{Conditions, Logs};
 
 pub(super) use election::{check_timeout_varies, votes_are_counted};
-pub(super) use harness::scope::only_owned;
 pub(super) use scripts::{
-    Responses, commits_in_other_groups, owned_in_elections, owned_in_replication, owned_in_snapshots,
-    readys_of_a_leader, responses_keep_a_leader, responses_of_a_learner, responses_of_a_voter,
-    snapshots_for_a_learner, snapshots_for_a_voter,
+    Responses, catch_up_in_other_groups, only_owned, owned_in_elections, owned_in_replication,
+    owned_in_snapshots, readys_of_a_leader, responses_keep_a_leader, responses_of_a_learner,
+    responses_of_a_voter, snapshots_for_a_learner, snapshots_for_a_voter,
 };
-pub(super) use states::{CAMPAIGNERS, Condition, FOLLOWERS, UNPERSISTED};
+pub(super) use states::{CAMPAIGNERS, Condition, FOLLOWERS, UNPERSISTED, WRITING_FOLLOWERS};
 
 /// The conditions without pending work.
 const SETTLED: [Conditions; 2] = [FOLLOWERS, CAMPAIGNERS];
 const ALL: [Conditions; 3] = [FOLLOWERS, CAMPAIGNERS, UNPERSISTED];
+/// The conditions of a peer with entries that has never led. They need only the follower's half of part 2ab.
+const NEVER_LED: [Conditions; 3] = [FOLLOWERS, &[Condition::Candidate], WRITING_FOLLOWERS];
 
 /// Returns the messages that a peer can receive in its state.
 type Messages = fn(&Driver) -> Vec<Message>;
@@ -100,17 +104,40 @@ pub(super) fn check_appends(conditions: Conditions) -> Check {
 
 /// Part 2ab: the election timer after appends.
 pub(super) fn check_append_timers() -> Check {
-    check_timers_in_all_states(Bare, Logs::Entries, &SETTLED, history::some_appends)
+    check_timers_in_all_states(
+        Bare,
+        Logs::Entries,
+        &[FOLLOWERS, &[Condition::Candidate]],
+        history::some_appends,
+    )
 }
 
-/// Part 2ab: vote requests and heartbeats for a peer that has entries.
-pub(super) fn check_votes_and_heartbeats() -> Check {
-    check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::votes_and_heartbeats)
+/// Part 2ab: vote requests for a peer that has entries.
+pub(super) fn check_votes() -> Check {
+    check_messages_in_all_states(Bare, Logs::Entries, &NEVER_LED, history::votes)
 }
 
 /// Part 2ab: heartbeats for a peer that has entries.
 pub(super) fn check_heartbeats() -> Check {
-    check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::heartbeats)
+    check_messages_in_all_states(Bare, Logs::Entries, &NEVER_LED, history::heartbeats)
+}
+
+/// Part 2ab: the running test's own promises about heartbeats, also for a peer that has led.
+pub(super) fn owned_in_heartbeats() -> Check {
+    only_owned(|| check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::heartbeats))
+}
+
+/// Part 2ab: every input for a current or former leader that has entries.
+pub(super) fn check_leaders() -> Check {
+    use Condition::{FormerLeader, Leader, NewLeader};
+    let leaders: Conditions = &[Leader, FormerLeader, NewLeader];
+    check_appends(leaders)?;
+    check_messages_in_all_states(Bare, Logs::Entries, &[leaders], history::votes_and_heartbeats)?;
+    check_timers_in_all_states(Bare, Logs::Entries, &[&[Leader, FormerLeader]], history::some_appends)?;
+    states::for_each_state(Bare, Logs::Entries, &[leaders], |state| {
+        state.check_on_copy(follower::appends_no_proposal)?;
+        election::check_ticks_and_local_messages(state)
+    })
 }
 
 /// Part 2ab: a sample of the appends, while no write is in progress.
@@ -130,11 +157,15 @@ pub(super) fn check_some_snapshots() -> Check {
     )
 }
 
-/// Part 2ab: ticks, local messages and proposals for a peer that has entries.
-pub(super) fn check_campaigns_and_proposals() -> Check {
-    states::for_each_state(Bare, Logs::Entries, &ALL, |state| {
-        state.check_on_copy(follower::appends_no_proposal)?;
-        election::check_ticks_and_local_messages(state)
+/// Part 2ab: ticks and local messages for a peer that has entries.
+pub(super) fn check_campaigns() -> Check {
+    states::for_each_state(Bare, Logs::Entries, &NEVER_LED, election::check_ticks_and_local_messages)
+}
+
+/// Part 2ab: proposals for a peer that has entries.
+pub(super) fn check_proposals() -> Check {
+    states::for_each_state(Bare, Logs::Entries, &NEVER_LED, |state| {
+        state.check_on_copy(follower::appends_no_proposal)
     })
 }
 

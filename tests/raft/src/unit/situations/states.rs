@@ -63,6 +63,8 @@ pub const CAMPAIGNERS: Conditions =
     &[Candidate, CandidateAgain, Defeated, Leader, LeaderAgain, FormerLeader, Resigned];
 /// Peers with state that is not persisted yet.
 pub const UNPERSISTED: Conditions = &[NewLeader, Unpersisted, Writing, Overtaken];
+/// Followers with state that is not persisted yet.
+pub const WRITING_FOLLOWERS: Conditions = &[Unpersisted, Writing, Overtaken];
 
 impl Condition {
     /// Returns whether a peer that has received `messages` can be in this condition, and differs by it.
