@@ -81,6 +81,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["labs/packaging"], dependent_steps: &["install-check"] },
     Area { paths: &["tests/releases"], dependent_steps: &["api", "upgrades", "sweep"] },
     Area { paths: &["tests/compat"], dependent_steps: &["compat"] },
+    Area { paths: &["tests/raft-rs"], dependent_steps: &["raft-rs"] },
 ];
 
 /// Returns whether the result of the step `name` can depend on `file`.

@@ -95,6 +95,13 @@ fn at_low_priority(name: &str, command: &str) -> Step {
     Step::new(name, format!("nice {command}"))
 }
 
+/// Returns the step that lints and grades the adapter for raft-rs, which is outside the workspace.
+fn raft_rs() -> Step {
+    let adapter = "--manifest-path tests/raft-rs/Cargo.toml";
+    let lint = format!("cargo fmt --check {adapter} && cargo clippy --locked {adapter} -- -D warnings");
+    Step::new("raft-rs", format!("{lint} && {STAFF} sample raft-rs"))
+}
+
 /// Returns the steps that `make test-full` runs by default.
 pub fn full(root: &Path) -> Result<Vec<Step>> {
     slow_steps(root, false)
@@ -122,6 +129,7 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
         Step::new("scenarios", format!("cargo test {OTHERS} --test integration planted:: -- --ignored")),
         Step::new("git-histories", format!("cargo test {OTHERS} --test integration classes:: -- --ignored")),
         staff("checkpoints", "sample checkpoints"),
+        raft_rs(),
     ]);
     if exhaustive {
         // Consecutive trees of one kind differ in a single part, so cargo reuses most of the previous build.

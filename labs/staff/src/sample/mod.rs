@@ -2,6 +2,7 @@
 //! without the runs that mostly repeat others.
 
 mod part;
+mod raft_rs;
 mod trees;
 mod variants;
 
@@ -75,6 +76,13 @@ pub enum Sample {
         /// The part, such as 2ac.
         part: String,
     },
+    /// Grade the raft crate (raft-rs) in the place of our Raft core, and compare the tests that it loses with
+    /// tests/raft-rs/losses.toml. The store's simulations get two seeds.
+    RaftRs {
+        /// The parts to grade.
+        #[arg(default_values = ["2aa", "2ab", "2ac", "2c-raft", "3a", "2b", "2c-store", "3b"])]
+        parts: Vec<String>,
+    },
 }
 
 /// The options with which a student tree is generated.
@@ -100,6 +108,7 @@ pub fn run(root: &Path, what: Sample) -> Result<u8> {
             return shrinking::check_bugs(root, &is_sampled, Some(&part), SHRINKING_SEEDS);
         }
         Sample::Part { part } => part::check(root, &part)?,
+        Sample::RaftRs { parts } => raft_rs::check(root, &parts)?,
         Sample::Features => trees::check_features(root)?,
         Sample::Variants { part } => variants::check(root, &part)?,
         Sample::Trees { kind } => trees::check_all(root, kind)?,
