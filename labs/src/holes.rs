@@ -142,13 +142,10 @@ fn name_functions(page: &str, part: &Part, tasks: &Tasks) -> String {
     let mut sections = Vec::from_iter(page.split("\n### ").map(str::to_owned));
     for section in sections.iter_mut().skip(1) {
         let anchor = anchor(section);
-        let Some((_, task)) = tasks.numbered().find(|(_, task)| task.sections.contains(&anchor)) else {
+        if !tasks.numbered().any(|(_, task)| task.sections.contains(&anchor)) {
             continue;
-        };
-        let handout = format!("{}#{anchor}", part.handout);
-        let own = tasks.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
-        let names =
-            Vec::from_iter(own.chain(task.candidates.get(&anchor).into_iter().flatten().map(String::as_str)));
+        }
+        let names = tasks.functions_of_section(part, &anchor);
         let end = section.find(&format!("\n{TASK_REQUEST}")).unwrap_or(section.len());
         let last = section[..end].rfind("\n###").unwrap_or_default();
         let at = section[last..end].find("\n\n<details>").map_or(end, |at| last + at + 1);

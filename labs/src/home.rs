@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use crate::grade::build::{self, CompileError, CompileErrors};
 use crate::later_parts;
 use crate::manifest::Part;
+use crate::report::screen;
 use crate::report::text::say;
 use crate::stamp::MARK;
 use crate::stamp::tree::{self, Files};
@@ -88,6 +89,7 @@ impl StudentTree {
         say(
             "Checking that your code also compiles with the grader's versions of the files that you changed.",
         );
+        screen::expect_progress();
         let folder = self.root.join(BUILD_FOLDER);
         tree::write(&assembly.files, &folder, true)?;
         for suite in suites {

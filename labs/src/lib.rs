@@ -18,6 +18,7 @@
 //! | [`parallel`] | divides work among threads |
 //! | [`progress`] | the last result of each part, for `make progress` |
 //! | [`report`] | the scorecard, the explanations of failures, and JSON |
+//! | [`ending`] | the last screen of a student's run: the first failure, the score and the next step |
 //! | [`trace`] | draws one run as a diagram in a self-contained HTML file |
 //! | [`version`] | `--version`, with the commit of the course |
 //! | [`watch`] | grades again whenever a file is saved, starting with the tests of the edited code |
@@ -47,6 +48,7 @@
 
 pub mod added_tests;
 pub mod config;
+pub mod ending;
 mod files;
 mod generated;
 pub mod grade;

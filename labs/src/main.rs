@@ -16,7 +16,7 @@ use labs::grade::{self, Options, Rarity, Selection};
 use labs::manifest::{Course, Part};
 use labs::report::text::{say, short, width};
 use labs::report::{costs, explain, json, notes, scorecard};
-use labs::{handin, home};
+use labs::{ending, handin, home};
 
 /// Grades the course's parts. In the repository with the reference solution, `lab staff` lists further
 /// commands for maintainers.
@@ -191,7 +191,7 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     };
     let (_, parts) = options.config.target(&course, &asked.target)?;
     let grade = |tree: &Path| {
-        let card = scorecard::Scorecard::for_student(&options);
+        let card = scorecard::Scorecard::for_student(&options).naming_functions(&course);
         grade::grade(tree, &course, &asked.target, &options, &card).map(|graded| (graded, card))
     };
     let (mut graded, mut card) = grade(root)?;
@@ -209,13 +209,12 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
         }
     }
     costs::costs(&graded).into_iter().for_each(say);
-    say(scorecard::total(&graded));
-    labs::progress::partial_run(root, &course, &parts, &graded)?.iter().for_each(say);
     graded.notes = match fallback {
         Some((_, notes)) => notes,
         None => home::check(root, &Part::suites(&parts), graded.broken.is_none()),
     };
     notes::print_at_home(&graded.notes);
+    ending::print(root, &course, &parts, &graded, &options)?;
     if let Some((mut open, file)) = json {
         open.write_all(json::render(&graded, &options).as_bytes()).with_context(|| unwritable(file))?;
     }
@@ -271,7 +270,7 @@ fn fixcheck(root: &Path, file: &Path, runs: Option<u64>, jobs: usize) -> Result<
     let runs = runs.unwrap_or(Rarity::runs_needed(rarity));
     let (failed, first) = grade::fixcheck(&course, program, part, &plan, runs, &options)?;
     if let Some(result) = first {
-        say(explain::failure(&result, &options));
+        ending::print_failure(&course, &result, &options);
     }
     println!("fixcheck: {}/{runs} runs of {} passed", runs - failed, plan.test);
     if failed == 0 && !rarity.is_some_and(|rarity| rarity.is_conclusive()) {

@@ -10,6 +10,7 @@ use crate::config::{self, CourseConfig};
 use crate::grade::untouched::is_untouched;
 use crate::grade::{Graded, Status, TestResult, hash_student_sources};
 use crate::manifest::{Course, Part};
+use crate::report::causes;
 use crate::report::text::{count, say};
 use crate::submission::Note;
 use crate::syntax::Crates;
@@ -112,53 +113,85 @@ fn task_results(tasks: &Tasks, tests: &BTreeMap<String, Option<&TestResult>>) ->
     tasks.numbered().filter_map(|(number, _)| result(number)).collect()
 }
 
-/// Returns the lines that end a run of only some tests or seeds: what it covered of each of `parts`, and the
-/// next step. For a complete run, returns only the next step of the first unfinished part.
+/// Returns the lines that end a run of only some tests or seeds: what it covered of `parts`, and the next step.
+/// For a complete run, returns only the next step.
 ///
 /// # Errors
 /// The tree cannot be read.
 pub fn partial_run(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<Vec<String>> {
-    if graded.whole {
-        return parts
-            .iter()
-            .filter_map(|part| next_step(root, course, part, graded).transpose())
-            .take(1)
-            .collect();
-    }
-    let mut lines = Vec::new();
-    for part in parts {
-        let (tasks, tests) = (Tasks::of(part)?, tests_of(root, course, part, graded)?);
-        let ran = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
-        let Some(first) = ran.first() else { continue };
-        let task_of = |test: &TestResult| tasks.of_test(&test.info.name);
-        let task = task_of(first).filter(|_| ran.iter().all(|test| task_of(test) == task_of(first)));
-        let complete = task.filter(|number| task_results(&tasks, &tests).contains_key(number));
-        let last = tasks.numbered().count();
-        let scope = complete.map_or(String::new(), |number| format!("task {number} of {last}, "));
-        let seeds = if ran.iter().any(|test| has_too_few_seeds(test)) { ", with fewer seeds" } else { "" };
-        let (target, all) = (part.target(), count(tests.len(), "test", "tests"));
-        lines.push(format!("Partial run of {target}: {scope}{} of {all}{seeds}.", ran.len()));
-        let next = complete.map(|number| number + 1).or(task);
-        let work = match tasks.numbered().find(|(number, _)| Some(*number) == next) {
-            Some((number, task)) if complete.is_some() => {
-                format!("task {number} ({}), then run `{}`", task.title, tasks::command(part, number))
-            }
-            Some((number, _)) => format!("run `{}`", tasks::command(part, number)),
-            None => format!("run `make {target}`"),
-        };
-        lines.push(next_step(root, course, part, graded)?.unwrap_or(format!("Next: {work}.")));
-    }
-    Ok(lines)
+    Ok(outlook(root, course, parts, graded)?.lines)
 }
 
-/// Returns the line that says what to write or fix in the first task of `part` that has a test which did not
-/// pass. The tests of later tasks do not count, because they may fail until those are written.
-fn next_step(root: &Path, course: &Course, part: &Part, graded: &Graded) -> Result<Option<String>> {
-    let tasks = Tasks::of(part)?;
-    let mut unmet = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
+/// The coverage of a run, and the student's next step.
+#[derive(Default)]
+pub(crate) struct Outlook {
+    /// The lines of [`partial_run`], of which there are at most two.
+    pub lines: Vec<String>,
+    /// The path of the unwritten function that the next step names.
+    pub unwritten: Option<String>,
+}
+
+/// Does the work of [`partial_run`].
+pub(crate) fn outlook(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<Outlook> {
+    let part_of = |test: &TestResult| parts.iter().copied().find(|part| part.target() == test.target());
     // A part is finished without its optional tests.
+    let first = causes::first(&graded.tests).filter(|test| test.info.points > 0 || !graded.whole);
+    let mut outlook = match first.and_then(|test| Some((part_of(test)?, test))) {
+        Some((part, test)) => next_step(root, course, part, graded, test)?,
+        None => Outlook::default(),
+    };
+    if graded.whole {
+        return Ok(outlook);
+    }
+    let mut covered = Vec::from_iter(graded.tests.iter().filter_map(part_of));
+    covered.dedup_by_key(|part| part.order);
+    let (scope, all, work) = match covered[..] {
+        [] => return Ok(outlook),
+        [part] => coverage(root, course, part, graded)?,
+        _ => {
+            let sizes = parts.iter().map(|part| Ok(tests_of(root, course, part, graded)?.len()));
+            let target = &graded.target;
+            (format!("{target}: "), sizes.sum::<Result<_>>()?, format!("run `make {target}`"))
+        }
+    };
+    let seeds = if graded.tests.iter().any(has_too_few_seeds) { ", with fewer seeds" } else { "" };
+    let (ran, all) = (graded.tests.len(), count(all, "test", "tests"));
+    let next = outlook.lines.pop().unwrap_or(format!("Next: {work}."));
+    Ok(Outlook { lines: vec![format!("Partial run of {scope}{ran} of {all}{seeds}."), next], ..outlook })
+}
+
+/// Describes a run of some tests of `part`. Returns the names of the part and of the task that ran in full, the
+/// number of tests in the part, and what to do if all tests of the run have passed.
+fn coverage(root: &Path, course: &Course, part: &Part, graded: &Graded) -> Result<(String, usize, String)> {
+    let (tasks, tests) = (Tasks::of(part)?, tests_of(root, course, part, graded)?);
+    let mut ran = graded.tests.iter().map(|test| tasks.of_test(&test.info.name));
+    let task = ran.next().flatten().filter(|first| ran.all(|task| task == Some(*first)));
+    let complete = task.filter(|number| task_results(&tasks, &tests).contains_key(number));
+    let (target, last) = (part.target(), tasks.numbered().count());
+    let scope = complete.map_or(String::new(), |number| format!("task {number} of {last}, "));
+    let next = complete.map(|number| number + 1).or(task);
+    let work = match tasks.numbered().find(|(number, _)| Some(*number) == next) {
+        Some((number, task)) if complete.is_some() => {
+            format!("task {number} ({}), then run `{}`", task.title, tasks::command(part, number))
+        }
+        Some((number, _)) => format!("run `{}`", tasks::command(part, number)),
+        None => format!("run `make {target}`"),
+    };
+    Ok((format!("{target}: {scope}"), tests.len(), work))
+}
+
+/// Returns the line that says what to write or fix in the task of `first`, the test of `part` to pass first.
+fn next_step(
+    root: &Path,
+    course: &Course,
+    part: &Part,
+    graded: &Graded,
+    first: &TestResult,
+) -> Result<Outlook> {
+    let tasks = Tasks::of(part)?;
+    let task = tasks.of_test(&first.info.name);
+    let mut unmet = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
     unmet.retain(|test| test.status != Status::Passed && (test.info.points > 0 || !graded.whole));
-    let Some(task) = unmet.iter().map(|test| tasks.of_test(&test.info.name)).min() else { return Ok(None) };
     unmet.retain(|test| tasks.of_test(&test.info.name) == task);
     let (crates, mut holes) = (Crates::find(root).ok(), tasks.holes(part));
     holes.retain(|hole| {
@@ -172,16 +205,18 @@ fn next_step(root: &Path, course: &Course, part: &Part, graded: &Graded) -> Resu
         |path: &&String| part.holes.iter().all(|hole| hole.path != **path || tasks.of_hole(hole) < task);
     let unwritten = reached.filter(is_earlier).or(holes.first().map(|hole| &hole.path)).or(reached);
     // An unwritten stub makes tests fail, whereas a `todo!` only stops them.
-    let has_bug = unmet.iter().any(|test| test.has_failed()) && holes.iter().all(|hole| hole.stub.is_none());
-    let work = unwritten.filter(|_| !has_bug).map_or("fix the first failure".to_owned(), |path| match course
-        .hole(path)
-        .filter(|(of, _)| of.order > part.order)
-    {
-        Some((later, _)) => format!("avoid the call of {path}, which you write only in part {}", later.id),
-        None => format!("write {path}"),
+    let has_bug = first.has_failed() && holes.iter().all(|hole| hole.stub.is_none());
+    let unwritten = unwritten.filter(|_| !has_bug);
+    let work = unwritten.map_or("fix the first failure".to_owned(), |path| {
+        match course.hole(path).filter(|(of, _)| of.order > part.order) {
+            Some((later, _)) => {
+                format!("avoid the call of {path}, which you write only in part {}", later.id)
+            }
+            None => format!("write {path}"),
+        }
     });
     let command = task.map_or(format!("make {}", part.target()), |number| tasks::command(part, number));
-    Ok(Some(format!("Next: {work}, then run `{command}`.")))
+    Ok(Outlook { lines: vec![format!("Next: {work}, then run `{command}`.")], unwritten: unwritten.cloned() })
 }
 
 /// Saves the results of `parts` for `make progress`. Of a run of only some tests or seeds, it saves the tasks

@@ -79,6 +79,15 @@ impl Tasks {
         holes
     }
 
+    /// Returns the names of the functions whose bugs can violate the requirements of the section `anchor` in the
+    /// chapter of `part`. The section's own functions come first.
+    pub(crate) fn functions_of_section<'a>(&'a self, part: &'a Part, anchor: &str) -> Vec<&'a str> {
+        let handout = format!("{}#{anchor}", part.handout);
+        let own = self.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
+        let others = self.0.iter().filter_map(|task| task.candidates.get(anchor)).flatten();
+        own.chain(others.map(String::as_str)).collect()
+    }
+
     /// Returns the number of the task in which students write `hole`.
     pub fn of_hole(&self, hole: &Hole) -> Option<usize> {
         let has_hole = |task: &Task| task.functions.iter().any(|name| name == hole.name());

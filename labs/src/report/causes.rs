@@ -2,7 +2,7 @@
 
 use verdict::{Finding, TestKind};
 
-use crate::grade::{TestResult, task_of};
+use crate::grade::{Status, TestResult, task_of};
 
 /// The layer of the findings of unit tests.
 const UNIT: &str = "exact";
@@ -20,18 +20,51 @@ enum Reason<'a> {
     Died(Option<&'a str>, &'a str),
 }
 
-/// Returns the failed tests among `tests`, grouped by their reason. A group is never empty.
+/// Returns the test that the student should make pass first, or `None` if all `tests` have passed.
 ///
-/// Unit tests come before the others, and earlier parts and tasks before later ones. Within a task, failures
-/// that were traced back to a basic step come first, unless the student has yet to replace stubs, which may be
-/// all that the step lacks. Otherwise the order of `tests` is kept.
-pub(super) fn group_by_reason(tests: &[TestResult]) -> Vec<Vec<&TestResult>> {
-    let mut failed = Vec::from_iter(tests.iter().filter(|test| test.has_failed()));
-    failed.sort_by_cached_key(|test| {
-        let part = tests.iter().position(|other| other.target() == test.target());
-        let task = task_of(&test.info);
-        (test.info.kind != TestKind::Unit, part, task, !failed_in_basic_step(test) || !test.inert.is_empty())
+/// That is the most basic failure, up to the first task that has an unwritten function. The tests of later tasks
+/// may fail until it is written. Without such a failure, it is a test that needs the function.
+pub(crate) fn first(tests: &[TestResult]) -> Option<&TestResult> {
+    let unmet = in_order(tests);
+    let needs_code = |test: &TestResult| test.status == Status::NotImplemented || !test.inert.is_empty();
+    let unwritten = unmet.iter().filter(|(_, test)| needs_code(test));
+    let unwritten = unwritten.min_by_key(|(place, test)| (*place, !test.has_failed()));
+    let is_due = |place: &Place| unwritten.is_none_or(|(limit, _)| place <= limit);
+    let bug = unmet.iter().find(|(place, test)| !needs_code(test) && is_due(place));
+    bug.or(unwritten).map(|(_, test)| *test)
+}
+
+/// A test's place in the course: whether it is optional, the position of its part, and its task.
+type Place = (bool, Option<usize>, Option<usize>);
+
+/// Returns the tests that have not passed, the most basic one first.
+///
+/// Optional tests come last. Unit tests come before the others, and earlier parts and tasks before later ones.
+/// Within a task, failures that were traced back to a basic step come first, unless the student has yet to
+/// replace stubs, which may be all that the step lacks. Otherwise the order of `tests` is kept.
+fn in_order(tests: &[TestResult]) -> Vec<(Place, &TestResult)> {
+    let mut parts = Vec::from_iter(tests.iter().map(TestResult::target));
+    parts.dedup();
+    let place = |test: &TestResult| {
+        let target = test.target();
+        (test.info.points == 0, parts.iter().position(|part| *part == target), task_of(&test.info))
+    };
+    let unmet = tests.iter().filter(|test| test.status != Status::Passed);
+    let mut unmet = Vec::from_iter(unmet.map(|test| (place(test), test)));
+    unmet.sort_by_key(|(place, test)| {
+        let is_basic = failed_in_basic_step(test) && test.inert.is_empty();
+        (place.0, test.info.kind != TestKind::Unit, *place, !is_basic)
     });
+    unmet
+}
+
+/// Returns the failed tests among `tests`, grouped by their reason. A group is never empty. The [`first`] test
+/// leads if it has failed, and the others follow [in order](in_order).
+pub(super) fn group_by_reason(tests: &[TestResult]) -> Vec<Vec<&TestResult>> {
+    let first = first(tests).map(|test| &test.info.name);
+    let mut failed = Vec::from_iter(in_order(tests).into_iter().map(|(_, test)| test));
+    failed.retain(|test| test.has_failed());
+    failed.sort_by_key(|test| Some(&test.info.name) != first);
     let mut groups: Vec<Vec<&TestResult>> = Vec::new();
     for test in failed {
         match groups.iter_mut().find(|group| reason(group[0]) == reason(test)) {
@@ -78,7 +111,7 @@ mod tests {
     use verdict::{Failure, FailureKind, Strength, TestInfo};
 
     use super::*;
-    use crate::grade::{Graded, Options, Status};
+    use crate::grade::{Graded, Options};
     use crate::report::explain;
 
     /// Returns a failed test with one finding for each layer and text in `findings`. Tests whose names end
@@ -133,6 +166,19 @@ mod tests {
     }
 
     #[test]
+    fn a_failure_is_first_only_up_to_the_first_unwritten_function() {
+        let first = |tests: &[TestResult]| first(tests).unwrap().info.name.clone();
+        let todo = |name| TestResult { status: Status::NotImplemented, ..failed(name, &[]) };
+        let (sim, unit) = (failed("a::sim", &[("liveness", "SL1")]), failed("b::unit", &[(UNIT, "put")]));
+        let stub = TestResult { inert: vec!["stub".into()], ..unit.clone() };
+        assert_eq!(first(&[sim.clone(), unit.clone()]), "b::unit");
+        assert_eq!(first(&[sim.clone(), todo("b::todo")]), "a::sim");
+        assert_eq!(names(&[sim, stub]), ["a::sim", "b::unit"]);
+        assert_eq!(first(&[todo("a::todo"), unit.clone()]), "a::todo");
+        assert_eq!(first(&[todo("b::todo"), unit]), "b::unit");
+    }
+
+    #[test]
     fn only_equal_reasons_are_folded() {
         let died = |name, how: &str| TestResult { died: Some(how.into()), ..failed(name, &[]) };
         let tests = [
@@ -177,9 +223,10 @@ mod tests {
             "{all}"
         );
         assert_eq!(all.matches('✘').count(), 2, "{all}");
-        let (name, early) = explain::first_failure(&graded.tests, &options).unwrap();
+        let (first, early) = explain::first_failure(&graded.tests, &options, None).unwrap();
         assert!(all.starts_with(&plain(early)));
-        let rest = plain(explain::other_failures(&graded, &options, &[name.into()]));
+        let rest =
+            plain(explain::other_failures(&graded, &options, None, std::slice::from_ref(&first.info.name)));
         assert!(
             !rest.contains("saw put") && rest.contains("saw detail") && rest.contains("a::put_1"),
             "{rest}"

@@ -1,31 +1,47 @@
 //! Explains a failed test: the requirement, the observed behaviour, why it matters, what to read, and how to
 //! reproduce the failure.
 
-use verdict::{FailureKind, Finding, Strength, TestKind};
+use verdict::{Finding, Strength, TestKind};
 
-use super::causes;
-use super::text::{BAD, FAINT, Page, STRONG, count, paint, short, tame, wrap};
+pub use super::essentials::reading_list;
+use super::summary::{self, Space, heading, report_heading, write_event};
+use super::text::{BAD, NARROWEST, Page, count, paint, rows, short, tame, wrap};
+use super::{causes, essentials};
 use crate::grade::build::CompileErrors;
 use crate::grade::{Graded, Options, Size, TestResult};
+use crate::manifest::Course;
 
+/// The rows that are left for the lines after the compile errors, such as the score.
+const ROWS_AFTER_ERRORS: usize = 2;
 /// Number of reasons for failure that are explained in full. Further failed tests are only listed by name.
 const IN_FULL: usize = 4;
 
 /// Returns the explanations of all failures in `graded`, or an empty string if there are none. The most basic
 /// failure comes first, and tests that failed for the same reason share one explanation.
 pub fn failures(graded: &Graded, options: &Options) -> String {
-    other_failures(graded, options, &[])
+    other_failures(graded, options, None, &[])
 }
 
-/// Returns the name and the explanation of the most basic failure among `tests`.
-pub(super) fn first_failure<'a>(tests: &'a [TestResult], options: &Options) -> Option<(&'a str, String)> {
+/// Returns the failure among `tests` that the student should fix first, and its explanation. Returns `None` if
+/// there is none, or if a function has to be written before.
+pub(super) fn first_failure<'a>(
+    tests: &'a [TestResult],
+    options: &Options,
+    course: Option<&Course>,
+) -> Option<(&'a TestResult, String)> {
+    causes::first(tests).filter(|test| test.has_failed())?;
     let group = causes::group_by_reason(tests).into_iter().next()?;
-    let text = format!("\n{}{}", failure(group[0], options), same_cause_line(&group[1..], options.width));
-    Some((&group[0].info.name, text))
+    let others = same_cause_line(&group[1..], options.width);
+    Some((group[0], format!("\n{}{others}", report(group[0], options, course))))
 }
 
 /// Does what [`failures`] does, but only refers to the explanations of the tests in `printed`.
-pub(super) fn other_failures(graded: &Graded, options: &Options, printed: &[String]) -> String {
+pub(crate) fn other_failures(
+    graded: &Graded,
+    options: &Options,
+    course: Option<&Course>,
+    printed: &[String],
+) -> String {
     let groups = causes::group_by_reason(&graded.tests);
     let (explained, listed) = groups.split_at(groups.len().min(IN_FULL));
     let mut page = Page::new(options.width);
@@ -33,12 +49,11 @@ pub(super) fn other_failures(graded: &Graded, options: &Options, printed: &[Stri
         let (first, mut others) = (group[0], group[1..].to_vec());
         page.line("");
         if printed.contains(&first.info.name) {
-            let note = paint(FAINT, "its report is above");
-            page.line(&format!("{} {}  {note}", paint(BAD, "✘"), paint(STRONG, &first.info.name)));
+            page.line(&heading(first, "its report is above"));
             // That report has named the unit tests.
             others.retain(|test| test.info.kind != TestKind::Unit);
         } else {
-            page.text += &failure(first, options);
+            page.text += &report(first, options, course);
         }
         page.text += &same_cause_line(&others, options.width);
     }
@@ -67,91 +82,34 @@ fn same_cause_line(tests: &[&TestResult], width: usize) -> String {
 
 /// Returns the explanation of one failed test.
 pub fn failure(result: &TestResult, options: &Options) -> String {
+    report(result, options, None)
+}
+
+/// Does what [`failure`] does. If `course` is given, also names the student's functions to look at.
+pub(crate) fn report(result: &TestResult, options: &Options, course: Option<&Course>) -> String {
     let mut page = Page::new(options.width);
-    let points = count(result.info.points as usize, "point", "points");
-    page.line(&format!("{} {}  {}", paint(BAD, "✘"), paint(STRONG, &result.info.name), paint(FAINT, points)));
-    match &result.failure {
-        None => write_crash(&mut page, result),
-        Some(failure) => {
-            match failure.kind {
-                FailureKind::Harness => page.item(
-                    "",
-                    "A checker failed with an internal error. This is not a bug in your code: please report \
-                     it.",
-                ),
-                FailureKind::NotDeterministic => page.item(
-                    "",
-                    "Your code is not deterministic: two runs with the same input differed. Look for \
-                     iteration over a HashMap, use of the clock, or a random number that does not come from \
-                     the seed.",
-                ),
-                FailureKind::Broken | FailureKind::Panicked => {}
-            }
-            if let Some(cause) = failure.findings.first() {
-                write_finding(&mut page, cause, &result.info.handout);
-            }
-            // A unit test may fail in the same way as the basic step that it depends on.
-            let is_new = |other: &&Finding| {
-                result.info.kind != TestKind::Unit || !causes::is_same(other, &failure.findings[0])
-            };
-            for other in failure.findings.iter().skip(1).filter(is_new) {
-                let label = if other.strength == Strength::Should { "perhaps" } else { "also" };
-                let section = if other.section.is_empty() { &result.info.handout } else { &other.section };
-                page.item(label, &format!("{} ({section}): {}", other.title, other.seen));
-            }
-            if !failure.story.is_empty() {
-                page.item("story", "events before the failure, oldest first");
-                // Indent continuation lines past the time and the peer's name, if the line has them.
-                let hang = |line: &str| line.find("  n").map_or(4, |at| at + 6);
-                failure.story.iter().for_each(|line| page.hanging(4, hang(line), &tame(line)));
-            }
+    page.line(&report_heading(result));
+    essentials::of(result, course).iter().for_each(|(label, text)| page.item(label, text));
+    if let Some(failure) = &result.failure {
+        // A unit test may fail in the same way as the basic step that it depends on.
+        let is_new = |other: &&Finding| {
+            result.info.kind != TestKind::Unit || !causes::is_same(other, &failure.findings[0])
+        };
+        for other in failure.findings.iter().skip(1).filter(is_new) {
+            let label = if other.strength == Strength::Should { "perhaps" } else { "also" };
+            let section = if other.section.is_empty() { &result.info.handout } else { &other.section };
+            page.item(label, &format!("{} ({section}): {}", other.title, other.seen));
+        }
+        if !failure.story.is_empty() {
+            page.item("story", "events before the failure, oldest first");
+            failure.story.iter().for_each(|event| write_event(&mut page, event));
         }
     }
-    if !result.inert.is_empty() {
-        let what =
-            "you have not written these functions yet, so they are still the given stubs, which do nothing: ";
-        page.item("note", &format!("{what}{}", result.inert.join(", ")));
-    }
+    let (label, stubs) = essentials::stubs(result);
+    page.item(label, &stubs);
     write_failing_run(&mut page, result);
     write_replay_commands(&mut page, result, options);
     page.text
-}
-
-fn write_finding(page: &mut Page, finding: &Finding, handout: &str) {
-    page.item("promised", &tame(&finding.promised));
-    page.item("seen", &tame(&finding.seen));
-    page.item("why", &finding.why);
-    page.item("read", &reading_list(&finding.section, handout));
-    if finding.layer != "exact" && finding.layer != "panic" {
-        page.item("rule", &format!("{} {} ({})", finding.rule, finding.title, finding.layer));
-    }
-}
-
-/// Returns a comma-separated reading list for a student whose code has violated a requirement.
-///
-/// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft
-/// thesis, the course book or a doc comment are kept. If none points into the course book, `handout` is
-/// added, which is the book section for the failed test.
-pub fn reading_list(named: &str, handout: &str) -> String {
-    let is_place = |part: &&str| [".md", "§", "figure", "::"].iter().any(|mark| part.contains(mark));
-    let mut read: Vec<&str> = named.split(", ").filter(is_place).collect();
-    if !handout.is_empty() && !read.iter().any(|part| part.contains(".md")) {
-        read.push(handout);
-    }
-    read.join(", ")
-}
-
-fn write_crash(page: &mut Page, result: &TestResult) {
-    let how = result.died.as_deref().unwrap_or("ended without reporting a result");
-    page.item("seen", &format!("The test's process {how}."));
-    if let Some(seed) = result.seed {
-        page.item("during", &format!("seed {seed}"));
-    }
-    let printed: Vec<&str> = result.printed.lines().filter(|line| !line.trim().is_empty()).collect();
-    for (n, line) in printed[printed.len().saturating_sub(6)..].iter().enumerate() {
-        let line: String = line.chars().take(160).collect();
-        page.item(if n == 0 { "printed" } else { "" }, &format!("│ {line}"));
-    }
 }
 
 /// Writes which simulation run failed, and how much smaller it became when it was minimized.
@@ -241,7 +199,7 @@ fn write_replay_commands(page: &mut Page, result: &TestResult, options: &Options
 
 /// Returns the text that is printed instead of the test results when the code does not compile, wrapped to
 /// `width` columns. `student` is `true` if the errors are in a crate that students edit, and `false` if they
-/// are in the tests.
+/// are in the tests. If the text does not fit on a screen, it ends with the start of the first error.
 pub fn compile_errors(errors: &CompileErrors, student: bool, width: usize) -> String {
     let n = count(errors.errors.len(), "error", "errors");
     let head = if student {
@@ -263,26 +221,7 @@ pub fn compile_errors(errors: &CompileErrors, student: bool, width: usize) -> St
     if errors.errors.len() > 8 {
         page.line(&format!("… and {} more\n", errors.errors.len() - 8));
     }
-    wrap(&head, width).iter().for_each(|line| page.line(&paint(BAD, line)));
-    page.text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::reading_list;
-
-    #[test]
-    fn a_rule_points_to_its_own_topic_and_nothing_is_named_twice() {
-        let test = "2a-replication.md#simulation";
-        assert_eq!(
-            reading_list("§5.4.2, 2a-replication.md#commit", test),
-            "§5.4.2, 2a-replication.md#commit"
-        );
-        assert_eq!(reading_list("2b-store.md#apply", "2b-store.md#apply"), "2b-store.md#apply");
-        assert_eq!(
-            reading_list("handout, thesis §4.1", "3a-membership.md#transfer"),
-            "thesis §4.1, 3a-membership.md#transfer"
-        );
-        assert_eq!(reading_list("", test), test);
-    }
+    let end = String::from_iter(wrap(&head, width).iter().map(|line| paint(BAD, line) + "\n"));
+    let (above, below) = (rows(&page.text, NARROWEST), rows(&end, NARROWEST).len() + ROWS_AFTER_ERRORS);
+    page.text + &summary::of_compile_errors(errors, &Space { width: NARROWEST, above, below }) + &end
 }

@@ -10,12 +10,15 @@ use std::time::{Duration, Instant};
 
 use verdict::{TestInfo, TestKind};
 
-use super::explain;
+use super::summary::{self, Space};
 pub use super::text::short;
-use super::text::{BAD, FAINT, GOOD, Page, STRONG, columns, count, paint, say, width, wrap};
+use super::text::{
+    BAD, FAINT, GOOD, Page, STRONG, columns, count, paint, rows, say, say_on_stderr, width, wrap,
+};
 use super::topics::Topics;
+use super::{explain, screen};
 use crate::grade::{Graded, Missing, Options, Status, TestResult, Watch};
-use crate::manifest::Part;
+use crate::manifest::{Course, Part};
 use crate::parallel::lock;
 
 /// The time without output after which a new progress line is printed, if the output is not an interactive
@@ -29,6 +32,8 @@ const BEAT: Duration = Duration::from_millis(250);
 const HOLD_MAX: Duration = Duration::from_millis(500);
 /// How long slow tests may hold back the first report.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(5);
+/// The rows that an early report leaves for the lines of the tests that are still running.
+const EARLY_ROWS_BELOW: usize = 4;
 /// Minimum number of free columns for printing a test's description on the same line as its name.
 const BESIDE: usize = 36;
 
@@ -56,6 +61,8 @@ struct State {
     explained_tests: Vec<String>,
     /// Set in a student's own run, until a report has been printed.
     first_report: Option<FirstReport>,
+    /// Set if the reports name the student's functions.
+    course: Option<Course>,
 }
 
 /// The failures that wait for the first report of a run.
@@ -73,15 +80,14 @@ impl Scorecard {
             name_width: 0,
             topics: None,
             is_first_part: true,
-            // A terminal with `TERM=dumb` prints ANSI escape sequences literally.
-            is_live: std::io::stderr().is_terminal()
-                && std::env::var_os("TERM").is_none_or(|term| term != "dumb"),
+            is_live: screen::is_live(),
             is_progress_shown: false,
             last_progress_at: Instant::now(),
             running: Vec::new(),
             deferred_failures: Vec::new(),
             explained_tests: Vec::new(),
             first_report: None,
+            course: None,
         }));
         let weak = Arc::downgrade(&state);
         std::thread::spawn(move || refresh_progress_periodically(&weak));
@@ -102,13 +108,20 @@ impl Scorecard {
         scorecard
     }
 
+    /// Makes each report name the functions of `course` in which the student should look for the bug.
+    #[must_use]
+    pub fn naming_functions(self, course: &Course) -> Scorecard {
+        lock(&self.0).course = Some(course.clone());
+        self
+    }
+
     /// Returns the explanations of the failures in `graded`, like [`explain::failures`], but without those
     /// that this scorecard has already printed.
     pub fn failures(&self, graded: &Graded, options: &Options) -> String {
         let mut state = lock(&self.0);
         state.first_report = None;
         super::notes::advice(graded, options.width)
-            + &explain::other_failures(graded, options, &state.explained_tests)
+            + &explain::other_failures(graded, options, state.course.as_ref(), &state.explained_tests)
     }
 
     fn with_state(&self, print: impl FnOnce(&mut State)) {
@@ -142,17 +155,31 @@ impl State {
         }
     }
 
+    /// Returns the first failure among `tests` with its report, for a run that goes on. On a terminal, a long
+    /// report ends with its summary, so that the student can act on it without scrolling.
+    fn early_report<'a>(
+        &self,
+        tests: &'a [TestResult],
+        options: &Options,
+    ) -> Option<(&'a TestResult, String)> {
+        let (first, mut report) = explain::first_failure(tests, options, self.course.as_ref())?;
+        if std::io::stdout().is_terminal() {
+            let space =
+                Space { width: self.width, above: rows(&report, self.width), below: EARLY_ROWS_BELOW };
+            report += &summary::of_failure(first, options, self.course.as_ref(), &space);
+        }
+        Some((first, report))
+    }
+
     /// Explains the most basic failure so far, if slow tests have held its report back for too long.
     fn print_overdue_report(&mut self) {
         let is_overdue =
             |first: &mut FirstReport| first.first_failed_at.is_some_and(|at| at.elapsed() > REPORT_DELAY_MAX);
         let Some(first) = self.first_report.take_if(is_overdue) else { return };
-        let Some((_, report)) = explain::first_failure(&first.failures, &first.options) else { return };
+        let Some((_, report)) = self.early_report(&first.failures, &first.options) else { return };
         self.clear();
-        anstream::eprintln!(
-            "{report}\n{}",
-            paint(FAINT, "This is an early report. Other tests are still running.")
-        );
+        let note = paint(FAINT, "This is an early report. Other tests are still running.");
+        say_on_stderr(&format!("{report}\n{note}"));
     }
 
     fn print_progress(&mut self) {
@@ -161,10 +188,10 @@ impl State {
         }
         while self.deferred_failures.first().is_some_and(|(_, since)| since.elapsed() > HOLD_MAX) {
             self.clear();
-            eprintln!(
+            say_on_stderr(&format!(
                 "  … the test {} has failed; its report follows once the tests listed before it finish",
                 self.deferred_failures.remove(0).0
-            );
+            ));
         }
         let Some((test, done, of)) = self.running.last() else { return };
         let seeds = if *of > 0 { format!("  {done} of {of}") } else { String::new() };
@@ -230,12 +257,13 @@ impl Watch for Scorecard {
 
     /// Explains the most basic failure, so that the student can work on it while the slower tests run.
     fn unit_tests_done(&self, results: &[TestResult], options: &Options) {
-        let Some((name, report)) = explain::first_failure(results, options) else { return };
         self.with_state(|state| {
+            let Some((first, report)) = state.early_report(results, options) else { return };
             state.first_report = None;
-            state.explained_tests.push(name.into());
+            state.explained_tests.push(first.info.name.clone());
             say(report);
             say(paint(FAINT, "Start with this failure. The slower tests are running now."));
+            screen::expect_progress();
         });
     }
 
@@ -245,7 +273,7 @@ impl Watch for Scorecard {
             state.running.clear();
             state.first_report = None;
             state.explained_tests.push(result.info.name.clone());
-            say(format!("\n{}", explain::failure(result, options)));
+            say(format!("\n{}", explain::report(result, options, state.course.as_ref())));
             say(paint(FAINT, "The remaining tests were not run, because they may hang too."));
         });
     }

@@ -1,7 +1,10 @@
 //! Text formatting for the terminal: colours where they are supported, line wrapping and alignment.
 
+use std::io::IsTerminal;
+
 use anstyle::{AnsiColor, Effects, Style};
 
+use super::screen;
 pub use crate::grade::WIDEST;
 
 /// The style of a passed test.
@@ -14,9 +17,9 @@ pub const STRONG: Style = Style::new().effects(Effects::BOLD);
 pub const FAINT: Style = Style::new().effects(Effects::DIMMED);
 
 /// The width, in characters, of the report's left column, which holds the label of each paragraph or command.
-const LABEL: usize = 12;
+pub(super) const LABEL: usize = 12;
 /// Minimum width of the output, in columns. It is also used for a terminal that does not report its width.
-const NARROWEST: usize = 80;
+pub(super) const NARROWEST: usize = 80;
 
 /// Returns the line width for standard output: the terminal's width clamped to 80 to 108 columns, or 108 if
 /// the output is not a terminal.
@@ -25,13 +28,38 @@ pub fn width() -> usize {
     size.map_or(WIDEST, |size| usize::from(size.ws_col).clamp(NARROWEST, WIDEST))
 }
 
+/// Returns the width of the screen on which the output is read. For a file or a pipe, assumes a narrow one.
+pub(crate) fn screen_width() -> usize {
+    if std::io::stdout().is_terminal() { width() } else { NARROWEST }
+}
+
 /// Prints `text` and a newline. Falls back to ASCII if a locale is set that does not use UTF-8.
 pub fn say(text: impl std::fmt::Display) {
+    let text = format!("{text}\n");
+    screen::record(rows(&text, screen_width()));
+    anstream::print!("{}", for_locale(&text));
+}
+
+/// Does what [`say`] does, on standard error. It is for text that depends on timing.
+pub(super) fn say_on_stderr(text: &str) {
+    let text = format!("{text}\n");
+    if screen::is_live() {
+        screen::record(rows(&text, screen_width()));
+    }
+    anstream::eprint!("{}", for_locale(&text));
+}
+
+/// Returns the rows that a terminal of `width` columns shows for `text`, without colours.
+pub(crate) fn rows(text: &str, width: usize) -> Vec<String> {
+    let plain = for_locale(&anstream::adapter::strip_str(text).to_string());
+    plain.lines().flat_map(|line| screen::split(line, width)).collect()
+}
+
+fn for_locale(text: &str) -> String {
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].iter().filter_map(|name| std::env::var(name).ok());
-    let named = locale.map(|name| name.to_lowercase()).find(|name| !name.is_empty());
-    match named {
-        Some(name) if !name.contains("utf") => anstream::println!("{}", to_ascii(&text.to_string())),
-        _ => anstream::println!("{text}"),
+    match locale.map(|name| name.to_lowercase()).find(|name| !name.is_empty()) {
+        Some(name) if !name.contains("utf") => to_ascii(text),
+        _ => text.to_owned(),
     }
 }
 
@@ -63,7 +91,7 @@ pub fn short(test: &str) -> &str {
 
 /// Returns the display width of `text`, which must not contain colour codes.
 pub fn columns(text: &str) -> usize {
-    text.chars().count()
+    text.chars().map(screen::char_width).sum()
 }
 
 /// Wraps `text` at spaces into lines of at most `width` columns. Existing line breaks are kept.

@@ -12,11 +12,11 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::grade::{Options, Simulate, grade_until};
-use crate::home;
 use crate::manifest::{Course, Part};
-use crate::report::scorecard::{Scorecard, total};
+use crate::report::scorecard::Scorecard;
 use crate::report::text::{FAINT, paint, say};
 use crate::report::{explain, notes};
+use crate::{ending, home};
 use edits::Sources;
 
 /// The interval at which `make watch` checks the student's source files for changes.
@@ -80,7 +80,7 @@ fn grade_once(
 
 /// Runs the unit tests, and the slower tests only if the unit tests pass.
 fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Options) -> Result<()> {
-    let scorecard = Scorecard::for_student(options);
+    let scorecard = Scorecard::for_student(options).naming_functions(course);
     let mut graded = grade_until(root, course, name, options, &scorecard, Simulate::IfUnitTestsPass)?;
     if options.cancelled.load(Ordering::Relaxed) {
         return Ok(());
@@ -91,10 +91,9 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
         return Ok(());
     }
     say(scorecard.failures(&graded, options).trim_end());
-    say(total(&graded));
-    crate::progress::partial_run(root, course, parts, &graded)?.iter().for_each(say);
     graded.notes = home::check(root, &Part::suites(parts), true);
     notes::print_at_home(&graded.notes);
+    ending::print(root, course, parts, &graded, options)?;
     graded.whole &= options.test.is_none() && options.seeds.is_none() && options.seed.is_none();
     crate::progress::record(root, course, parts, &graded)
 }

@@ -100,7 +100,7 @@ fn a_failure_says_what_was_promised_and_how_to_see_it_again() {
   promised    A term has at most one leader.
   seen        Peers 1 and 2 both lead term 3.
   why         Both would commit different entries at the same index.
-  read        §5.2, t.md#tests
+  read        §5.2, docs/src/t.md#tests
   rule        R1 one leader per term (invariant)
   story       events before the failure, oldest first
     0.010 s  n1  becomes leader of term 3

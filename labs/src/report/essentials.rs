@@ -1,0 +1,138 @@
+//! Collects what a student needs in order to act on a failure: the requirement, the observed behaviour, the
+//! texts to read and the functions to look at. A report and its summary both start with these.
+
+use verdict::{FailureKind, Finding};
+
+use super::text::tame;
+use crate::grade::TestResult;
+use crate::manifest::{Course, Hole};
+use crate::tasks::Tasks;
+
+/// A paragraph of a report, after its label.
+pub(super) type Item = (&'static str, String);
+
+/// Returns the first paragraphs of the report of the failed test `result`. They name the student's functions
+/// only if `course` is given.
+pub(super) fn of(result: &TestResult, course: Option<&Course>) -> Vec<Item> {
+    let kind = result.failure.as_ref().and_then(|failure| kind_note(failure.kind));
+    let mut items = Vec::from_iter(kind.map(|note| ("", note.to_owned())));
+    let cause = result.failure.as_ref().and_then(|failure| failure.findings.first());
+    match cause {
+        Some(cause) => items.extend([
+            ("promised", tame(&cause.promised)),
+            ("seen", tame(&cause.seen)),
+            ("why", cause.why.clone()),
+        ]),
+        None => items.extend(crash(result)),
+    }
+    let read = reading_list(cause.map_or("", |cause| &cause.section), &result.info.handout);
+    items.push(("read", for_display(&read, course)));
+    items.extend(course.map(|course| ("look at", functions(course, result, &read).join(", "))));
+    if let Some(Finding { rule, title, layer, .. }) = cause
+        && layer != "exact"
+        && layer != "panic"
+    {
+        items.push(("rule", format!("{rule} {title} ({layer})")));
+    }
+    items
+}
+
+fn kind_note(kind: FailureKind) -> Option<&'static str> {
+    match kind {
+        FailureKind::Harness => {
+            Some("A checker failed with an internal error. This is not a bug in your code: please report it.")
+        }
+        FailureKind::NotDeterministic => Some(
+            "Your code is not deterministic: two runs with the same input differed. Look for iteration over \
+             a HashMap, use of the clock, or a random number that does not come from the seed.",
+        ),
+        FailureKind::Broken | FailureKind::Panicked => None,
+    }
+}
+
+fn crash(result: &TestResult) -> Vec<Item> {
+    let how = result.died.as_deref().unwrap_or("ended without reporting a result");
+    let lines = Vec::from_iter(result.printed.lines().filter(|line| !line.trim().is_empty()));
+    let printed = lines[lines.len().saturating_sub(6)..].iter().map(|line| format!("│ {line:.160}\n"));
+    vec![
+        ("promised", result.info.about.clone()),
+        ("seen", format!("The test's process {how}.")),
+        ("during", result.seed.map_or(String::new(), |seed| format!("seed {seed}"))),
+        ("printed", printed.collect()),
+    ]
+}
+
+/// Returns the paragraph that names the stubs which may have caused the failure. It is empty if there are none.
+pub(super) fn stubs(result: &TestResult) -> Item {
+    let what =
+        "you have not written these functions yet, so they are still the given stubs, which do nothing";
+    (
+        "note",
+        if result.inert.is_empty() { String::new() } else { format!("{what}: {}", result.inert.join(", ")) },
+    )
+}
+
+/// Returns a comma-separated reading list for a student whose code has violated a requirement.
+///
+/// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft
+/// thesis, the course book or a doc comment are kept. If none points into the course book, `handout` is
+/// added, which is the book section for the failed test.
+pub fn reading_list(named: &str, handout: &str) -> String {
+    let is_place = |part: &&str| [".md", "§", "figure", "::"].iter().any(|mark| part.contains(mark));
+    let mut read: Vec<&str> = named.split(", ").filter(is_place).collect();
+    if !handout.is_empty() && !read.iter().any(|part| part.contains(".md")) {
+        read.push(handout);
+    }
+    read.join(", ")
+}
+
+/// Returns the reading list `read` with the paths of the book's pages, and the short names of the functions that
+/// students write in `course`.
+pub(super) fn for_display(read: &str, course: Option<&Course>) -> String {
+    let display = |place: &str| match course.and_then(|course| course.hole(place)) {
+        Some((_, hole)) => format!("the contract of {}", hole.name()),
+        None if place.contains(".md") && !place.contains(['/', ' ']) => format!("docs/src/{place}"),
+        None => place.to_owned(),
+    };
+    Vec::from_iter(read.split(", ").map(display)).join(", ")
+}
+
+/// Returns the student's functions that the reading list `read` cites, and then those that the book lists for
+/// its sections. Functions of a later part than that of the test `result` are left out.
+fn functions<'a>(course: &'a Course, result: &TestResult, read: &str) -> Vec<&'a str> {
+    let last = course.parts.iter().position(|part| part.target() == result.target());
+    let parts = last.map_or(&[][..], |last| &course.parts[..=last]);
+    let holes = || parts.iter().flat_map(|part| &part.holes);
+    let is_cited = |hole: &&Hole| read.split(", ").any(|place| place == hole.path || place == hole.name());
+    let mut names = Vec::from_iter(holes().filter(is_cited).map(Hole::name));
+    for (page, anchor) in read.split(", ").filter_map(|place| place.split_once('#')) {
+        for part in parts.iter().filter(|part| part.handout == page) {
+            let Ok(tasks) = Tasks::of(part) else { continue };
+            for listed in tasks.functions_of_section(part, anchor) {
+                let name = holes().map(Hole::name).find(|name| *name == listed);
+                names.extend(name.filter(|name| !names.contains(name)));
+            }
+        }
+    }
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::reading_list;
+
+    #[test]
+    fn a_rule_points_to_its_own_topic_and_nothing_is_named_twice() {
+        let test = "2a-replication.md#simulation";
+        assert_eq!(
+            reading_list("§5.4.2, 2a-replication.md#commit", test),
+            "§5.4.2, 2a-replication.md#commit"
+        );
+        assert_eq!(reading_list("2b-store.md#apply", "2b-store.md#apply"), "2b-store.md#apply");
+        assert_eq!(
+            reading_list("handout, thesis §4.1", "3a-membership.md#transfer"),
+            "thesis §4.1, 3a-membership.md#transfer"
+        );
+        assert_eq!(reading_list("", test), test);
+    }
+}
