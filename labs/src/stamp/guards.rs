@@ -1,5 +1,5 @@
 //! The two guards of everything that is written for students: it has no file that git does not track, and no file
-//! that holds a solution or a hidden test.
+//! that holds a solution, a hidden test or an answer sheet.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
@@ -72,8 +72,9 @@ impl Stamper {
         Ok(holes)
     }
 
-    /// Returns the code that the students of the tree `files` must not get: the hidden tests, and the solutions of
-    /// the parts that `open` leaves unsolved or that are obfuscated, unless `course.toml` makes them public.
+    /// Returns the code that the students of the tree `files` must not get: the answer sheets, the hidden tests, and the
+    /// solutions of the parts that `open` leaves unsolved or that are obfuscated, unless `course.toml` makes them
+    /// public.
     ///
     /// # Errors
     /// A file of the course cannot be read.
@@ -121,6 +122,7 @@ impl Stamper {
         for test in config::added_tests(&self.root)?.iter().filter(|test| test.hidden) {
             secrets.add_hidden_test(&test.file(), &self.read(&test.file())?);
         }
+        secrets.add_answer_sheets();
         Ok(secrets)
     }
 

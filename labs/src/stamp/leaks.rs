@@ -1,4 +1,4 @@
-//! Finds solutions and hidden tests in files that are meant for students, by their content.
+//! Finds solutions, hidden tests and answer sheets in files that are meant for students, by their content.
 //!
 //! A function is recognised by its *trigrams*: the runs of three words within one of its lines. They survive
 //! reformatting, a diff, UTF-16, and vim's swap file, which stores the lines in reverse order.
@@ -50,6 +50,16 @@ struct Secret {
 }
 
 impl Secrets {
+    /// The sentence by which an answer sheet of `make check-off` is recognised. It is split here, because students get
+    /// this file.
+    pub const ANSWER_SHEET_MARK: &str = concat!("This answer sheet is only for the Tiny", "KV course staff");
+
+    /// Adds all answer sheets of `make check-off`.
+    pub(super) fn add_answer_sheets(&mut self) {
+        let mark = BTreeSet::from_iter(trigrams(Secrets::ANSWER_SHEET_MARK.as_bytes()));
+        self.add("the answers of a check-off".to_owned(), mark, 100, None);
+    }
+
     /// Adds the solution `code` of the function `path`. `given` has the trigrams of its file as students get it.
     pub(super) fn add_solution(&mut self, path: &str, code: &str, given: &HashSet<u64>) {
         let own = own_trigrams(code, given);

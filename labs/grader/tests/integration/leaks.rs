@@ -84,6 +84,19 @@ fn a_course_without_git_is_not_written_with_a_solution_or_an_unknown_test() {
 }
 
 #[test]
+fn an_answer_sheet_is_recognised_in_every_form_even_if_all_parts_are_solved() {
+    let stamper = Stamper::new(&root()).unwrap();
+    let solved = Open::AllBut(stamper.course().parts.iter().map(|part| part.id.clone()).collect());
+    let mut secrets = stamper.secrets(&solved, &Files::new()).unwrap();
+    for (form, bytes) in copies(&format!("# Check-off\n\n{}.\n", Secrets::ANSWER_SHEET_MARK)) {
+        assert!(
+            secrets.find_in(&bytes).is_some_and(|leak| leak.contains("answers of a check-off")),
+            "{form}"
+        );
+    }
+}
+
+#[test]
 fn a_copy_of_a_hidden_test_is_recognised_unless_the_test_is_almost_empty() {
     let place = tempfile::tempdir().unwrap();
     let instructor = place.path().join("instructor");
