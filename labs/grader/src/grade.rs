@@ -12,7 +12,8 @@ use labs::report::text::{say, width};
 use labs::report::{explain, notes};
 
 use crate::formats::annotations::WorkflowCommandsGuard;
-use crate::formats::{Output, put};
+use crate::formats::conditions::Conditions;
+use crate::formats::{Format, Output, put};
 use crate::grading::{Grader, SUBMISSION};
 
 /// Grades a submission, and writes its result to the file `json` and to `outputs` in other formats. These
@@ -35,6 +36,10 @@ pub fn grade(grader: &mut Grader, submission: &Path, json: Option<&Path>, output
         outputs,
     };
     note.write_partial()?;
+    // Gradescope shows the staff this output, but not the `extra_data` of its result.
+    if outputs.iter().any(|output| output.format == Format::Gradescope) {
+        Conditions::read(&grader.json(&grader.blank()?)).note().into_iter().for_each(say);
+    }
     let graded = grader.grade(submission, &note).inspect_err(|_| note.delete_outputs())?;
     print_result(grader, &graded);
     drop(guard);

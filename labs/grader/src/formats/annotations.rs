@@ -6,6 +6,7 @@ use std::io::Write as _;
 
 use anyhow::{Context, Result};
 
+use super::conditions::Conditions;
 use super::result::{Report, Status, cut};
 
 /// Maximum number of error annotations that GitHub shows for one step.
@@ -14,6 +15,10 @@ const MOST: usize = 10;
 /// Renders the result as annotations, with the failures that cost the most points first. If there are more
 /// than GitHub shows, the last annotation summarises the rest.
 pub fn render(report: &Report) -> String {
+    render_with(report, &Conditions::default())
+}
+
+pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
     let mut remarks = Vec::new();
     for error in &report.errors {
         let (file, line) = error.at.rsplit_once(':').unwrap_or((&error.at, ""));
@@ -40,6 +45,7 @@ pub fn render(report: &Report) -> String {
             &format!("{more} more annotations are not shown: see the summary of this job"),
         ));
     }
+    remarks.extend(conditions.note().map(|note| format!("::notice::{note}\n")));
     remarks.concat()
 }
 

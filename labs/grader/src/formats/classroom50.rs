@@ -7,6 +7,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use super::conditions::Conditions;
 use super::result::{Report, Status, Test};
 
 /// Renders the result for Classroom 50.
@@ -14,6 +15,14 @@ use super::result::{Report, Status, Test};
 /// # Errors
 /// The environment variables that the Classroom 50 runner sets are missing or invalid.
 pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> Result<String> {
+    render_with(report, &Conditions::default(), environment)
+}
+
+pub(super) fn render_with(
+    report: &Report,
+    conditions: &Conditions,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<String> {
     let get = |names: &[&str]| {
         let value = names.iter().filter_map(|name| environment(name)).find(|value| !value.is_empty());
         value.with_context(|| {
@@ -52,6 +61,10 @@ pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> 
     });
     if !report.notes.is_empty() {
         result["notes"] = report.remarks().into();
+    }
+    if let Some(note) = conditions.note() {
+        result["sandbox"] = conditions.level().into();
+        result["conditions"] = note.into();
     }
     Ok(format!("{result:#}\n"))
 }

@@ -5,10 +5,15 @@
 
 use serde_json::{Value, json};
 
+use super::conditions::Conditions;
 use super::result::{Report, Status, Test};
 
 /// Renders the result for Gradescope.
 pub fn render(report: &Report) -> String {
+    render_with(report, &Conditions::default())
+}
+
+pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
     let mut output = format!("{}: {}/{} points", report.target, report.points, report.max);
     if !report.errors.is_empty() {
         output += &format!(
@@ -21,7 +26,7 @@ pub fn render(report: &Report) -> String {
     if !report.notes.is_empty() {
         output += &format!("\n\n{}", report.remarks());
     }
-    let result = json!({
+    let mut result = json!({
         // This score overrides the sum of the tests. Without it, a result without tests would have no score.
         "score": report.points,
         "output": output,
@@ -32,6 +37,10 @@ pub fn render(report: &Report) -> String {
         "tests": report.tests.iter().map(|one| test_entry(one, report.base)).collect::<Vec<_>>(),
         "extra_data": { "target": report.target, "base": report.base },
     });
+    if let Some(note) = conditions.note() {
+        result["extra_data"]["sandbox"] = conditions.level().into();
+        result["extra_data"]["conditions"] = note.into();
+    }
     format!("{result:#}\n")
 }
 

@@ -2,6 +2,7 @@
 
 use maud::{Markup, PreEscaped, html};
 
+use super::conditions::Conditions;
 use super::result::{Report, Status, Test};
 
 const HEAD: PreEscaped<&str> = PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
@@ -10,32 +11,43 @@ const LINE_END: PreEscaped<&str> = PreEscaped("\n");
 /// Renders the result as XML, with one test suite for each part. A violated requirement is a `failure`, a
 /// crash is an `error`, and a test of unimplemented code is `skipped`.
 pub fn render(report: &Report) -> String {
+    render_with(report, &Conditions::default())
+}
+
+pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
     let mut suites = report.tests.chunk_by(|one, next| one.part() == next.part());
+    let properties = html! {
+        @if let Some((level, note)) = conditions.level().zip(conditions.note()) {
+            properties { property name="sandbox" value=(level) {} property name="conditions" value=(note) {} }
+        }
+    };
     let page = html! {
         (HEAD)
         testsuites name=(report.target) {
             (LINE_END)
             @if !report.errors.is_empty() {
                 testsuite name="build" tests="1" failures="0" errors="1" skipped="0" {
+                    (properties)
                     testcase classname="build" name="build" {
                         error type="build" message="no tests were run" { (report.refusal()) }
                     }
                 }
                 (LINE_END)
             }
-            @while let Some(tests) = suites.next() { (render_suite(tests, report.base)) }
+            @while let Some(tests) = suites.next() { (render_suite(tests, report.base, &properties)) }
         }
         (LINE_END)
     };
     page.into_string()
 }
 
-fn render_suite(tests: &[Test], base: u64) -> Markup {
+fn render_suite(tests: &[Test], base: u64, properties: &Markup) -> Markup {
     let count = |status: Status| tests.iter().filter(|test| test.status == status).count();
     let name = tests.first().map_or("", Test::part);
     html! {
         testsuite name=(name) tests=(tests.len()) failures=(count(Status::Failed)) errors=(count(Status::Crashed))
             skipped=(count(Status::NotImplemented)) {
+            (properties)
             (LINE_END)
             @for test in tests {
                 testcase classname=(name) name=(test.short()) {

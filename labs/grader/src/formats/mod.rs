@@ -11,10 +11,11 @@
 //! | [`junit`] | GitLab, Jenkins and others: JUnit's XML |
 //!
 //! Much of a result is text from student code. [`result`] removes terminal control sequences from it, and
-//! each format escapes its own special characters.
+//! each format escapes its own special characters. [`Format::render`] also gives each the level of the sandbox.
 
 pub mod annotations;
 pub mod classroom50;
+pub(crate) mod conditions;
 pub mod gradescope;
 pub mod junit;
 pub mod result;
@@ -27,6 +28,7 @@ use std::str::FromStr;
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 
+use conditions::Conditions;
 use result::Report;
 
 /// An output format for results.
@@ -52,12 +54,13 @@ impl Format {
     /// `json` is not a valid result, or a variable that the format needs is missing.
     pub fn render(self, json: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<String> {
         let report = Report::read(json)?;
+        let conditions = Conditions::read(json);
         Ok(match self {
-            Format::Gradescope => gradescope::render(&report),
-            Format::Classroom50 => classroom50::render(&report, environment)?,
-            Format::Summary => summary::render(&report),
-            Format::Annotations => annotations::render(&report),
-            Format::Junit => junit::render(&report),
+            Format::Gradescope => gradescope::render_with(&report, &conditions),
+            Format::Classroom50 => classroom50::render_with(&report, &conditions, environment)?,
+            Format::Summary => summary::render_with(&report, &conditions),
+            Format::Annotations => annotations::render_with(&report, &conditions),
+            Format::Junit => junit::render_with(&report, &conditions),
         })
     }
 }

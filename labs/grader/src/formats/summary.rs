@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use maud::{PreEscaped, html};
 
+use super::conditions::Conditions;
 use super::result::{Report, Status, Test, cut};
 
 /// Maximum size of a job summary. GitHub does not display a larger one.
@@ -15,7 +16,14 @@ const RESERVE: usize = 4 << 10;
 /// Renders the result as at most 1 MiB of Markdown. Explanations that do not fit are omitted, and their
 /// number is stated.
 pub fn render(report: &Report) -> String {
+    render_with(report, &Conditions::default())
+}
+
+pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
     let mut page = format!("## {}: {}/{} points\n\n", code_span(&report.target), report.points, report.max);
+    if let Some(note) = conditions.note() {
+        let _ = writeln!(page, "{note}\n");
+    }
     if !report.notes.is_empty() {
         let _ = writeln!(page, "{}\n", preformatted_block(&report.remarks()));
     }

@@ -58,6 +58,23 @@ fn every_format_is_as_it_was() {
 }
 
 #[test]
+fn every_format_names_the_sandbox_level_and_warns_of_a_weak_one_and_of_public_seeds() {
+    for (format, mut result) in Format::value_variants().iter().flat_map(|f| [(*f, result()), (*f, broken())])
+    {
+        (result["sandbox"], result["base"]) = ("seccomp".into(), 1.into());
+        let weak = render(format, &result);
+        (result["sandbox"], result["base"], result["jailed"]) = ("landlock-6".into(), 7.into(), true.into());
+        let strong = render(format, &result);
+        assert!(weak.contains("level: seccomp.") && strong.contains("level: landlock-6."), "{weak}{strong}");
+        for warning in ["not fit for grades", "same seeds"] {
+            assert!(weak.contains(warning) && !strong.contains(warning), "{weak}{strong}");
+        }
+        result["sandbox"] = "\n::error::forged level".into();
+        assert!(!render(format, &result).contains("forged level"));
+    }
+}
+
+#[test]
 fn no_format_quotes_a_hidden_test() {
     let mut result = result();
     let failed =
