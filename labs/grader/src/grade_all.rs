@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use labs::report::text::{count, say};
-use labs::submission::scan::check_text;
 
 use crate::class::{self, ledger::Ledger, scores::Scores};
 use crate::collection::Collection;
@@ -17,9 +16,9 @@ use crate::gradebook::{Gradebook, Standing, plain};
 use crate::grading::Grader;
 use crate::progress::Progress;
 use crate::report::Problem;
-use crate::report::similar::{self, Prints};
+use crate::report::similar::{self, Alike, Prints, Source};
 use crate::roster::Roster;
-use crate::similarity::Fingerprints;
+use crate::similarity::{Check, Code, Fingerprints};
 use crate::stored;
 
 /// Grades `submissions` into the folder `out`. Returns status 0 if all have a result, and 3 otherwise.
@@ -85,7 +84,7 @@ struct Run<'a> {
     grader: &'a mut Grader,
     out: &'a Path,
     target: String,
-    prints: Fingerprints,
+    similarity: Check,
     started_at: Instant,
     graded_count: usize,
     failed_count: usize,
@@ -106,7 +105,16 @@ impl<'a> Run<'a> {
                 found.into_iter().map(|(name, prints)| (format!("{}: {name}", other.display()), prints));
             prints.others.extend(found);
         }
-        Ok(Run { grader, out, target, prints, started_at: Instant::now(), graded_count: 0, failed_count: 0 })
+        let similarity = Check::new(&grader.build_dir, &grader.course, &target, prints)?;
+        Ok(Run {
+            grader,
+            out,
+            target,
+            similarity,
+            started_at: Instant::now(),
+            graded_count: 0,
+            failed_count: 0,
+        })
     }
 
     fn grade(&mut self, download: &Download, roster: Option<Roster>) -> Result<()> {
@@ -125,8 +133,9 @@ impl<'a> Run<'a> {
             self.failed_count += usize::from(outcome.is_err());
             let grade = book.grade_for(&submission.name, &self.target);
             let is_accepted = grade.is_some_and(|grade| grade.status != Standing::Refused);
-            let own = (outcome.is_ok() && is_accepted).then(|| fingerprints_of(self.grader, path));
-            self.prints.own.insert(submission.name.clone(), own.unwrap_or_default());
+            let code = (outcome.is_ok() && is_accepted)
+                .then(|| Code::read(path, &self.grader.build_dir.preparer.rules));
+            self.similarity.add(&submission.name, &code.unwrap_or_default());
             outcome.map(|points| points.is_some())
         })?;
         self.graded_count += progress.rate().0 as usize;
@@ -135,24 +144,39 @@ impl<'a> Run<'a> {
 
     /// Looks for similar submissions, writes the gradebook, and returns the exit status.
     fn finish(self) -> Result<u8> {
-        let Run { grader, out, target, prints, graded_count, failed_count, .. } = self;
+        let Run { grader, out, target, similarity, graded_count, failed_count, .. } = self;
         let rate = graded_count as f64 / self.started_at.elapsed().as_secs_f64().max(0.001) * 3600.0;
         let mut ledger = Ledger::open(out, &Gradebook::open(out)?)?;
-        let pairs = &mut ledger.targets.entry(target.clone()).or_default().similar;
-        prints.compare(
-            solution_fingerprints(grader)?,
-            &similar::prints(&grader.build_dir.handed_out()),
-            pairs,
-        );
-        prints.save(out, &target)?;
+        similarity.update(&mut ledger.targets.entry(target.clone()).or_default().similar);
+        similarity.fingerprints.save(out, &target)?;
         ledger.save(out)?;
         class::record_current_tests(out, grader.build_dir.root(), &grader.course, &grader.config)?;
         let scores = class::rewrite(out, None, &grader.course, &grader.config)?;
         let graded = count(graded_count, "submission", "submissions");
         say(format!("graded {graded} ({rate:.0} per hour); {failed_count} could not be graded"));
+        let sheet = scores.targets.iter().find(|sheet| sheet.target == target);
+        say(describe_matches(sheet.map_or(&[], |sheet| &sheet.similar), similarity.has_references()));
         summarize(&scores, out);
         Ok(if failed_count == 0 { 0 } else { 3 })
     }
+}
+
+/// Returns the line that counts the similar `pairs` on the class page.
+fn describe_matches(pairs: &[Alike], has_references: bool) -> String {
+    let [copies, solved] =
+        [Source::Reference, Source::SolvedTree].map(|source| similar::matched_with(pairs, source).len());
+    let mut line = match has_references {
+        true => {
+            format!("{} the reference solution", count(copies, "submission matches", "submissions match"))
+        }
+        false => "this copy of the course has no reference solution to compare with".to_owned(),
+    };
+    if solved > 0 {
+        line += &format!(", and {} it from a tree that was handed out solved", count(solved, "has", "have"));
+    }
+    let others = pairs.iter().filter(|pair| pair.source() == Source::Submission).count();
+    let bound = if others == similar::PAIRS_MAX { "at least " } else { "" };
+    format!("{line}; {bound}{} similar", count(others, "pair of submissions is", "pairs of submissions are"))
 }
 
 /// Prints how many problems of each kind need the instructor's attention, and the paths of the gradebook and
@@ -209,14 +233,6 @@ fn grade(
     Ok(Some(format!("{}/{}", graded.points, graded.max)))
 }
 
-/// Returns the fingerprints of the code that the student wrote in the submission at `path`.
-fn fingerprints_of(grader: &Grader, path: &Path) -> Prints {
-    let mut files = grader.build_dir.written(path).unwrap_or_default();
-    // The part that is graded may not compile a file that is unsafe to parse.
-    files.retain(|file, content| file.to_str().is_some() && check_text(&content.bytes).is_ok());
-    similar::prints(&files)
-}
-
 /// Returns the fingerprints in the output folder `other`, or those of the submissions in it.
 fn other_class_fingerprints(grader: &Grader, other: &Path, target: &str) -> Result<BTreeMap<String, Prints>> {
     if stored::exists(&other.join("grades.csv"))? && stored::exists(&other.join(class::ledger::FILE))? {
@@ -227,17 +243,9 @@ fn other_class_fingerprints(grader: &Grader, other: &Path, target: &str) -> Resu
     let progress = progress::Progress::new("reading the other class", all);
     for (submission, path) in download.with_code() {
         progress.update(found.len() as u64, submission.name.clone());
-        found.insert(submission.name.clone(), fingerprints_of(grader, path));
+        found.insert(submission.name.clone(), Code::read(path, &grader.build_dir.preparer.rules).prints());
     }
     Ok(found)
-}
-
-/// Returns the fingerprints of the reference solution: students can decode obfuscated parts, and solutions
-/// get shared.
-fn solution_fingerprints(grader: &Grader) -> Result<Vec<(String, Prints)>> {
-    let parts = grader.course.target(grader.target())?.1.into_iter();
-    let ours = parts.filter_map(|part| Some((&part.id, grader.build_dir.solutions().get(&part.id)?)));
-    Ok(ours.map(|(id, files)| (format!("the reference solution of {id}"), similar::prints(files))).collect())
 }
 
 #[cfg(test)]

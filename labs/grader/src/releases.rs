@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use labs::manifest::Course;
 use labs::stamp::tree::Files;
 use labs::submission::Rules;
 use labs::submission::handout::{self, Mark};
@@ -117,6 +118,16 @@ impl Releases {
                 >= OPEN_LEVEL_MISSING_MODULES
         })
     }
+}
+
+/// Returns the parts whose readable solutions are in a tree with this `mark`. A sealed part earns no points
+/// anyway.
+pub(crate) fn solved_parts<'a>(mark: &[u8], course: &'a Course) -> Vec<&'a str> {
+    let Some(Mark { open, sealed: false, .. }) = Mark::parse(mark) else { return Vec::new() };
+    // The tree's release may not have had the parts after its last open one.
+    let last_open =
+        course.parts.iter().rposition(|part| open.contains(&part.id)).unwrap_or(course.parts.len());
+    course.parts[..last_open].iter().filter(|part| !open.contains(&part.id)).map(|part| &*part.id).collect()
 }
 
 /// Determines which of the releases `one` and `other` a submission resembles more, by comparing how many of

@@ -72,7 +72,7 @@ pub struct Sheet {
     pub actions: Vec<Action>,
     /// The files and folders of the last bulk download that were not graded, each with the reason.
     pub skipped: Vec<(String, String)>,
-    /// Pairs of similar submissions from different teams.
+    /// The matches with the reference solution, and the pairs of similar submissions from different teams.
     pub similar: Vec<Alike>,
 }
 
@@ -396,7 +396,7 @@ impl Sheet {
                 .iter()
                 .all(|name| teams.contains_key(&**name) || !target.submissions.contains_key(name)),
         };
-        let similar = target.similar.iter().filter(is_relevant).take(similar::PAIRS_MAX).cloned().collect();
+        let similar = similar::shown(target.similar.iter().filter(is_relevant));
         let (files, counted) = (
             shown.iter().map(|n| file(n).unwrap_or_default()).collect(),
             choices.iter().map(position).collect(),

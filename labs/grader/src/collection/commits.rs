@@ -9,12 +9,12 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use labs::manifest::Course;
 use labs::stamp::MARK;
-use labs::submission::handout::Mark;
 
 use super::git;
 use super::mirror::Mirror;
 use crate::download::timeline::{Commit, Sighting};
 use crate::intake::DOCS;
+use crate::releases::solved_parts;
 
 /// The maximum number of commits in a repository.
 const COMMITS_MAX: usize = 20_000;
@@ -127,21 +127,11 @@ impl<'a> CommitReader<'a> {
             let holes = find_holes(&text, self.holes_in(&blob.0).map_or(&[], Vec::as_slice));
             self.files.insert(blob.clone(), holes);
             if is_mark(blob) {
-                self.marks.insert(blob.clone(), solved_parts(&text, self.course));
+                self.marks.insert(blob.clone(), solved_parts(text.as_bytes(), self.course));
             }
         }
         Ok(())
     }
-}
-
-/// Returns the parts whose readable solutions are in a tree with this `mark`. A sealed part earns no points
-/// anyway.
-fn solved_parts<'a>(mark: &str, course: &'a Course) -> Vec<&'a str> {
-    let Some(Mark { open, sealed: false, .. }) = Mark::parse(mark.as_bytes()) else { return Vec::new() };
-    // The tree's release may not have had the parts after its last open one.
-    let last_open =
-        course.parts.iter().rposition(|part| open.contains(&part.id)).unwrap_or(course.parts.len());
-    course.parts[..last_open].iter().filter(|part| !open.contains(&part.id)).map(|part| &*part.id).collect()
 }
 
 fn parse_commit(line: &str) -> Option<Commit> {
@@ -225,9 +215,9 @@ mod tests {
             ("open = ['2ab']\nsealed = true", &[]),
             ("<<<<<<<", &[]),
         ] {
-            assert_eq!(solved_parts(mark, &course), expected, "{mark}");
+            assert_eq!(solved_parts(mark.as_bytes(), &course), expected, "{mark}");
         }
-        assert_eq!(solved_parts("open = []", &course).len(), course.parts.len());
+        assert_eq!(solved_parts(b"open = []", &course).len(), course.parts.len());
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub use actions::{Action, Problem, actions_of};
 use causes::Cause;
 pub use entry::Entry;
 use entry::{cause_id, row_id};
-use similar::Alike;
+use similar::{Alike, Source};
 
 const CSS: &str = include_str!("page.css");
 
@@ -153,15 +153,25 @@ fn render_failure_causes(causes: &[Cause], all: usize) -> Markup {
 
 /// Renders the pairs of similar submissions.
 fn render_similar_pairs(alike: &[Alike]) -> Markup {
+    let solved_trees = similar::matched_with(alike, Source::SolvedTree);
+    let alike = Vec::from_iter(alike.iter().filter(|pair| pair.source() != Source::SolvedTree));
     html! {
         section {
             h2 { "Similar submissions" }
             p.faint {
-                "Submissions are compared by winnowing, which matches hashes of token sequences. Names, \
-                 numbers, comments, code that the course provides and code that many students share are \
-                 ignored. "
+                "Each submission is compared with the reference solution and with the others, without its \
+                 names, numbers and comments. Between submissions, the course's code and code that many \
+                 students share are ignored. "
                 "Independent solutions can look alike: use this list to decide what to review, not as proof \
                  of plagiarism."
+            }
+            @if !solved_trees.is_empty() {
+                p {
+                    strong { "Handed out solved. " }
+                    "These trees were generated with the reference solution of a graded part, as by "
+                    code { "make lab" } ". Check that they came from you: "
+                    (Vec::from_iter(solved_trees).join(", "))
+                }
             }
             @if alike.is_empty() { p.fine { "No submissions are similar." } }
             @else {

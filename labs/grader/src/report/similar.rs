@@ -24,7 +24,7 @@ const PRINTS_MIN: usize = 24;
 /// Minimum percentage of fingerprints (sampled hashes of token sequences) that two submissions must share to
 /// be reported as similar.
 const PERCENT_MIN: usize = 35;
-/// Maximum number of pairs of similar submissions that are reported.
+/// Maximum number of pairs of similar submissions that are reported. Matches with the reference solution have no limit.
 pub(crate) const PAIRS_MAX: usize = 40;
 /// The minimum number of submissions at which the plagiarism check ignores code that many students share. In
 /// a smaller class, it ignores only the code that the course provides.
@@ -40,6 +40,11 @@ const KEYWORDS: [&str; 18] = [
     "as", "break", "const", "continue", "else", "enum", "fn", "for", "if", "impl", "in", "let", "loop",
     "match", "mut", "return", "struct", "while",
 ];
+
+/// The second name of a pair that is a copy of the reference solution, up to the id of the part.
+pub(crate) const REFERENCE: &str = "the reference solution of ";
+/// The same for a submission whose tree was handed out with that part solved.
+pub(crate) const SOLVED_TREE: &str = "a tree with the solution of ";
 
 /// A file and a line number.
 pub type Place = (PathBuf, usize);
@@ -60,16 +65,83 @@ pub struct Alike {
     pub places: [String; 2],
 }
 
+/// What a submission is similar to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// Another submission.
+    Submission,
+    /// The reference solution of a part.
+    Reference,
+    /// The reference solution of a part that the submission's tree had from the start.
+    SolvedTree,
+}
+
+impl Alike {
+    /// Returns what the second name refers to.
+    pub(crate) fn source(&self) -> Source {
+        match &self.names[1] {
+            name if name.starts_with(REFERENCE) => Source::Reference,
+            name if name.starts_with(SOLVED_TREE) => Source::SolvedTree,
+            _ => Source::Submission,
+        }
+    }
+}
+
+/// Returns the names of the submissions that `pairs` match with `source`.
+pub(crate) fn matched_with(pairs: &[Alike], source: Source) -> BTreeSet<&str> {
+    pairs.iter().filter(|pair| pair.source() == source).map(|pair| &*pair.names[0]).collect()
+}
+
+/// Returns those of `pairs` that the class page shows: all matches with the reference solution, and then the first
+/// [`PAIRS_MAX`] others.
+pub(crate) fn shown<'a>(pairs: impl Iterator<Item = &'a Alike>) -> Vec<Alike> {
+    let (others, ours): (Vec<_>, Vec<_>) = pairs.partition(|pair| pair.source() == Source::Submission);
+    ours.into_iter().chain(others.into_iter().take(PAIRS_MAX)).cloned().collect()
+}
+
 /// Returns the fingerprints of `files`: sampled hashes of their token sequences, for the similarity check.
 /// Files that are not valid Rust have none.
 pub fn prints(files: &Files) -> Prints {
+    collect_prints(files, |tokens| winnow(&token_hashes(tokens)))
+}
+
+/// Returns the fingerprints of the function bodies in `files`. Those of a function do not depend on the code around
+/// it, which differs between the trees that students are given.
+pub(crate) fn function_prints(files: &Files) -> Prints {
+    collect_prints(files, |tokens| {
+        function_bodies(tokens).flat_map(|body| winnow(&token_hashes(body))).collect()
+    })
+}
+
+/// Returns the hashes that `select` finds in the Rust files of `files`. It returns each with its line number.
+pub(crate) fn collect_prints(files: &Files, select: impl Fn(TokenStream) -> Vec<(u64, usize)>) -> Prints {
     let mut prints = Prints::new();
     for (file, content) in files.iter().filter(|(file, _)| file.extension().is_some_and(|end| end == "rs")) {
-        for (print, line) in winnow(&token_hashes(&String::from_utf8_lossy(&content.bytes))) {
+        let tokens = TokenStream::from_str(&String::from_utf8_lossy(&content.bytes)).unwrap_or_default();
+        for (print, line) in select(tokens) {
             prints.entry(print).or_insert_with(|| (file.clone(), line));
         }
     }
     prints
+}
+
+fn function_bodies(tokens: TokenStream) -> impl Iterator<Item = TokenStream> {
+    let (mut bodies, mut is_signature) = (Vec::new(), false);
+    for token in tokens {
+        match token {
+            TokenTree::Ident(word) if word == "fn" => is_signature = true,
+            TokenTree::Punct(sign) if sign.as_char() == ';' => is_signature = false,
+            TokenTree::Group(group) if group.delimiter() == Delimiter::Brace => {
+                if std::mem::take(&mut is_signature) {
+                    bodies.push(group.stream());
+                } else {
+                    bodies.extend(function_bodies(group.stream()));
+                }
+            }
+            _ => {}
+        }
+    }
+    bodies.into_iter()
 }
 
 /// Returns the pairs of similar submissions, most similar first. The code that was `given` to all students is
@@ -122,7 +194,11 @@ pub(crate) fn pairs_with_first(
 /// Finds the longest passage of code that two submissions share, and returns its location in each as
 /// `file:first-last`. Its length is measured in lines of the first submission. Only the fingerprints (sampled
 /// hashes of token sequences) for which `counts` returns `true` are compared.
-fn longest_shared_passage(one: &Prints, other: &Prints, counts: &dyn Fn(&u64) -> bool) -> [String; 2] {
+pub(crate) fn longest_shared_passage(
+    one: &Prints,
+    other: &Prints,
+    counts: &dyn Fn(&u64) -> bool,
+) -> [String; 2] {
     let both = one
         .iter()
         .filter(|(print, _)| counts(print))
@@ -170,20 +246,23 @@ fn winnow(words: &[(u64, usize)]) -> Vec<(u64, usize)> {
     prints
 }
 
-/// Returns the hash and the line number of each normalized token in `text`.
-fn token_hashes(text: &str) -> Vec<(u64, usize)> {
+/// Returns the hash and the line number of each of the normalized `tokens`.
+pub(crate) fn token_hashes(tokens: TokenStream) -> Vec<(u64, usize)> {
     let mut words = Vec::new();
-    if let Ok(tokens) = TokenStream::from_str(text) {
-        collect_token_hashes(tokens, &mut words);
-    }
+    collect_token_hashes(tokens, &mut words);
     words
+}
+
+/// Returns the hash of one normalized token. That of every identifier is `name`.
+pub(crate) fn token_hash(token: &str) -> u64 {
+    hash(token.bytes().map(u64::from))
 }
 
 fn collect_token_hashes(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
     let mut tokens = tokens.into_iter().peekable();
     while let Some(token) = tokens.next() {
         let line = token.span().start().line;
-        let mut push = |word: &str| words.push((hash(word.bytes().map(u64::from)), line));
+        let mut push = |word: &str| words.push((token_hash(word), line));
         match token {
             // Skip attributes, including doc comments, which the tokenizer turns into attributes.
             TokenTree::Punct(sign) if sign.as_char() == '#' => {
@@ -205,14 +284,14 @@ fn collect_token_hashes(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
                 };
                 push(open);
                 collect_token_hashes(group.stream(), words);
-                words.push((hash(close.bytes().map(u64::from)), group.span_close().start().line));
+                words.push((token_hash(close), group.span_close().start().line));
             }
         }
     }
 }
 
 /// Hashes `values`. Fingerprints are stored, so the function must never change.
-fn hash(values: impl IntoIterator<Item = u64>) -> u64 {
+pub(crate) fn hash(values: impl IntoIterator<Item = u64>) -> u64 {
     // An odd multiplier derived from the golden ratio spreads each value over all bits.
     values
         .into_iter()

@@ -51,11 +51,10 @@ impl Fingerprints {
         put(&file, &serde_json::to_string(self)?)
     }
 
-    /// Updates `pairs`, the similar pairs of the class. `solutions` holds the course's solutions by their
-    /// titles, and `given` the code that all students received.
-    pub fn compare(&self, solutions: Vec<(String, Prints)>, given: &Prints, pairs: &mut Vec<Alike>) {
-        let stored = self.own.iter().chain(&self.others).map(|(name, prints)| (name.clone(), prints.clone()));
-        let all: Vec<(String, Prints)> = stored.chain(solutions).collect();
+    /// Updates the pairs of submissions in `pairs`. The code that is `given` is ignored.
+    pub fn compare(&self, given: &Prints, pairs: &mut Vec<Alike>) {
+        let all = self.own.iter().chain(&self.others).map(|(name, prints)| (name.clone(), prints.clone()));
+        let all = Vec::from_iter(all);
         let names: BTreeSet<&String> = all.iter().map(|(name, _)| name).collect();
         // A submission that an earlier release graded has no stored fingerprints.
         pairs.retain(|pair| !pair.names.iter().all(|name| names.contains(name)));
@@ -96,7 +95,7 @@ mod tests {
         let mut stored = add(out.path(), "late", 0);
         stored.others = Fingerprints::of_other_class(last_year.path(), "project2aa").unwrap();
         for _ in 0..2 {
-            stored.compare(Vec::new(), &Prints::new(), &mut pairs);
+            stored.compare(&Prints::new(), &mut pairs);
         }
         assert_eq!(Vec::from_iter(pairs.iter().map(|pair| pair.names.join(" "))), ["ann late", "bo old"]);
         assert!(Fingerprints::of_other_class(last_year.path(), "project2ab").is_err());
