@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults sweep proof kill9 failover placement compat
+.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all check-off audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults sweep proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -29,6 +29,9 @@ help-staff:
 	@echo '  All of them: KEY=course.key BASE=n JOBS=n COURSE=dir'
 	@echo '  make grade:  FORMAT="gradescope=results.json junit=junit.xml"'
 	@echo ''
+	@echo '  make check-off PART=2ab OUT=dir'
+	@echo '                            question pages and an answer sheet for a talk with'
+	@echo '                            a student; SEED=n chooses other questions'
 	@echo '  make lab FROM=2aa OUT=dir a student tree: parts before FROM are solved;'
 	@echo '                            LEVEL=open leaves out our helpers and hints,'
 	@echo '                            SEALED=1 obfuscates the solved parts,'
@@ -88,6 +91,10 @@ grade:
 grade-all:
 	@$(GRADER) grade-all $(call need,PART,make grade-all needs PART=2b) $(CLASS_FLAGS) $(ROSTER_FLAG) $(GRADER_FLAGS) \
 		$(if $(COMPARE),--compare="$$COMPARE")
+
+check-off:
+	@$(STAFF) check-off --part=$(call need,PART,make check-off needs PART=2ab) $(if $(SEED),--seed="$$SEED") \
+		-- $(call need,OUT,make check-off needs OUT=dir)
 
 collect:
 	@$(GRADER) collect --roster=$(call need,ROSTER,make collect needs ROSTER=roster.csv) \

@@ -159,6 +159,7 @@ function roleClass(role) {
 }
 
 function drawMessage(trace, place, message, layer) {
+  if (!place.x.has(message.from) || !place.x.has(message.to)) return;
   const start = message.send === null ? null : place.at[message.send];
   const words = place.words > 0 ? briefName(message.name) : "";
   const link = { "data-message": String(message.send) };

@@ -19,6 +19,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
 use verdict::{Event, EventKind, Trace};
 
 const HTML: &str = include_str!("page.html");
@@ -44,7 +45,20 @@ const EVENTS_AFTER: usize = 500;
 /// more than 10,000 events, the page shows only 10,000 of them, including the first violation, and says so.
 /// Earlier requests of transactions and changes of regions are shown in addition, again up to 10,000.
 pub fn render(trace: &Trace) -> String {
-    let data = script_safe_json(trace);
+    page(&to_json(trace))
+}
+
+/// Returns a page that numbers the events of `trace` as steps, and asks the reader to find the wrong one. `notes` are
+/// further sentences about the run. The page holds all of `trace`, which therefore must not have a verdict.
+pub fn render_question(trace: &Trace, notes: &[String]) -> String {
+    let mut value = to_json(trace);
+    value["question"] = notes.into();
+    page(&value)
+}
+
+fn page(trace: &Value) -> String {
+    // With `<`, `>` and `&` escaped, the JSON is safe inside a `<script>` element.
+    let data = trace.to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026");
     let scripts = SCRIPTS.concat();
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
@@ -56,13 +70,13 @@ pub fn render(trace: &Trace) -> String {
     )
 }
 
-/// Returns the trace as JSON that is safe inside a `<script>` element: `<`, `>` and `&` are escaped.
-fn script_safe_json(trace: &Trace) -> String {
+/// Returns the data that the scripts read.
+fn to_json(trace: &Trace) -> Value {
     let window = visible_range(trace);
     let mut kept = earlier_causes(trace, window.start);
     kept.extend(window);
     let events: Vec<&Event> = kept.iter().map(|at| &trace.events[*at]).collect();
-    let value = serde_json::json!({
+    serde_json::json!({
         "title": trace.title,
         "replay": trace.replay,
         "nodes": trace.nodes,
@@ -70,8 +84,7 @@ fn script_safe_json(trace: &Trace) -> String {
         "events": events,
         "findings": trace.findings,
         "left_out": trace.events.len() - kept.len(),
-    });
-    value.to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026")
+    })
 }
 
 /// Returns the positions of the transactions' requests and the regions' changes before index `first`. They

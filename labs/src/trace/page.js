@@ -4,12 +4,17 @@
 
 const query = new URLSearchParams(location.search);
 const whole = JSON.parse(document.getElementById("trace").textContent);
+/** Whether the page asks for the wrong step. It then shows every event, with a number that no filter changes. */
+const isQuestion = whole.question !== undefined;
+if (isQuestion) whole.events.forEach((event, i) => { event.number = i + 1; });
 /** The transaction and the key that the view of transactions shows, or null if a region is shown. */
 const filter = transactionFilter(whole, query);
 const trace = readTrace(filter ? ofTransactions(whole, filter) : ofRegion(whole, Number(query.get("region"))));
 /** Clients exchange no messages, so the view of transactions has no causal past. */
 const hasCausalPast = trace.violations.length > 0 && !filter;
-const options = { idle: false, causal: hasCausalPast, target: trace.violations[0] };
+/** A question about the clients' requests leaves out what the peers do. */
+const showsPeers = !filter && (!isQuestion || trace.messages.size > 0);
+const options = { idle: isQuestion, causal: hasCausalPast, target: trace.violations[0] };
 /**
  * Minimum width of the event list, and width of the state panel. The panel docks at the bottom if the lanes
  * need its space.
@@ -65,6 +70,13 @@ function logCells(event) {
   return strip;
 }
 
+function showQuestion() {
+  document.body.classList.add("question");
+  byId("question").hidden = false;
+  const legend = showsPeers ? ["The network may lose, delay and duplicate messages. 3@2 is the entry with index 3 and term 2, and “disk” is the last index that is on disk."] : [];
+  byId("notes").textContent = [...whole.question, ...legend, "The keys j and k move through the steps."].join(" ");
+}
+
 function showFindings() {
   const box = byId("findings");
   if (trace.findings.length === 0) {
@@ -98,9 +110,23 @@ const ICONS = { Start: "▲", Crash: "✗", Tick: "◆", Send: "○", Receive: "
 
 /** Describes an event. For a lost message, the description names the message. */
 function wordsOf(event) {
+  if (isQuestion) return [`${event.number}. ${showsPeers && event.node !== 0 && !event.text.startsWith("client ") ? `n${event.node} ` : ""}${event.text}`, ...stateLines(event).map((line) => `    ${line}`)].join("\n");
   if (filter && event.kind === "Transaction") return [event.text, ...recordLines(event.data, filter.key)].join("\n");
   if (event.kind !== "Lose" || event.message.name === "") return event.text;
   return `${event.text}: ${shortName(event.message.name)} ${event.message.from}→${event.message.to}`;
+}
+
+/** Returns the lines that follow a step of a question: the records of its keys, or its peer's state if that has changed. */
+function stateLines(event) {
+  if (event.kind === "Transaction") {
+    return event.data.keys.flatMap(({ key, before, after }) => (before === after ? [`${key} has: ${after}`] : [`${key} before: ${before}`, `${key} after: ${after}`]));
+  }
+  if (!showsPeers || event.role === "-") return [];
+  const line = (state) => {
+    const log = state.log.slice(-CELLS_MAX).map(([index, term]) => `${index}@${term}`).join(" ");
+    return `${ROLE_NAMES[state.role]}, term ${state.term}, vote ${COLUMNS.vote(state)}, log [${state.log.length > CELLS_MAX ? "… " : ""}${log}], disk ${state.durable}, commit ${state.commit}`;
+  };
+  return event.prev !== null && line(trace.events[event.prev]) === line(event) ? [] : [`now ${line(event)}`];
 }
 
 function listRow(event, k) {
@@ -108,11 +134,12 @@ function listRow(event, k) {
   const state = event.node === 0 || filter ? "" : `; then ${ROLE_NAMES[event.role] || event.role}, term ${event.term}, last ${event.last}, commit ${event.commit}`;
   const label = `${clock(event.at_us)}, ${laneName(event.node)}: ${wordsOf(event)}${state}`;
   const when = place.time > 0 ? "" : `${clock(event.at_us)} `;
+  const [, words, more] = isQuestion ? /^(.*)([^]*)$/.exec(wordsOf(event)) : [null, wordsOf(event), ""];
   const row = el("li", {
     role: "option", id: `e${event.i}`, class: `row kind-${event.kind.toLowerCase()}`, "aria-label": label,
     "aria-selected": String(k === cursor), "aria-setsize": String(shown.length), "aria-posinset": String(k + 1),
     style: `top:${place.rows[k] - 11}px`, onclick: () => select(k),
-  }, el("span", { class: `who ${event.node === 0 ? "nobody" : roleClass(event.role)}` }, who), el("span", { class: "icon" }, ICONS[event.kind] || "•"), el("span", { class: "text" }, el("span", { class: "faint" }, when), wordsOf(event)));
+  }, el("span", { class: `who ${event.node === 0 ? "nobody" : roleClass(event.role)}` }, who), el("span", { class: "icon" }, ICONS[event.kind] || "•"), el("span", { class: "text" }, el("span", { class: "faint" }, when), words, el("span", { class: "faint" }, more)));
   return row;
 }
 
@@ -132,7 +159,7 @@ function textHeights(events, width, withTime) {
 /** Chooses the lane layout that fits the window, and whether the state panel docks below the lanes. */
 function fit() {
   const all = document.documentElement.clientWidth - 16;
-  const list = Math.min(LIST_WIDTH, all * 0.72);
+  const list = Math.min(isQuestion ? 1.6 * LIST_WIDTH : LIST_WIDTH, all * 0.72);
   const beside = measure(trace, shown, all - list - ASIDE_WIDTH);
   const docked = all < 900 || beside.detail === 0;
   const size = docked ? measure(trace, shown, all - list) : beside;
@@ -238,13 +265,14 @@ function showHeads(event) {
 function showSide(event, before) {
   const where = event.store ? `${laneName(event.node)} at n${event.store}` : laneName(event.node);
   const parts = [
-    el("h2", {}, `Event ${cursor + 1} of ${shown.length}`, el("small", {}, ` · ${clock(event.at_us)} · ${where}`)),
-    el("p", { class: "full", id: "now" }, filter ? event.text : wordsOf(event)),
+    el("h2", {}, isQuestion ? `Step ${event.number}` : `Event ${cursor + 1} of ${shown.length}`, el("small", {}, ` · ${clock(event.at_us)} · ${where}`)),
+    el("p", { class: "full", id: "now" }, filter || isQuestion ? event.text : wordsOf(event)),
   ];
-  const link = messageLine(event);
+  const link = isQuestion ? null : messageLine(event);
   if (link) parts.push(link);
   if (event.kind === "Transaction") parts.push(...event.data.keys.flatMap(recordList));
-  if (!filter) parts.push(el("h3", {}, "All nodes after this event"), stateTable(event, before), flightList(event));
+  if (showsPeers) parts.push(el("h3", {}, "All nodes after this event"), stateTable(event, before));
+  if (showsPeers && !isQuestion) parts.push(flightList(event));
   byId("state").replaceChildren(...parts);
 }
 
@@ -325,7 +353,7 @@ function flightList(event) {
 }
 
 function toggle(name) {
-  if (name === "causal" && !hasCausalPast) return;
+  if (isQuestion || (name === "causal" && !hasCausalPast)) return;
   options[name] = !options[name];
   const seat = () => byId("plane").getBoundingClientRect().top + place.rows[cursor];
   const before = seat();
@@ -405,7 +433,8 @@ function start() {
   showViews();
   byId("replay").textContent = trace.replay;
   byId("replay").parentElement.hidden = trace.replay === "";
-  showFindings();
+  if (isQuestion) showQuestion();
+  else showFindings();
   byId("causal").hidden = byId("idle").hidden = filter !== null;
   byId("causal").disabled = !hasCausalPast;
   byId("next").disabled = trace.violations.length === 0;

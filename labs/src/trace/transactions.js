@@ -48,12 +48,12 @@ function ofTransactions(raw, { txn, key }) {
   const idle = { role: "-", term: 0, vote: 0, commit: 0, durable: 0, last: 0, log: [] };
   const active = new Set();
   const shown = hasOnlyClients(raw) ? ["Fault", "Output"] : ["Crash", "Output"];
-  const keep = ({ at_us, node, region, kind, text }) => {
+  const keep = ({ at_us, node, region, kind, text, number }) => {
     const step = kind.Transaction;
     if (shown.includes(kind)) return [{ ...idle, at_us, node: 0, kind, text: node === 0 ? text : `n${node} ${text}` }];
     if (!step) return kind.Violation === undefined ? [] : [{ ...idle, at_us, node: 0, kind, text }];
-    const event = { ...idle, at_us, node: step.client, store: node, region, kind, text };
-    if (node === 0 && step.affected.length === 0) return active.has(step.transaction) ? [event] : [];
+    const event = { ...idle, at_us, node: step.client, store: node, region, kind, text, number };
+    if (node === 0 && step.affected.length === 0 && !raw.question) return active.has(step.transaction) ? [event] : [];
     if (txn !== "" && step.transaction !== txn && !step.affected.includes(txn)) return [];
     if (key !== "" && !step.keys.some((records) => records.key === key)) return [];
     active.add(step.transaction);

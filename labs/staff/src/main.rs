@@ -3,6 +3,7 @@
 
 mod pages;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -32,6 +33,17 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
+    /// Write question pages and an answer sheet, for a conversation with a student about one part.
+    CheckOff {
+        /// The part, such as `2ab`. It must have simulations.
+        #[arg(long)]
+        part: String,
+        /// Chooses the planted bugs and their runs.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+        /// A new or empty folder to write to.
+        out: PathBuf,
+    },
     /// Run the checks of `make ci`.
     Ci,
     /// Fill in the solution in each chapter's order, and check that each task ends with newly passing tests.
@@ -45,6 +57,7 @@ fn main() -> ExitCode {
         Command::Staff(command) => staff::run(root, command),
         Command::Sample(what) => sample::run(root, what),
         Command::Pages { check } => pages::run(root, check),
+        Command::CheckOff { part, seed, out } => staff::check_off::run(root, &part, seed, &out),
         Command::Ci => staff::checks::ci(root),
         Command::CheckText => staff::text::check(root),
         Command::Feedback(options) => staff::feedback::run(root, &options),

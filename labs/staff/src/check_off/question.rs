@@ -1,0 +1,319 @@
+//! Finds the wrong step of a run, and selects the events that a student reads.
+//!
+//! The wrong step is the first event that differs from the run of the reference solution. A difference can also be
+//! harmless, or follow a violation that the trace does not show. Such a run gives no question.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::Path;
+
+use anyhow::Result;
+use labs::rules;
+use verdict::{Event, EventKind, Finding, Trace};
+
+use super::random::draw;
+use super::runs::Runs;
+
+/// The maximum number of steps before the wrong one.
+const STEPS_BEFORE_MAX: usize = 45;
+/// The same for requests of transactions, each of which takes several lines.
+const REQUESTS_BEFORE_MAX: usize = 16;
+/// The possible numbers of steps after the wrong one.
+const STEPS_AFTER: Range<usize> = 4..20;
+
+/// The rules about what a trace lacks: the number of ticks, the fields of `Status` and `Progress`, the results of calls,
+/// the log index of a read, and the layout of the databases.
+const UNSUITABLE_RULES: &[&str] =
+    &["R26", "R28", "R31", "R38", "R39", "R42", "R45", "R46", "R47", "R48", "S3", "S9", "S14", "S15", "S20"];
+
+/// A run to show, and its answer.
+pub struct Question {
+    /// The steps, without a title and without the verdict.
+    pub trace: Trace,
+    /// Sentences that say what the steps leave out, and which options the peers have.
+    pub notes: Vec<String>,
+    /// The position of the wrong step in `trace`.
+    pub wrong: usize,
+    /// The positions of the steps that the peer takes together with the wrong one.
+    pub together: Range<usize>,
+    /// The event of the reference solution in place of the wrong step.
+    pub correct: Event,
+    pub finding: Finding,
+}
+
+impl Question {
+    /// Returns whether `other` has the same answer, apart from its numbers.
+    pub fn repeats(&self, other: &Question) -> bool {
+        let words =
+            |question: &Question| question.trace.events[question.wrong].text.replace(char::is_numeric, "");
+        self.finding.rule == other.finding.rule && words(self) == words(other)
+    }
+}
+
+/// Returns the ids of the rules whose violation is a step that a trace can show.
+pub fn suitable_rules(root: &Path) -> Result<Vec<String>> {
+    let mut all = Vec::new();
+    for file in rules::RULES {
+        all.extend(rules::parse(&labs::read_text(root.join(file))?)?);
+    }
+    all.retain(|rule| {
+        ["Safety", "Contract"].contains(&&*rule.strength)
+            && ["relation", "invariant", "history"].contains(&&*rule.layer)
+            && !UNSUITABLE_RULES.contains(&&*rule.id)
+    });
+    Ok(all.into_iter().map(|rule| rule.id).collect())
+}
+
+/// Returns the question about `runs`, or `None` if they have no wrong step that a student can find quickly.
+pub fn select(runs: Runs, seed: u64) -> Option<Question> {
+    let events = &runs.faulty.events;
+    let wrong = first_difference(events, &runs.correct)?;
+    let together = same_moment(events, wrong);
+    let (mut shown, note) = choose_events(&runs, wrong, &together)?;
+    let position = shown.iter().position(|at| *at == wrong)?;
+    let together = count_before(&shown, together.start)..count_before(&shown, together.end);
+    if shown.len() < together.end + STEPS_AFTER.start {
+        return None;
+    }
+    shown.truncate(together.end + STEPS_AFTER.start + draw(seed, "end") as usize % STEPS_AFTER.len());
+    let mut steps = Vec::from_iter(shown.iter().map(|at| events[*at].clone()));
+    if runs.is_scheduled {
+        renumber_times(&mut steps);
+    }
+    let active = BTreeSet::from_iter(steps.iter().map(|step| step.node).filter(|node| *node != 0));
+    let nodes = if active.len() == 1 { Vec::from_iter(active) } else { runs.faulty.nodes.clone() };
+    Some(Question {
+        trace: Trace { nodes, events: steps, ..Trace::default() },
+        notes: [runs.notes, vec![note]].concat(),
+        wrong: position,
+        together,
+        correct: runs.correct[wrong].clone(),
+        finding: runs.finding,
+    })
+}
+
+fn first_difference(faulty: &[Event], correct: &[Event]) -> Option<usize> {
+    faulty.iter().zip(correct).position(|(one, other)| format!("{one:?}") != format!("{other:?}"))
+}
+
+/// Returns the positions of the events that one peer has at the same time as event `at`: an input and its effects.
+fn same_moment(events: &[Event], at: usize) -> Range<usize> {
+    let is_same = |other: &&Event| (other.node, other.at_us) == (events[at].node, events[at].at_us);
+    at - events[..at].iter().rev().take_while(is_same).count()
+        ..at + events[at..].iter().take_while(is_same).count()
+}
+
+/// Returns the positions of the events that explain the `wrong` one, with all later ones of their kind, and a note
+/// that describes the choice.
+fn choose_events(runs: &Runs, wrong: usize, together: &Range<usize>) -> Option<(Vec<usize>, String)> {
+    let (events, correct) = (&runs.faulty.events, &runs.correct[wrong]);
+    let step = &events[wrong];
+    let is_same_moment = (correct.node, correct.at_us) == (step.node, step.at_us);
+    // A check may stop the run before it records a start, a request or a message.
+    let is_recorded_late = matches!(step.kind, EventKind::Start | EventKind::Client | EventKind::Send { .. });
+    let is_violation =
+        (together.start + usize::from(!is_recorded_late)..=together.end).contains(&runs.checked_events);
+    // A wrong result shows a violation that is hidden in a store, or that is checked only at the end of the run.
+    let is_wrong_result = is_same_moment && is_same_request(step, correct);
+    match step.kind {
+        EventKind::Transaction(_) => (is_violation || is_wrong_result).then(|| transactions(events, wrong)),
+        _ if is_wrong_result && has_one_correct_result(events, wrong) => raw_requests(events, wrong),
+        _ if is_violation && runs.finding.node == step.node && (is_same_moment || is_request(step)) => {
+            peers(runs, wrong)
+        }
+        _ => None,
+    }
+}
+
+fn positions(events: &[Event], is_shown: impl Fn(&Event) -> bool) -> Vec<usize> {
+    (0..events.len()).filter(|at| is_shown(&events[*at])).collect()
+}
+
+fn count_before(shown: &[usize], position: usize) -> usize {
+    shown.partition_point(|at| *at < position)
+}
+
+/// Chooses the latest requests that have the transaction or a key of the `wrong` one.
+fn transactions(events: &[Event], wrong: usize) -> (Vec<usize>, String) {
+    let name = |event: &Event| {
+        if let EventKind::Transaction(request) = &event.kind {
+            Some(request.transaction.clone())
+        } else {
+            None
+        }
+    };
+    let (keys, transaction) = (keys_of(&events[wrong]), name(&events[wrong]));
+    let mut shown = positions(events, |event| {
+        name(event).is_some() && (name(event) == transaction || !keys_of(event).is_disjoint(&keys))
+    });
+    shown.drain(..count_before(&shown, wrong).saturating_sub(REQUESTS_BEFORE_MAX));
+    let note = "The page shows some of the run's requests, each with the records of its keys. A transaction is named by \
+        its start timestamp.";
+    (shown, note.to_owned())
+}
+
+/// Chooses the requests of the raw clients, or only those for the key of the `wrong` one.
+fn raw_requests(events: &[Event], wrong: usize) -> Option<(Vec<usize>, String)> {
+    let keys = keys_of(&events[wrong]);
+    let all = (positions(events, is_request), "every request");
+    let some =
+        (positions(events, |event| is_request(event) && keys_of(event) == keys), "the requests for one key");
+    let (shown, what) =
+        [all, some].into_iter().find(|(shown, _)| count_before(shown, wrong) <= STEPS_BEFORE_MAX)?;
+    let legend = "All keys are absent at first. write:k003 is k003 in the column family write, the dots in a value are \
+        padding, and 0x is an empty value.";
+    Some((shown, format!("The page shows {what}, and nothing of what the stores do in between. {legend}")))
+}
+
+/// Chooses the events of the peers in the region of the `wrong` one, or only the latest ones of its own peer.
+fn peers(runs: &Runs, wrong: usize) -> Option<(Vec<usize>, String)> {
+    let (events, step) = (&runs.faulty.events, &runs.faulty.events[wrong]);
+    let first_region = events.iter().map(|event| event.region).find(|region| *region != 0).unwrap_or(0);
+    let region = if step.region == 0 { first_region } else { step.region };
+    // An event of a whole store has the state of its first region.
+    let is_in_region = |event: &Event| {
+        event.region == region || event.region == 0 && (region == first_region || event.role == '-')
+    };
+    let is_shown = |event: &Event| is_in_region(event) && !is_idle(event, runs.is_scheduled);
+    let left_out = if runs.is_scheduled {
+        "ticks that change nothing"
+    } else {
+        "heartbeats, and ticks that change nothing"
+    };
+    let fsyncs =
+        if region == first_region { "shows every fsync, and leaves out" } else { "leaves out fsyncs," };
+    let all = positions(events, is_shown);
+    if count_before(&all, wrong) <= STEPS_BEFORE_MAX {
+        return Some((all, format!("The page {fsyncs} {left_out}.")));
+    }
+    let mut own = positions(events, |event| is_shown(event) && event.node == step.node);
+    let excess = count_before(&own, wrong).saturating_sub(STEPS_BEFORE_MAX);
+    // Every step of a shrunk schedule matters. Only the check of a single transition needs no other peer's steps.
+    if runs.is_scheduled && (excess > 0 || runs.finding.layer != "relation") {
+        return None;
+    }
+    own.drain(..excess);
+    let has_request = own[..count_before(&own, wrong)].iter().any(|at| is_same_request(&events[*at], step));
+    let note = format!("The page shows a part of the run of n{}. It {fsyncs} {left_out}.", step.node);
+    (has_request || !is_request(step)).then_some((own, note))
+}
+
+fn is_idle(event: &Event, is_scheduled: bool) -> bool {
+    match &event.kind {
+        EventKind::Send { name, .. } | EventKind::Receive { name, .. } => {
+            !is_scheduled && name.contains("Heartbeat")
+        }
+        EventKind::Lose { .. } | EventKind::Transaction(_) => true,
+        _ => ["tick", "writes nothing"].contains(&&*event.text) || event.text.ends_with("cannot be reached"),
+    }
+}
+
+/// Returns whether `event` is a request of a store's client, or its response.
+fn is_request(event: &Event) -> bool {
+    matches!(event.kind, EventKind::Transaction(_)) || event.text.starts_with("client ")
+}
+
+/// Returns whether two events are about the same request, whatever its response.
+fn is_same_request(one: &Event, other: &Event) -> bool {
+    let request = |event: &Event| {
+        let request = event.text.split(['→', '⇒']).next().unwrap_or_default();
+        request.split_once(": ").map_or(request, |(_, request)| request).to_owned()
+    };
+    is_request(one) && is_request(other) && request(one) == request(other)
+}
+
+/// Returns whether event `at` is the response to a get, and every earlier write of its key was done before it was sent.
+fn has_one_correct_result(events: &[Event], at: usize) -> bool {
+    let (get, keys) = (&events[at].text, keys_of(&events[at]));
+    let client = get.split("receives: get ").next().unwrap_or_default();
+    let Some(sent) = events[..at].iter().rposition(|event| event.text.starts_with(client)) else {
+        return false;
+    };
+    let writes = |events: &[Event], verb: &str| {
+        let is_write =
+            |event: &&Event| is_request(event) && !event.text.contains(": get ") && keys_of(event) == keys;
+        events.iter().filter(is_write).filter(|event| event.text.contains(verb)).count()
+    };
+    client != get && writes(&events[..at], " sends ") == writes(&events[..sent], " receives: ")
+}
+
+/// Returns the keys of a request. Those of raw clients are called `k000` and so on.
+fn keys_of(event: &Event) -> BTreeSet<&str> {
+    if let EventKind::Transaction(request) = &event.kind {
+        return request.keys.iter().map(|records| &*records.key).collect();
+    }
+    let is_key = |word: &&str| word.strip_prefix('k').is_some_and(|number| number.parse::<u64>().is_ok());
+    // A scan also returns other keys than it names.
+    event.text.split([' ', ':']).filter(is_key).filter(|_| !event.text.contains("scan")).collect()
+}
+
+/// Puts the inputs of a schedule one millisecond apart. Its gaps would show where the shrunk run ends.
+fn renumber_times(steps: &mut [Event]) {
+    for (moment, at_us) in
+        steps.chunk_by_mut(|one, next| one.at_us == next.at_us).zip((1_000..).step_by(1_000))
+    {
+        moment.iter_mut().for_each(|step| step.at_us = at_us);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use verdict::Strength;
+
+    use super::*;
+
+    /// Returns the position of the wrong step in a run of `texts`, each of which happens a millisecond after the last. The
+    /// reference solution takes the step `correct`, and the checks stop the run after `checked_events`.
+    fn wrong_step(texts: &[&str], correct: (usize, &str), checked_events: usize) -> Option<usize> {
+        let event = |(at_us, text): (u64, &&str)| {
+            let kind = if text.starts_with("client") { EventKind::Client } else { EventKind::Apply };
+            let (text, log) = (text.to_string(), Vec::new());
+            Event {
+                at_us,
+                node: 1,
+                region: 0,
+                kind,
+                text,
+                role: 'F',
+                term: 1,
+                vote: 0,
+                commit: 0,
+                durable: 0,
+                last: 0,
+                log,
+            }
+        };
+        let events =
+            Vec::from_iter((0..).zip(texts.iter().chain(&["client 9 sends to n1: get k009"; 9])).map(event));
+        let mut reference = events.clone();
+        reference[correct.0].text = correct.1.to_owned();
+        let [rule, title, layer, section, promised, seen, why] = Default::default();
+        let finding =
+            Finding { rule, title, strength: Strength::Safety, layer, section, promised, seen, why, node: 1 };
+        let faulty = Trace { events, ..Trace::default() };
+        let runs = Runs {
+            finding,
+            checked_events,
+            faulty,
+            correct: reference,
+            notes: Vec::new(),
+            is_scheduled: true,
+        };
+        select(runs, 1).map(|question| question.wrong)
+    }
+
+    #[test]
+    fn the_first_difference_is_the_answer_only_if_the_violation_is_in_the_same_step() {
+        let answers = [1, 2, 3].map(|checked_events| wrong_step(&["a", "b", "c"], (1, "x"), checked_events));
+        assert_eq!(answers, [None, Some(1), None]);
+    }
+
+    #[test]
+    fn a_result_that_differs_is_no_answer_while_a_write_of_its_key_is_in_flight() {
+        let delete = ["client 1 sends to n1: delete k001", "client 1 receives: delete k001 → done"];
+        let get = ["client 2 sends to n1: get k001", "client 2 receives: get k001 → old"];
+        let correct = (3, "client 2 receives: get k001 → nothing");
+        assert_eq!(wrong_step(&[delete[0], delete[1], get[0], get[1]], correct, 1), Some(3));
+        assert_eq!(wrong_step(&[delete[0], get[0], delete[1], get[1]], correct, 1), None);
+    }
+}

@@ -1,0 +1,88 @@
+//! Writes the answer sheet, in Markdown.
+
+use labs::manifest::{Course, Part};
+use labs::report::explain::reading_list;
+use labs::stamp::Secrets;
+use verdict::{Event, EventKind};
+
+use super::question::Question;
+use crate::switchable::Injection;
+
+/// Returns the start of the sheet. Its first sentence makes `make publish` reject the file.
+pub fn heading(part: &Part, seed: u64) -> String {
+    format!(
+        "# Check-off for part {} ({}), seed {seed}\n\n{}.\n\nOpen a page in `questions`, and give the student three \
+         minutes. Then ask for the harm, and for the lines of their own code that prevent it. Any correct place in \
+         their code counts: at the open level, it may have other functions. Accept any harm that the student can \
+         derive from the step.\n",
+        part.id,
+        part.title,
+        Secrets::ANSWER_SHEET_MARK
+    )
+}
+
+/// Returns the answer to question `number`. `bug` is planted in the students' `functions`.
+pub fn answer(
+    course: &Course,
+    number: usize,
+    question: &Question,
+    bug: &Injection,
+    functions: &[String],
+) -> String {
+    let Question { trace, wrong, together, correct, finding, .. } = question;
+    let step = &trace.events[*wrong];
+    let mut place = (wrong + 1).to_string();
+    if together.len() > 1 {
+        place += &format!(
+            " (steps {} to {} happen together, so accept any of them)",
+            together.start + 1,
+            together.end
+        );
+    }
+    // The rule that notices wrong data inside a store may name another harm, such as replicas that differ.
+    let harm = if step.text.contains("receives: get ") {
+        "a client reads a value that the key does not have"
+    } else {
+        &finding.why
+    };
+    let functions_text = Vec::from_iter(functions.iter().map(|path| format!("`{path}`"))).join(", ");
+    let items = [
+        ("Wrong step", format!("{place}\n  {}", describe(step, correct))),
+        ("Correct instead", describe(correct, step)),
+        ("Rule", format!("{}, {}: {}.", finding.rule, finding.title, finding.promised)),
+        ("Harm", format!("{}.\n  In this bug (`{}`), {}. {}", harm, bug.id, bug.title, bug.misconception)),
+        ("Ask about", functions_text),
+        ("Book", reading_list(&finding.section, &course.handout_of(&functions[0]))),
+    ];
+    let items = String::from_iter(items.map(|(name, text)| format!("- **{name}:** {text}\n")));
+    format!("\n## Question {number}\n\n{items}")
+}
+
+/// Formats `event`, with the parts of the state that differ from those after `other`.
+fn describe(event: &Event, other: &Event) -> String {
+    let others = state(other);
+    let differences = state(event).into_iter().filter(|part| !others.contains(part));
+    let who = if event.node == 0 { String::new() } else { format!("n{} ", event.node) };
+    let text = format!("`{who}{}`", event.text.replace('`', "'"));
+    differences.fold(text, |text, part| format!("{text}; then {part}"))
+}
+
+fn state(event: &Event) -> Vec<String> {
+    let Event { role, term, vote, commit, durable, log, .. } = event;
+    if let EventKind::Transaction(request) = &event.kind {
+        return request
+            .keys
+            .iter()
+            .map(|records| format!("{} has `{}`", records.key, records.after))
+            .collect();
+    }
+    let log = Vec::from_iter(log.iter().map(|(index, term)| format!("{index}@{term}"))).join(" ");
+    vec![
+        format!("its role is {role}"),
+        format!("its term is {term}"),
+        if *vote == 0 { "it has no vote".to_owned() } else { format!("its vote is for n{vote}") },
+        format!("its log is `[{log}]`"),
+        format!("its log is on disk up to {durable}"),
+        format!("its commit index is {commit}"),
+    ]
+}

@@ -1,0 +1,81 @@
+//! Tests `make check-off` through the program `lab-staff`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use labs::stamp::tree::{self, Content, Files};
+use labs::stamp::{MARK, Open, Stamper};
+use staff::switchable;
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+}
+
+/// Returns the files that the command writes, or its error message.
+fn check_off(part: &str, seed: u64, out: &Path) -> Result<Files, String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_lab-staff"));
+    command.args(["check-off", "--part", part, "--seed", &seed.to_string()]).arg(out).current_dir(root());
+    let output = command.output().unwrap();
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+    Ok(tree::files(out, &[]).unwrap())
+}
+
+#[test]
+fn a_folder_with_files_a_student_tree_and_a_part_without_simulations_are_rejected() {
+    let place = tempfile::tempdir().unwrap();
+    let files = Files::from([(MARK.into(), Content::new("")), ("answers.md".into(), Content::new("mine"))]);
+    tree::write(&files, place.path(), false).unwrap();
+    for (part, out, error) in [
+        ("2aa", "", "is not empty"),
+        ("2aa", "answers.md", "as a folder"),
+        ("2aa", "docs/new", "students would get the answers"),
+        ("4a", "new", "The parts 1, 3c, 4a, 4b have no simulations"),
+    ] {
+        let message = check_off(part, 1, &place.path().join(out)).unwrap_err();
+        assert!(message.contains(error), "{message}");
+    }
+    assert_eq!(tree::files(place.path(), &[]).unwrap(), files);
+}
+
+#[test]
+#[ignore = "builds the planted bugs"]
+fn the_seed_alone_chooses_the_questions() {
+    let [first, again, other] =
+        [1, 1, 2].map(|seed| check_off("2aa", seed, tempfile::tempdir().unwrap().path()).unwrap());
+    let page = Path::new("questions/1.html");
+    assert!(first == again && first[page] != other[page]);
+}
+
+/// `PART=2aa` narrows this test to one part.
+#[test]
+#[ignore = "builds the planted bugs"]
+fn every_part_with_simulations_has_questions_that_reveal_nothing() {
+    let (stamper, all) = (Stamper::new(&root()).unwrap(), Open::AllBut(Vec::new()));
+    let mut secrets = stamper.secrets(&all, &stamper.files(&all).unwrap().0).unwrap();
+    let bugs = switchable::injections(&root(), &stamper).unwrap();
+    let parts = stamper.course().parts.iter().filter(|part| !["1", "3c", "4a", "4b"].contains(&&*part.id));
+    for part in parts.filter(|part| std::env::var("PART").ok().is_none_or(|only| only == part.id)) {
+        let mut files = check_off(&part.id, 1, tempfile::tempdir().unwrap().path()).unwrap();
+        let sheet = String::from_utf8(files.remove(Path::new("answers.md")).unwrap().bytes).unwrap();
+        assert_eq!(secrets.find_in(sheet.as_bytes()).unwrap(), "holds the answers of a check-off");
+        secrets.check(Path::new(""), &files).unwrap();
+        let answers = Vec::from_iter(sheet.split("\n## Question ").skip(1));
+        assert_eq!(answers.len(), files.len(), "{sheet}");
+        for (answer, page) in answers.iter().zip(files.values()) {
+            let page = String::from_utf8_lossy(&page.bytes);
+            let bug =
+                bugs.iter().find(|bug| answer.contains(&format!("In this bug (`{}`)", bug.id))).unwrap();
+            let data = page.split("id=\"trace\">").nth(1).unwrap().split("</script>").next().unwrap();
+            for secret in [&bug.id, &bug.title, "Violation", "panic", "seed", ".rs", "::"] {
+                assert!(!data.contains(secret), "the page of {} has `{secret}`", bug.id);
+            }
+            let data: serde_json::Value = serde_json::from_str(data).unwrap();
+            let number = answer.split("**Wrong step:** ").nth(1).unwrap().split_whitespace().next().unwrap();
+            let steps = &data["events"].as_array().unwrap()[number.parse::<usize>().unwrap() - 1..];
+            assert!(answer.contains(&steps[0]["text"].as_str().unwrap().replace('`', "'")), "{answer}");
+            assert!(steps.len() > 4 && data["findings"] == serde_json::json!([]), "{answer}");
+        }
+    }
+}
