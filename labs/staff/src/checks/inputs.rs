@@ -42,6 +42,7 @@ const SWITCHABLE: &[&str] = &[
     "kill-matrix",
     "why",
     "feedback",
+    "check-off",
     "scenarios",
 ];
 
@@ -49,7 +50,7 @@ const SWITCHABLE: &[&str] = &[
 const AREAS: &[Area] = &[
     Area { paths: &["docs/src/installation.md"], dependent_steps: &["install-check"] },
     Area { paths: &["docs/src/security.md"], dependent_steps: &["compat"] },
-    Area { paths: &[matrix::FILE], dependent_steps: &["shrinking"] },
+    Area { paths: &[matrix::FILE], dependent_steps: &["shrinking", "check-off"] },
     Area { paths: &["docs/builder"], dependent_steps: &["guided", "sealed", "open", "guide"] },
     Area { paths: &["docs/src"], dependent_steps: &["guide", "feedback"] },
     Area { paths: &["README.md"], dependent_steps: &["guide"] },

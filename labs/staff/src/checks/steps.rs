@@ -128,6 +128,7 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
         staff("feedback", "feedback"),
         Step::new("scenarios", format!("cargo test {OTHERS} --test integration planted:: -- --ignored")),
         Step::new("git-histories", format!("cargo test {OTHERS} --test integration classes:: -- --ignored")),
+        Step::new("check-off", "cargo test --profile quick -p staff --test check_off -- --ignored"),
         staff("checkpoints", "sample checkpoints"),
         raft_rs(),
     ]);
