@@ -75,7 +75,7 @@ fn every_part_with_simulations_has_questions_that_reveal_nothing() {
             let number = answer.split("**Wrong step:** ").nth(1).unwrap().split_whitespace().next().unwrap();
             let steps = &data["events"].as_array().unwrap()[number.parse::<usize>().unwrap() - 1..];
             assert!(answer.contains(&steps[0]["text"].as_str().unwrap().replace('`', "'")), "{answer}");
-            assert!(steps.len() > 4 && data["findings"] == serde_json::json!([]), "{answer}");
+            assert!(steps.len() > 2 && data["findings"] == serde_json::json!([]), "{answer}");
         }
     }
 }

@@ -18,8 +18,10 @@ use super::runs::Runs;
 const STEPS_BEFORE_MAX: usize = 45;
 /// The same for requests of transactions, each of which takes several lines.
 const REQUESTS_BEFORE_MAX: usize = 16;
-/// The possible numbers of steps after the wrong one.
+/// The possible numbers of steps after the wrong one, if the run has that many.
 const STEPS_AFTER: Range<usize> = 4..20;
+/// A run with fewer steps after the wrong one would give it away by its end.
+const STEPS_AFTER_MIN: usize = 2;
 
 /// The rules about what a trace lacks: the number of ticks, the fields of `Status` and `Progress`, the results of calls,
 /// the log index of a read, and the layout of the databases.
@@ -72,7 +74,7 @@ pub fn select(runs: Runs, seed: u64) -> Option<Question> {
     let (mut shown, note) = choose_events(&runs, wrong, &together)?;
     let position = shown.iter().position(|at| *at == wrong)?;
     let together = count_before(&shown, together.start)..count_before(&shown, together.end);
-    if shown.len() < together.end + STEPS_AFTER.start {
+    if shown.len() < together.end + STEPS_AFTER_MIN {
         return None;
     }
     shown.truncate(together.end + STEPS_AFTER.start + draw(seed, "end") as usize % STEPS_AFTER.len());
