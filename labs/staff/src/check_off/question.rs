@@ -194,7 +194,9 @@ fn peers(runs: &Runs, wrong: usize) -> Option<(Vec<usize>, String)> {
     if runs.is_scheduled && (excess > 0 || runs.finding.layer != "relation") {
         return None;
     }
-    own.drain(..excess);
+    // The earlier ranges and epochs are needed to judge a new one.
+    let first = own.get(excess).copied().unwrap_or(0);
+    own.retain(|at| *at >= first || matches!(events[*at].kind, EventKind::Metadata(_)));
     let has_request = own[..count_before(&own, wrong)].iter().any(|at| is_same_request(&events[*at], step));
     let note = format!("The page shows a part of the run of n{}. It {fsyncs} {left_out}.", step.node);
     (has_request || !is_request(step)).then_some((own, note))
@@ -224,19 +226,23 @@ fn is_same_request(one: &Event, other: &Event) -> bool {
     is_request(one) && is_request(other) && request(one) == request(other)
 }
 
-/// Returns whether event `at` is the response to a get, and every earlier write of its key was done before it was sent.
+/// Returns whether event `at` is the response to a get, and the last write of its key overlapped neither that get nor
+/// another write.
 fn has_one_correct_result(events: &[Event], at: usize) -> bool {
     let (get, keys) = (&events[at].text, keys_of(&events[at]));
-    let client = get.split("receives: get ").next().unwrap_or_default();
+    let Some((client, _)) = get.split_once("receives: get ") else { return false };
     let Some(sent) = events[..at].iter().rposition(|event| event.text.starts_with(client)) else {
         return false;
     };
-    let writes = |events: &[Event], verb: &str| {
-        let is_write =
-            |event: &&Event| is_request(event) && !event.text.contains(": get ") && keys_of(event) == keys;
-        events.iter().filter(is_write).filter(|event| event.text.contains(verb)).count()
+    let is_write =
+        |event: &Event| is_request(event) && !event.text.contains(": get ") && keys_of(event) == keys;
+    let writes = positions(&events[..at], is_write);
+    let count = |verb: &str| writes.iter().filter(|write| events[**write].text.contains(verb)).count();
+    let is_last_alone = match writes[..] {
+        [.., request, response] => events[request].text.contains(" sends ") && response < sent,
+        _ => true,
     };
-    client != get && writes(&events[..at], " sends ") == writes(&events[..sent], " receives: ")
+    is_last_alone && count(" sends ") == count(" receives: ")
 }
 
 /// Returns the keys of a request. Those of raw clients are called `k000` and so on.
@@ -311,11 +317,14 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_differs_is_no_answer_while_a_write_of_its_key_is_in_flight() {
+    fn a_result_that_differs_is_no_answer_if_requests_for_its_key_overlap() {
         let delete = ["client 1 sends to n1: delete k001", "client 1 receives: delete k001 → done"];
         let get = ["client 2 sends to n1: get k001", "client 2 receives: get k001 → old"];
         let correct = (3, "client 2 receives: get k001 → nothing");
         assert_eq!(wrong_step(&[delete[0], delete[1], get[0], get[1]], correct, 1), Some(3));
         assert_eq!(wrong_step(&[delete[0], get[0], delete[1], get[1]], correct, 1), None);
+        let put = ["client 3 sends to n1: put k001 = old", "client 3 receives: put k001 = old → done"];
+        let overlapping = [put[0], delete[0], put[1], delete[1], get[0], get[1]];
+        assert_eq!(wrong_step(&overlapping, (5, correct.1), 1), None);
     }
 }
