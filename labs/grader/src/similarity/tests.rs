@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr as _;
 use std::sync::LazyLock;
 
+use labs::stamp::handout::Mark;
 use labs::stamp::{Level, Open, Stamper};
 use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
 
@@ -127,9 +128,14 @@ fn independent_solutions_are_not_listed_unless_two_students_submit_one() {
     let mut class = Vec::from_iter(names.iter().cloned().zip(&cores));
     class.push(("twin".to_owned(), &cores[0]));
     for target in ["course", "5"] {
-        // Each tree's mark lists the solution's own parts as unsolved, so a match in one of them counts as a copy.
         let mut pairs = check(target, &class, &mut Vec::new());
-        pairs.retain(|pair| pair.source() != Source::SolvedTree);
+        // The parts that a solution does not solve hold our code.
+        pairs.retain(|pair| {
+            let (_, code) = class.iter().find(|(name, _)| *name == pair.names[0]).unwrap();
+            let own_parts = Mark::parse(code.mark.as_deref().unwrap()).unwrap().open;
+            pair.source() == Source::Submission
+                || own_parts.iter().any(|part| pair.names[1].ends_with(&format!(" {part}")))
+        });
         assert_eq!(
             Vec::from_iter(pairs.iter().map(|pair| &pair.names)),
             [&[&*names[0], "twin"]],
