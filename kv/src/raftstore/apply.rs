@@ -185,7 +185,8 @@ impl Apply {
         let applied = self.apply_state.applied_index;
         assert!(
             index > applied,
-            "{}: the applied index must increase, but would go from {applied} to {index}",
+            "{}: the applied index must increase, but would go from {applied} to {index}; `apply_entry` must \
+             call `set_applied` once for each entry",
             self.tag
         );
         assert!(

@@ -393,19 +393,22 @@ impl Peer {
         if !self.has_incoming_snapshot() {
             debug_assert!(
                 store.truncated_index() <= store.applied_index(),
-                "invariant 1 of Peer is violated: {} has truncated log entries that are not applied",
+                "invariant 1 of Peer is violated: {} has truncated log entries that are not applied; \
+                 `exec_compact_log` must reject such an index",
                 self.tag
             );
             debug_assert!(
                 store.applied_index() <= handed,
-                "invariant 1 of Peer is violated: {} has applied entries that it never sent to the apply FSM",
+                "invariant 1 of Peer is violated: {} has applied entries that it never sent to the apply FSM; \
+                 `apply_committed` must record the entries that it sends, and `post_raft_ready` must call \
+                 `on_snapshot_accepted` for every snapshot",
                 self.tag
             );
             let commit = self.raft_group.commit_index();
             debug_assert!(
                 handed <= commit,
                 "invariant 1 of Peer is violated: {} sent entries up to index {handed} to the apply FSM, but \
-                 the commit index is only {commit}",
+                 the commit index is only {commit}; `post_raft_ready` must pass on only the committed entries",
                 self.tag
             );
         }
@@ -413,7 +416,8 @@ impl Peer {
         debug_assert!(
             waits || !store.is_applying_snapshot(),
             "invariant 2 of Peer is violated: the storage of {} is installing a snapshot, but the peer's \
-             ReadyState is {:?} instead of Installing",
+             ReadyState is {:?} instead of Installing; `post_raft_ready` must hold back a Ready with a \
+             snapshot",
             self.tag,
             self.work
         );

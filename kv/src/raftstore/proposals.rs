@@ -39,7 +39,9 @@ impl PendingProposals {
         if let Some(last) = self.waiting.back() {
             assert!(
                 (last.term, last.index) < (proposal.term, proposal.index),
-                "proposals must be recorded in order, but {}@{} follows {}@{} (index@term)",
+                "proposals must be recorded in order, but {}@{} follows {}@{} (index@term); \
+                 `propose_normal`, `propose_change_peer` and `propose_split` must record the index and term \
+                 of the entry that they have appended",
                 proposal.index,
                 proposal.term,
                 last.index,

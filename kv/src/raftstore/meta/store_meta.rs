@@ -127,7 +127,12 @@ impl StoreMeta {
 
     fn put_region(&mut self, region: Arc<Region>) {
         let other = self.overlapping_regions(&region).next().map(|other| other.id);
-        assert!(other.is_none(), "the key ranges of regions {other:?} and {} overlap", region.id);
+        assert!(
+            other.is_none(),
+            "the key ranges of regions {other:?} and {} overlap; `split_region` must return disjoint ranges, \
+             and `on_ready_split` must put all of them into the store map at once",
+            region.id
+        );
         self.ranges.insert(region.start_key.clone(), region.id);
         let leader_id = self.regions.get(&region.id).and_then(|known| known.leader_id);
         self.regions.insert(region.id, RegionEntry { region, leader_id, reader: None });

@@ -41,6 +41,7 @@ impl Apply {
     /// - A command is rejected if `Command::parse` or its execution returns an error, or if its epoch does
     ///   not match in the parts that `CommandBody::epoch_parts` names. `EpochNotMatch` carries the current
     ///   region. A rejected command changes only the applied index, and does so on every replica.
+    /// - For a write or a get whose keys are all in the region, the epoch check is a convention.
     /// - The store stops (`ctx.store.fatal`) if the entry is not valid protobuf, or if the execution returns
     ///   `Error::Engine`.
     pub fn handle_committed_entries(&mut self, ctx: &mut ApplyContext, term: u64, entries: Vec<Entry>) {

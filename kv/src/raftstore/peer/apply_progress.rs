@@ -61,7 +61,9 @@ impl ApplyProgress {
             assert_eq!(
                 next,
                 last + 1,
-                "entry {next} is sent to the apply FSM, but does not follow the previous entry {last}"
+                "entry {next} is sent to the apply FSM, but does not follow the previous entry {last}; \
+                 `post_raft_ready` must pass each committed entry to `apply_committed` once, and call \
+                 `on_snapshot_accepted` for every snapshot"
             );
             self.last_index = entry.index;
             self.bytes += entry.data.len() as u64;

@@ -114,7 +114,10 @@ impl ReadyState {
     pub fn take_held(&mut self) -> Held {
         match std::mem::take(&mut self.0) {
             State::Installing(held) => held,
-            other => panic!("expected a snapshot installation in progress, but the ready state is {other:?}"),
+            other => panic!(
+                "expected a snapshot installation in progress, but the ready state is {other:?}; \
+                 `on_snapshot_applied` must take the held work once"
+            ),
         }
     }
 
@@ -132,7 +135,8 @@ impl ReadyState {
         assert!(
             matches!(self.0, State::Idle),
             "a peer must finish one Ready before it takes the next: its ReadyState cannot become {:?}, \
-             because the current state is {:?} instead of Idle",
+             because the current state is {:?} instead of Idle; `post_raft_ready` must finish the Ready that \
+             `handle_raft_ready_append` has begun",
             next,
             self.0
         );

@@ -189,7 +189,8 @@ impl PeerStorage {
     pub fn set_applied(&mut self, apply_state: RaftApplyState, applied_term: u64) {
         assert!(
             apply_state.applied_index >= self.applied_index(),
-            "{}: the applied index must not decrease, but would go from {} to {}",
+            "{}: the applied index must not decrease, but would go from {} to {}; `on_snapshot_applied` must \
+             restart the apply FSM from the snapshot",
             self.tag,
             self.applied_index(),
             apply_state.applied_index
@@ -233,23 +234,27 @@ impl PeerStorage {
         let hard_state = self.raft_state.hard_state.unwrap_or_default();
         debug_assert!(
             truncated <= applied,
-            "{}: the truncated index {truncated} exceeds the applied index {applied}",
+            "{}: the truncated index {truncated} exceeds the applied index {applied}; see `exec_compact_log` \
+             and `apply_snapshot`, which move it",
             self.tag
         );
         debug_assert!(
             applied <= last,
-            "{}: the applied index {applied} exceeds the last index {last}",
+            "{}: the applied index {applied} exceeds the last index {last}; see `append` and \
+             `apply_snapshot`, which move the last index",
             self.tag
         );
         debug_assert!(
             hard_state.commit <= last,
-            "{}: the commit index {} exceeds the last index {last}",
+            "{}: the commit index {} exceeds the last index {last}; `save_ready_state` must save the snapshot \
+             and then the entries of a Ready",
             self.tag,
             hard_state.commit
         );
         debug_assert!(
             self.last_term <= hard_state.term,
-            "{}: the last entry has term {}, but the current term is only {}",
+            "{}: the last entry has term {}, but the current term is only {}; `save_ready_state` must save \
+             the hard state of every Ready, also of one with a snapshot",
             self.tag,
             self.last_term,
             hard_state.term

@@ -73,7 +73,8 @@ impl Encoder {
             let length = u8::try_from(value.len());
             self.0.extend([
                 SHORT_VALUE,
-                length.expect("a value over 255 bytes must be stored in the default column family"),
+                length
+                    .expect("`prewrite_key` must store a value over 255 bytes in the column family default"),
             ]);
             self.0.extend_from_slice(value);
         }

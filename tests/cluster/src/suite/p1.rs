@@ -20,7 +20,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "changes_are_made_in_order", 1, WRITE, "the last change to a key in a batch wins", writing::changes_are_made_in_order),
     long(PART, "batch_is_whole", 3, WRITE, "a batch is atomic, both for readers and across a power loss", writing::batch_is_whole),
     long(PART, "answered_means_durable", 3, WRITE, "an acknowledged write survives a power loss", writing::answered_means_durable),
-    exact(PART, "failed_write_is_told", 1, WRITE, "a failed write returns an error", writing::failed_write_is_told),
+    exact(PART, "failed_write_is_told", 1, WRITE, "a write or a read that the engine fails returns an error", writing::failed_write_is_told),
     exact(PART, "failed_sync_is_told", 2, WRITE, "a write whose fsync fails returns an error", writing::failed_sync_is_told),
     exact(PART, "bad_keys_change_nothing", 1, WRITE, "a batch with an invalid key is rejected and changes nothing", writing::bad_keys_change_nothing),
     exact(PART, "ranges_are_removed", 1, WRITE, "a range deletion takes effect in order with the other changes of its batch", writing::ranges_are_removed),

@@ -22,7 +22,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "prewrite_respects_foreign_locks", 2, PREWRITE, "a prewrite fails on a key that another transaction has locked", prewrite::prewrite_respects_foreign_locks),
     exact(PART, "prewrite_meets_what_was_written_since", 3, PREWRITE, "a prewrite detects write conflicts", prewrite::prewrite_meets_what_was_written_since),
     exact(PART, "prewrite_locks_all_or_none", 2, PREWRITE, "a failed prewrite locks no key", prewrite::prewrite_locks_all_or_none),
-    exact(PART, "prewrite_reports_every_failed_key", 1, PREWRITE, "a failed prewrite reports every key that failed", prewrite::prewrite_reports_every_failed_key),
+    exact(PART, "prewrite_reports_every_failed_key", 1, PREWRITE, "a failed prewrite lists its errors, and an invalid operation aborts the transaction", prewrite::prewrite_reports_every_failed_key),
     exact(PART, "insert_needs_an_absent_key", 2, PREWRITE, "an insert or an existence check fails if the key has a value", prewrite::insert_needs_an_absent_key),
     exact(PART, "commit_turns_locks_into_records", 3, COMMIT, "a commit replaces locks with write records", commit::commit_turns_locks_into_records),
     exact(PART, "commit_again_changes_nothing", 2, COMMIT, "a repeated commit succeeds and commits the remaining keys", commit::commit_again_changes_nothing),

@@ -32,6 +32,8 @@ pub mod p4;
 #[cfg(feature = "fixtures")]
 pub mod real;
 
+pub use harness::advise;
+pub use harness::convention::Convention;
 pub use harness::ensure;
 pub use harness::exact::{Check, Fail, Promise};
 pub use harness::story;

@@ -121,7 +121,7 @@ pub fn raw_get() -> Check {
 const NOT_FOUND: Promise = Promise::new(
     "kv::service::raw::raw_get",
     "a missing key is not an error: the response sets not_found and has no value",
-    "a client could not tell a missing key from a failure, and would retry forever",
+    "a client could not tell a missing key from a failure, or from an empty value",
 );
 
 /// Tests that a get of a missing key sets `not_found` and is not an error. Corresponds to TinyKV's

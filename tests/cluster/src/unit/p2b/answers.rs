@@ -3,19 +3,18 @@
 use kv::engine::Cf;
 use kv::raftstore::msg::RegionSnapshot;
 use proto::eraftpb::Entry;
-use proto::errorpb;
 use proto::metapb::Region;
 use proto::raft_cmdpb::{CmdType, Request};
 
-use super::apply::OVERWRITTEN;
+use super::errors::is_retried;
 use crate::check::words::describe_region;
 use crate::unit::fixture::applying::Applying;
 use crate::unit::fixture::ask::{Answer, Ask};
 use crate::unit::fixture::words::{
-    apply_state, command, data, delete_cf, delete_range_cf, entry, error_of, get, get_cf, pairs, put, put_cf,
-    region, snap, text,
+    apply_state, command, data, delete_cf, delete_range_cf, entry, get, get_cf, pairs, put, put_cf, region,
+    snap, text,
 };
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Convention, Promise, advise, ensure};
 
 /// The peer's current Raft term in these tests. Most of the entries that the tests apply have older terms.
 /// This lets the tests tell a term taken from the entry from one taken from the peer.
@@ -30,8 +29,8 @@ enum Outcome {
     View(&'static [(&'static str, &'static str)]),
     /// The command is rejected because its epoch does not match.
     OtherEpoch,
-    /// The command is rejected because this key is outside the region.
-    Outside(&'static str),
+    /// The command is rejected because a key is outside the region.
+    Outside,
 }
 
 struct Case {
@@ -54,20 +53,19 @@ fn cases() -> Vec<Case> {
     use Outcome::{Done, Outside, View};
     vec![
         case(6, vec![put("a", "1"), put_cf("lock", "a", "l")], Done(&[])),
-        case(6, vec![put("b", "1"), put("z", "1"), put("c", "1")], Outside("z")),
+        case(6, vec![put("b", "1"), put("z", "1"), put("c", "1")], Outside),
         case(6, vec![get("a"), get("b"), get_cf("lock", "a")], Done(&["1", "", "l"])),
         case(7, vec![put("a", "2"), delete_cf("lock", "a"), delete_range_cf("", "c", "d")], Done(&[])),
-        case(7, vec![put("a", "3")], Outcome::OtherEpoch),
+        case(7, vec![snap()], Outcome::OtherEpoch),
         case(7, vec![snap()], View(&[("a", "2")])),
-        case(7, vec![put("b", "2"), delete_range_cf("", "b", "z")], Outside("z")),
+        case(7, vec![put("b", "2"), delete_range_cf("", "b", "z")], Outside),
         case(8, vec![get("b"), snap()], View(&[("a", "2")])),
         case(8, vec![put("d", "1")], Done(&[])),
-        case(8, vec![get("z")], Outside("z")),
+        case(8, vec![get("z")], Outside),
         case(9, vec![get("d"), get("a")], Done(&["1", "2"])),
         case(9, vec![delete_cf("", "a"), put("e", "1")], Done(&[])),
-        case(9, vec![get("e")], Outcome::OtherEpoch),
-        case(9, vec![delete_cf("", "d")], Outcome::OtherEpoch),
-        case(9, vec![delete_cf("", "d"), delete_cf("", "z")], Outside("z")),
+        case(9, vec![get("e"), snap()], Outcome::OtherEpoch),
+        case(9, vec![delete_cf("", "d"), delete_cf("", "z")], Outside),
     ]
 }
 
@@ -90,8 +88,8 @@ fn entry_of(index: u64, case: &Case) -> Entry {
 const FIELDS: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::operation::write::Apply::exec_write, kv::raftstore::operation::read::Apply::exec_read",
-    "a valid command gets the result of its own entry: there is one response of the right type per request, \
-     and a read returns the data at its log position",
+    "a valid command gets the result of its own entry: a write succeeds, and each read returns the data at \
+     its log position",
     "a client would act on a state that never existed",
 );
 
@@ -105,36 +103,34 @@ const REJECTED: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::operation::write::Apply::exec_write, kv::raftstore::operation::read::Apply::exec_read, \
      kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
-    "a command with an outdated epoch or a key outside the region is rejected when it is applied, and the \
-     error has all its fields set",
-    "the client could not correct its region cache",
+    "a command with a key outside the region, or a Snap with another version, is rejected when it is \
+     applied, with an error that the client retries",
+    "a client would use keys that the region no longer owns, or take a part of a range for all of it",
 );
 
 /// > They see the writes of all earlier entries, and of no later ones.
 ///
 /// > The responses and the snapshot carry `term`, the term of the entry.
 ///
-/// > The region's applied index when the view was taken.
-///
 /// > The region's key range and epoch at the moment when the engine snapshot for this read was taken.
 const VIEW: Promise = Promise::new(
     "kv::raftstore::operation::read::Apply::exec_read, kv::raftstore::msg::RegionSnapshot",
-    "a snapshot has the data, the region and the applied index at its log position, and the term of its \
-     entry",
+    "a snapshot has the data and the region at its log position, and the term of its entry",
     "a write that depends on a read would overwrite data that it has not seen",
 );
 
-/// > Each response includes the current term, except that a successful read has the term of its entry.
-pub(in crate::unit) const TERM: Promise = Promise::new(
+/// > By convention each response includes the current term, except that a successful read has the term of its
+/// > entry.
+pub(super) const TERM: Convention = Convention::new(
     "2b-store.md#apply",
     "a response carries the peer's current term, or the term of its entry",
-    "the client could not tell an old leader's response from a new one's",
+    "the response would differ from TiKV's, although no given code reads its term",
 );
 
 /// Tests that each client gets the response for its own log entry, with every field correct. The test applies
-/// fifteen entries for which clients are waiting: all at once, three at a time, and one at a time.
+/// fourteen entries for which clients are waiting: all at once, three at a time, and one at a time.
 pub fn answers_match_their_entries() -> Check {
-    for together in [15, 3, 1] {
+    for together in [14, 3, 1] {
         let mut side = Applying::of(bounded_region())?;
         let cases = cases();
         let asks: Vec<Ask> =
@@ -155,8 +151,7 @@ pub fn answers_match_their_entries() -> Check {
             data(&image, Cf::Lock)
         );
     }
-    any_entry_reveals_stale_commands()?;
-    entries_without_callbacks_are_applied()
+    Ok(())
 }
 
 /// > Every peer applies each entry once, in log order, with the same result. Applying must not depend on the
@@ -169,7 +164,7 @@ const EVERY_ENTRY: Promise = Promise::new(
 
 /// Tests the writes of another leader, while this peer has a command waiting before them, after them, or not
 /// at all.
-fn entries_without_callbacks_are_applied() -> Check {
+pub(super) fn entries_without_callbacks_are_applied() -> Check {
     for waiting in [None, Some((6, 6)), Some((7, 6)), Some((8, NOW))] {
         let mut side = Applying::of(bounded_region())?;
         let _ask = waiting.map(|(index, term)| side.add_pending_command(index, term));
@@ -188,8 +183,20 @@ fn entries_without_callbacks_are_applied() -> Check {
     Ok(())
 }
 
-/// Checks that an overwritten command gets `StaleCommand`, whichever kind of entry has replaced its own.
-fn any_entry_reveals_stale_commands() -> Check {
+/// > Commands that this entry proves to be overwritten get `StaleCommand`.
+///
+/// > Removes and returns the proposal for this entry, and all proposals of earlier terms, which this entry
+/// > proves to be overwritten.
+pub(super) const OVERWRITTEN: Promise = Promise::new(
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::proposals::PendingProposals::resolve",
+    "a command whose entry was overwritten by another leader fails with an error that the client retries, \
+     such as StaleCommand",
+    "the client would time out, or be told that a lost write succeeded",
+);
+
+/// Checks that an overwritten command fails, whichever kind of entry has replaced its own.
+pub(super) fn any_entry_reveals_stale_commands() -> Check {
     let replacements = [
         ("an empty entry", Entry { index: 6, term: NOW, ..Entry::default() }),
         ("a read", entry(6, NOW, &command(&[get("a")]))),
@@ -203,17 +210,13 @@ fn any_entry_reveals_stale_commands() -> Check {
         side.apply_entries(NOW, &[replacement]);
         ensure!(
             OVERWRITTEN,
-            ask.is_stale(),
+            is_retried(&ask),
             "{name} has replaced entry 6@6, whose client got {}",
             ask.describe()
         );
         let told =
             ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
-        ensure!(
-            TERM,
-            told == NOW,
-            "the peer is in term {NOW}, but its StaleCommand error carries term {told}"
-        );
+        advise!(TERM, told == NOW, "the peer is in term {NOW}, but its error carries term {told}");
     }
     Ok(())
 }
@@ -236,29 +239,28 @@ fn check_response(index: u64, case: &Case, ask: &Ask) -> Check {
     };
     let response = &result.response;
     let told = response.header.as_ref().map_or(0, |header| header.current_term);
-    ensure!(
+    advise!(
         TERM,
         (case.term..=NOW).contains(&told),
         "entry {place} was applied by a peer in term {NOW}, but its response carries term {told}"
     );
-    let error = error_of(response).cloned();
-    if let Some(expected) = expected_error(&case.outcome) {
-        let error = error.unwrap_or_default();
-        let named = errorpb::Error { message: String::new(), ..error.clone() };
-        let right = named == expected && !error.message.is_empty() && response.responses.is_empty();
+    if matches!(case.outcome, Outcome::OtherEpoch | Outcome::Outside) {
         ensure!(
             REJECTED,
-            right,
-            "entry {place} should be rejected with a fully populated error; the client got {response:?}"
+            is_retried(ask),
+            "entry {place} should be rejected; the client got {}",
+            ask.describe()
         );
         return Ok(());
     }
-    ensure!(FIELDS, error.is_none(), "entry {place} should succeed; the client got {}", ask.describe());
+    ensure!(FIELDS, ask.succeeded(), "entry {place} should succeed; the client got {}", ask.describe());
     let asked: Vec<CmdType> = case.requests.iter().map(Request::cmd_type).collect();
+    // `all_requests_are_carried_out` checks the responses to writes.
+    let is_write = !matches!(asked[0], CmdType::Get | CmdType::Snap);
     let kinds: Vec<CmdType> = response.responses.iter().map(|one| one.cmd_type()).collect();
     ensure!(
         FIELDS,
-        kinds == asked,
+        is_write || kinds == asked,
         "the request types of entry {place} are {asked:?}, but the response types are {kinds:?}"
     );
     let gets = response.responses.iter().filter_map(|one| one.get.as_ref());
@@ -269,26 +271,8 @@ fn check_response(index: u64, case: &Case, ask: &Ask) -> Check {
             Ok(())
         }
         Outcome::View(shown) => check_read_snapshot(index, case.term, result.snapshot.as_ref(), shown),
-        Outcome::OtherEpoch | Outcome::Outside(_) => Ok(()),
+        Outcome::OtherEpoch | Outcome::Outside => Ok(()),
     }
-}
-
-/// Builds the region error that a client should receive in a test case that expects `outcome`. The error's
-/// message text is left empty. Returns `None` if the test case expects success.
-fn expected_error(outcome: &Outcome) -> Option<errorpb::Error> {
-    let mut told = errorpb::Error::default();
-    match outcome {
-        Outcome::Done(_) | Outcome::View(_) => return None,
-        Outcome::OtherEpoch => {
-            told.epoch_not_match = Some(errorpb::EpochNotMatch { current_regions: vec![bounded_region()] });
-        }
-        Outcome::Outside(key) => {
-            let Region { id: region_id, start_key, end_key, .. } = bounded_region();
-            let key = text(key);
-            told.key_not_in_region = Some(errorpb::KeyNotInRegion { key, region_id, start_key, end_key });
-        }
-    }
-    Some(told)
 }
 
 fn check_read_snapshot(
@@ -325,8 +309,5 @@ fn check_read_snapshot(
          on the snapshot would be accepted in that term",
         view.term
     );
-    // The read's own entry changes no data, so the applied index may or may not include it.
-    let counts = [index - 1, index].contains(&view.applied_index);
-    ensure!(VIEW, counts, "the snapshot of entry {place} reports the applied index {}", view.applied_index);
     Ok(())
 }

@@ -7,16 +7,19 @@ use kv::engine::{Cf, Op};
 use kv::raftstore::msg::{Callback, Proposal};
 use kv::raftstore::proposals::PendingProposals;
 use proto::eraftpb::Entry;
-use proto::metapb::RegionEpoch;
+use proto::metapb::{Region, RegionEpoch};
 use proto::raft_cmdpb::Request;
 
-use crate::unit::fixture::ask::Answer;
+use super::answers::{OVERWRITTEN, any_entry_reveals_stale_commands, entries_without_callbacks_are_applied};
+use super::errors::is_retried;
+use crate::unit::fixture::applying::Applying;
+use crate::unit::fixture::ask::{Answer, Ask};
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, apply_state, command, data, delete_range_cf, entry, ids, pairs, put, put_entry,
+    INIT, apply_state, command, data, delete_range_cf, entry, ids, pairs, put, put_entry, region, text,
 };
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Convention, Promise, advise, ensure};
 use crate::witness::call;
 
 /// > The changes of an entry and the applied index that covers it are written to kvdb in one atomic batch.
@@ -144,7 +147,8 @@ const WRITTEN: Promise = Promise::new(
     "a restart would apply those entries again",
 );
 
-/// Tests that the applied index advances with every entry, including the empty entries of new leaders.
+/// Tests that every entry is applied and advances the applied index, including the empty entries of new
+/// leaders.
 pub fn applied_index_moves_with_every_entry() -> Check {
     let mut store = Setup::new(3).follower()?;
     let empty = |index, term| Entry { index, term, ..Entry::default() };
@@ -172,7 +176,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
     }
     let found = data(&store.data(), Cf::Default);
     ensure!(WRITTEN, found == pairs(&[("a", "1"), ("b", "2")]), "the data is {found:?}");
-    Ok(())
+    entries_without_callbacks_are_applied()
 }
 
 /// > If the applied index is behind the commit index, Raft returns the entries in between, and they are
@@ -252,19 +256,8 @@ pub fn old_values_do_not_come_back() -> Check {
     Ok(())
 }
 
-/// > Commands that this entry proves to be overwritten get `StaleCommand`.
-///
-/// > Removes and returns the proposal for this entry, and all proposals of earlier terms, which this entry
-/// > proves to be overwritten.
-pub(super) const OVERWRITTEN: Promise = Promise::new(
-    "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
-     kv::raftstore::proposals::PendingProposals::resolve",
-    "a command whose entry was overwritten by another leader fails with StaleCommand",
-    "the client would time out, or be told that a lost write succeeded",
-);
-
-/// Tests that a command whose entry was overwritten fails with `StaleCommand`. The test deposes a leader
-/// before its three proposals are replicated, and overwrites their entries.
+/// Tests that a command whose entry was overwritten fails. The test deposes a leader before its three
+/// proposals are replicated, and overwrites their entries.
 pub fn overwritten_commands_are_stale() -> Check {
     for theirs in 1..=4 {
         let mut store = Setup::new(3).start_as_leader()?;
@@ -276,9 +269,10 @@ pub fn overwritten_commands_are_stale() -> Check {
         store.deliver_append(term + 1, (base, term), &new, base + theirs);
         store.run_until_idle()?;
         for (n, ask) in (1..=3).zip(&asks) {
+            // `pending_commands_by_the_table` checks that a command fails before its own index is applied.
             ensure!(
                 OVERWRITTEN,
-                ask.is_stale(),
+                is_retried(ask) || (n > theirs && ask.answer().is_none()),
                 "commands 1 to 3 of term {term} were overwritten by {} of term {}, which {} applied; command \
                  {n} should fail with StaleCommand, but got {}",
                 ids(&new),
@@ -291,7 +285,7 @@ pub fn overwritten_commands_are_stale() -> Check {
         let found = data(&store.data(), Cf::Default);
         ensure!(IN_ORDER, found == pairs(&[("theirs", &last)]), "the data is {found:?}");
     }
-    Ok(())
+    any_entry_reveals_stale_commands()
 }
 
 /// > The command that waits for exactly this entry gets the result, once the batch is written
@@ -323,7 +317,7 @@ pub fn command_survives_its_leader() -> Check {
     );
     ensure!(
         OVERWRITTEN,
-        lost.is_stale(),
+        !lost.succeeded(),
         "the second command's entry was overwritten; its client got {}",
         lost.describe()
     );
@@ -340,7 +334,7 @@ const PENDING: Promise = Promise::new(
     "kv::raftstore::proposals::PendingProposals::resolve",
     "applying an entry resolves the pending command with the same index and term, marks as stale the \
      commands that can no longer be committed, and leaves the others pending",
-    "a callback would be lost, or receive the result of another entry",
+    "a client would wait for its timeout, or receive the result of another entry",
 );
 
 /// Tests `PendingProposals::resolve` on a table of cases: given the index and term of an applied entry, it
@@ -454,7 +448,7 @@ const ATOMIC: Promise = Promise::new(
 pub fn refused_command_changes_nothing() -> Check {
     for bad in [put("z", "1"), put("", "1"), crate::unit::fixture::words::put_cf("colour", "c", "1")] {
         let mut setup = Setup::new(3);
-        setup.region.end_key = crate::unit::fixture::words::text("m");
+        setup.region.end_key = text("m");
         let mut store = setup.follower()?;
         let half = entry(6, 6, &command(&[put("a", "1"), bad.clone(), put("b", "1")]));
         store.deliver_append(6, (INIT, 5), &[half, put_entry(7, 6, "c", "1")], 7);
@@ -490,8 +484,7 @@ const NO_COMMAND: Promise = Promise::new(
 /// commits a put, the damaged entry and another put. The applied index must stay below the damaged entry.
 pub fn damaged_entry_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
-    let damaged =
-        Entry { data: crate::unit::fixture::words::text("no command"), ..put_entry(7, 6, "a", "1") };
+    let damaged = Entry { data: text("no command"), ..put_entry(7, 6, "a", "1") };
     store.deliver_append(6, (INIT, 5), &[put_entry(6, 6, "a", "1"), damaged, put_entry(8, 6, "a", "2")], 8);
     store.run_until_idle()?;
     let (stopped, applied) = (store.why_it_stopped(), apply_state(&store.data()).applied_index);
@@ -508,31 +501,60 @@ pub fn damaged_entry_stops_the_store() -> Check {
 /// > A region can change between the proposal and the apply of a command, so the command is validated at both
 /// > points.
 ///
-/// > or if its epoch does not match in the parts that `CommandBody::epoch_parts` names
+/// > Every peer applies each entry once, in log order, with the same result.
+///
+/// > Reads and writes depend on the range (`version`).
 const CHECKED_AGAIN: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::apply_committed::Apply::apply_entry, \
-     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
-    "every peer rejects a command whose epoch no longer matches the region's when it is applied",
-    "after a split, a command would write keys that the region no longer owns",
+    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::command::CommandBody::epoch_parts",
+    "a write with another version never changes a key outside the region, and one with another conf_ver \
+     succeeds. Its effect matches its response, and is the same on a peer without a waiting client",
+    "after a split, a region would write keys that it no longer owns, or its replicas would differ",
 );
 
-/// Tests that the epoch is checked again when a command is applied. The test applies commands with a newer
-/// and an older region version, and then a valid one with another `conf_ver`.
+/// > By convention a write or a get with another `version` in its epoch is rejected even if its keys are
+/// > still in the region
+const OTHER_VERSION: Convention = Convention::new(
+    "2b-store.md#write",
+    "a write with another version is rejected when it is applied, even if its keys are still in the region",
+    "the client would learn of a split only with a later request",
+);
+
+/// Tests writes with a newer and an older region version, and one with another `conf_ver`, with and without
+/// waiting clients.
 pub fn epoch_is_checked_again() -> Check {
-    let mut store = Setup::new(3).follower()?;
-    let log = [(6, "a", 9, 1), (7, "b", 0, 1), (8, "c", 1, 9)].map(|(index, key, version, conf_ver)| {
+    let puts = [("a", 9, 1), ("b", 0, 1), ("c", 1, 9), ("z", 0, 1)];
+    let entry_of = |(index, (key, version, conf_ver))| {
         let mut request = command(&[put(key, "1")]);
         request.header.get_or_insert_default().region_epoch = Some(RegionEpoch { version, conf_ver });
         entry(index, 6, &request)
-    });
-    store.deliver_append(6, (INIT, 5), &log, 8);
-    store.run_until_idle()?;
-    let found = data(&store.data(), Cf::Default);
+    };
+    let log: Vec<Entry> = (6..).zip(puts).map(entry_of).collect();
+    let what = "the region has version 1, and ends at m. The puts of a, b and z carry the versions 9, 0 and \
+                0, and that of c has another conf_ver";
+    let region = Region { end_key: text("m"), ..region(3) };
+    let (mut leader, mut follower) = (Applying::of(region.clone())?, Applying::of(region)?);
+    let asks: Vec<Ask> = log.iter().map(|entry| leader.add_pending_command(entry.index, 6)).collect();
+    leader.apply_entries(6, &log);
+    follower.apply_entries(6, &log);
+    let [found, replica] = [&leader, &follower].map(|side| data(&side.data(), Cf::Default));
     ensure!(
         CHECKED_AGAIN,
-        found == pairs(&[("c", "1")]),
-        "the region has version 1. The puts of a and b carry the versions 9 and 0, and should have no effect. \
-         The put of c differs only in its conf_ver, and should succeed. The data is {found:?}"
+        found.contains_key("c") && !found.contains_key("z"),
+        "{what}; the data is {found:?}"
     );
+    ensure!(
+        CHECKED_AGAIN,
+        found == replica,
+        "{what}; the data is {found:?} with waiting clients, but {replica:?} without"
+    );
+    for ((key, ..), ask) in puts.iter().zip(&asks) {
+        ensure!(
+            CHECKED_AGAIN,
+            if found.contains_key(*key) { ask.succeeded() } else { is_retried(ask) },
+            "{what}; the data is {found:?}, but the put of {key} got {}",
+            ask.describe()
+        );
+    }
+    advise!(OTHER_VERSION, found.len() == 1, "{what}; the data is {found:?}");
     Ok(())
 }

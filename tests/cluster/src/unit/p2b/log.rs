@@ -7,7 +7,7 @@ use raft_tests::unit::msg::compare_entries;
 use crate::unit::fixture::peer_storage::StorageFixture;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::words::{REGION, entries, hard, ids, log, put_entry, raft_state, ready};
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Convention, Promise, advise, ensure};
 
 /// > Your `append` writes each entry to raftdb, under a key made of the region id and the entry's index
 ///
@@ -192,10 +192,10 @@ pub fn memory_agrees_with_the_disk() -> Check {
     new_entries_are_read_from_memory()
 }
 
-/// > Raft can read the new entries back without a disk read.
-const FROM_MEMORY: Promise = Promise::new(
-    "kv::raftstore::peer_storage::entries::PeerStorage::append",
-    "by convention, entries that have just been written are read from memory",
+/// > By convention the new entries also go into the entry cache in memory
+const FROM_MEMORY: Convention = Convention::new(
+    "2b-store.md#log",
+    "entries that have just been written are read from memory",
     "a leader would read each entry from its disk once for every follower",
 );
 
@@ -210,7 +210,7 @@ fn new_entries_are_read_from_memory() -> Check {
     kv::engine::Engine::write(&*fixture.disks.raft, batch).expect("this test injects no power loss here");
     let read = fixture.storage.call(|storage| storage.entries(6, 9, u64::MAX));
     let told = read.as_ref().map_or_else(ToString::to_string, |entries| ids(entries));
-    ensure!(
+    advise!(
         FROM_MEMORY,
         read == Ok(all),
         "entries 6 to 8 were appended and then deleted from disk, so they should come from the cache; the \

@@ -3,6 +3,7 @@
 pub mod answers;
 pub mod apply;
 mod by_quorum;
+pub(in crate::unit) mod errors;
 pub mod log;
 pub mod modes;
 pub mod propose;

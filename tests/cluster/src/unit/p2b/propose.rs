@@ -1,62 +1,23 @@
 //! Tests of proposing commands, and of rejecting them before they enter the log.
 
+use kv::engine::Cf;
 use prost::Message as _;
-use proto::raft_cmdpb::{RaftCmdRequest, RaftCmdResponse};
+use proto::raft_cmdpb::RaftCmdRequest;
 
-use super::answers::TERM;
+use super::errors::{ERROR_KIND, check_rejected_at_once, is_retried, submit, submit_and_commit};
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::store::{Setup, Store};
-use crate::unit::fixture::words::{REGION, TWO, command, describe, error_of, get, log, put, region, text};
-use crate::unit::{Check, Promise, ensure, story};
-
-/// Submits a command, and checks that the store rejects it immediately, without appending it to the Raft log.
-/// Returns the error response.
-pub(in crate::unit) fn check_rejected_at_once(
-    store: &mut Store,
-    promise: &Promise,
-    request: RaftCmdRequest,
-) -> Check<RaftCmdResponse> {
-    let before = store.last_index();
-    let ask = store.submit(request);
-    store.run_until_idle()?;
-    let last = store.last_index();
-    ensure!(
-        promise,
-        last == before,
-        "the command should be rejected without being proposed, but the log grew from index {before} to \
-         {last}"
-    );
-    let Some(response) = ask.response() else {
-        return Err(promise.broken(format!(
-            "the command should be rejected immediately; the client got {}",
-            ask.describe()
-        )));
-    };
-    ensure!(
-        promise,
-        error_of(&response).is_some(),
-        "the command should be rejected; the client got {}",
-        describe(&response)
-    );
-    Ok(response)
-}
-
-/// > If a command has several defects, the error reports by convention the first
-pub(super) const PRECEDENCE: Promise = Promise::new(
-    "2b-store.md#propose",
-    "by convention, a command with several defects gets the error of the first one in the table of \
-     `pre_propose_raft_command`, and its size is checked last",
-    "the client would act on the opinion of a peer that may be out of date, and need another round trip",
-);
+use crate::unit::fixture::words::{REGION, TWO, command, data, get, log, put, text};
+use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 
 /// > `NotLeader` | This peer is not the leader. The error names the leader if it is known.
 ///
 /// > A rejected command gets its error immediately.
 const NOT_LEADER: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command, 2b-store.md#propose",
-    "a peer that is not the leader rejects a command immediately with NotLeader, and names the leader if \
-     it knows one",
-    "the client would wait for its timeout, and then try the same store again",
+    "a peer that is not the leader rejects a command immediately, and names the leader in a NotLeader error \
+     if it knows one",
+    "the client would have to search for the leader, or wait for its timeout",
 );
 
 /// Tests that a follower responds with `NotLeader`, and names the leader if it knows one. A peer that has
@@ -67,67 +28,62 @@ pub fn follower_names_the_leader() -> Check {
         setup.config.raft_entry_bytes_max = 100;
         setup
     };
-    let mut store = setup().follower()?;
-    let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[put("a", "1")]))?;
-    let told = error_of(&response).and_then(|error| error.not_leader);
-    let leader = told.and_then(|told| told.leader).map(|peer| (peer.id, peer.store_id));
+    let named = |ask: &Ask| ask.error()?.not_leader?.leader.map(|peer| (peer.id, peer.store_id));
+    let mut follower = setup().follower()?;
+    let ask = check_rejected_at_once(&mut follower, &NOT_LEADER, command(&[put("a", "1")]))?;
     ensure!(
         NOT_LEADER,
-        told.is_some(),
-        "peer {TWO} leads, so the response should be NotLeader; the client got {}",
-        describe(&response)
+        named(&ask) == Some((TWO, 2)),
+        "peer {TWO} on store 2 is the leader; the client got {}, which names {:?}",
+        ask.describe(),
+        named(&ask)
     );
-    ensure!(
-        NOT_LEADER,
-        leader == Some((TWO, 2)),
-        "peer {TWO} on store 2 is the leader, but the NotLeader error names {leader:?}"
-    );
-    // NotLeader takes precedence over the command's size.
-    let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
-    let is_told = error_of(&response).is_some_and(|error| error.not_leader.is_some());
-    ensure!(
-        PRECEDENCE,
-        is_told,
-        "peer {TWO} is the leader; a put that is too long was sent to a follower, and got {}",
-        describe(&response)
-    );
+    advise_not_leader(&mut follower, "a follower")?;
 
     let mut store = setup().start()?;
-    let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[get("a")]))?;
-    let told = error_of(&response).and_then(|error| error.not_leader);
+    let ask = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[get("a")]))?;
     ensure!(
         NOT_LEADER,
-        told.is_some(),
-        "there is no leader yet, so the response should be NotLeader; the client got {}",
-        describe(&response)
+        is_retried(&ask) && named(&ask).is_none_or(|(id, _)| id == 0),
+        "there is no leader yet; the client got {}, which names {:?}",
+        ask.describe(),
+        named(&ask)
     );
-    let leader = told.and_then(|told| told.leader).map_or(0, |peer| peer.id);
-    ensure!(NOT_LEADER, leader == 0, "there is no leader yet, but NotLeader names {leader}");
-
-    // A peer that campaigns is no leader either.
     store.run_ticks(20)?;
-    let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
-    ensure!(
-        PRECEDENCE,
-        error_of(&response).is_some_and(|error| error.not_leader.is_some()),
-        "the peer is campaigning; a put that is too long got {}",
-        describe(&response)
+    advise_not_leader(&mut store, "a peer that campaigns")
+}
+
+/// Checks that `NotLeader` takes precedence over the command's size. `role` describes the store's peer.
+fn advise_not_leader(store: &mut Store, role: &str) -> Check {
+    let ask = check_rejected_at_once(store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
+    advise!(
+        ERROR_KIND,
+        ask.error().is_some_and(|error| error.not_leader.is_some()),
+        "{role} received a put that is too long, and responded with {} instead of NotLeader",
+        ask.describe()
     );
     Ok(())
 }
 
-/// > `StaleCommand` | The sender gave a term, and it is more than one behind this peer's.
-///
-/// > A `known` of 0 means that the sender gave no term.
-const STALE_TERM: Promise = Promise::new(
-    "kv::raftstore::operation::check::Peer::pre_propose_raft_command, \
-     kv::raftstore::operation::check::is_term_stale",
-    "by convention, a command whose term is more than one behind the peer's is rejected with StaleCommand; \
-     one with the current term, or 0, is accepted",
+/// > A command from two or more terms ago is rejected.
+const STALE_TERM: Convention = Convention::new(
+    "2b-store.md#propose",
+    "a command whose term is more than one behind the peer's is rejected before it is proposed",
     "a client could not use the term to keep a delayed command from being served",
 );
 
-/// Tests that a leader rejects a command with `StaleCommand` if the term in its header is too old.
+/// > `StaleCommand` | The sender gave a term, and it is more than one behind this peer's.
+///
+/// > A `known` of 0 means that the sender gave no term.
+const CURRENT_TERM: Promise = Promise::new(
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command, \
+     kv::raftstore::operation::check::is_term_stale",
+    "a command with the current term, or with none, is served. One with an old term is served, or gets an \
+     error that the client retries",
+    "a client's valid command would never succeed",
+);
+
+/// Tests that a leader serves a command unless the term in its header is too old.
 pub fn old_term_is_stale() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let term = store.term();
@@ -137,133 +93,55 @@ pub fn old_term_is_stale() -> Check {
     {
         let mut request = command(&[request]);
         request.header.get_or_insert_default().term = header_term;
-        if fine {
-            let ask = store.submit(request);
-            store.replicate()?;
-            ensure!(
-                STALE_TERM,
-                ask.succeeded(),
-                "the leader is in term {term}, and the command's header has term {header_term}; the client \
-                 got {}",
-                ask.describe()
-            );
-        } else {
-            let response = check_rejected_at_once(&mut store, &STALE_TERM, request)?;
-            let stale = error_of(&response).is_some_and(|error| error.stale_command.is_some());
-            ensure!(
-                STALE_TERM,
-                stale,
-                "the leader is in term {term}, and the command's header has term {header_term}; the client \
-                 got {}",
-                describe(&response)
-            );
-        }
-    }
-    Ok(())
-}
-
-/// > `StoreNotMatch` | The command is for another store.
-const STORE: Promise = Promise::new(
-    "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
-    "a command that is meant for another store is rejected with StoreNotMatch",
-    "after an address is reassigned to another machine, clients would write to the wrong cluster",
-);
-
-/// Tests that store 1 rejects a command that is addressed to store 9.
-pub fn other_store_is_refused() -> Check {
-    let mut store = Setup::new(3).start_as_leader()?;
-    let mut request = command(&[put("a", "1")]);
-    request.header.get_or_insert_default().peer.get_or_insert_default().store_id = 9;
-    let response = check_rejected_at_once(&mut store, &STORE, request)?;
-    let told = error_of(&response).and_then(|error| error.store_not_match);
-    let told = told.map(|told| (told.request_store_id, told.actual_store_id));
-    ensure!(
-        STORE,
-        told == Some((9, 1)),
-        "the command is addressed to store 9, and this is store 1, so the response should be \
-         StoreNotMatch; the client got {}, with the store ids {told:?}",
-        describe(&response)
-    );
-    Ok(())
-}
-
-/// > `EpochNotMatch` | The epoch differs from the region's in a part that the command depends on.
-///
-/// > Each `EpochNotMatch` carries the current region.
-///
-/// > Reads and writes depend on the range (`version`).
-const EPOCH: Promise = Promise::new(
-    "kv::raftstore::operation::check::Peer::pre_propose_raft_command, \
-     kv::raftstore::command::CommandBody::epoch_parts",
-    "a command whose region version differs from the current one is rejected with EpochNotMatch, which \
-     carries the current region",
-    "after a split, a client with a stale region cache would write to a region that no longer owns its keys",
-);
-
-/// Tests that a command with an older or a newer region version is rejected, and that the error carries the
-/// current region.
-pub fn other_epoch_is_refused() -> Check {
-    let mut store = Setup::new(3).start_as_leader()?;
-    for version in [0, 2] {
-        let mut request = command(&[put("a", "1")]);
-        let header = request.header.get_or_insert_default();
-        header.region_epoch.get_or_insert_default().version = version;
-        let response = check_rejected_at_once(&mut store, &EPOCH, request)?;
-        let Some(told) = error_of(&response).and_then(|error| error.epoch_not_match.clone()) else {
-            return Err(EPOCH.broken(format!(
-                "the command's header has version {version}, but the region has version 1, so the response \
-                 should be EpochNotMatch; the client got {}",
-                describe(&response)
-            )));
-        };
-        let regions = told.current_regions;
-        ensure!(
-            EPOCH,
-            regions == [region(3)],
-            "the EpochNotMatch error should carry the current region, but lists the regions {regions:?}"
-        );
-    }
-    // A different `conf_ver` does not affect the key range, so puts must still succeed.
-    for conf_ver in [0, 9] {
-        let mut request = command(&[put("a", "1")]);
-        request.header.get_or_insert_default().region_epoch.get_or_insert_default().conf_ver = conf_ver;
-        let ask = store.submit(request);
-        store.replicate()?;
-        ensure!(
-            EPOCH,
-            ask.succeeded(),
-            "a put with conf_ver {conf_ver} should succeed; the client got {}",
+        let (ask, is_proposed) = submit_and_commit(&mut store, request)?;
+        let seen = format!(
+            "the leader is in term {term}, and the command's header has term {header_term}; the client got {}",
             ask.describe()
         );
+        ensure!(CURRENT_TERM, ask.succeeded() || (!fine && is_retried(&ask)), "{seen}");
+        advise!(STALE_TERM, fine || !is_proposed, "{seen}");
     }
     Ok(())
 }
 
-/// > `KeyNotInRegion` | The command reads or writes a key outside the region.
-const KEY: Promise = Promise::new(
-    "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
-    "by convention, a command with any key outside its region is rejected before it is proposed",
+/// > The keys are checked before the proposal too
+const KEY: Convention = Convention::new(
+    "2b-store.md#propose",
+    "a command with any key outside its region is rejected before it is proposed",
     "every peer would have to persist the command, only to reject it when applying it",
 );
 
-/// Tests that a command with a key outside the region is never appended to the log, even if a valid request
-/// precedes that key.
+/// > `KeyNotInRegion` | The command reads or writes a key outside the region.
+///
+/// > The command is atomic: if one of its changes is invalid, none of them is made.
+const OUTSIDE: Promise = Promise::new(
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command, 2b-store.md#write",
+    "a command with any key outside its region changes nothing, and gets an error that the client retries",
+    "the region would hold a key that clients look for in another region",
+);
+
+/// Tests that a command with a key outside the region is rejected, even if a valid request precedes that key.
 pub fn impossible_keys_are_refused() -> Check {
-    let mut setup = Setup::new(3);
-    setup.region.start_key = text("b");
-    setup.region.end_key = text("m");
-    let mut store = setup.start_as_leader()?;
     for key in ["a", "m", "z"] {
-        for requests in [vec![put(key, "1")], vec![put("c", "1"), put(key, "1")], vec![get(key)]] {
-            let response = check_rejected_at_once(&mut store, &KEY, command(&requests))?;
-            let told = error_of(&response).is_some_and(|error| error.key_not_in_region.is_some());
+        let mut setup = Setup::new(3);
+        (setup.region.start_key, setup.region.end_key) = (text("b"), text("m"));
+        let mut store = setup.start_as_leader()?;
+        let what = format!("the region covers b..m, and the command has the key {key}");
+        for requests in [vec![put(key, "1")], vec![put("c", "1"), put(key, "1")]] {
+            let (ask, is_proposed) = submit_and_commit(&mut store, command(&requests))?;
+            let found = data(&store.data(), Cf::Default);
             ensure!(
-                KEY,
-                told,
-                "the region covers b..m, and the command has the key {key}; the client got {}",
-                describe(&response)
+                OUTSIDE,
+                is_retried(&ask) && found.is_empty(),
+                "{what}; the client got {}, and the data is {found:?}",
+                ask.describe()
             );
+            advise!(KEY, !is_proposed, "{what}, but it was appended to the log");
         }
+        // The get is not committed, because executing it belongs to a later task.
+        let (ask, is_proposed) = submit(&mut store, command(&[get(key)]))?;
+        ensure!(OUTSIDE, is_proposed || is_retried(&ask), "{what}; the client got {}", ask.describe());
+        advise!(KEY, !is_proposed, "{what}, but the get was appended to the log");
     }
     Ok(())
 }
@@ -273,7 +151,8 @@ const TOO_LARGE: Promise = Promise::new(
     "kv::raftstore::operation::propose::Peer::propose_normal",
     "a command whose encoding is longer than raft_entry_bytes_max is rejected with RaftEntryTooLarge; a \
      shorter one is accepted",
-    "Raft never splits an entry, so one that fits into no message blocks the log forever",
+    "an entry that fits into no message would block the log, and after another error the client would retry \
+     in vain",
 );
 
 /// Tests that a command is rejected if it exceeds the entry size limit by even one byte, and accepted just
@@ -297,15 +176,15 @@ pub fn too_large_is_refused() -> Check {
                 ask.describe()
             );
         } else {
-            let response = check_rejected_at_once(&mut store, &TOO_LARGE, request)?;
-            let told = error_of(&response).and_then(|error| error.raft_entry_too_large);
-            ensure!(
-                TOO_LARGE,
-                told.is_some_and(|told| (told.region_id, told.entry_size) == (REGION, bytes as u64)),
-                "the command has {bytes} bytes, and the limit is {limit}; the client got {}, with \
-                 {told:?}",
-                describe(&response)
+            let ask = check_rejected_at_once(&mut store, &TOO_LARGE, request)?;
+            let fields = ask.error().and_then(|error| error.raft_entry_too_large);
+            let seen = format!(
+                "the command has {bytes} bytes, and the limit is {limit}; the client got {}, with {fields:?}",
+                ask.describe()
             );
+            ensure!(TOO_LARGE, !is_retried(&ask), "{seen}");
+            let fields = fields.map(|fields| (fields.region_id, fields.entry_size));
+            advise!(ERROR_KIND, fields == Some((REGION, bytes as u64)), "{seen}");
         }
     }
     let mut setup = Setup::new(3);
@@ -372,23 +251,16 @@ pub fn each_command_waits_for_its_entry() -> Check {
         .collect();
     store.replicate()?;
     for (n, ask) in (1..=4).zip(asks) {
-        let count = ask.response().map_or(0, |response| response.responses.len());
-        let expected = if n % 2 == 0 { 1 } else { n };
+        let responses = ask.response().unwrap_or_default().responses;
+        let values = Vec::from_iter(responses.into_iter().filter_map(|one| Some(one.get?.value)));
         ensure!(
             ITS_OWN,
             ask.succeeded(),
             "four commands were proposed together; the client of command {n} got {}",
             ask.describe()
         );
-        ensure!(ITS_OWN, count == expected, "command {n} has {expected} requests, but got {count} responses");
-        let told =
-            ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
-        ensure!(
-            TERM,
-            told == store.term(),
-            "the peer is in term {}, but the response carries term {told}",
-            store.term()
-        );
+        let gets = usize::from(n % 2 == 0);
+        ensure!(ITS_OWN, values.len() == gets, "command {n} has {gets} gets, but got the values {values:?}");
     }
     let many: Vec<Ask> = (0..500).map(|_| store.submit(command(&[put("a", "1")]))).collect();
     store.replicate()?;

@@ -127,7 +127,8 @@ const VIEW: Promise = Promise::new(
     "kv::raftstore::operation::read::Apply::exec_read, kv::raftstore::msg::RegionSnapshot",
     "a Snap returns the data, region and applied index as of its own log position, and later writes do not \
      change them",
-    "a client that reads several keys would see them at different moments",
+    "a client that reads several keys would see them at different moments, or the snapshot would misreport \
+     its position",
 );
 
 /// Tests that a snapshot returned for reading does not see later writes.
@@ -211,7 +212,7 @@ pub fn deposed_leader_answers_no_read() -> Check {
 const FOLLOWERS: Promise = Promise::new(
     "2b-store.md#read, kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "applying a read entry changes nothing on a peer that has no pending command for it",
-    "a follower would do useless work for the leader's client, or get stuck at the entry",
+    "a follower would get stuck at the entry",
 );
 
 /// Tests that a follower changes no data when it applies a read entry, for which no local client waits.

@@ -6,13 +6,14 @@ use kv::raftstore::system::Job;
 use proto::eraftpb::{Message, MessageType};
 use raft_tests::unit::msg;
 
+use super::answers::TERM;
 use crate::unit::fixture::halves::Halves;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::store::{Setup, Store, answer_of};
 use crate::unit::fixture::words::{
     INIT, ME, THREE, TWO, apply_state, command, data, entries, hard_state, pairs, put, put_entry, raft_state,
 };
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, advise, ensure, story};
 
 /// > A message is sent only after the state that it depends on is durable.
 ///
@@ -87,14 +88,6 @@ pub fn promises_survive_a_power_cut_anywhere() -> Check {
             for kv in Tail::ALL {
                 let reborn = store.copy_after_power_loss(raft, kv)?;
                 check_state_survived(&sent, &reborn)?;
-                let image = reborn.data();
-                let (applied, last) =
-                    (apply_state(&image).applied_index, raft_state(&reborn.disks.raft.image()).last_index);
-                ensure!(
-                    LOG_FIRST,
-                    applied <= last,
-                    "entry {applied} is applied, but the log ends at index {last}"
-                );
             }
         }
     }
@@ -180,8 +173,8 @@ pub fn nothing_is_applied_before_it_is_durable() -> Check {
     Ok(())
 }
 
-/// Checks that a peer outputs no messages or committed entries after it has collected the writes of a `Ready`
-/// and before they are persisted.
+/// Checks that a peer outputs the messages and committed entries of a `Ready` after its writes are persisted,
+/// and not before.
 pub fn nothing_leaves_between_the_halves() -> Check {
     let mut peer = Halves::new()?;
     let mut append = msg::append(TWO, ME, 7, msg::at(INIT, 5), &[], 8);
@@ -195,10 +188,12 @@ pub fn nothing_leaves_between_the_halves() -> Check {
         "an append arrived; before anything was written, the peer {}",
         left.join("; ")
     );
+
     // The saved entries may be returned as committed in this round or in a later one.
     peer.finish_ready(writes);
     for _ in 0..3 {
         let writes = peer.collect_ready();
+
         peer.finish_ready(writes);
     }
     let left = peer.take_output();
@@ -210,22 +205,50 @@ pub fn nothing_leaves_between_the_halves() -> Check {
         "entries 6 to 8 are written and committed, but the peer sent none to the apply FSM"
     );
     let wrong = handed.iter().find(|what| !what.ends_with("term 7"));
-    ensure!(CURRENT_TERM, wrong.is_none(), "the peer is in term 7, but {}", wrong.map_or("", |what| what));
+    advise!(TERM, wrong.is_none(), "the peer is in term 7, but {}", wrong.map_or("", |what| what));
     let again = peer.collect_ready().raft.ops().len();
     ensure!(
         ADVANCED,
         again < 3,
         "entries 6 to 8 were persisted four rounds ago, but the next round has {again} more writes to raftdb"
     );
-    lone_leader_waits_for_its_write()
+    lone_leader_waits_for_its_write()?;
+    peer_writes_nothing_to_kvdb()
 }
 
-/// > Sends committed entries to the apply FSM, together with the current term.
-const CURRENT_TERM: Promise = Promise::new(
-    "kv::raftstore::operation::ready::Peer::apply_committed",
-    "committed entries go to the apply FSM together with the peer's current term",
-    "responses would carry an outdated term",
+/// > This function sends no messages and applies no entries.
+///
+/// > Without one, the apply state is not written, because the apply FSM may have stored a newer one.
+const NO_APPLY_STATE: Promise = Promise::new(
+    "kv::raftstore::operation::ready::Peer::handle_raft_ready_append, \
+     kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
+    "only the apply FSM records committed entries in kvdb: a Ready without a snapshot writes nothing there",
+    "the applied index on disk would not match the data, so a restart would skip entries or apply them \
+     twice",
 );
+
+/// Checks that the peer FSM adds no writes for kvdb when it passes on committed entries.
+fn peer_writes_nothing_to_kvdb() -> Check {
+    if super::save::entries_and_hard_state_are_saved().is_err() {
+        // That test reports the same fault in `save_ready_state`.
+        return Ok(());
+    }
+    story::forget();
+    let mut peer = Halves::new()?;
+    let mut append = msg::append(TWO, ME, 6, msg::at(INIT, 5), &[], 6);
+    append.entries = entries(6, &[6]);
+    peer.receive(append);
+    for _ in 0..2 {
+        let writes = peer.collect_ready();
+        ensure!(
+            NO_APPLY_STATE,
+            writes.kv.is_empty(),
+            "entry 6 is committed, but not applied; handle_raft_ready_append adds writes for kvdb"
+        );
+        peer.finish_ready(writes);
+    }
+    Ok(())
+}
 
 /// Checks that the only peer of a region, which commits an entry without any response, does not apply it
 /// before it is written.
@@ -328,7 +351,8 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
 const REPORTED: Promise = Promise::new(
     "2b-store.md#ready",
     "Raft learns that an entry is applied only when the apply FSM reports it",
-    "Raft would treat entries as applied although their effects are not in kvdb yet",
+    "Raft would return committed entries without limit while the apply FSM lags, and accept a membership \
+     change before the previous one is applied",
 );
 
 /// Checks that Raft's applied index stands still while the apply FSM is paused, over three commits on a

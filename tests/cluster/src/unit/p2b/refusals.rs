@@ -2,19 +2,20 @@
 //! and those that Raft does not accept. They also check how a rejection affects the store's other commands.
 
 use harness::panics;
+use harness::scope::{Scoped, only_owned};
 use kv::engine::Cf;
 use proto::errorpb;
 use proto::metapb::Region;
 use proto::raft_cmdpb::{RaftCmdRequest, Request};
 
-use super::propose::{PRECEDENCE, check_rejected_at_once};
+use super::errors::{ERROR_KIND, is_retried, submit};
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    REGION, TWO, command, data, delete_cf, delete_range_cf, error_of, get, pairs, put, region, text,
+    ME, REGION, TWO, command, data, delete_cf, delete_range_cf, describe_region, get, put, region, text,
     transfer_leader,
 };
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, advise, ensure, story};
 
 /// A reason for a store to reject a command, such as a wrong store or epoch. The variants are in the order in
 /// which the store must check for them.
@@ -87,84 +88,159 @@ fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
     told
 }
 
+/// > `StoreNotMatch` | The command is for another store.
+const STORE: Scoped = Promise::new(
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
+    "a command that is meant for another store is rejected before it is proposed, with an error that the \
+     client retries",
+    "after an address is reassigned, a client could be served by a store of another cluster",
+)
+.owned_by("2b::other_store_is_refused");
+
 /// > `EpochNotMatch` | The command is for another peer.
+const PEER: Scoped = Promise::new(
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
+    "a command that is meant for another peer is rejected before it is proposed, with an error that the \
+     client retries",
+    "the client would keep an outdated list of the region's peers",
+)
+.owned_by("2b::every_fault_is_refused");
+
+/// > `EpochNotMatch` | The epoch differs from the region's in a part that the command depends on.
 ///
 /// > Each `EpochNotMatch` carries the current region.
-///
-/// > `KeyNotInRegion` | The command reads or writes a key outside the region.
-const IN_ORDER: Promise = Promise::new(
+const EPOCH: Scoped = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
-    "an invalid command is rejected, and one with a wrong header before it is proposed; the error names a \
-     defect, and has all its fields set",
-    "a command for another peer would be executed, or the client would react to the wrong error",
+    "a command whose region version differs from the current one is rejected before it is proposed, with an \
+     EpochNotMatch error that carries the current region",
+    "the client could not correct its region cache without a wasted log entry or a request to the scheduler",
+)
+.owned_by("2b::other_epoch_is_refused");
+
+/// > Only the leader accepts it.
+///
+/// > A rejected command gets its error immediately.
+const NOT_LEADER: Scoped = Promise::new(
+    "2b-store.md#propose",
+    "a follower rejects every command immediately, with an error that the client retries",
+    "the client would wait for its timeout, or give up a command that the leader would serve",
+)
+.needed();
+
+/// > Reads and writes depend on the range (`version`).
+const SAME_RANGE: Promise = Promise::new(
+    "kv::raftstore::command::CommandBody::epoch_parts",
+    "a write whose epoch differs only in its conf_ver is served",
+    "every membership change would fail the requests that are in flight",
 );
 
-/// Tests that every kind of invalid command is rejected with the matching error. Covers each defect alone and
-/// in pairs, for each request type, on a leader and on a follower.
-pub fn every_fault_is_refused() -> Check {
-    let requests = [
-        (put("c", "1"), put("z", "1"), "z"),
-        (get("c"), get("a"), "a"),
-        (delete_cf("lock", "c"), delete_cf("lock", "m"), "m"),
-        (delete_range_cf("", "c", "d"), delete_range_cf("", "c", "z"), "z"),
-    ];
-    let (mut leader, mut follower) =
-        (bounded_region_setup().start_as_leader()?, bounded_region_setup().follower()?);
-    for (n, first) in OF_THE_COMMAND.iter().enumerate() {
-        for second in &OF_THE_COMMAND[n..] {
-            for (good, outside, key) in &requests {
-                let faults = if first == second { vec![*first] } else { vec![*first, *second] };
-                check_rejection(&mut leader, faults.clone(), (good, outside), key)?;
-                check_rejection(
-                    &mut follower,
-                    [faults, vec![Fault::NoLeader]].concat(),
-                    (good, outside),
-                    key,
-                )?;
-            }
-        }
-    }
-    for (good, outside, key) in &requests {
-        check_rejection(&mut follower, vec![Fault::NoLeader], (good, outside), key)?;
+/// Tests that a command for another store is rejected.
+pub fn other_store_is_refused() -> Check {
+    only_owned(check_single_faults)
+}
+
+/// Tests that a command with an older or a newer region version is rejected, and that the error carries the
+/// current region. A different `conf_ver` does not affect the key range.
+pub fn other_epoch_is_refused() -> Check {
+    only_owned(check_single_faults)?;
+    let mut store = Setup::new(3).start_as_leader()?;
+    for conf_ver in [0, 9] {
+        let mut request = command(&[put("a", "1")]);
+        request.header.get_or_insert_default().region_epoch.get_or_insert_default().conf_ver = conf_ver;
+        let ask = store.submit(request);
+        store.replicate()?;
+        ensure!(
+            SAME_RANGE,
+            ask.succeeded(),
+            "a put with conf_ver {conf_ver} should succeed; the client got {}",
+            ask.describe()
+        );
     }
     Ok(())
 }
 
-fn check_rejection(
-    store: &mut Store,
-    faults: Vec<Fault>,
-    requests: (&Request, &Request),
-    key: &str,
-) -> Check {
-    let term = store.term();
-    let command = invalid_command(&faults, requests);
-    let response = if faults == [Fault::Key] {
-        // The keys may be checked only when the entry is applied.
-        let (last, ask) = (store.last_index(), store.submit(command));
-        store.run_until_idle()?;
-        if store.last_index() > last {
-            store.replicate()?;
+/// Tests that a leader rejects a command for another peer, and that a follower rejects every command. Also
+/// compares the errors for each defect alone and in pairs with the doc comment.
+pub fn every_fault_is_refused() -> Check {
+    check_single_faults()?;
+    let (mut leader, mut follower) =
+        (bounded_region_setup().start_as_leader()?, bounded_region_setup().follower()?);
+    for (good, outside, key) in &requests() {
+        for (n, first) in OF_THE_COMMAND.iter().enumerate() {
+            for second in &OF_THE_COMMAND[n..] {
+                let mut faults = vec![*first, *second];
+                faults.dedup();
+                let (ask, _) = submit(&mut leader, invalid_command(&faults, (good, outside)))?;
+                advise_error(&ask, &faults, key);
+                faults.push(Fault::NoLeader);
+                let ask =
+                    check_rejection(&mut follower, NOT_LEADER, invalid_command(&faults, (good, outside)))?;
+                advise_error(&ask, &faults, key);
+            }
         }
-        ask.response().unwrap_or_default()
-    } else {
-        check_rejected_at_once(store, &IN_ORDER, command)?
-    };
-    let Some(error) = error_of(&response) else {
-        return Err(
-            IN_ORDER.broken(format!("the key {key} is outside the region, but the client got no error"))
-        );
-    };
-    let Some(first) = faults.iter().min() else { return Ok(()) };
-    let told = errorpb::Error { message: String::new(), ..error.clone() };
-    let is_told = |fault: &Fault| told == expected_error(*fault, &bounded_region_setup().region, key);
-    ensure!(
-        if !is_told(first) && faults.iter().any(is_told) { PRECEDENCE } else { IN_ORDER },
-        is_told(first) && !error.message.is_empty(),
-        "the command's defects are {faults:?}; the client got {error:?}"
-    );
-    let told = response.header.as_ref().map_or(0, |header| header.current_term);
-    ensure!(IN_ORDER, told == term, "the peer is in term {term}, but the rejection carries term {told}");
+        check_rejection(&mut follower, NOT_LEADER, command(std::slice::from_ref(good)))?;
+    }
     Ok(())
+}
+
+/// Returns a valid request of each type, one with a key outside the region, and that key.
+fn requests() -> [(Request, Request, &'static str); 4] {
+    [
+        (put("c", "1"), put("z", "1"), "z"),
+        (get("c"), get("a"), "a"),
+        (delete_cf("lock", "c"), delete_cf("lock", "m"), "m"),
+        (delete_range_cf("", "c", "d"), delete_range_cf("", "c", "z"), "z"),
+    ]
+}
+
+/// Sends a leader each type of request with each single defect of the header.
+fn check_single_faults() -> Check {
+    let mut leader = bounded_region_setup().start_as_leader()?;
+    for (good, outside, _) in &requests() {
+        check_rejection(&mut leader, STORE, invalid_command(&[Fault::Store], (good, outside)))?;
+        check_rejection(&mut leader, PEER, invalid_command(&[Fault::Peer], (good, outside)))?;
+        for version in [0, 2] {
+            let mut request = command(std::slice::from_ref(good));
+            request.header.get_or_insert_default().region_epoch.get_or_insert_default().version = version;
+            let ask = check_rejection(&mut leader, EPOCH, request)?;
+            let regions =
+                ask.error().and_then(|error| error.epoch_not_match).unwrap_or_default().current_regions;
+            ensure!(
+                EPOCH,
+                regions == [bounded_region_setup().region],
+                "the region has version 1, and the command {version}; the client got {}, with the regions \
+                 {regions:?}",
+                ask.describe()
+            );
+        }
+    }
+    Ok(())
+}
+
+fn check_rejection(store: &mut Store, promise: Scoped, request: RaftCmdRequest) -> Check<Ask> {
+    story::forget();
+    story::note(format!("store 1 holds peer {ME} of {}", describe_region(&bounded_region_setup().region)));
+    let (ask, is_proposed) = submit(store, request)?;
+    ensure!(promise, !is_proposed, "the command should be rejected without being proposed, but the log grew");
+    ensure!(
+        promise,
+        is_retried(&ask),
+        "the client should get an error and retry, but got {}",
+        ask.describe()
+    );
+    Ok(ask)
+}
+
+/// Compares the error of `ask`, if it has one, with that of the first of its `faults`.
+fn advise_error(ask: &Ask, faults: &[Fault], key: &str) {
+    let Some((error, first)) = ask.error().zip(faults.iter().min()) else { return };
+    let expected = expected_error(*first, &bounded_region_setup().region, key);
+    advise!(
+        ERROR_KIND,
+        errorpb::Error { message: String::new(), ..error } == expected,
+        "the command's defects are {faults:?}; the client got {}",
+        ask.describe()
+    );
 }
 
 /// > If the command cannot be proposed, responds immediately with an error.
@@ -172,7 +248,7 @@ fn check_rejection(
 /// > If Raft rejects the proposal, `Peer::proposal_refused` converts its error.
 const BY_RAFT: Promise = Promise::new(
     "kv::raftstore::operation::propose::Peer::propose_normal",
-    "a command whose proposal Raft drops gets an immediate error",
+    "a command whose proposal Raft drops immediately gets an error that the client retries",
     "the command's callback would wait for an entry that was never proposed, and the client would time out",
 );
 
@@ -181,7 +257,7 @@ const BY_RAFT: Promise = Promise::new(
 /// failure message.
 fn check_not_dropped(store: &Store, last_before: u64, ask: &Ask, when: &str) -> Check<bool> {
     let proposed = store.last_index() > last_before;
-    let answered = ask.response().is_some_and(|response| error_of(&response).is_some());
+    let answered = is_retried(ask);
     ensure!(
         BY_RAFT,
         proposed || answered,
@@ -205,12 +281,10 @@ pub fn refused_by_raft_is_answered() -> Check {
     store.run_until_idle()?;
     let when = "700 bytes are uncommitted, the limit is 1000 bytes, and a command adds 700 more";
     if check_not_dropped(&store, last, &second, when)? {
-        let error = second.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
-        let why = error.server_is_busy.map_or(String::new(), |busy| busy.reason);
-        ensure!(
-            BY_RAFT,
-            !why.is_empty(),
-            "{when}; the response should be ServerIsBusy with a reason; the client got {}",
+        advise!(
+            ERROR_KIND,
+            second.error().is_some_and(|error| error.server_is_busy.is_some()),
+            "{when}; the client got {} instead of ServerIsBusy",
             second.describe()
         );
     }
@@ -241,15 +315,12 @@ fn check_rejected_during_transfer() -> Check {
         let ask = store.submit(command(&[put(key, "1")]));
         store.run_until_idle()?;
         if check_not_dropped(&store, last, &ask, "a command arrives during a leader transfer")? {
-            let told = ask.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
-            let expected = errorpb::NotLeader { region_id: REGION, leader: None };
-            ensure!(
-                BY_RAFT,
-                told.not_leader == Some(expected),
-                "during a leader transfer the response should be NotLeader without a leader; the client \
-                 got {}, with {:?}",
-                ask.describe(),
-                told.not_leader
+            advise!(
+                ERROR_KIND,
+                ask.error().and_then(|error| error.not_leader)
+                    == Some(errorpb::NotLeader { region_id: REGION, leader: None }),
+                "during a leader transfer, the client got {} instead of NotLeader without a leader",
+                ask.describe()
             );
         }
     }
@@ -274,35 +345,27 @@ pub fn refused_commands_leave_the_others_alone() -> Check {
     let requests = (&put("c", "1"), &put("z", "1"));
     let mut bad = OF_THE_COMMAND.map(|fault| invalid_command(&[fault], requests)).to_vec();
     bad.push(command(&[put("d", &"v".repeat(9_000))]));
-    let mut expected = Vec::new();
-    let (mut good, mut refused) = (Vec::new(), Vec::new());
+    let (mut good, mut invalid) = (Vec::new(), Vec::new());
     for (n, bad) in bad.into_iter().enumerate() {
-        expected.push(format!("k{n}"));
         good.push(store.submit(command(&[put(&format!("k{n}"), "1")])));
-        refused.push(store.submit(bad));
+        invalid.push(store.submit(bad));
     }
-    good.push(store.submit(command(&[put("last", "1")])));
+    good.push(store.submit(command(&[put(&format!("k{}", good.len()), "1")])));
     store.replicate()?;
-    for (n, ask) in refused.iter().enumerate() {
-        let told = ask.response().is_some_and(|response| error_of(&response).is_some());
-        ensure!(
-            NEIGHBOURS,
-            told,
-            "valid and invalid commands were sent together; invalid command {n} got {}",
-            ask.describe()
-        );
+    let what = "valid and invalid commands were sent together";
+    // Other tests check that each invalid command is rejected.
+    for (n, ask) in invalid.iter().enumerate() {
+        ensure!(NEIGHBOURS, ask.response().is_some(), "{what}; invalid command {n} got {}", ask.describe());
     }
-    for (n, ask) in good.iter().enumerate() {
-        ensure!(
-            NEIGHBOURS,
-            ask.succeeded(),
-            "valid and invalid commands were sent together; valid command {n} got {}",
-            ask.describe()
-        );
-    }
-    let expected: Vec<(&str, &str)> = expected.iter().map(|key| (key.as_str(), "1")).collect();
-    let expected = pairs(&[&expected[..], &[("last", "1")]].concat());
     let found = data(&store.data(), Cf::Default);
-    ensure!(NEIGHBOURS, found == expected, "the valid commands put {expected:?}; the data is {found:?}");
+    for (n, ask) in good.iter().enumerate() {
+        ensure!(NEIGHBOURS, ask.succeeded(), "{what}; valid command {n} got {}", ask.describe());
+        ensure!(
+            NEIGHBOURS,
+            found.contains_key(&format!("k{n}")),
+            "{what}; valid command {n} put k{n}, but the keys are {:?}",
+            found.keys()
+        );
+    }
     Ok(())
 }

@@ -6,8 +6,8 @@ use raft::Storage as _;
 
 use crate::unit::fixture::peer_storage::StorageFixture;
 use crate::unit::fixture::power::Tail;
-use crate::unit::fixture::words::{ME, THREE, TWO, entries, hard, hard_state, ids, log, ready};
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::fixture::words::{ME, THREE, TWO, entries, hard, hard_state, ids, log, raft_state, ready};
+use crate::unit::{Check, Convention, Promise, advise, ensure};
 
 /// > raftdb ends up with the current Raft state
 ///
@@ -16,7 +16,7 @@ use crate::unit::{Check, Promise, ensure};
 /// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
 const HARD_STATE: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
-    "term, vote and commit index are written when they change, with entries or without",
+    "term and vote are written when they change, with entries or without, and stay until they change again",
     "after a restart the peer could vote for another candidate in the same term, which allows two leaders",
 );
 
@@ -55,12 +55,10 @@ pub fn vote_of_a_new_peer_is_saved() -> Check {
     Ok(())
 }
 
-/// > raftdb ends up with the current Raft state
-///
-/// > the Raft state, which is the term, the vote, the commit index and the last index
-const COMMIT: Promise = Promise::new(
-    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state, 2b-store.md#save",
-    "by convention, the hard state is written even if only the commit index changed",
+/// > By convention it is written whenever it changes
+const COMMIT: Convention = Convention::new(
+    "2b-store.md#save",
+    "the hard state is written even if only the commit index changed",
     "a restarted peer would not know what is committed before a leader tells it again",
 );
 
@@ -74,8 +72,15 @@ pub fn commit_alone_is_saved() -> Check {
     let mut news = ready(Some(hard(6, TWO, 7)), Vec::new());
     news.must_sync = false;
     fixture.save_ready(&news)?;
-    let found = hard_state(&fixture.reopen(Tail::Kept, Tail::Kept)?.disks.raft.image());
+    let disk = fixture.reopen(Tail::Kept, Tail::Kept)?.disks.raft.image();
+    let (found, last) = (hard_state(&disk), raft_state(&disk).last_index);
     ensure!(
+        HARD_STATE,
+        (found.term, found.vote, last) == (6, TWO, 7),
+        "only the commit index has changed, but after a restart the hard state is {found:?}, and the last \
+         index {last}"
+    );
+    advise!(
         COMMIT,
         found == hard(6, TWO, 7),
         "commit index 7 was saved, but after a restart the hard state is {found:?}"
@@ -91,7 +96,8 @@ const BOTH: Promise = Promise::new(
      lost",
 );
 
-/// Tests that a `Ready` with entries and a hard state that commits some of them is saved completely.
+/// Tests that a `Ready` with entries and a hard state that commits some of them is saved completely, and that
+/// no `Ready` without a snapshot writes to kvdb.
 pub fn entries_and_hard_state_are_saved() -> Check {
     let mut fixture = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 7, 7]);
@@ -106,8 +112,23 @@ pub fn entries_and_hard_state_are_saved() -> Check {
         found == state,
         "{state:?} was saved with 4 entries, but after a power loss the hard state is {found:?}"
     );
-    let (_, writes) = fixture.collect_writes(&ready(Some(hard(7, TWO, 9)), entries(10, &[7])))?;
-    ensure!(NO_APPLY_STATE, writes.kv.is_empty(), "a Ready without a snapshot adds writes for kvdb");
+    for (state, new, committed) in [
+        (Some(hard(7, TWO, 8)), entries(10, &[7]), &[][..]),
+        (None, Vec::new(), &all[..3]),
+        (Some(hard(7, TWO, 9)), Vec::new(), &all[3..]),
+    ] {
+        let mut next = ready(state, new);
+        next.committed_entries = committed.to_vec();
+        let (ctx, writes) = fixture.collect_writes(&next)?;
+        ensure!(
+            NO_APPLY_STATE,
+            writes.kv.is_empty(),
+            "a Ready has the committed entries {} and no snapshot, but save_ready_state adds writes for kvdb",
+            ids(committed)
+        );
+        fixture.persist_writes(writes);
+        fixture.finish_ready(ctx);
+    }
     Ok(())
 }
 
@@ -115,7 +136,8 @@ pub fn entries_and_hard_state_are_saved() -> Check {
 const NO_APPLY_STATE: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "a Ready without a snapshot writes nothing to kvdb",
-    "the applied index on disk would move back, and entries would be applied twice after a restart",
+    "the applied index on disk would not match the data, so a restart would skip entries or apply them \
+     twice",
 );
 
 /// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.

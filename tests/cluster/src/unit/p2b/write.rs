@@ -1,5 +1,6 @@
 //! Tests of put, delete and range deletion in each column family.
 
+use harness::scope::Scoped;
 use kv::engine::Cf;
 use proto::raft_cmdpb::{CmdType, Request};
 
@@ -8,6 +9,15 @@ use crate::unit::fixture::words::{
     command, data, delete_cf, delete_range_cf, describe, error_of, pairs, put, put_cf,
 };
 use crate::unit::{Check, Fail, Promise, ensure};
+
+/// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
+/// > type for each.
+const TYPES: Scoped = Promise::new(
+    "kv::raftstore::operation::write::Apply::exec_write",
+    "a write command gets one response of the matching type for each of its requests, in order",
+    "a caller could not match the responses to its requests",
+)
+.owned_by("2b::all_requests_are_carried_out");
 
 /// Executes `requests` as one command on the leader of a one-peer region. Checks that the command succeeds,
 /// and that each response has the same type as its request. `promise` is the course requirement that the
@@ -21,7 +31,7 @@ fn execute_and_check(store: &mut Store, promise: &Promise, requests: &[Request])
     ensure!(promise, error_of(&response).is_none(), "the client got {}", describe(&response));
     let asked: Vec<CmdType> = requests.iter().map(Request::cmd_type).collect();
     let told: Vec<CmdType> = response.responses.iter().map(|one| one.cmd_type()).collect();
-    ensure!(promise, asked == told, "the request types were {asked:?}, but the response types are {told:?}");
+    ensure!(TYPES, asked == told, "the request types were {asked:?}, but the response types are {told:?}");
     Ok(())
 }
 
@@ -122,7 +132,8 @@ pub fn all_requests_are_carried_out() -> Check {
         [put("a", "2"), delete_cf("", "b"), put("c", "2"), put("c", "3"), delete_cf("", "a"), put("d", "1")];
     execute_and_check(&mut store, &ALL, &mixed)?;
     let after = "then put a, delete b, put c, put c to 3, delete a, put d";
-    check_data(&store, &ALL, Cf::Default, &[("c", "3"), ("d", "1")], after)
+    check_data(&store, &ALL, Cf::Default, &[("c", "3"), ("d", "1")], after)?;
+    execute_and_check(&mut store, &ALL, &[delete_range_cf("", "x", "y"), put("e", "1")])
 }
 
 /// > Removes all keys of `start..end`.

@@ -23,7 +23,7 @@ use crate::unit::fixture::words::{
     INIT, REGION, apply_state, command, compact_log, data, entries, entry, ids, log, pairs, put,
     put_apply_state, truncated,
 };
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 use crate::witness::call;
 
 /// > The entries from `last_free_index` on always stay.
@@ -39,10 +39,10 @@ const WHEN: Promise = Promise::new(
 );
 
 /// > The thresholds and indexes in the doc comment of `compact_index` are a convention
-const HOW_FAR: Promise = Promise::new(
+const HOW_FAR: Convention = Convention::new(
     "2c-store.md#compact",
-    "by convention, the log is compacted when and as far as the doc comment of `compact_index` says, give or \
-     take two entries",
+    "the log is compacted when and as far as the doc comment of `compact_index` says, give or take two \
+     entries",
     "the options for log GC would not have the effect that their documentation describes",
 );
 
@@ -96,16 +96,17 @@ pub fn when_and_how_far_by_the_table() -> Check {
         let told = call(|| compact_index(&extent, &config));
         let is_sound = match told {
             Some(index) => (first_index..=last_free_index).contains(&index),
-            None => expected.is_none() || (applied_index < first_index + 150 && bytes < 7_500),
+            // `size_of_the_log_is_known` enforces the limit in bytes.
+            None => expected.is_none() || applied_index < first_index + 150,
         };
         let truncated = |index: Option<u64>| index.unwrap_or(first_index - 1);
         let is_near = truncated(told).abs_diff(truncated(expected)) <= 2;
-        ensure!(
-            if is_sound { HOW_FAR } else { WHEN },
-            is_near && (is_sound || told.is_none()),
+        let seen = format!(
             "with a threshold of 10 entries and limits of 100 entries and 5000 bytes, the compaction index \
              for {extent:?} is {told:?} instead of {expected:?}"
         );
+        ensure!(WHEN, is_sound || (is_near && told.is_none()), "{seen}");
+        advise!(HOW_FAR, is_near, "{seen}");
     }
     Ok(())
 }
@@ -182,25 +183,6 @@ pub fn compact_log_truncates() -> Check {
             "after a power loss, and after entry 14 was applied, the data is {found:?}"
         );
     }
-    let mut leader = Setup::new(1).start_as_leader()?;
-    let ask = leader.submit(compact_log(leader.last_index(), leader.term()));
-    leader.run_until_idle()?;
-    let told = ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
-    let term = leader.term();
-    ensure!(
-        ANSWERED,
-        told == term,
-        "the peer is in term {term}, but the response to CompactLog carries term {told}"
-    );
-    let ask = leader.submit(compact_log(leader.last_index() + 10, term));
-    leader.run_until_idle()?;
-    let is_refused = ask.response().is_some() && !ask.succeeded();
-    ensure!(
-        ANSWERED,
-        is_refused,
-        "a CompactLog command for entries that are not applied yet got {}",
-        ask.describe()
-    );
     truncated_state_comes_from_command()
 }
 
@@ -221,18 +203,6 @@ fn truncated_state_comes_from_command() -> Check {
     );
     Ok(())
 }
-
-/// > The command that waits for exactly this entry gets the result, once the batch is written
-///
-/// > Each response includes the current term, except that a successful read has the term of its entry.
-///
-/// > `Invalid` if the entry `last` is not applied yet.
-const ANSWERED: Promise = Promise::new(
-    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply, \
-     kv::raftstore::operation::compact_log::Apply::exec_compact_log",
-    "a response, including that to an admin command, reports any error and the peer's current term",
-    "the client could not distinguish an old leader's response from a new one's",
-);
 
 /// > Does nothing if the log is already compacted that far, because the truncated index must never decrease.
 ///
@@ -289,6 +259,15 @@ pub fn truncated_index_never_moves_back() -> Check {
         "the log was compacted up to 8 and then up to 10; the truncated state is {:?}",
         truncated(&state)
     );
+    let mut leader = Setup::new(1).start_as_leader()?;
+    let ask = leader.submit(compact_log(leader.last_index() + 10, leader.term()));
+    leader.run_until_idle()?;
+    ensure!(
+        FORWARD,
+        ask.error().is_some(),
+        "a CompactLog command for entries that are not applied yet should be rejected, but got {}",
+        ask.describe()
+    );
     Ok(())
 }
 
@@ -302,7 +281,7 @@ const SYNCED: Promise = Promise::new(
 );
 
 /// Tests that kvdb is synced before compacted log entries are deleted, also if a second compaction
-/// deletes only one entry.
+/// deletes only one entry, or if the log is truncated again while the worker runs.
 pub fn kvdb_is_synced_before_entries_go() -> Check {
     let mut store = follower(12, &[(9, 6)])?;
     store.deliver_append(6, (13, 6), &[entry(14, 6, &compact_log(10, 6))], 14);
@@ -331,7 +310,8 @@ pub fn kvdb_is_synced_before_entries_go() -> Check {
         }
     }
     ensure!(EVERYWHERE, deleted >= 5, "the log was compacted up to 10, and {deleted} entries were deleted");
-    Ok(())
+    log_is_truncated_meanwhile(&[REGION])?;
+    log_is_truncated_meanwhile(&[REGION - 1, REGION, REGION + 1])
 }
 
 fn deleted_entries(batch: &WriteBatch) -> Vec<u64> {
@@ -346,7 +326,7 @@ fn deleted_entries(batch: &WriteBatch) -> Vec<u64> {
 const REMEMBERS: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the batch that deletes entries also records the index up to which they are deleted",
-    "the next deletion would start at index 1 again, and scan everything that was ever deleted",
+    "each deletion would start at index 1 again, and delete every entry that the region has ever had",
 );
 
 /// Tests that the store persists the index up to which it has deleted compacted log entries. The test replays
@@ -487,7 +467,7 @@ const UNREADABLE: Promise = Promise::new(
 );
 
 /// Tests that the log GC worker stops the store if it is the first to notice that kvdb's disk has failed.
-fn unreadable_states_stop_the_store() -> Check {
+pub(super) fn unreadable_states_stop_the_store() -> Check {
     let disks = Disks::new();
     let mut kv = WriteBatch::new();
     put_truncated(&mut kv, REGION, 10);
@@ -502,9 +482,6 @@ fn unreadable_states_stop_the_store() -> Check {
 /// Tests that the log GC worker deletes only entries that are both below its task's end index and covered by
 /// the truncated index in kvdb. The test uses tasks that end before, at and after the truncated index.
 pub fn worker_deletes_no_more_than_it_may() -> Check {
-    log_is_truncated_meanwhile(&[REGION])?;
-    log_is_truncated_meanwhile(&[REGION - 1, REGION, REGION + 1])?;
-    unreadable_states_stop_the_store()?;
     let log_of = |last: u64| -> Vec<Entry> { entries(6, &vec![6; last as usize - 5]) };
     for (last, covered, ends, kept_from) in [
         (20, 10, vec![11], 11),
@@ -545,8 +522,7 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
 
 /// > The leader periodically checks the length of its log, and proposes a `CompactLog` command
 ///
-/// > A log that is not too large is compacted only if `replicated_index` is more than `raft_log_gc_threshold`
-/// > past `first_index`.
+/// > A log that is far past its limits must be compacted
 ///
 /// > Schedules a task that deletes the entries of an applied log compaction from disk.
 const BY_ITSELF: Promise = Promise::new(
@@ -557,11 +533,12 @@ const BY_ITSELF: Promise = Promise::new(
 );
 
 /// Tests that a leader whose followers keep up compacts its log automatically as it receives writes and
-/// ticks.
+/// ticks, and stops once the writes do.
 pub fn leader_compacts_by_itself() -> Check {
     let mut setup = Setup::new(3);
     setup.config.raft_log_gc_ticks = 2;
     setup.config.raft_log_gc_threshold = 5;
+    setup.config.raft_log_gc_count_limit = 7;
     let mut store = setup.start_as_leader()?;
     for n in 0..12 {
         store.submit(command(&[put("k", &n.to_string())]));
@@ -576,9 +553,31 @@ pub fn leader_compacts_by_itself() -> Check {
     ensure!(
         BY_ITSELF,
         index > 8 && left.iter().all(|entry| entry.index > index),
-        "all followers have all 13 entries, the compaction threshold is 5 entries, and the compaction check \
-         runs every 2 ticks; after 12 ticks the truncated index is {index}, and raftdb holds {}",
+        "all followers have all 13 entries, the threshold is 5 entries and the limit 7, and the compaction \
+         check runs every 2 ticks; after 12 ticks the truncated index is {index}, and raftdb holds {}",
         ids(&left)
+    );
+    check_compaction_ends(&mut store)
+}
+
+/// > A region that gets no writes must stop compacting
+const ENDS: Promise = Promise::new(
+    "2c-store.md#compact",
+    "a leader without new writes stops proposing compactions",
+    "each compaction adds an entry, so an idle region would write to its disks forever",
+);
+
+/// Checks that the log of an idle leader stops growing.
+pub(super) fn check_compaction_ends(store: &mut Store) -> Check {
+    let mut last_after = |ticks| -> Check<u64> {
+        (0..ticks).try_for_each(|_| store.run_ticks(1).and_then(|()| store.replicate().map(drop)))?;
+        Ok(store.last_index())
+    };
+    let (before, after) = (last_after(20)?, last_after(10)?);
+    ensure!(
+        ENDS,
+        after == before,
+        "the region has had no write for 20 ticks, but in 10 more its last index went from {before} to {after}"
     );
     Ok(())
 }

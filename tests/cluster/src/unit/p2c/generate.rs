@@ -117,19 +117,13 @@ pub fn failed_attempt_is_repeated() -> Check {
 }
 
 /// > That ends the request, so each snapshot is returned only once.
-///
-/// > The exception is a peer that is installing a snapshot, or whose installation was aborted: it makes no
-/// > request.
 const IN_TURN: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
-    "returning a snapshot ends its request, so the next call starts a new task; no task is started while a \
-     snapshot is being installed",
-    "a second lagging follower would get a stale snapshot or none, or the peer would forget that it is \
-     installing one",
+    "returning a snapshot ends its request, so the next call starts a new task",
+    "a second lagging follower would get a stale snapshot or none",
 );
 
-/// Tests that a new snapshot can be generated after the previous one was delivered. The test generates
-/// several snapshots in turn, and then requests one from a peer that is installing a snapshot.
+/// Tests that a new snapshot can be generated after the previous one was delivered.
 pub fn snapshots_are_made_in_turn() -> Check {
     let mut fixture = peer()?;
     for index in 17..=19 {
@@ -160,6 +154,21 @@ pub fn snapshots_are_made_in_turn() -> Check {
             "a snapshot at index {index} was generated; snapshot() returned {given:?}"
         );
     }
+
+    Ok(())
+}
+
+/// > The exception is a peer that is installing a snapshot, or whose installation was aborted: it makes no
+/// > request.
+const INSTALLING: Promise = Promise::new(
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
+    "no snapshot is generated while one is being installed",
+    "the peer would forget that it is installing a snapshot",
+);
+
+/// Requests a snapshot from a peer that is installing one.
+pub(super) fn check_no_generation_while_installing() -> Check {
+    let mut fixture = peer()?;
     let mut news = ready(Some(hard(8, 0, 30)), Vec::new());
     news.snapshot = Some(described(&region(3), 30, 7));
     fixture.save_ready(&news)?;
@@ -168,7 +177,7 @@ pub fn snapshots_are_made_in_turn() -> Check {
     let started = fixture.take_snapshot_task().is_some();
     let waits = fixture.storage.call(|storage| storage.is_applying_snapshot());
     ensure!(
-        IN_TURN,
+        INSTALLING,
         !given && !started && waits,
         "while the peer is installing a snapshot, snapshot() should return nothing and start no task, and \
          the installation should continue (snapshot returned: {given}; task started: {started}; still \

@@ -17,6 +17,7 @@ use proto::raft_serverpb::PeerState;
 use raft_tests::unit::msg;
 
 use super::compact::NoopObserver;
+use super::generate::check_no_generation_while_installing;
 use super::states::STATES;
 use crate::disk::SimEngine;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
@@ -107,7 +108,8 @@ const CLEAN: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install",
     "once the data is installed, the region is Normal, and both the copy of the Raft state in kvdb and the \
      snapshot file are deleted",
-    "recovery during a later snapshot would find this one's state, or old files would fill the disk",
+    "each restart would repeat the installation, or a record or a file that nothing reads would stay on \
+     disk",
 );
 
 /// > Does nothing if the region is in another state.
@@ -152,7 +154,7 @@ pub fn nothing_is_left_behind() -> Check {
          its final status is {ended:?}, and the store {}",
         if is_stopped { "has stopped" } else { "is running" }
     );
-    snapshot_resets_size_estimate()
+    Ok(())
 }
 
 /// Runs the snapshot installation `job` on a new region worker that uses `engines`, instead of on the store's
@@ -218,7 +220,8 @@ const WAITS: Promise = Promise::new(
      kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
     "the peer applies no entry and sends no acknowledgement while the data is being replaced; afterwards it \
      continues from the snapshot's index",
-    "new entries would be applied to partial data, and then be overwritten by the rest of the snapshot",
+    "new entries would be applied to partial data, or the leader would count on a follower that cannot take \
+     entries yet",
 );
 
 /// Tests that a peer pauses until the snapshot's data is installed, and then resumes. The test sends entries
@@ -279,7 +282,8 @@ pub fn peer_waits_for_its_data() -> Check {
         "the follower should acknowledge entry 32, but sent {}",
         msg::describe_all(&sent)
     );
-    store.has_not_lied()
+    store.has_not_lied()?;
+    check_no_generation_while_installing()
 }
 
 /// > Raft and the apply FSM both continue from the snapshot: they count its entries as applied
@@ -289,11 +293,12 @@ const GOES_ON: Promise = Promise::new(
     "kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
     "once the data is installed, Raft is told that the snapshot is applied, and the leader gets an \
      acknowledgement",
-    "Raft would wait to be told that the snapshot is applied, and return no more committed entries",
+    "Raft's applied index would lag until the next entry, or the leader would wait for the acknowledgement",
 );
 
 /// Tests that a follower that has installed a snapshot advances its Raft node's applied index and
-/// acknowledges the snapshot to the leader. Both must happen without any further message or tick.
+/// acknowledges the snapshot to the leader. Both must happen without any further message or tick. The rest
+/// of the store must learn of the snapshot too.
 pub fn raft_is_told_that_it_is_applied() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     store.take_messages();
@@ -318,7 +323,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
         "the follower should acknowledge the snapshot at index 30, but sent {}",
         msg::describe_all(&sent)
     );
-    Ok(())
+    snapshot_resets_size_estimate()
 }
 
 /// > The kvdb batch, which marks the region as Applying a snapshot, must be durable before the raftdb batch

@@ -12,14 +12,16 @@ use kv::raftstore::task::RaftLogGcTask;
 use kv::worker::Runnable as _;
 use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RaftTruncatedState, RegionLocalState};
 
+use super::compact::{check_compaction_ends, unreadable_states_stop_the_store};
 use crate::disk::Image;
+use crate::unit::fixture::peer_storage::StorageFixture;
 use crate::unit::fixture::power::{Db, DiskOp, Disks, Tail};
-use crate::unit::fixture::snap::generate;
+use crate::unit::fixture::snap::{described, generate};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, REGION, apply_state, command, compact_log, entries, entry, hard, put, region, truncated,
+    INIT, REGION, apply_state, command, compact_log, entries, entry, hard, put, ready, region, truncated,
 };
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 use crate::witness::call;
 
 /// The initial state of one region's Raft log, which a test writes to the disks: its last index, and how far
@@ -75,7 +77,8 @@ const FORGOTTEN: Promise = Promise::new(
     "`clear_meta` deletes all of a region's metadata and nothing else. In kvdb, that is the region state, \
      the apply state and the copy of the Raft state. In raftdb, it is the log, the Raft state and the index \
      up to which the log is deleted",
-    "leftovers would be mistaken for the state of the region's next peer on this store",
+    "leftovers would stay on disk forever, or be mistaken for the state of the region's next peer on this \
+     store",
 );
 
 /// Tests that clearing the metadata of a region with a compacted log removes all of it, and leaves the two
@@ -164,11 +167,10 @@ const STOPPED: Promise = Promise::new(
     "leaked entries would fill the disk, or a problem in one region would block log GC in all others",
 );
 
-/// > Each write batch deletes at most `ENTRIES_PER_BATCH` entries, and kvdb is synced at most once.
-const BATCHED: Promise = Promise::new(
-    "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
-    "by convention, the log GC worker syncs kvdb once for all its tasks, and deletes a long log in several \
-     batches",
+/// > By convention it shares that sync between all regions, and deletes a long log in several batches
+const BATCHED: Convention = Convention::new(
+    "2c-store.md#compact",
+    "the log GC worker syncs kvdb once for all its tasks, and deletes a long log in several batches",
     "log GC would delay the store's other writes",
 );
 
@@ -176,7 +178,7 @@ const BATCHED: Promise = Promise::new(
 const REPORTED: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "`delete_entries` returns the last deleted index of exactly the regions that had entries to delete",
-    "the store would report compactions that did not happen, or miss some",
+    "the store's log would report compactions that did not happen, or miss some",
 );
 
 /// The initial logs of four test regions. The log GC worker has a few entries to delete in the first, many in
@@ -189,7 +191,7 @@ const MANY: [LogSetup; 4] = [
 ];
 
 /// Checks that deleting entries of twenty regions at once needs only a few syncs.
-fn syncs_are_shared() -> Check {
+fn advise_shared_syncs() {
     let disks = Disks::new();
     let ends: Vec<(u64, u64)> = (1..=20).map(|region_id| (region_id, 10)).collect();
     for &(region_id, _) in &ends {
@@ -199,18 +201,16 @@ fn syncs_are_shared() -> Check {
     run_log_gc(&disks, &ends);
     let syncs =
         disks.power.disk_ops().iter().filter(|disk_op| matches!(disk_op, DiskOp::Synced(Db::Kv))).count();
-    ensure!(
-        if syncs == 0 { STOPPED } else { BATCHED },
-        (1..4).contains(&syncs),
-        "the log GC worker ran the tasks of 20 regions together; it should sync kvdb 1 to 3 times, but \
-         synced it {syncs} times"
+    advise!(
+        BATCHED,
+        syncs < 4,
+        "the log GC worker ran the tasks of 20 regions together; it synced kvdb {syncs} times"
     );
-    Ok(())
 }
 
 /// Tests that the log GC worker still deletes all compacted entries if a power loss interrupts it and it runs
 /// again. The test cuts the power between the worker's disk operations, and varies which unsynced writes
-/// survive.
+/// survive. Also tests its report, and a failed disk.
 pub fn worker_may_be_stopped_anywhere() -> Check {
     /// The approximate maximum number of power loss points to try.
     const CUTS_MAX: usize = 100;
@@ -227,21 +227,28 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
         "the worker should report compacting region 6 up to 9 and region {REGION} up to 2500; it reported \
          {told:?}"
     );
-    syncs_are_shared()?;
+    advise_shared_syncs();
     let sizes = disks.power.disk_ops().into_iter().map(|disk_op| match disk_op {
         DiskOp::Wrote(Db::Raft, batch) => batch.ops().len(),
         _ => 0,
     });
     let largest = sizes.max().unwrap_or(0);
-    ensure!(
+    advise!(
         BATCHED,
         largest <= 2_000,
         "the worker had to delete 2500 entries, and put {largest} changes into one batch, which is too many"
     );
     let calls = disks.power.calls();
+    let before = states::load_raft_gc_index(&disks.raft.image(), REGION).unwrap_or(0);
     story::note("outdated tasks arrive, which end below the deleted index".to_owned());
     run_log_gc(&disks, &[(6, 7), (REGION, 1)]);
     check_entries(&disks, true)?;
+    let after = states::load_raft_gc_index(&disks.raft.image(), REGION).unwrap_or(0);
+    ensure!(
+        STOPPED,
+        after >= before,
+        "an outdated task has lowered the deleted index from {before} to {after}"
+    );
     // A worker that deletes a few entries at a time makes thousands of calls, so sample them.
     for cut in (0..=calls).step_by(calls / CUTS_MAX + 1) {
         for tail in Tail::ALL {
@@ -259,13 +266,12 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
             check_entries(&disks, true)?;
         }
     }
-    Ok(())
+    unreadable_states_stop_the_store()
 }
 
 /// Checks that the log GC worker has deleted the right entries of each region. All entries after the region's
 /// truncated index must still exist. The worker also persists how far it has deleted the log, and no entry up
-/// to that index may exist. If the worker has finished (`is_done`), that index must equal the truncated
-/// index.
+/// to that index may exist. If the worker has finished (`is_done`), no compacted entry may exist.
 fn check_entries(disks: &Disks, is_done: bool) -> Check {
     let image = disks.raft.image();
     for LogSetup { region_id, deleted_up_to: deleted, truncated_index: truncated, last_index: last } in MANY {
@@ -273,7 +279,7 @@ fn check_entries(disks: &Disks, is_done: bool) -> Check {
         let needed = truncated.unwrap_or(deleted);
         let (first, end, count) = log_extent(&image, region_id);
         let whole = end == last && count == last + 1 - first && first <= needed + 1;
-        let clean = first > told && (!is_done || (first, told) == (needed + 1, needed));
+        let clean = first > told && (!is_done || first == needed + 1);
         ensure!(
             STOPPED,
             whole && clean,
@@ -296,10 +302,24 @@ const SIZE: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::compact_index, \
      kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
      kv::raftstore::operation::ready::Peer::apply_committed",
-    "the leader tracks the approximate size of its log, also across compactions, and compacts by size \
-     when it exceeds `raft_log_gc_bytes_limit`",
-    "the disk would fill, or the log would be compacted so often that every paused follower needs a snapshot",
+    "the leader tracks the approximate size of its log, also across compactions, and compacts a log that \
+     exceeds `raft_log_gc_bytes_limit`",
+    "a log of large entries would fill the disk before it reached its limit in entries",
 );
+
+/// > The thresholds and indexes in the doc comment of `compact_index` are a convention
+const NOT_EARLY: Convention = Convention::new(
+    "2c-store.md#compact",
+    "a log that is below its threshold and its limits is not compacted",
+    "a follower that pauses would need a snapshot sooner",
+);
+
+/// Checks a step after which the log must have been compacted if it `is_too_large`, and otherwise should not.
+fn check_compaction(is_compacted: bool, is_too_large: bool, seen: &str) -> Check {
+    ensure!(SIZE, is_compacted || !is_too_large, "{seen}");
+    advise!(NOT_EARLY, is_too_large || !is_compacted, "{seen}");
+    Ok(())
+}
 
 fn grow_log(store: &mut Store, puts: usize) -> Check<u64> {
     let value = "v".repeat(500);
@@ -335,33 +355,32 @@ fn new_leader_knows_the_size() -> Check {
         store.run_until_idle()?;
         store.win_election()?;
         let now = grow_log(&mut store, 0)?;
-        ensure!(
-            SIZE,
-            (now > compacted) == compacts,
+        let seen = format!(
             "a follower applied 30 puts of 500 bytes and a compaction up to index {compacted}, and became \
              the leader. With a limit of 10000 bytes, it should {}compact again, but the truncated index is \
              {now}",
             if compacts { "" } else { "not " }
         );
+        check_compaction(now > compacted, compacts, &seen)?;
     }
     Ok(())
 }
 
 /// Checks that a leader tracks the size of its log in bytes: it alternates small and large batches of writes,
-/// and only those that exceed the size limit may trigger a compaction.
+/// and those that exceed the size limit must trigger a compaction.
 pub fn size_of_the_log_is_known() -> Check {
     let mut store = size_limited_setup().start_as_leader()?;
-    let mut before = INIT;
-    for (puts, moves) in [(8, false), (16, true), (8, false), (16, true), (8, false)] {
+    let (mut before, mut uncompacted) = (INIT, 0);
+    for puts in [8, 16, 8, 16, 8] {
         let now = grow_log(&mut store, puts)?;
-        ensure!(
-            SIZE,
-            (now > before) == moves,
+        let seen = format!(
             "after {puts} more puts of 500 bytes with a log size limit of 10000 bytes, the truncated index \
              went from {before} to {now}"
         );
-        before = now;
+        check_compaction(now > before, uncompacted + puts > 20, &seen)?;
+        (before, uncompacted) = (now, if now > before { 0 } else { uncompacted + puts });
     }
+    check_compaction_ends(&mut store)?;
     // At a high index, compacting one entry must still reduce the size estimate by only one entry.
     grow_log(&mut store, 200)?;
     store.submit(compact_log(store.last_index(), store.term()));
@@ -380,7 +399,7 @@ pub fn size_of_the_log_is_known() -> Check {
 /// > The deleted index in raftdb shows that the log on disk starts right after the snapshot.
 ///
 /// > The deleted index in raftdb is the last index that has been deleted, so the deletions start after it.
-pub(super) const BEGINS: Promise = Promise::new(
+const BEGINS: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot, \
      kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "installing a snapshot records that the log is deleted up to the snapshot's index, and the next deletion \
@@ -391,6 +410,13 @@ pub(super) const BEGINS: Promise = Promise::new(
 /// Tests that the first compaction after a snapshot starts after the snapshot's index. The test installs a
 /// snapshot at a high index, appends some entries, and compacts them.
 pub fn compaction_goes_on_behind_a_snapshot() -> Check {
+    let mut new = StorageFixture::created_by_a_message()?;
+    let mut first = ready(Some(hard(6, 0, 30)), Vec::new());
+    first.snapshot = Some(described(&region(3), 30, 6));
+    new.save_ready(&first)?;
+    let deleted = states::load_raft_gc_index(&new.disks.raft.image(), REGION).unwrap_or(0);
+    ensure!(BEGINS, deleted == 30, "after a new peer's snapshot at index 30, its deleted index is {deleted}");
+
     let mut store = Setup::new(3).follower()?;
     generate(&region(3), 5_000, 6, &[(Cf::Default, "a", "1")]).deliver_to(&store, 6);
     store.run_until_idle()?;

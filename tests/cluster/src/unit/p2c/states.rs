@@ -1,15 +1,14 @@
 //! Tests of `PeerStorage::apply_snapshot`: how a snapshot changes a peer's log and its Raft, apply and region
 //! states, before the snapshot's data is installed.
 
-use kv::engine::{Cf, Engine as _, WriteBatch};
-use kv::raftstore::meta::{keys, states};
+use kv::engine::{Cf, Engine as _};
+use kv::raftstore::meta::states;
 use kv::raftstore::peer_storage::RoundWrites;
 use proto::metapb::Region;
-use proto::raft_serverpb::{PeerState, RaftApplyState};
+use proto::raft_serverpb::PeerState;
 use raft::Ready;
 use raft_tests::unit::msg::compare_entries;
 
-use super::left::BEGINS;
 use crate::check::words::{describe_region, describe_regions};
 use crate::disk::Image;
 use crate::unit::fixture::peer_storage::StorageFixture;
@@ -67,12 +66,12 @@ pub(super) const STATES: Promise = Promise::new(
 /// Tests that saving a `Ready` with a snapshot replaces the peer's log, states and region all at once, both
 /// on disk and in memory.
 pub fn snapshot_replaces_the_states() -> Check {
-    apply_state_stays_without_a_snapshot()?;
     check_states_are_replaced(peer()?)?;
     let mut fixture = peer()?;
     fixture.save_ready(&ready(None, entries(10, &[6; 30])))?;
     story::note("the log now ends at index 39, after the snapshot".to_owned());
-    check_states_are_replaced(fixture)
+    check_states_are_replaced(fixture)?;
+    check_only_metadata_is_collected()
 }
 
 fn check_states_are_replaced(mut fixture: StorageFixture) -> Check {
@@ -116,29 +115,30 @@ fn check_states_are_replaced(mut fixture: StorageFixture) -> Check {
     Ok(())
 }
 
-/// > Without one, the apply state is not written, because the apply FSM may have stored a newer one.
-const APPLIED: Promise = Promise::new(
-    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
-    "except for a snapshot, only the apply FSM writes the apply state in kvdb",
-    "the applied index would fall behind the data, and a restart would apply entries twice",
+/// > This function only prepares the changes to the metadata, and does not touch the region's data. It adds
+/// > the changes to `writes`
+const ONLY_PREPARES: Promise = Promise::new(
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
+    "saving a snapshot only adds its metadata to the shared write batches: it writes nothing itself, and no \
+     user data",
+    "a power loss could leave half of the changes on disk, or clients would read metadata as keys",
 );
 
-/// Tests that saving a `Ready` without a snapshot does not overwrite the applied index in kvdb, which the
-/// apply FSM has advanced without the peer knowing yet.
-fn apply_state_stays_without_a_snapshot() -> Check {
+/// Checks that saving a snapshot writes nothing itself, and collects no write for user data.
+fn check_only_metadata_is_collected() -> Check {
     let mut fixture = peer()?;
-    let state = RaftApplyState { applied_index: 7, ..apply_state(&fixture.disks.kv.image()) };
-    let mut batch = WriteBatch::new();
-    batch.put_msg(Cf::Raft, keys::apply_state_key(REGION), &state);
-    fixture.disks.kv.write(batch).expect("this test injects no power loss here");
-    fixture.save_ready(&ready(Some(hard(6, TWO, 8)), Vec::new()))?;
-    let applied = apply_state(&fixture.disks.kv.image()).applied_index;
-    ensure!(
-        APPLIED,
-        applied == 7,
-        "entry 7 was applied, and then a Ready without a snapshot was saved; the applied index in kvdb is \
-         {applied}"
-    );
+    fixture.disks.power.forget();
+    let (_, writes) = fixture.collect_writes(&ready_with_snapshot(&[]))?;
+    let calls = fixture.disks.power.calls();
+    ensure!(ONLY_PREPARES, calls == 0, "saving a snapshot made {calls} writes and syncs of its own");
+    fixture.persist_writes(writes);
+    for cf in Cf::DATA {
+        ensure!(
+            ONLY_PREPARES,
+            fixture.disks.kv.image().pairs(cf).count() == 0,
+            "the snapshot's states were written into the data of the column family {cf:?}"
+        );
+    }
     Ok(())
 }
 
@@ -162,8 +162,7 @@ pub fn new_peer_gets_its_states() -> Check {
     let places =
         (again.first_index()?, again.last_index()?, again.storage.call(|storage| storage.applied_index()));
     ensure!(NO_PEER, places == (31, 30, 30), "first_index(), last_index(), applied_index() are {places:?}");
-    let deleted = states::load_raft_gc_index(&again.disks.raft.image(), REGION).unwrap_or(0);
-    ensure!(BEGINS, deleted == 30, "after a new peer's snapshot at index 30, its deleted index is {deleted}");
+
     let (state, told) = state_of(&again.disks.kv.image());
     ensure!(
         NO_PEER,
@@ -192,10 +191,8 @@ const TASK: Promise = Promise::new(
 /// installation ends.
 pub fn data_is_asked_for() -> Check {
     let mut fixture = peer()?;
-    fixture.disks.power.forget();
     let (ctx, writes) = fixture.collect_writes(&ready_with_snapshot(&[]))?;
-    let calls = fixture.disks.power.calls();
-    ensure!(ONLY_PREPARES, calls == 0, "saving a snapshot made {calls} writes and syncs of its own");
+
     let early = fixture.tasks.installation().is_some();
     ensure!(TASK, !early, "the installation task was scheduled before the states were persisted");
     fixture.persist_writes(writes);
@@ -367,15 +364,6 @@ const WRONG: Promise = Promise::new(
     "the peer would turn into a peer of another region",
 );
 
-/// > This function only prepares the changes to the metadata, and does not touch the region's data. It adds
-/// > the changes to `writes`
-const ONLY_PREPARES: Promise = Promise::new(
-    "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
-    "saving a snapshot only adds its metadata to the shared write batches: it writes nothing itself, and no \
-     user data",
-    "a power loss could leave half of the changes on disk, or clients would read metadata as keys",
-);
-
 /// Tests that a snapshot of another region, or without a region, is rejected.
 pub fn snapshot_of_another_region_is_refused() -> Check {
     let mut other = new_region();
@@ -389,19 +377,5 @@ pub fn snapshot_of_another_region_is_refused() -> Check {
         let taken = fixture.collect_writes(&news).is_ok();
         ensure!(WRONG, !taken, "the peer belongs to region {REGION}, but accepted a snapshot {name}");
     }
-    Cf::DATA.into_iter().try_for_each(data_is_untouched)
-}
-
-/// Checks that saving a snapshot writes none of the peer's metadata (its Raft, apply and region states) into
-/// `cf`, a column family for user data.
-fn data_is_untouched(cf: Cf) -> Check {
-    let mut fixture = peer()?;
-    fixture.save_ready(&ready_with_snapshot(&[]))?;
-    let found = fixture.disks.kv.image().pairs(cf).count();
-    ensure!(
-        ONLY_PREPARES,
-        found == 0,
-        "the snapshot's states were written into the data of the column family {cf:?}"
-    );
     Ok(())
 }

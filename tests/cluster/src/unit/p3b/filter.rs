@@ -166,7 +166,7 @@ pub fn messages_are_filtered_by_peer_id() -> Check {
 const STALE: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a sender is stale if its epoch is older and its peer id is not in the region, even if its store has a \
-     member. None of its messages reach Raft, and each of its vote requests gets a tombstone message",
+     member. None of its messages reach Raft, and the only reply is a tombstone message",
     "a peer that was replaced on its store would depose the leader, and would never be destroyed",
 );
 
@@ -177,8 +177,8 @@ fn check_stale_senders(receiver: Receiver) -> Check {
     {
         for content in CONTENTS {
             let sent = fixture.deliver(sender, ME, content)?;
-            let is_vote = matches!(content, Content::Raft(MsgRequestVote | MsgRequestPreVote));
-            let replies = is_vote || !tombstone_messages(&sent).is_empty();
+            // `removed_peer_is_told` checks that a vote request gets a reply.
+            let replies = !tombstone_messages(&sent).is_empty();
             let expected = Vec::from_iter(replies.then_some((sender.0.id, sender.0.store_id, OWN.conf_ver)));
             let mut diff = Diff::default();
             diff.value("the receiver's (term, leader)", before, fixture.term_and_leader());

@@ -11,16 +11,17 @@ use proto::eraftpb::MessageType::MsgTimeoutNow;
 use proto::metapb::{Peer, Region};
 use raft_tests::unit::msg;
 
-use super::modes::{ADD_SUCCESSOR, PROMOTE, REMOVE_VOTER, region_with_learner};
+use super::errors::is_final;
+use super::modes::region_with_learner;
 use crate::unit::fixture::diff::Diff;
 use crate::unit::fixture::mode::Mode;
 use crate::unit::fixture::model::{Step, changed, describe};
 use crate::unit::fixture::replica::Replica;
 use crate::unit::fixture::words::{
-    ME, TWO, addressed, change_peer, describe_region, region, transfer_leader,
+    ME, TWO, addressed, change_peer, describe_region, is_redundant, region, transfer_leader,
 };
-use crate::unit::p2b::propose::check_rejected_at_once;
-use crate::unit::{Check, Promise, story};
+use crate::unit::p2b::errors::submit_and_commit;
+use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 use crate::witness::call;
 
 const KINDS: [ConfChangeType; 3] = [AddNode, AddLearnerNode, RemoveNode];
@@ -79,7 +80,7 @@ pub(super) fn check_every_change() -> Check {
             let change = ChangePeer { change_type, peer };
             let outcome = |result: Result<String, Error>| match result {
                 Ok(text) => text,
-                Err(Error::Invalid(_)) => "Error::Invalid".to_owned(),
+                Err(error) if is_final(&error) => "Error::Invalid".to_owned(),
                 Err(other) => format!("the error \"{other}\""),
             };
             let expected = changed(&before, change_type, peer).ok_or(Error::Invalid(String::new()));
@@ -95,51 +96,81 @@ pub(super) fn check_every_change() -> Check {
     Ok(())
 }
 
-/// Checks that a leader proposes no invalid change, and that a follower that finds one in its log ignores it.
+/// > By convention the leader also rejects an invalid change before it proposes it
+const CHECKED_EARLY: Convention = Convention::new(
+    "3b-regions.md#members",
+    "an invalid membership change is rejected immediately, without a log entry",
+    "the entry would hold up the next membership change until it is applied",
+);
+
+/// > `callback` is called exactly once.
+///
+/// > Each replica checks a change when it applies it.
+const NO_EFFECT: Promise = Promise::new(
+    "kv::raftstore::operation::change_peer::Peer::propose_change_peer, 3b-regions.md#members",
+    "an invalid membership change gets a response, and leaves the members of every replica unchanged. It \
+     reports no success unless the region already is as requested",
+    "the caller would wait for its timeout, or rely on a change that was not made",
+);
+
+/// Checks each invalid change on a leader, and on a follower that finds it in its log.
 pub(super) fn check_invalid_changes_on_a_store() -> Check {
     let region = region_with_learner();
-    let mut leader = Replica::start(Mode::Leader, &region)?;
-    leader.run(Step::Put(Cf::Default, &["m"]))?;
     for peer in
         peer_combinations(&[ME, TWO, 105, 109], &[1, 2, 5, 9]).into_iter().filter(|peer| !peer.is_learner())
     {
         for kind in KINDS.into_iter().filter(|kind| changed(&region, *kind, peer).is_none()) {
-            let step = Step::Change(kind, peer);
-            story::forget();
+            let (step, is_redundant) = (Step::Change(kind, peer), is_redundant(&region, kind, peer));
+            let mut leader = Mode::Leader.setup(&region).start_as_leader()?;
             story::note(format!("the store leads {}, and is asked for {step}", describe_region(&region)));
-            check_rejected_at_once(&mut leader.store, &ID_AND_STORE, change_peer(kind, peer))?;
-            let mut follower = Replica::start(Mode::HibernatingFollower, &region)?;
-            follower.run(step)?;
-            follower.verify(&ID_AND_STORE)?;
+            let (ask, is_proposed) = submit_and_commit(&mut leader, change_peer(kind, peer))?;
+            let members = leader.status().map(|status| status.region.peers.clone()).unwrap_or_default();
+            ensure!(
+                NO_EFFECT,
+                (ask.error().is_some() || (is_redundant && ask.succeeded()))
+                    && members.len() == region.peers.len()
+                    && members.iter().all(|peer| region.peers.contains(peer)),
+                "{step} is invalid; the client got {}, and the members are {members:?}",
+                ask.describe()
+            );
+            advise!(CHECKED_EARLY, !is_proposed, "{step} is invalid, but was appended to the log");
+            if !is_redundant {
+                let mut follower = Replica::start(Mode::HibernatingFollower, &region)?;
+                follower.run(step)?;
+                follower.verify(&NO_EFFECT)?;
+            }
         }
     }
     Ok(())
 }
 
-/// > By convention the leader rejects a transfer to a learner or to a peer that is not in the region
-///
 /// > The current region decides whether the peer is a voter, whatever role the command gives it.
 ///
-/// > Otherwise the callback gets the error `Invalid`, and no transfer starts.
+/// > `callback` is called before this function returns
+///
+/// > Starts a leader transfer to `target`
 const CURRENT_VOTER: Promise = Promise::new(
     "3b-regions.md#transfer, kv::raftstore::operation::transfer_leader::Peer::propose_transfer_leader",
-    "a transfer starts if the current region has a voter with the target's id, and is rejected with Invalid \
-     otherwise. Neither the role in the command nor another peer on the target's store matters",
-    "leadership would move to a peer that the caller did not name, or could never move to a promoted learner",
+    "a transfer gets an immediate response, and starts if the region has a voter with the target's id, \
+     whatever role the command gives it. It never goes to another peer",
+    "leadership would move to a peer that the caller did not name, or could never move to a promoted \
+     learner",
 );
 
-/// Checks transfers to every combination of a peer id, a store and a role, after membership changes. The
-/// leader has recently received messages from the removed peer 104 and from the unknown peer 109.
+/// > By convention the leader rejects a transfer to a learner or to a peer that is not in the region
+const VOTER: Convention = Convention::new(
+    "3b-regions.md#transfer",
+    "a transfer to a peer that is not a voter of the region is rejected",
+    "an administrator would wait for a transfer that never happens",
+);
+
+/// Checks transfers to every combination of a peer id, a store and a role. The leader has recently received
+/// messages from the non-members 104, whose store now holds peer 204, and 109.
 pub(super) fn check_every_transfer_target() -> Check {
+    let mut region = region(3);
+    region.peers.extend([Peer::voter(204, 4), Peer::voter(105, 5), Peer::learner(106, 6)]);
     for mode in [Mode::Leader, Mode::LaggingLeader, Mode::HibernatingLeader] {
-        let mut replica = Replica::start(mode, &region_with_learner())?;
-        for step in
-            [PROMOTE, REMOVE_VOTER, ADD_SUCCESSOR, Step::Change(AddLearnerNode, Peer::learner(106, 6))]
-        {
-            replica.run(step)?;
-            replica.settle()?;
-        }
-        replica.ticks(3)?;
+        let mut replica = Replica::start(mode, &region)?;
         replica.run(Step::Put(Cf::Default, &["m"]))?;
         for peer in [Peer::voter(104, 4), Peer::voter(109, 9)] {
             replica.deliver(peer, msg::heartbeat_ok(peer.id, ME, replica.store.term()));
@@ -164,23 +195,24 @@ pub(super) fn check_every_transfer_target() -> Check {
 fn check_transfer(replica: &mut Replica, target: Peer, is_transferring: bool) -> Check<bool> {
     let region = replica.model.region.clone();
     story::note(format!("{} is asked for a transfer to {}", describe_region(&region), describe_peer(target)));
-    let last = replica.store.last_index();
+
     replica.sent.clear();
     let ask = replica.store.submit(addressed(transfer_leader(target), &region, 1));
     replica.exchange()?;
     let voter = region.peers.iter().find(|peer| peer.id == target.id && !peer.is_learner());
     // A voter's id with the wrong store may be either accepted or rejected.
     let starts = voter.is_some_and(|voter| voter.store_id == target.store_id || ask.succeeded());
-    let (mut diff, response) = (Diff::default(), ask.describe());
-    if !response.starts_with(if starts { "success" } else { "an error with no specific kind" }) {
-        diff.text("the response", if starts { "success" } else { "the error Invalid" }, &response);
-    }
+    let seen = format!("the transfer to {} got {}", describe_peer(target), ask.describe());
+    ensure!(CURRENT_VOTER, if starts { ask.succeeded() } else { ask.response().is_some() }, "{seen}");
+    advise!(VOTER, starts || !ask.succeeded(), "{seen}");
     let expected = BTreeSet::from_iter(Some(target.id).filter(|id| starts && *id != ME));
-    let told = replica.recipients(&[MsgTimeoutNow]);
+    let recipients = replica.recipients(&[MsgTimeoutNow]);
     // Raft may ignore a request while an earlier transfer is in progress.
-    if !(is_transferring && told.is_empty()) {
-        diff.value("the peers that get MsgTimeoutNow", expected, told);
-    }
-    diff.value("the last log index", last, replica.store.last_index());
-    diff.check(&CURRENT_VOTER).map(|()| starts)
+    let is_ignored = is_transferring && recipients.is_empty();
+    ensure!(
+        CURRENT_VOTER,
+        is_ignored || recipients == expected,
+        "{seen}; MsgTimeoutNow should go to the peers {expected:?}, but went to {recipients:?}"
+    );
+    Ok(starts)
 }

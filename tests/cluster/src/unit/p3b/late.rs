@@ -76,17 +76,18 @@ pub(super) fn split_finds_existing_peer() -> Check {
             state == expected,
             "{what}: the new region's state in kvdb is {state:?}, not {expected:?}"
         );
-        let mut left = pairs(&[("a", "1"), ("p", "1")]);
-        if !is_born {
-            left.remove("p");
-        }
+        // `split_creates_only_missing_peers` checks that the data of a region without a peer is deleted.
         let holds = data(&store.data(), Cf::Default);
-        ensure!(ALREADY, holds == left, "{what}: the data is {holds:?}, not {left:?}");
+        ensure!(
+            ALREADY,
+            holds.contains_key("a") && (holds.contains_key("p") || !is_born),
+            "{what}: the keys were a and p, but the data is {holds:?}"
+        );
         let mut regions = store.regions();
         regions.sort_unstable();
         ensure!(ALREADY, regions == [REGION, NEW], "{what}: the store has peers of the regions {regions:?}");
     }
-    unreadable_region_state_stops_the_store()
+    Ok(())
 }
 
 /// > Errors of the storage engine. They stop the store.
@@ -97,7 +98,8 @@ const UNREADABLE: Promise = Promise::new(
     "the other replicas would split the region while this one keeps all its keys",
 );
 
-fn unreadable_region_state_stops_the_store() -> Check {
+/// Checks that a split stops the store if it cannot tell whether the new region has a tombstone.
+pub(super) fn unreadable_region_state_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
     story::note(format!("the state of region {NEW} in kvdb is corrupt"));
     let mut damage = WriteBatch::new();

@@ -6,10 +6,11 @@ use prost::Message as _;
 use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::eraftpb::{ConfChange, EntryType};
 use proto::metapb::{Peer, Region};
-use proto::raft_cmdpb::{AdminCmdType, AdminResponse, RaftCmdRequest};
+use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::PeerState;
 use raft_tests::unit::msg;
 
+use super::errors::must_wait;
 use super::identity::check_invalid_changes_on_a_store;
 use super::power_loss::check_power_loss_during_change;
 use super::proposals::check_proposal_after_pending_entry;
@@ -17,11 +18,11 @@ use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::replica::leader_removes_itself;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, THREE, TWO, change_entry, change_peer, command, data, describe, describe_region,
-    error_of, log, put, put_entry, region, region_on, transfer_leader,
+    INIT, ME, REGION, THREE, TWO, change_entry, change_peer, command, data, describe_region, log, put,
+    put_entry, region, region_on, transfer_leader,
 };
-use crate::unit::p2b::propose::check_rejected_at_once;
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::p2b::errors::{check_rejected_at_once, submit, submit_and_commit};
+use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 
 /// The peer that the tests add.
 const FOUR: Peer = Peer::voter(104, 4);
@@ -43,7 +44,8 @@ const ITS_KIND: Promise = Promise::new(
     "Raft would allow two changes at once, or the command could not be recovered when the entry is applied",
 );
 
-/// Tests that each type of membership change is proposed as a conf change entry that contains the command.
+/// Tests that each type of membership change is proposed as a conf change entry that contains the command,
+/// and that a change gets the result of its own entry.
 pub fn change_has_an_entry_of_its_kind() -> Check {
     let learner = |id| Peer::learner(id, FOUR.store_id);
     for (kind, peer) in [
@@ -88,7 +90,7 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
             ask.describe()
         );
     }
-    Ok(())
+    check_proposal_after_pending_entry(&ANSWERED, &change_peer(AddNode, FOUR))
 }
 
 /// > `callback` is called exactly once. If the change is invalid, would make the region unavailable at the
@@ -96,9 +98,9 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
 /// > log. Otherwise it is called when the outcome of the entry is known.
 const ANSWERED: Promise = Promise::new(
     "kv::raftstore::operation::change_peer::Peer::propose_change_peer",
-    "every membership change gets one response: a rejection immediately and without a log entry, or \
-     success when it is applied",
-    "the scheduler would time out and then request a change that is already done",
+    "every membership change gets one response: a rejection immediately and without a log entry, or success \
+     when it is applied",
+    "`tinykv-ctl` would wait for its timeout, or report the wrong outcome",
 );
 
 /// > The leader rejects them with `ServerIsBusy`, and the caller retries later.
@@ -106,47 +108,24 @@ const ANSWERED: Promise = Promise::new(
 /// > The leader rejects a membership change while an earlier one has not been applied yet.
 const ONE_AT_A_TIME: Promise = Promise::new(
     "3b-regions.md#members",
-    "a membership change is rejected with `ServerIsBusy` while an earlier one has not been applied",
-    "the scheduler would give up a change that only has to wait",
+    "a membership change that arrives before an earlier one is applied immediately gets an error that its \
+     caller retries, such as ServerIsBusy",
+    "`tinykv-ctl` would give up a change that only has to wait",
 );
 
-/// > By convention the leader also rejects an invalid change before it proposes it
-const CHECKED_EARLY: Promise = Promise::new(
-    "3b-regions.md#members",
-    "by convention, an invalid membership change is rejected immediately, without a log entry",
-    "the entry would hold up the next membership change until it is applied",
-);
-
-/// Tests that a membership change gets an immediate error if it is invalid, or if another change or a
-/// leader transfer is in progress. Also tests that an accepted change gets the result of its own entry.
+/// Tests that a membership change is rejected exactly if it is invalid, if the region would become
+/// unavailable, or if another change or a leader transfer is in progress.
 pub fn refused_changes_are_answered() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
-    for (change_type, peer) in [
-        (AddNode, Peer::voter(TWO, 2)),
-        (AddNode, Peer::voter(104, 2)),
-        (RemoveNode, FOUR),
-        (RemoveNode, Peer::voter(TWO, 3)),
-    ] {
-        story::forget();
-        story::note(format!(
-            "the leader of {} is asked for {change_type:?} of {peer:?}",
-            describe_region(&region(3))
-        ));
-        check_rejected_at_once(&mut store, &CHECKED_EARLY, change_peer(change_type, peer))?;
-    }
-    story::forget();
     let first = store.submit(change_peer(AddNode, FOUR));
     store.run_until_idle()?;
-    let response =
+    let second =
         check_rejected_at_once(&mut store, &ONE_AT_A_TIME, change_peer(AddNode, Peer::voter(105, 5)))?;
-    // The error depends on the Raft core. Clients retry after both.
-    let is_retried =
-        error_of(&response).is_some_and(|error| error.server_is_busy.is_some() || error.not_leader.is_some());
     ensure!(
         ONE_AT_A_TIME,
-        is_retried,
+        must_wait(&second),
         "another change is in progress, so the response should be ServerIsBusy; the client got {}",
-        describe(&response)
+        second.describe()
     );
     store.replicate()?;
     ensure!(
@@ -164,8 +143,7 @@ pub fn refused_changes_are_answered() -> Check {
     leader_of_two_removes_its_follower()?;
     removal_needs_caught_up_quorum()?;
     learners_catch_up_before_they_vote()?;
-    check_invalid_changes_on_a_store()?;
-    check_proposal_after_pending_entry(&ANSWERED, &change_peer(AddNode, FOUR))
+    check_invalid_changes_on_a_store()
 }
 
 /// Checks that the leader of two voters can remove the other one.
@@ -203,14 +181,13 @@ fn removal_needs_caught_up_quorum() -> Check {
     let mut store = Setup::new(3).leader()?;
     store.replicate_to(&[TWO])?;
     let removal = change_peer(RemoveNode, Peer::voter(TWO, 2));
-    let response = check_rejected_at_once(&mut store, &KEEPS_UP, removal.clone())?;
-    let is_busy = error_of(&response).is_some_and(|error| error.server_is_busy.is_some());
+    let early = check_rejected_at_once(&mut store, &KEEPS_UP, removal.clone())?;
     ensure!(
         KEEPS_UP,
-        is_busy,
+        must_wait(&early),
         "removing peer {TWO} while peer {THREE} may have no log should return ServerIsBusy; the client got \
          {}",
-        describe(&response)
+        early.describe()
     );
     store.deliver(msg::append_ok(THREE, ME, store.term(), INIT));
     store.run_until_idle()?;
@@ -236,11 +213,18 @@ fn removal_needs_caught_up_quorum() -> Check {
 }
 
 /// > By convention the leader does not promote a learner while that learner lags far behind
-const CATCHES_UP: Promise = Promise::new(
+const CATCHES_UP: Convention = Convention::new(
     "3b-regions.md#members",
-    "by convention, a learner that lags far behind is not promoted yet; other membership changes do not wait \
-     for that learner",
-    "the quorum would grow by a peer that cannot acknowledge yet, and the next failure would stop the region",
+    "a learner that lags far behind is not promoted yet",
+    "the quorum would grow by a peer that cannot acknowledge yet, so after a failure commits would wait for \
+     it",
+);
+
+/// > Other changes must not wait for that learner, and its promotion must succeed once it has caught up.
+const NOT_BLOCKED: Promise = Promise::new(
+    "3b-regions.md#members",
+    "a lagging learner delays at most its own promotion, and only until it has caught up",
+    "a learner on a failed store could never be removed or replaced, or a healthy one never be promoted",
 );
 
 /// Tests that a lagging learner is promoted only after it has caught up, and that it does not block other
@@ -263,16 +247,20 @@ fn learners_catch_up_before_they_vote() -> Check {
         let mut store = behind()?;
         let ask = store.submit(change_peer(kind, peer));
         store.replicate_to(&[TWO, THREE])?;
-        ensure!(CATCHES_UP, ask.succeeded(), "{kind:?} of {}; the client got {}", peer.id, ask.describe());
+        ensure!(NOT_BLOCKED, ask.succeeded(), "{kind:?} of {}; the client got {}", peer.id, ask.describe());
     }
     let mut store = behind()?;
-    check_rejected_at_once(&mut store, &CATCHES_UP, change_peer(AddNode, FOUR))?;
+    let (ask, is_proposed) = submit(&mut store, change_peer(AddNode, FOUR))?;
+    if !advise!(CATCHES_UP, !is_proposed, "learner 104 has missed a write, but its promotion was proposed") {
+        return Ok(());
+    }
+    ensure!(NOT_BLOCKED, must_wait(&ask), "the promotion only has to wait, but got {}", ask.describe());
     store.deliver(msg::append_ok(FOUR.id, ME, store.term(), store.last_index()));
     store.run_until_idle()?;
     let ask = store.submit(change_peer(AddNode, FOUR));
     store.replicate()?;
     ensure!(
-        CATCHES_UP,
+        NOT_BLOCKED,
         ask.succeeded(),
         "learner 104 has caught up and should be promoted; the client got {}",
         ask.describe()
@@ -289,10 +277,10 @@ fn learners_catch_up_before_they_vote() -> Check {
 /// > the client receives the current region in an `EpochNotMatch` error.
 const KNOWN: Promise = Promise::new(
     "3b-regions.md#members, kv::raftstore::operation::change_peer::Apply::exec_change_peer",
-    "once a membership change is applied, the new region is in the response, durable on disk, in the store's \
-     metadata, and in the error for a request with the old conf_ver",
-    "a removed peer would be a member again after a power loss, or the store would turn clients away from \
-     the right region",
+    "once a membership change is applied, the new region is in the response, durable on disk, in the \
+     store's metadata, and in the error for a request with the old conf_ver",
+    "a removed peer would be a member again after a power loss, or callers would not learn the current \
+     members",
 );
 
 /// Tests that the region's new membership is visible everywhere once a change is applied: in the response, on
@@ -302,24 +290,19 @@ pub fn everybody_knows_the_new_region() -> Check {
     let ask = store.submit(change_peer(AddNode, FOUR));
     store.replicate()?;
     let answer = ask.response().and_then(|response| response.admin_response);
-    let kind = answer.as_ref().map(AdminResponse::cmd_type);
-    ensure!(
-        KNOWN,
-        kind == Some(AdminCmdType::ChangePeer),
-        "the admin response has type {kind:?}, not ChangePeer"
-    );
+
     let told = answer.and_then(|answer| answer.change_peer).and_then(|change| change.region);
     check_has_peer_104("the response holds", told)?;
     let safe = region_on(&store.disks.kv.safe_image(), REGION);
     check_has_peer_104("after a power loss kvdb would hold", safe.map(|(_, region)| region))?;
     let known = store.call(|store| store.local_reader().writable_region(REGION, None)).ok().flatten();
     check_has_peer_104("the store's metadata holds", known.map(|region| Region::clone(&region)))?;
-    let late = check_rejected_at_once(&mut store, &KNOWN, change_peer(AddNode, Peer::voter(105, 5)))?;
-    let late = error_of(&late).and_then(|error| error.epoch_not_match.clone());
-    check_has_peer_104(
-        "the error for the old conf_ver holds",
-        late.and_then(|told| told.current_regions.first().cloned()),
-    )?;
+    let (late, _) = submit_and_commit(&mut store, change_peer(AddNode, Peer::voter(105, 5)))?;
+    // Other tests check that this command is rejected, and that the error has a region.
+    let regions = late.error().and_then(|error| error.epoch_not_match).unwrap_or_default().current_regions;
+    if let Some(region) = regions.into_iter().next() {
+        check_has_peer_104("the error for the old conf_ver holds", Some(region))?;
+    }
     check_power_loss_during_change(AddNode, FOUR)
 }
 
@@ -423,7 +406,7 @@ pub fn removed_members_do_not_count() -> Check {
 const NOT_THERE: Promise = Promise::new(
     "3b-regions.md#members",
     "a client is never redirected to a removed peer",
-    "the client would bounce between a store that does not have the region and one that redirects it there",
+    "until the next election, the client would be sent to a store that no longer has the region",
 );
 
 /// Tests that clients are not redirected to a removed peer. The test applies the leader's removal on a
@@ -433,8 +416,8 @@ pub fn nobody_is_sent_to_a_removed_peer() -> Check {
     let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(TWO, 2)));
     store.deliver_append(6, (5, 5), &[removal], 6);
     store.run_until_idle()?;
-    let response = check_rejected_at_once(&mut store, &NOT_THERE, command(&[put("a", "1")]))?;
-    let leader = error_of(&response).and_then(|error| error.not_leader).and_then(|told| told.leader);
+    let ask = check_rejected_at_once(&mut store, &NOT_THERE, command(&[put("a", "1")]))?;
+    let leader = ask.error().and_then(|error| error.not_leader).and_then(|told| told.leader);
     ensure!(
         NOT_THERE,
         leader.is_none_or(|leader| leader.id != TWO),

@@ -1,5 +1,6 @@
 //! Unit tests of part 3b: membership changes, splits, leader transfers, and messages from removed peers.
 
+mod errors;
 pub mod filter;
 mod identity;
 mod late;

@@ -23,10 +23,10 @@ pub(super) fn region_with_learner() -> Region {
 const PUT: Step = Step::Put(Cf::Default, &["m"]);
 const ADD_VOTER: Step = Change(AddNode, Peer::voter(106, 6));
 const ADD_LEARNER: Step = Change(AddLearnerNode, Peer::learner(107, 7));
-pub(super) const PROMOTE: Step = Change(AddNode, Peer::voter(105, 5));
-pub(super) const REMOVE_VOTER: Step = Change(RemoveNode, Peer::voter(104, 4));
+const PROMOTE: Step = Change(AddNode, Peer::voter(105, 5));
+const REMOVE_VOTER: Step = Change(RemoveNode, Peer::voter(104, 4));
 /// Adds a peer on the store that [`REMOVE_VOTER`] has left.
-pub(super) const ADD_SUCCESSOR: Step = Change(AddNode, Peer::voter(204, 4));
+const ADD_SUCCESSOR: Step = Change(AddNode, Peer::voter(204, 4));
 const REMOVE_LEARNER: Step = Change(RemoveNode, Peer::learner(105, 5));
 /// Removes the peer that leads the region whenever the peer under test does not.
 const REMOVE_LEADER: Step = Change(RemoveNode, Peer::voter(TWO, 2));
@@ -49,22 +49,25 @@ const EACH_CHANGE: Promise = Promise::new(
     "the replicas would disagree about the members, and two majorities could elect a leader each",
 );
 
-/// Tests every pair of kinds of membership change in every mode. Some pairs end with an invalid change. Also
-/// combines changes with log compaction, snapshots and restarts.
+/// Tests every pair of kinds of membership change in every mode. Also combines changes with an invalid one,
+/// log compaction, snapshots and restarts.
 pub fn changes_apply_in_every_role() -> Check {
     let (region, modes) = (region_with_learner(), Mode::all());
     let kinds = [ADD_VOTER, ADD_LEARNER, PROMOTE, REMOVE_VOTER, REMOVE_LEARNER];
-    for pair in kinds.into_iter().flat_map(|first| kinds.map(|second| [first, second])) {
-        check_histories(&EACH_CHANGE, &region, &modes, &[&pair])?;
+    for (n, first) in kinds.into_iter().enumerate() {
+        for second in [&kinds[..n], &kinds[n + 1..]].concat() {
+            check_histories(&EACH_CHANGE, &region, &modes, &[&[first, second]])?;
+        }
     }
-    let histories: [&[Step]; 11] = [
+    let histories: [&[Step]; 12] = [
+        &[ADD_VOTER, Change(AddNode, Peer::voter(106, 7)), ADD_LEARNER],
         &[ADD_VOTER, Change(AddNode, Peer::voter(108, 8))],
         &[ADD_LEARNER, Change(AddNode, Peer::voter(107, 7))],
         &[ADD_VOTER, Change(RemoveNode, Peer::voter(106, 6))],
         &[REMOVE_VOTER, ADD_SUCCESSOR],
         &[REMOVE_LEARNER, REMOVE_LEADER],
         &[PUT, ADD_LEARNER, REMOVE_SELF],
-        // The first change promotes the peer under test if it is a learner, and is invalid otherwise.
+        // The first change promotes the peer under test if it is a learner, and is skipped otherwise.
         &[Change(AddNode, Peer::voter(ME, 1)), PROMOTE],
         &[REMOVE_VOTER, Change(RemoveNode, Peer::voter(103, 3)), PUT],
         &[PUT, PROMOTE, Compact, ADD_LEARNER],

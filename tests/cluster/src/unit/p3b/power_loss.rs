@@ -10,7 +10,7 @@ use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
     INIT, ME, REGION, apply_state, change_entry, change_peer, describe_region, put_entry, region_on,
 };
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 
 /// The index of the entry that holds the membership change.
 const CHANGE_INDEX: u64 = INIT + 2;
@@ -21,13 +21,21 @@ const CHANGE_INDEX: u64 = INIT + 2;
 /// > If `region` no longer contains this peer, writes a tombstone instead.
 const TOGETHER: Promise = Promise::new(
     "3b-regions.md#power, kv::raftstore::apply::Apply::set_region",
-    "the result of a membership change becomes durable together with the applied index. That result is the \
-     new region, or a tombstone if the change removes this peer",
-    "after a restart, the members would not match the applied index, and a removed peer could come back",
+    "once the applied index in kvdb covers a membership change, the new region is there too. If the change \
+     removes this peer, its tombstone is written together with that index",
+    "after a restart, the peer would have the old members although it has applied the change, or a removed \
+     peer could come back or fail to tell the last voter that its removal is committed",
+);
+
+/// > By convention that batch also has the entry's applied index.
+const ONE_BATCH: Convention = Convention::new(
+    "3b-regions.md#power",
+    "the result of a membership change is written in one batch with its applied index",
+    "a restart would apply the entry again, and rely on the epoch check to reject it",
 );
 
 /// Cuts the power after each write and sync of a follower that applies a put and then a membership change.
-/// Checks that kvdb holds either both the result of the change and its applied index, or neither.
+/// Checks that the applied index in kvdb never covers the change without its result.
 pub(super) fn check_power_loss_during_change(kind: ConfChangeType, peer: Peer) -> Check {
     let entries =
         [put_entry(CHANGE_INDEX - 1, 6, "a", "1"), change_entry(CHANGE_INDEX, 6, &change_peer(kind, peer))];
@@ -65,7 +73,13 @@ fn check_kvdb(kvdb: &Image, removes_self: bool, when: &str) -> Check {
     let conf_ver = region.region_epoch.unwrap_or_default().conf_ver;
     // The destruction of a peer deletes its apply state.
     let is_destroyed = removes_self && applied == 0;
-    let (is_expected, expected) = if applied < CHANGE_INDEX && !is_destroyed {
+    let is_early = !removes_self && applied + 1 == CHANGE_INDEX && conf_ver == 2;
+    advise!(
+        ONE_BATCH,
+        !is_early,
+        "{when}: kvdb has the result of entry {CHANGE_INDEX}, and the applied index {applied}"
+    );
+    let (is_expected, expected) = if applied < CHANGE_INDEX && !is_destroyed && !is_early {
         (state == PeerState::Normal && conf_ver == 1, "Normal with conf_ver 1")
     } else if removes_self {
         (state == PeerState::Tombstone, "Tombstone")

@@ -27,7 +27,8 @@ const ONLY_THOSE: Promise = Promise::new(
     "3b-regions.md#split, kv::raftstore::operation::split::Peer::on_ready_split",
     "a split creates no peer for a new region that has a tombstone or a newer peer on the store. It deletes \
      the data of exactly those regions, and leaves their ranges free in the store map",
-    "a live region would lose its data, or the store could never receive the newer peer",
+    "a live region would lose its data, the store could never receive the newer peer, or data without an \
+     owner would stay until the next restart",
 );
 
 /// What the store has of a new region when it applies the split.

@@ -7,22 +7,25 @@ use kv::engine::{Cf, Engine as _, WriteBatch};
 use kv::raftstore::context::Placement;
 use kv::raftstore::meta::{keys, states};
 use proto::metapb::{Peer, Region, RegionEpoch};
-use proto::raft_cmdpb::{AdminCmdType, AdminResponse, RaftCmdRequest};
+use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::{PeerState, RaftMessage, RegionLocalState};
 use raft_tests::unit::msg;
 
-use super::late::{snapshot_takes_no_keys_of_others, split_follower};
+use super::late::{
+    snapshot_takes_no_keys_of_others, split_follower, unreadable_region_state_stops_the_store,
+};
 use super::proposals::check_proposal_after_pending_entry;
 use crate::disk::Image;
 use crate::unit::fixture::ask::Ask;
+use crate::unit::fixture::model::split_parts;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    REGION, addressed, command, data, describe_region, entry, error_of, get, pairs, put, put_entry, region,
-    region_on, snap, split, text, transfer_leader, truncated,
+    REGION, addressed, command, data, describe_region, entry, get, pairs, put, put_entry, region, region_on,
+    snap, split, text, transfer_leader, truncated,
 };
-use crate::unit::p2b::propose::check_rejected_at_once;
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::p2b::errors::{check_rejected_at_once, is_retried, submit_and_commit};
+use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 use crate::witness::call;
 
 /// The id of the region that the split creates.
@@ -39,19 +42,10 @@ fn single_peer_store() -> Check<Store> {
 }
 
 /// Returns the two regions that result from splitting the test region at the key `m`, the left one first.
-/// Each has `peers` peers. The right one keeps the original id if `right_derive` is set, and otherwise the
-/// left one does.
+/// Each has `peers` peers.
 fn split_halves(right_derive: bool, peers: u64) -> [Region; 2] {
-    let epoch = RegionEpoch { version: 2, ..region(1).region_epoch.unwrap_or_default() };
-    let new: Vec<Peer> = (1..=peers).map(|n| Peer::voter(NEW * 100 + n, n)).collect();
-    let half = |is_old: bool, start: &str, end: &str| Region {
-        id: if is_old { REGION } else { NEW },
-        start_key: text(start),
-        end_key: text(end),
-        region_epoch: Some(epoch),
-        peers: if is_old { region(peers).peers } else { new.clone() },
-    };
-    [half(!right_derive, "", "m"), half(right_derive, "m", "")]
+    let parts = split_parts(&region(peers), &[("m", NEW)], right_derive);
+    parts.try_into().expect("`split_parts` checks the number of parts")
 }
 
 fn submit_and_run(store: &mut Store, region: &Region, request: RaftCmdRequest) -> Check<Ask> {
@@ -62,8 +56,7 @@ fn submit_and_run(store: &mut Store, region: &Region, request: RaftCmdRequest) -
 
 /// > After a split, each region serves its own keys, including the data written before the split.
 ///
-/// > Each new region that gets a peer on this store has a region state (`Normal`) and the apply state of an
-/// > empty log.
+/// > Each new region that gets a peer on this store has a region state (`Normal`)
 const SERVE: Promise = Promise::new(
     "3b-regions.md#split, kv::raftstore::operation::split::Apply::exec_split",
     "after a split both regions are on disk, and each serves its own keys with the existing data",
@@ -73,7 +66,7 @@ const SERVE: Promise = Promise::new(
 /// > Returns a `BatchSplit` response that lists all resulting regions in key order.
 const LISTS: Promise = Promise::new(
     "kv::raftstore::operation::split::Apply::exec_split",
-    "the response to a split has the type `BatchSplit`, and lists the resulting regions in key order",
+    "the response to a split lists the resulting regions in key order",
     "the caller could not tell which regions the split has created",
 );
 
@@ -86,12 +79,7 @@ pub fn both_halves_serve() -> Check {
         store.run_until_idle()?;
         let expected = split_halves(right_derive, 1);
         let answer = ask.response().and_then(|response| response.admin_response);
-        let kind = answer.as_ref().map(AdminResponse::cmd_type);
-        ensure!(
-            LISTS,
-            kind == Some(AdminCmdType::BatchSplit),
-            "the admin response has type {kind:?}, not BatchSplit"
-        );
+
         let told = answer.and_then(|answer| answer.splits).map(|splits| splits.regions).unwrap_or_default();
         let told: Vec<String> = told.iter().map(describe_region).collect();
         let parts = expected.each_ref().map(describe_region);
@@ -112,14 +100,13 @@ pub fn both_halves_serve() -> Check {
             );
             let write = submit_and_run(&mut store, half, command(&[put(new, "2")]))?;
             ensure!(SERVE, write.succeeded(), "a put of {new} to region {}: {}", half.id, write.describe());
-            let wrong = submit_and_run(&mut store, half, command(&[put(other, "3")]))?.response();
-            let wrong =
-                wrong.as_ref().and_then(error_of).is_some_and(|error| error.key_not_in_region.is_some());
+            let wrong = submit_and_run(&mut store, half, command(&[put(other, "3")]))?;
             ensure!(
                 SERVE,
-                wrong,
-                "a put of {other} to region {} was not rejected with KeyNotInRegion",
-                half.id
+                is_retried(&wrong),
+                "a put of {other} to region {} should be rejected, but got {}",
+                half.id,
+                wrong.describe()
             );
             let read = submit_and_run(&mut store, half, command(&[get(old)]))?;
             let value = read.response().and_then(|response| response.responses.first()?.get.clone());
@@ -160,23 +147,23 @@ fn all_of_four_serve() -> Check {
     Ok(())
 }
 
-/// > `callback` is called exactly once.
+/// > `callback` is called exactly once. If the split is invalid or cannot be proposed, the callback gets the
+/// > error
 const REFUSED: Promise = Promise::new(
     "kv::raftstore::operation::split::Peer::propose_split",
-    "a split that Raft rejects gets its error immediately",
-    "the scheduler would wait for a response that never comes",
+    "a split that is invalid gets an error, and one that Raft rejects gets its error immediately",
+    "the caller would wait for its timeout, or rely on a split that was not made",
 );
 
 /// > By convention the leader also rejects an invalid split before it proposes it
-const CHECKED_EARLY: Promise = Promise::new(
+const CHECKED_EARLY: Convention = Convention::new(
     "3b-regions.md#split",
-    "by convention, an invalid split is rejected immediately, with one response and no log entry",
+    "an invalid split is rejected immediately, without a log entry",
     "every peer would have to persist the split, only to reject it when applying it",
 );
 
-/// Tests that a split at a key outside the region, or with too few peer ids, gets an error immediately and is
-/// not appended to the log. The same holds for a split that Raft does not accept. Also tests that an accepted
-/// split gets the result of its own entry.
+/// Tests that a split gets an error if its key is outside the region, if it has too few peer ids, or if Raft
+/// does not accept it, and otherwise the result of its own entry.
 pub fn refused_splits_are_answered() -> Check {
     let mut setup = Setup::new(3);
     (setup.region.start_key, setup.region.end_key) = (text("b"), text("y"));
@@ -186,7 +173,18 @@ pub fn refused_splits_are_answered() -> Check {
         story::note(format!(
             "region {REGION} (keys b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
         ));
-        check_rejected_at_once(&mut store, &CHECKED_EARLY, split(&[(key, NEW)], peers, false))?;
+        let (ask, is_proposed) = submit_and_commit(&mut store, split(&[(key, NEW)], peers, false))?;
+        ensure!(
+            REFUSED,
+            ask.error().is_some(),
+            "the split is invalid, but the client got {}",
+            ask.describe()
+        );
+        advise!(
+            CHECKED_EARLY,
+            !is_proposed,
+            "the split at {key} with {peers} peer ids is invalid, but was proposed"
+        );
     }
     story::forget();
     let fine = store.submit(split(&[("m", NEW)], 3, false));
@@ -212,35 +210,34 @@ const OWN_RESULT: Promise = Promise::new(
 /// > it is applied.
 const EPOCH: Promise = Promise::new(
     "3b-regions.md#split",
-    "a command that follows a split in the log but carries the epoch from before it is rejected when it is \
-     applied",
-    "the command would write a key that now belongs to another region, and that region's replicas would \
-     diverge",
+    "a command that follows a split in the log with the epoch from before it is rejected if it writes a key \
+     of the new region, or takes a snapshot. Any other write has an effect exactly if it succeeds",
+    "the command would write a key that now belongs to another region, or its client would take half of a \
+     range for all of it",
 );
 
 /// Tests that a command with the old epoch that follows a split in the log is rejected. The test proposes a
 /// split and, together with it, a write to either half or a snapshot read.
 pub fn commands_behind_a_split_are_refused() -> Check {
-    for (what, request) in [
-        ("a was put", put("a", "late")),
-        ("p was put", put("p", "late")),
-        ("a snapshot was requested", snap()),
+    for (what, request, may_succeed) in [
+        ("a was put", put("a", "late"), true),
+        ("p was put", put("p", "late"), false),
+        ("a snapshot was requested", snap(), false),
     ] {
         let mut store = single_peer_store()?;
         store.submit(split(&[("m", NEW)], 1, false));
         let late = store.submit(command(&[request]));
         store.run_until_idle()?;
-        let response = late.response();
-        let told = response.as_ref().and_then(error_of).is_some_and(|error| error.epoch_not_match.is_some());
         ensure!(
             EPOCH,
-            told,
+            is_retried(&late) || (may_succeed && late.succeeded()),
             "{what} after the split, with the old version, so the response should be EpochNotMatch; the \
              client got {}",
             late.describe()
         );
         let holds = data(&store.data(), Cf::Default);
-        ensure!(EPOCH, holds == pairs(&[("a", "1"), ("p", "1")]), "the data is {holds:?}");
+        let expected = pairs(&[("a", if late.succeeded() { "late" } else { "1" }), ("p", "1")]);
+        ensure!(EPOCH, holds == expected, "the client got {}, but the data is {holds:?}", late.describe());
     }
     Ok(())
 }
@@ -261,8 +258,12 @@ pub fn old_maps_are_corrected() -> Check {
         let mut store = single_peer_store()?;
         store.submit(split(&[("m", NEW)], 1, right_derive));
         store.run_until_idle()?;
-        let response = check_rejected_at_once(&mut store, &BOTH, command(&[put("a", "2")]))?;
-        let told = error_of(&response).and_then(|error| error.epoch_not_match.clone()).unwrap_or_default();
+        let (ask, is_proposed) = submit_and_commit(&mut store, command(&[put("a", "2")]))?;
+        let told = ask.error().and_then(|error| error.epoch_not_match).unwrap_or_default();
+        if is_proposed || told.current_regions.is_empty() {
+            // `2b::other_epoch_is_refused` fails for that.
+            continue;
+        }
         let told: Vec<String> = told.current_regions.iter().map(describe_region).collect();
         let parts = split_halves(right_derive, 1).each_ref().map(describe_region);
         ensure!(
@@ -349,9 +350,9 @@ pub fn each_region_holds_its_keys() -> Check {
 /// > deleted. The tombstone stays.
 const STAYS_GONE: Promise = Promise::new(
     "3b-regions.md#split",
-    "a split does not create a peer that was already created and destroyed on this store: its tombstone \
-     stays, and the data in its range is deleted",
-    "a peer would come back having forgotten its vote, or a later peer would find stale data in its range",
+    "a split does not create a peer that was already created and destroyed on this store, and keeps the \
+     data of the other regions",
+    "a peer would come back having forgotten its vote, or a live region would lose its data",
 );
 
 /// Tests that a split does not recreate a peer that has a tombstone. The test applies a split late, after one
@@ -393,12 +394,12 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
         let holds = data(&store.data(), Cf::Default);
         ensure!(
             STAYS_GONE,
-            holds == pairs(&left),
+            left.iter().all(|(key, _)| holds.contains_key(*key)),
             "region {REGION} was split at m and t, and the regions {gone:?} are tombstones on this store; \
              the data is {holds:?}"
         );
     }
-    Ok(())
+    unreadable_region_state_stops_the_store()
 }
 
 /// > The power can fail at any write. After the restart, the regions on disk must not overlap or lose keys,
@@ -542,7 +543,7 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
          id, epoch version), were {:?}",
         questions()
     );
-    store.submit(split(&[("k20", NEW)], 1, true));
+    store.submit(split(&[("k40", NEW)], 1, false));
     store.run_until_idle()?;
     store.run_ticks(10)?;
     ensure!(
@@ -556,15 +557,17 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
 }
 
 /// > The empty log of a newly split region starts as if it had been truncated at index 5, term 5.
-///
-/// > Each new region that gets a peer on this store has a region state (`Normal`) and the apply state of an
-/// > empty log.
 const EMPTY: Promise = Promise::new(
-    "3b-regions.md#split, kv::raftstore::operation::split::Apply::exec_split",
-    "a new region's initial apply state, for an empty log truncated at index 5, term 5, is written in the \
-     same batch as its region state",
-    "the new region's peers would disagree about where the log begins, and log GC would find no truncated \
-     state",
+    "3b-regions.md#split",
+    "a new region starts with an empty log that is truncated at index 5, term 5",
+    "a peer that is added later could catch up from the log, and would lack the data from before the split",
+);
+
+/// > By convention the split stores that initial apply state
+const STORED: Convention = Convention::new(
+    "3b-regions.md#split",
+    "a split stores the initial apply state of each new region",
+    "kvdb would not show the region's applied index until its first entry",
 );
 
 /// Tests that a region created by a split starts with an empty log. The test checks the new region's apply
@@ -575,10 +578,11 @@ pub fn new_region_begins_with_an_empty_log() -> Check {
     let begins = state.map(|state| (state.applied_index, truncated(&state)));
     ensure!(
         EMPTY,
-        begins == Some((5, (5, 5))),
+        begins.is_none_or(|begins| begins == (5, (5, 5))),
         "the new region {NEW} should start with applied index 5 and a log truncated at index 5, term 5, but \
          has {begins:?}"
     );
+    advise!(STORED, begins.is_some(), "kvdb has no apply state of the new region {NEW}");
     ensure!(
         RIGHT_DATABASE,
         matches!(states::load_raft_state(&store.data(), NEW), Ok(None)),

@@ -1,6 +1,5 @@
 //! Table-driven tests of the pure functions that compute a region after a membership change or split.
 
-use kv::raftstore::Error;
 use kv::raftstore::command::{AdminCommand, ChangePeer, Command, CommandBody, Cut, Split};
 use kv::raftstore::operation::change_peer::changed_region;
 use kv::raftstore::operation::split::split_region;
@@ -8,6 +7,7 @@ use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_cmdpb::RaftRequestHeader;
 
+use super::errors::is_final;
 use super::identity::check_every_change;
 use crate::unit::fixture::words::{describe_region, text};
 use crate::unit::{Check, Promise, ensure, story};
@@ -137,7 +137,7 @@ pub fn impossible_changes_by_the_table() -> Check {
         story::forget();
         story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
         match call(|| changed_region(&region(&before), ChangePeer { change_type, peer })) {
-            Err(Error::Invalid(_)) => {}
+            Err(error) if is_final(&error) => {}
             Err(other) => {
                 return Err(IMPOSSIBLE.broken(format!("{what}: expected Error::Invalid, but got: {other}")));
             }
@@ -269,7 +269,7 @@ const NO_SPLIT: Promise = Promise::new(
     "kv::raftstore::operation::split::check_split",
     "a split is rejected if a key is outside the region or equals its start key, or if the number of new \
      peer ids differs from the number of peers",
-    "the split would create an empty region, or one without a majority",
+    "the split would create an empty region or one without a majority, or its caller would retry it in vain",
 );
 
 /// Tests that a split point with an invalid key or the wrong number of peer ids is rejected, both alone and
@@ -294,7 +294,7 @@ pub fn impossible_splits_by_the_table() -> Check {
             with_two_others,
         ] {
             let error = refused(&what, cuts)?;
-            ensure!(NO_SPLIT, matches!(error, Error::KeyNotInRegion { .. }), "{what}; the error is {error}");
+            ensure!(NO_SPLIT, is_final(&error), "{what}; the error is {error}");
         }
     }
     for ids in [0, 2, 4] {
@@ -306,11 +306,11 @@ pub fn impossible_splits_by_the_table() -> Check {
             in_the_middle,
         ] {
             let error = refused(&what, cuts)?;
-            ensure!(NO_SPLIT, matches!(error, Error::Invalid(_)), "{what}; the error is {error}");
+            ensure!(NO_SPLIT, is_final(&error), "{what}; the error is {error}");
         }
     }
     let what = "region 9 has 3 peers, but one new region is given 2 peer ids, and another 4";
     let error = refused(what, vec![split_point("d", 70, 2), split_point("m", 60, 4)])?;
-    ensure!(NO_SPLIT, matches!(error, Error::Invalid(_)), "{what}; the error is {error}");
+    ensure!(NO_SPLIT, is_final(&error), "{what}; the error is {error}");
     Ok(())
 }

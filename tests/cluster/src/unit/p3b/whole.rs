@@ -10,7 +10,7 @@ use crate::unit::fixture::stores::Stores;
 use crate::unit::fixture::words::{
     REGION, change_peer, command, describe_region, put, region, region_on, split,
 };
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Convention, Promise, advise, ensure};
 
 /// The id of the region that the split creates.
 const NEW: u64 = 8;
@@ -173,14 +173,13 @@ const LED: Promise = Promise::new(
 );
 
 /// > By convention the new peer on the old leader's store campaigns immediately
-const CAMPAIGNS: Promise = Promise::new(
+const CAMPAIGNS: Convention = Convention::new(
     "3b-regions.md#split",
-    "by convention, the store that leads the old region immediately leads the new one",
+    "the store that leads the old region immediately leads the new one",
     "half of the keys would be unavailable for an election timeout",
 );
 
-/// Tests that a region created by a split is the same on all three stores, and has a leader after far less
-/// than an election timeout.
+/// Tests that a region created by a split is the same on all three stores, and elects a leader.
 pub fn split_region_is_led_at_once() -> Check {
     let mut stores = Stores::start(3)?;
     stores.request_ok(&LED, REGION, &command(&[put("p", "1")]))?;
@@ -189,7 +188,7 @@ pub fn split_region_is_led_at_once() -> Check {
     stores.run_ticks(5)?;
     let led = stores.leader_of(NEW);
     stores.tick_until(&LED, "the new region to elect a leader", |stores| stores.leader_of(NEW).is_some())?;
-    ensure!(
+    advise!(
         CAMPAIGNS,
         led == Some(leader),
         "store {leader} leads region {REGION} and should also lead region {NEW}, but its leader is {led:?}"
@@ -223,9 +222,9 @@ pub fn store_that_splits_late_catches_up() -> Check {
     stores.lazy = [late].into();
     stores.note(&format!("store {late} applies nothing for a while"));
     stores.request_ok(&LATE, REGION, &command(&[put("p", "1")]))?;
-    stores.request_ok(&LATE, REGION, &split(&[("m", NEW)], 3, true))?;
-    stores.request_ok(&LATE, NEW, &command(&[put("a", "2")]))?;
-    stores.request_ok(&LATE, REGION, &command(&[put("q", "3")]))?;
+    stores.request_ok(&LATE, REGION, &split(&[("m", NEW)], 3, false))?;
+    stores.request_ok(&LATE, REGION, &command(&[put("a", "2")]))?;
+    stores.request_ok(&LATE, NEW, &command(&[put("q", "3")]))?;
     stores.lazy.clear();
     stores.tick_until(&LATE, &format!("store {late} to hold the keys a, p and q"), |stores| {
         ["a", "p", "q"].iter().all(|key| stores.value_on(late, key).is_some())

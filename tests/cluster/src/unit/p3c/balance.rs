@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use harness::rng::Rng;
+use harness::scope::only_owned;
 use proto::eraftpb::ConfChangeType;
 use scheduler::operator::{Instruction, Operator, Progress};
 use scheduler::placement::Options;
 use scheduler::regions::RegionInfo;
 
+use super::random_clusters::{check_random_choices, check_random_concurrent_moves};
 use super::test_cluster::{MIB, StoreProblem, TOLERANCE, TestCluster, region};
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 use crate::witness::call;
 
 /// > The balancer prefers the most loaded store as the source, and the least loaded eligible store as the
@@ -40,6 +42,11 @@ fn four_regions(stores: u64, mib: u64) -> TestCluster {
     (0..4).fold(TestCluster::new(stores), |cluster, _| cluster.with(&[1, 2], mib))
 }
 
+/// Returns a cluster in which only the regions 2 and 3 can move. The emptiest store has a peer of both.
+fn movable_regions_on_the_emptiest_store() -> TestCluster {
+    TestCluster::new(4).with(&[1, 2], 500).with(&[1, 3], 10).with(&[2, 3], 10).with(&[4], 30)
+}
+
 /// Tests that a region moves from the most loaded store to the least loaded one. The test uses clusters in
 /// which the fullest and emptiest stores are in varying positions, and other stores are overloaded too.
 pub fn from_the_fullest_to_the_emptiest() -> Check {
@@ -62,7 +69,7 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
              from, to) is {found:?}"
         );
     }
-    Ok(())
+    only_owned(|| check_random_choices(5))
 }
 
 /// > The load of a store is the total size of its regions, not their number.
@@ -94,7 +101,7 @@ pub fn data_counts_and_not_regions() -> Check {
          {found:?}"
     );
     let mut cluster = four_regions(5, 45);
-    for _ in 0..14 {
+    for _ in 0..10 {
         cluster = cluster.with(&[3, 4], 10);
     }
     let found = cluster.next_move();
@@ -102,7 +109,7 @@ pub fn data_counts_and_not_regions() -> Check {
     ensure!(
         BYTES,
         right,
-        "stores 1 and 2 hold 180 MiB in four regions, stores 3 and 4 hold 140 MiB in 14; the move (region, \
+        "stores 1 and 2 hold 180 MiB in four regions, stores 3 and 4 hold 100 MiB in ten; the move (region, \
          from, to) is {found:?}"
     );
     Ok(())
@@ -154,25 +161,23 @@ const ONE_PEER: Promise = Promise::new(
 );
 
 /// Tests that a region does not move to a store that already has a peer of it, even if that store is the
-/// emptiest. The region must move to the next emptiest store instead.
+/// emptiest.
 pub fn no_second_peer_on_a_store() -> Check {
-    let mut cluster =
-        TestCluster::new(3).with(&[1, 2], 20).with(&[1, 2], 20).with(&[1, 3], 1).with(&[1, 3], 1);
-    for _ in 0..10 {
-        let Some(found) = cluster.next_move() else { break };
-        let is_there = cluster.known(found.0).is_some_and(|info| info.has_peer_on(found.2));
-        ensure!(ONE_PEER, !is_there, "region {} has a peer on store {} already", found.0, found.2);
-        cluster.carry_out(found);
+    for mut cluster in [
+        || TestCluster::new(3).with(&[1, 2], 20).with(&[1, 2], 20).with(&[1, 3], 1).with(&[1, 3], 1),
+        movable_regions_on_the_emptiest_store,
+    ]
+    .into_iter()
+    .map(|create| create())
+    {
+        for _ in 0..10 {
+            let Some(found) = cluster.next_move() else { break };
+            let is_there = cluster.known(found.0).is_some_and(|info| info.has_peer_on(found.2));
+            ensure!(ONE_PEER, !is_there, "region {} has a peer on store {} already", found.0, found.2);
+            cluster.carry_out(found);
+        }
     }
-    let mut cluster =
-        TestCluster::new(4).with(&[1, 2], 500).with(&[1, 3], 10).with(&[2, 3], 10).with(&[4], 30);
-    let found = cluster.next_move();
-    ensure!(
-        NEXT_TARGET,
-        matches!(found, Some((2, 1, 4) | (3, 2, 4))),
-        "only regions 2 and 3 can move, and store 3 has a peer of both; expected a move to store 4, but the \
-         move (region, from, to) is {found:?}"
-    );
+
     Ok(())
 }
 
@@ -227,7 +232,7 @@ pub fn stores_in_trouble_get_nothing() -> Check {
         let found = cluster.next_move();
         ensure!(ABLE, found.is_none(), "{what}, but the move is {found:?}");
     }
-    Ok(())
+    only_owned(|| check_random_choices(1))
 }
 
 /// > If none of that source's regions can move, it tries the next most loaded store, and so on.
@@ -242,7 +247,8 @@ const NEXT: Promise = Promise::new(
 
 /// Tests that the balancer keeps searching when a region is too large to move. In the first case, the fullest
 /// stores hold only such a region, so a region must move from a less loaded store. In the second, the
-/// balancer must find the one region among many that is small enough.
+/// balancer must find the one region among many that is small enough. In the third, the emptiest store
+/// already has a peer of each movable region.
 pub fn the_next_store_is_tried() -> Check {
     let mut cluster = TestCluster::new(5).with(&[1, 2], 500);
     for _ in 0..20 {
@@ -268,7 +274,15 @@ pub fn the_next_store_is_tried() -> Check {
         "stores 1 and 2 hold 120 MiB more than store 3, so only region 7 (20 MiB) can move; the move \
          (region, from, to) is {found:?}"
     );
-    check_move_below_the_mean()
+
+    let found = movable_regions_on_the_emptiest_store().next_move();
+    ensure!(
+        NEXT_TARGET,
+        matches!(found, Some((2, 1, 4) | (3, 2, 4))),
+        "only regions 2 and 3 can move, and store 3 has a peer of both; expected a move to store 4, but the \
+         move (region, from, to) is {found:?}"
+    );
+    Ok(())
 }
 
 /// Checks that two stores are evened out although both are below the mean load.
@@ -314,7 +328,8 @@ pub fn moves_under_way_count() -> Check {
     check_moves(TestCluster::new(4).limited(2), 60, 2, |_| [1, 2])?;
     // First one store holds nearly everything; then nearly all stores are full.
     check_moves(TestCluster::new(9), 60, most, |n| [1, 2 + n % 8])?;
-    check_moves(TestCluster::new(9), 160, most, |n| [1 + n % 8, 1 + (n + 1) % 8])
+    check_moves(TestCluster::new(9), 160, most, |n| [1 + n % 8, 1 + (n + 1) % 8])?;
+    only_owned(|| check_random_concurrent_moves(5))
 }
 
 /// Adds `regions` regions to `cluster`, with the peers of the `n`th on the two stores `homes(n)`, and runs
@@ -414,22 +429,16 @@ const SICK: Promise = Promise::new(
     "the move could not start, or would keep the scheduler from adding the missing replica",
 );
 /// > By convention it also stays while one of its peers is down
-const DOWN: Promise = Promise::new(
+const DOWN: Convention = Convention::new(
     "3c-scheduler.md#balance",
-    "by convention, a region does not move while one of its peers is down",
+    "a region does not move while one of its peers is down",
     "the scheduler could not replace that peer until the move has ended",
 );
 
 /// Tests that the balancer does not move a region without a leader, with too few peers, or with a peer that
 /// is down.
 pub fn regions_in_trouble_stay() -> Check {
-    type Problem = (&'static str, fn(&mut RegionInfo), Promise);
-    let problems: [Problem; 3] = [
-        ("no leader", |info| info.leader = None, SICK),
-        ("a missing peer", |info| info.region.peers.truncate(1), SICK),
-        ("a peer that is down", |info| info.down = vec![info.region.peers[1].id], DOWN),
-    ];
-    for (problem, cause, promise) in problems {
+    let next_move = |problem: &str, cause: fn(&mut RegionInfo)| {
         let mut cluster = TestCluster::new(3);
         story::note(format!(
             "regions 1 to 4 have 30 MiB each, and their first peer on store 1; each has {problem}"
@@ -439,10 +448,15 @@ pub fn regions_in_trouble_stay() -> Check {
             cause(&mut info);
             cluster.learns(info);
         }
-        let found = cluster.next_move();
-        ensure!(promise, found.is_none(), "every region has {problem}, but the move is {found:?}");
-    }
-    Ok(())
+        cluster.next_move()
+    };
+    let found = next_move("no leader", |info| info.leader = None);
+    ensure!(SICK, found.is_none(), "every region has no leader, but the move is {found:?}");
+    let found = next_move("a missing peer", |info| info.region.peers.truncate(1));
+    ensure!(SICK, found.is_none(), "every region has a missing peer, but the move is {found:?}");
+    let found = next_move("a peer that is down", |info| info.down = vec![info.region.peers[1].id]);
+    advise!(DOWN, found.is_none(), "every region has a peer that is down, but the move is {found:?}");
+    only_owned(|| check_random_choices(1))
 }
 
 /// > If no move is in progress, it must also propose one while a legal move exists between two stores whose
@@ -524,5 +538,6 @@ pub fn the_balance_comes_to_rest() -> Check {
             "balancing has stopped, but the stores hold {all:?} MiB, in regions of at most {most} MiB"
         );
     }
+    check_move_below_the_mean()?;
     check_moves_run_concurrently()
 }

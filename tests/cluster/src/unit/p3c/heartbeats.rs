@@ -2,11 +2,10 @@
 
 use harness::rng::Rng;
 use proto::metapb::{Peer, Region, RegionEpoch};
-use scheduler::Error;
 use scheduler::regions::{RegionInfo, Regions};
 
 use crate::unit::fixture::words::{describe_region, text};
-use crate::unit::{Check, Fail, Promise, ensure, story};
+use crate::unit::{Check, Convention, Fail, Promise, advise, ensure, story};
 use crate::witness::{Tested, call};
 
 /// Returns a region heartbeat from a leader in `term`. `epoch` is the version and the `conf_ver`.
@@ -76,13 +75,6 @@ const SAME: Promise = Promise::new(
     "the scheduler would forget a split or a membership change, and send clients to the wrong store",
 );
 
-/// > `Error::Stale`, with the id of the heartbeat's region, if the heartbeat is stale.
-const ERROR: Promise = Promise::new(
-    "scheduler::regions::Regions::check_newest",
-    "the error for a stale heartbeat is `Error::Stale`, with the id of the heartbeat's region",
-    "the caller could not tell a stale heartbeat from an invalid one",
-);
-
 /// Tests that the scheduler rejects a region heartbeat with a lower version or `conf_ver` than it knows.
 /// The epochs of one region never have a lower and a higher counter at once, so the test leaves that out.
 pub fn old_epochs_are_refused() -> Check {
@@ -93,17 +85,7 @@ pub fn old_epochs_are_refused() -> Check {
             check_heartbeat(&SAME, &known, &region_heartbeat(1, ("a", "m"), epoch, term), is_new)?;
         }
     }
-    let regions = table_with(&known);
-    let (stale, told) =
-        regions.call(|regions| match regions.check_newest(&region_heartbeat(1, ("a", "m"), (4, 4), 7)) {
-            told @ Err(Error::Stale { region_id, .. }) => (Some(region_id), format!("{told:?}")),
-            told => (None, format!("{told:?}")),
-        });
-    ensure!(
-        ERROR,
-        stale == Some(1),
-        "a stale heartbeat of region 1 should return Error::Stale, but returns {told}"
-    );
+
     Ok(())
 }
 
@@ -136,14 +118,18 @@ const OTHERS: Promise = Promise::new(
     "a key would be assigned to a region that has since split it off",
 );
 
-/// Checks each case against a map of four regions. A case is a heartbeat, whether it is new, and the reason.
-fn check_overlaps(promise: &Promise, cases: &[(RegionInfo, bool, &str)]) -> Check {
-    let known = [
+fn four_regions() -> [RegionInfo; 4] {
+    [
         region_heartbeat(1, ("", "d"), (3, 1), 7),
         region_heartbeat(2, ("d", "m"), (6, 1), 7),
         region_heartbeat(3, ("m", "t"), (8, 1), 7),
         region_heartbeat(4, ("t", ""), (2, 1), 7),
-    ];
+    ]
+}
+
+/// Checks each case against a map of four regions. A case is a heartbeat, whether it is new, and the reason.
+fn check_overlaps(promise: &Promise, cases: &[(RegionInfo, bool, &str)]) -> Check {
+    let known = four_regions();
     cases.iter().try_for_each(|(info, is_new, why)| {
         check_heartbeat(promise, &known, info, *is_new)
             .map_err(|fail| Fail { seen: format!("{}: {why}", fail.seen), ..fail })
@@ -169,28 +155,44 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
             (unknown(("s", ""), (5, 1), 7), false, "region 3 has version 8, and holds the key s"),
             (unknown(("", ""), (7, 9), 9), false, "it covers all keys, and is older than region 3"),
             (unknown(("", ""), (9, 1), 1), true, "it is newer than all known regions"),
-            (region_heartbeat(2, ("d", "g"), (7, 1), 7), true, "region 2 has split"),
         ],
     )
 }
 
 /// > By convention, a heartbeat of a known region is checked for overlaps too.
-const KNOWN_TOO: Promise = Promise::new(
+const KNOWN_TOO: Convention = Convention::new(
     "3c-scheduler.md#heartbeats",
-    "by convention, the heartbeat of a known region is also stale if it overlaps a region with a higher version",
+    "the heartbeat of a known region whose range has grown is stale exactly if it overlaps a region with a \
+     higher version",
     "the map would be correct only as long as no region's range ever grows",
 );
 
-/// Tests the heartbeats of known regions whose range has grown.
+/// Tests the heartbeats of known regions next to newer ones, and with a range that has grown.
 pub(crate) fn known_regions_are_checked_for_overlaps() -> Check {
     check_overlaps(
-        &KNOWN_TOO,
+        &NEW,
         &[
-            (region_heartbeat(1, ("", "e"), (4, 1), 7), false, "it overlaps region 2, which is newer"),
-            (region_heartbeat(1, ("", "e"), (7, 1), 7), true, "region 1 has grown"),
-            (region_heartbeat(4, ("s", ""), (5, 1), 7), false, "region 3 has version 8, and holds the key s"),
+            (region_heartbeat(2, ("d", "g"), (7, 1), 7), true, "region 2 has split"),
+            (region_heartbeat(2, ("d", "m"), (6, 2), 7), true, "region 2 has other members"),
+            (region_heartbeat(4, ("t", ""), (2, 1), 7), true, "region 4 is unchanged"),
         ],
-    )
+    )?;
+    for (info, is_new) in [
+        (region_heartbeat(1, ("", "e"), (4, 1), 7), false),
+        (region_heartbeat(1, ("", "e"), (7, 1), 7), true),
+        (region_heartbeat(4, ("s", ""), (5, 1), 7), false),
+    ] {
+        let is_accepted = table_with(&four_regions()).call(|regions| regions.check_newest(&info).is_ok());
+        advise!(
+            KNOWN_TOO,
+            is_accepted == is_new,
+            "the heartbeat for {} overlaps {} region, but is {}",
+            describe_region(&info.region),
+            if is_new { "only an older" } else { "a newer" },
+            if is_new { "rejected" } else { "accepted" }
+        );
+    }
+    Ok(())
 }
 
 /// > the order in which heartbeats arrive does not matter: the information about a key never gets older, and

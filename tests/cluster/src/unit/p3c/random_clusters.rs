@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use harness::rng::Rng;
+use harness::scope::Scoped;
 use proto::metapb::Peer;
 use scheduler::operator::{Instruction, Operator, Progress};
 use scheduler::regions::RegionInfo;
@@ -21,31 +22,45 @@ const LARGEST: u64 = 12;
 /// The maximum number of instructions that one move may need.
 const INSTRUCTIONS_MAX: usize = 10;
 
-/// > A region must not move if it has no leader, or fewer than the configured number of peers.
-///
-/// > A store receives no regions if it is being decommissioned, has not sent a heartbeat recently, reports
-/// > that it is busy, or is almost out of disk space. The course provides a function that checks these
-/// > conditions, and also rules out a store that is shutting down or has just restarted.
-///
 /// > The target must not already have a peer of the region.
 ///
 /// > After the move, the target's load must not exceed the source's load.
 ///
 /// > The balancer therefore computes loads as if all moves in progress had finished, and it skips regions
 /// > that already have an operator.
-const LEGAL: Promise = Promise::new(
+const LEGAL: Scoped = Promise::new(
     "3c-scheduler.md#balance",
-    "a move takes one replica of a healthy region to an eligible store that has no peer of it, and leaves \
-     that store no more loaded than the source",
+    "a move takes one replica to a store that has no peer of the region, and leaves that store no more \
+     loaded than the source",
     "a region would lose a replica, or would move back and forth",
-);
+)
+.needed();
+
+/// > A region must not move if it has no leader, or fewer than the configured number of peers.
+const HEALTHY: Scoped = Promise::new(
+    "3c-scheduler.md#balance",
+    "only a region with a leader and all its replicas moves",
+    "the move could not start, or would keep the scheduler from adding the missing replica",
+)
+.owned_by("3c::regions_in_trouble_stay");
+
+/// > A store receives no regions if it is being decommissioned, has not sent a heartbeat recently, reports
+/// > that it is busy, or is almost out of disk space. The course provides a function that checks these
+/// > conditions, and also rules out a store that is shutting down or has just restarted.
+const ELIGIBLE: Scoped = Promise::new(
+    "3c-scheduler.md#balance",
+    "a region moves only to an eligible store",
+    "the region would soon lose that replica, or an overloaded store would get more load",
+)
+.owned_by("3c::stores_in_trouble_get_nothing");
 
 /// > A store takes part in at most `moves_max` moves at a time, as source or target.
-const LIMITED: Promise = Promise::new(
+const LIMITED: Scoped = Promise::new(
     "3c-scheduler.md#balance",
     "no store takes part in more than moves_max moves at a time",
     "copying regions would use up the store's disk and network",
-);
+)
+.owned_by("3c::moves_under_way_count");
 /// > The new peer is added, and receives its data, before the old peer is removed. It gets a newly allocated
 /// > id, and ends up as a voter.
 const COMPLETE: Promise = Promise::new(
@@ -58,12 +73,13 @@ const COMPLETE: Promise = Promise::new(
 /// > target.
 ///
 /// > A store that is busy or almost out of disk space cannot be a target, but it is a source like any other.
-const PREFERRED: Promise = Promise::new(
+const PREFERRED: Scoped = Promise::new(
     "3c-scheduler.md#balance, scheduler::balance::region",
     "the most loaded source with a movable region is preferred, even if it is busy or full, and for that \
      region the least loaded eligible target",
     "the store that most needs relief would keep its data",
-);
+)
+.owned_by("3c::from_the_fullest_to_the_emptiest");
 /// > If no move is in progress, it must also propose one while a legal move exists between two stores whose
 /// > loads differ by more than three times the size of the largest region, even if both are on the same side
 /// > of the mean.
@@ -157,20 +173,21 @@ impl Model {
         )
     }
 
-    /// Returns the rule that a move breaks, if any. Any store is accepted as the source.
-    fn violated_rule(&self, loads: &BTreeMap<u64, u64>, step: Move) -> Option<&'static str> {
+    /// Returns the rules that a move breaks, each with a description. Any store is accepted as the source.
+    fn violated_rules(
+        &self,
+        loads: &BTreeMap<u64, u64>,
+        step: Move,
+    ) -> impl Iterator<Item = (Scoped, &'static str)> {
         let info = &self.regions[&step.region_id];
-        if !may_move(info) {
-            Some("the region is unhealthy")
-        } else if self.store_problems.get(&step.target) != Some(&None) {
-            Some("the target is not eligible")
-        } else if info.has_peer_on(step.target) {
-            Some("the target already has a peer of the region")
-        } else if loads[&step.source] < loads[&step.target] + 2 * size_mib(info) {
-            Some("the target ends up more loaded than the source")
-        } else {
-            None
-        }
+        let overshoots = loads[&step.source] < loads[&step.target] + 2 * size_mib(info);
+        [
+            (self.store_problems[&step.target].is_some(), ELIGIBLE, "the target is not eligible"),
+            (info.has_peer_on(step.target), LEGAL, "the target already has a peer of the region"),
+            (overshoots, LEGAL, "the target ends up more loaded than the source"),
+        ]
+        .into_iter()
+        .filter_map(|(is_broken, promise, rule)| is_broken.then_some((promise, rule)))
     }
 
     /// Returns the legal moves that a balancer must consider. It may leave a region alone that is not
@@ -191,7 +208,7 @@ impl Model {
         moves.retain(|step| {
             let info = &self.regions[&step.region_id];
             let is_worthwhile = loads[&step.source] > loads[&step.target] + TOLERANCE * size_mib(info);
-            is_worthwhile && info.is_well(REPLICAS) && self.violated_rule(loads, *step).is_none()
+            is_worthwhile && info.is_well(REPLICAS) && self.violated_rules(loads, *step).next().is_none()
         });
         moves
     }
@@ -209,14 +226,15 @@ impl Model {
             return Err(LEGAL.broken(format!("the operator is for region {region_id}, which does not exist")));
         };
         story::note(format!("the operator for {} is: {steps}", describe_region(&before.region)));
-        ensure!(LEGAL, may_move(before), "expected a healthy region, but found {before:?}");
+        ensure!(HEALTHY, may_move(before), "expected a healthy region, but found {before:?}");
         // The peers recover while the operator runs.
-        let mut info = RegionInfo { pending: Vec::new(), down: Vec::new(), ..before.clone() };
+        let leader = before.leader.or(before.region.peers.first().copied());
+        let mut info = RegionInfo { leader, pending: Vec::new(), down: Vec::new(), ..before.clone() };
         let mut progress = Progress::Waits;
         for _ in 0..INSTRUCTIONS_MAX {
             progress = operator.call_mut(|operator| operator.advance(&info, &|_| true));
             let Progress::Next(instruction) = progress else { break };
-            apply_instruction(&mut info, instruction)?;
+            apply_instruction(&mut info, instruction, before.region.peers.len().min(REPLICAS))?;
         }
         let only_in = |one: &RegionInfo, other: &RegionInfo| -> Vec<Peer> {
             one.region.peers.iter().filter(|peer| !other.region.peers.contains(peer)).copied().collect()
@@ -233,9 +251,16 @@ impl Model {
         );
         diff.check(&COMPLETE)?;
         let step = Move { region_id, source: old[0].store_id, target: new[0].store_id };
-        match self.violated_rule(&self.store_loads_mib(), step) {
-            Some(rule) => {
-                Err(LEGAL.broken(format!("the balancer moves {}, but {rule}", self.describe(step))))
+        ensure!(
+            LEGAL,
+            self.store_problems.contains_key(&step.target),
+            "store {} does not exist",
+            step.target
+        );
+        let loads = self.store_loads_mib();
+        match self.violated_rules(&loads, step).find(|(promise, _)| promise.is_enforced()) {
+            Some((promise, rule)) => {
+                Err(promise.broken(format!("the balancer moves {}, but {rule}", self.describe(step))))
             }
             None => Ok((step, info)),
         }
@@ -257,8 +282,8 @@ fn shuffle(rng: &mut Rng, ids: &mut [u64]) {
     (1..ids.len()).for_each(|n| ids.swap(n, rng.below(n as u64 + 1) as usize));
 }
 
-/// Changes `info` as the region's leader would for `instruction`.
-fn apply_instruction(info: &mut RegionInfo, instruction: Instruction) -> Check {
+/// Changes `info` as the region's leader would for `instruction`, which must leave `voters_min` voters.
+fn apply_instruction(info: &mut RegionInfo, instruction: Instruction, voters_min: usize) -> Check {
     let after = match instruction {
         Instruction::ChangePeer(kind, peer) => changed(&info.region, kind, peer),
         Instruction::TransferLeader(peer) => {
@@ -266,7 +291,7 @@ fn apply_instruction(info: &mut RegionInfo, instruction: Instruction) -> Check {
             Some(info.region.clone()).filter(|region| region.peers.iter().any(|known| known.id == peer.id))
         }
     };
-    let has_voters = |peers: &[Peer]| peers.iter().filter(|peer| !peer.is_learner()).count() >= REPLICAS;
+    let has_voters = |peers: &[Peer]| peers.iter().filter(|peer| !peer.is_learner()).count() >= voters_min;
     let Some(after) = after.filter(|after| has_voters(&after.peers)) else {
         let region = describe_region(&info.region);
         return Err(
@@ -279,12 +304,26 @@ fn apply_instruction(info: &mut RegionInfo, instruction: Instruction) -> Check {
 
 /// Tests that every move is legal, and that rebalancing goes on until the stores are about even.
 pub fn random_clusters_are_balanced() -> Check {
+    check_random_choices(5)?;
+    check_random_concurrent_moves(5)
+}
+
+/// Balances `rounds` clusters for each problem of a store, one move at a time.
+pub(super) fn check_random_choices(rounds: usize) -> Check {
+    random_clusters(rounds).try_for_each(|(model, _, _)| balance_one_by_one(model))
+}
+
+/// Starts concurrent moves in `rounds` clusters for each problem of a store.
+pub(super) fn check_random_concurrent_moves(rounds: usize) -> Check {
+    random_clusters(rounds).try_for_each(|(_, model, moves_max)| start_many_moves(model, moves_max))
+}
+
+/// Returns a cluster for single moves, one for concurrent moves, and `moves_max` for the latter.
+fn random_clusters(rounds: usize) -> impl Iterator<Item = (Model, Model, usize)> {
     let mut rng = Rng::new(0x3c, 3);
-    for problem in StoreProblem::ALL.repeat(5) {
-        balance_one_by_one(Model::random(&mut rng, problem))?;
-        start_many_moves(Model::random(&mut rng, problem), rng.range(1, 4) as usize)?;
-    }
-    Ok(())
+    StoreProblem::ALL.repeat(rounds).into_iter().map(move |problem| {
+        (Model::random(&mut rng, problem), Model::random(&mut rng, problem), rng.range(1, 4) as usize)
+    })
 }
 
 /// Finishes each move before it asks for the next.
@@ -312,7 +351,7 @@ fn balance_one_by_one(mut model: Model) -> Check {
             let is_same_replica = (other.region_id, other.source) == (chosen.region_id, chosen.source);
             (source.is_gt() && target.is_le()) || (is_same_replica && target.is_lt())
         };
-        if let Some(better) = required.iter().find(is_better) {
+        if let Some(better) = required.iter().find(is_better).filter(|_| PREFERRED.is_enforced()) {
             let [better, chosen] = [*better, chosen].map(|step| model.describe(step));
             return Err(PREFERRED.broken(format!("expected a move such as {better}, but found {chosen}")));
         }

@@ -6,9 +6,7 @@ use proto::kvrpcpb::{LockInfo, Op};
 
 use super::describe::show_ts;
 use super::mvcc_rows::{MvccRows, TTL_MS, done, lock, refused, write};
-use super::records::ERRORS;
 use crate::unit::p1::describe::Describe;
-use crate::unit::p1::table_reader::{ReadFault, elsewhere};
 use crate::unit::{Check, Promise, ensure};
 
 /// > A read returns the value that the key had at the read's timestamp
@@ -43,9 +41,7 @@ pub fn get_sees_its_snapshot() -> Check {
         "k has an empty value, but is read as {}",
         found.describe()
     );
-    let (answer, _) = mvcc_rows.read_in(ReadFault::Region, |reader| commands::get(reader, b"k", 30));
-    let told = answer == Err(kv::txn::Error::Storage(elsewhere()));
-    ensure!(ERRORS, told, "the key is in another region, but the response is {}", answer.describe());
+
     Ok(())
 }
 

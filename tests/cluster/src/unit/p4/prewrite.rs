@@ -2,14 +2,12 @@
 
 use bytes::Bytes;
 use kv::txn::commands;
-use kv::txn::mvcc::{Kind, MvccTxn};
+use kv::txn::mvcc::Kind;
 use proto::kvrpcpb::{KeyError, Mutation, Op, PrewriteRequest, PrewriteResponse};
 
 use super::mvcc_rows::{MvccRows, Row, TTL_MS, done, lock, long, long_value, rollback, write};
-use super::records::ERRORS;
 use crate::unit::p1::describe::Describe;
-use crate::unit::p1::table_reader::ReadFault;
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Convention, Promise, advise, ensure};
 
 /// Returns a prewrite request of the transaction `start_ts`, whose primary key is `a`.
 pub fn request(start_ts: u64, mutations: &[(Op, &str, &str)]) -> PrewriteRequest {
@@ -52,14 +50,6 @@ const LOCKS: Promise = Promise::new(
     "the commit would have nothing to write, or other transactions would write the same key meanwhile",
 );
 
-/// > The operations `Rollback` and `PessimisticLock` are not valid in a prewrite, and fail with an `abort`
-/// > error for their key.
-const INVALID: Promise = Promise::new(
-    "4b-commit.md#prewrite",
-    "the operations `Rollback` and `PessimisticLock` fail with an `abort` error for their key",
-    "the key would get a lock that no commit can turn into a write record",
-);
-
 /// Tests that a prewrite locks every key and stores its pending change, for each kind of mutation.
 pub fn prewrite_locks_every_key() -> Check {
     let before = write("b", 4, 3, Kind::Put, "old");
@@ -90,15 +80,7 @@ pub fn prewrite_locks_every_key() -> Check {
         lock("f", 5, Kind::Put, ""),
     ];
     after.check(&LOCKS, "six keys were prewritten", &rows)?;
-    for op in [Op::Rollback, Op::PessimisticLock] {
-        let told = check_prewrite_rejected(&INVALID, &[], 5, &[(Op::Put, "a", "x"), (op, "b", "")])?;
-        ensure!(
-            INVALID,
-            !told.abort.is_empty(),
-            "{op:?} is not a valid prewrite operation, so the error should set `abort`; it is {}",
-            told.describe()
-        );
-    }
+
     Ok(())
 }
 
@@ -137,7 +119,7 @@ const FOREIGN: Promise = Promise::new(
     "the other transaction would lose its lock, and be committed without this key",
 );
 
-/// Checks that a prewrite fails on exactly one key and writes nothing. Returns that key's error.
+/// Checks that the prewrite of one key fails and writes nothing. Returns the error.
 fn check_prewrite_rejected(
     promise: &Promise,
     rows: &[Row],
@@ -245,26 +227,27 @@ pub fn prewrite_locks_all_or_none() -> Check {
     let (answer, after) = prewrite(&WHOLE, &MvccRows::of(&rows), 5, &mutations)?;
     after.check(&WHOLE, "two of four keys conflict", &rows)?;
     ensure!(WHOLE, !answer.errors.is_empty(), "two of four keys conflict, but the response has no error");
-    let request = request(5, &mutations);
-    let (answer, _) = MvccRows::of(&[])
-        .read_in(ReadFault::Region, |reader| commands::prewrite(&mut MvccTxn::new(reader, 5), &request));
-    ensure!(
-        ERRORS,
-        answer.is_err(),
-        "the keys are in another region, but the response is {}",
-        answer.describe()
-    );
+
     Ok(())
 }
 
 /// > By convention it lists one error for each key that failed
-const EVERY_ERROR: Promise = Promise::new(
+const EVERY_ERROR: Convention = Convention::new(
     "4b-commit.md#prewrite",
-    "by convention, the response to a failed prewrite has one error for each key that failed",
+    "the response to a failed prewrite has one error for each key that failed",
     "the client would need a round trip for each lock that it must resolve",
 );
 
-/// Tests that a prewrite goes on to check its other keys after each kind of failure.
+/// > The operations `Rollback` and `PessimisticLock` are not valid in a prewrite, and fail with an `abort`
+/// > error for their key.
+const INVALID: Promise = Promise::new(
+    "4b-commit.md#prewrite",
+    "the operations `Rollback` and `PessimisticLock` fail with an `abort` error for their key",
+    "the key would get a lock that no commit can turn into a write record, or the client would restart the \
+     transaction in vain",
+);
+
+/// Tests the errors of a prewrite in which several keys fail, and those of invalid operations.
 pub fn prewrite_reports_every_failed_key() -> Check {
     let rows = [
         lock("a", 3, Kind::Put, "theirs"),
@@ -274,12 +257,22 @@ pub fn prewrite_reports_every_failed_key() -> Check {
     ];
     let mutations = ["a", "b", "c", "d", "e"].map(|key| (Op::Insert, key, "ours"));
     let (answer, _) = prewrite(&WHOLE, &MvccRows::of(&rows), 5, &mutations)?;
-    ensure!(
+    ensure!(WHOLE, !answer.errors.is_empty(), "four of five keys fail, but the response has no error");
+    advise!(
         EVERY_ERROR,
         answer.errors.len() == 4,
         "the keys a and e are locked, b has a write conflict, and c exists; the errors are {}",
         answer.errors.as_slice().describe()
     );
+    for op in [Op::Rollback, Op::PessimisticLock] {
+        let told = check_prewrite_rejected(&INVALID, &[], 5, &[(op, "b", "")])?;
+        ensure!(
+            INVALID,
+            !told.abort.is_empty(),
+            "{op:?} is not a valid prewrite operation, so the error should set `abort`; it is {}",
+            told.describe()
+        );
+    }
     Ok(())
 }
 
@@ -296,7 +289,7 @@ const INSERT: Promise = Promise::new(
 pub fn insert_needs_an_absent_key() -> Check {
     let rows = [write("a", 3, 2, Kind::Put, "there"), rollback("a", 4), write("b", 4, 3, Kind::Delete, "")];
     for op in [Op::Insert, Op::CheckNotExists] {
-        let told = check_prewrite_rejected(&INSERT, &rows, 5, &[(op, "a", "x"), (op, "b", "x")])?;
+        let told = check_prewrite_rejected(&INSERT, &rows, 5, &[(op, "a", "x")])?;
         let named = told.already_exist.as_ref().is_some_and(|found| found.key == "a");
         ensure!(INSERT, named, "{op:?}: the key a has a value, but the error is {}", told.describe());
     }

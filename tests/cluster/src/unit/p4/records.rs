@@ -108,7 +108,7 @@ pub fn writes_stand_at_their_timestamp() -> Check {
 }
 
 /// > Throughout part 4, pass every error of the underlying storage on to the caller.
-pub(super) const ERRORS: Promise = Promise::new(
+const ERRORS: Promise = Promise::new(
     "4a-mvcc.md#locks",
     "an error from the reader is returned to the caller",
     "a key that is in another region, or on a damaged disk, would look like one that was never written",

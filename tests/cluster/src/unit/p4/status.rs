@@ -114,7 +114,8 @@ const ALIVE: Promise = Promise::new(
     "4c-recovery.md#status",
     "a transaction is alive while its lock is younger than its TTL, measured by the physical parts of the \
      timestamps; the response describes the lock, and nothing changes",
-    "a slightly slow transaction would be aborted by any impatient reader",
+    "a slightly slow transaction would be aborted by any impatient reader, or a client could not tell that \
+     it is alive",
 );
 
 /// > If it is set, the transaction is rolled back at the primary key, and the action is
@@ -198,9 +199,10 @@ fn missing_txn_is_not_rolled_back() -> Check {
 /// > rollback record
 const DEAD: Promise = Promise::new(
     "4c-recovery.md#status, 4c-recovery.md#rollback",
-    "a transaction whose primary lock has outlived its TTL is rolled back there: the lock and its value \
-     are removed, and a rollback record is written",
-    "the keys of a crashed client would stay locked forever, or a late commit would still succeed",
+    "a transaction whose primary lock has outlived its TTL is rolled back there: the lock and its value are \
+     removed, and a rollback record is written",
+    "the keys of a crashed client would stay locked forever, a late commit would still succeed, or the \
+     response would not say what was done",
 );
 
 /// Tests that a status check rolls back a transaction whose primary lock is expired or missing. The test also

@@ -32,9 +32,9 @@ pub fn allowed_outcomes(command: &Command, keys: &[KeyState]) -> Vec<Outcome> {
         Command::GetValue { ts } => read(value_at(first, ts).map(|value| Reply::Value(value.into()))),
         Command::MostRecentWrite => read(first.records.first().map(record)),
         Command::CurrentWrite { start_ts } => read(first.record_of(start_ts).map(record)),
-        Command::Get { ts } => newest_blocking(ts).flat_map(|newest| read(get(first, ts, newest))).collect(),
+        Command::Get { ts } => Blocking::all(ts).flat_map(|rule| read(get(first, ts, rule))).collect(),
         Command::Scan { direction, ts } => {
-            newest_blocking(ts).map(|newest| scan(keys, direction, ts, newest)).collect()
+            Blocking::all(ts).map(|rule| scan(keys, direction, ts, rule)).collect()
         }
         Command::Prewrite { start_ts, primary, ref mutations } => {
             let choices = |(state, &mutation)| prewrite(state, start_ts, primary, mutation);
@@ -48,12 +48,15 @@ pub fn allowed_outcomes(command: &Command, keys: &[KeyState]) -> Vec<Outcome> {
             let (reply, after) = status(first, current_ts, rollback_if_not_exist);
             vec![Outcome { replies: vec![reply], keys: vec![after] }]
         }
-        Command::Rollback { start_ts } => all_or_one_error(keys, |state| rollback(state, start_ts)),
+        Command::Rollback { start_ts } => {
+            let outcomes = |error| all_or_one_error(keys, |state| rollback(state, start_ts, error));
+            [Error::abort, Error::retry].into_iter().flat_map(outcomes).collect()
+        }
         Command::Resolve { commit_ts } => {
             let mut outcomes = all_or_one_error(keys, |state| Ok(resolve(state, commit_ts)));
             if commit_ts == 0 {
                 // The keys that the transaction has not locked may be rolled back too.
-                outcomes.extend(all_or_one_error(keys, |state| rollback(state, START)));
+                outcomes.extend(all_or_one_error(keys, |state| rollback(state, START, Error::abort)));
             }
             outcomes
         }
@@ -103,6 +106,21 @@ fn with_fewer_errors(outcome: &Outcome) -> impl Iterator<Item = Outcome> {
     })
 }
 
+/// Returns the states in which a failed prewrite may leave `keys`: any key that has not failed may be locked.
+/// `prewrite_locks_all_or_none` checks that none is. Returns nothing for another command.
+pub fn states_after_failed_prewrite(command: &Command, keys: &[KeyState]) -> Vec<Vec<KeyState>> {
+    let Command::Prewrite { start_ts, primary, ref mutations } = *command else { return Vec::new() };
+    keys.iter().zip(mutations).fold(vec![Vec::new()], |starts, (state, &mutation)| {
+        let choices =
+            prewrite(state, start_ts, primary, mutation).into_iter().flatten().chain([state.clone()]);
+        choices
+            .flat_map(|after| {
+                starts.iter().map(move |start| [&start[..], std::slice::from_ref(&after)].concat())
+            })
+            .collect()
+    })
+}
+
 fn value_at(state: &KeyState, ts: u64) -> Option<String> {
     let changes_value = |record: &&Record| matches!(record.change, Change::Put(_) | Change::Delete);
     let visible = state.records.iter().filter(changes_value).find(|record| record.ts <= ts)?;
@@ -113,28 +131,39 @@ fn locked_error(state: &KeyState, lock: KeyLock) -> Error {
     Error::locked(state.key.as_bytes(), &lock.stored(state.key))
 }
 
-/// Returns the choices for the highest start timestamp of a lock that blocks a read at `ts`. A lock at `ts`
-/// itself may block it, but need not, because its transaction commits later.
-fn newest_blocking(ts: u64) -> impl Iterator<Item = u64> {
-    [ts, ts - 1].into_iter()
+/// A safe rule for the locks that block a read. `get_waits_for_earlier_locks` and `scan_tells_of_locks` check
+/// that a read does not wait needlessly.
+#[derive(Clone, Copy)]
+struct Blocking {
+    /// The highest start timestamp of a blocking lock.
+    newest: u64,
+    /// Whether a lock of the kind `Lock` blocks too.
+    any_kind: bool,
 }
 
-fn get(state: &KeyState, ts: u64, newest_blocking: u64) -> Option<Reply> {
+impl Blocking {
+    fn all(ts: u64) -> impl Iterator<Item = Blocking> {
+        let rules = move |any_kind| [ts, ts - 1, u64::MAX].map(|newest| Blocking { newest, any_kind });
+        [false, true].into_iter().flat_map(rules)
+    }
+}
+
+fn get(state: &KeyState, ts: u64, rule: Blocking) -> Option<Reply> {
     match state.lock {
-        Some(lock) if lock.start_ts <= newest_blocking && lock.change != Change::Lock => {
+        Some(lock) if lock.start_ts <= rule.newest && (rule.any_kind || lock.change != Change::Lock) => {
             Some(Reply::Failed(locked_error(state, lock)))
         }
         _ => value_at(state, ts).map(|value| Reply::Value(value.into())),
     }
 }
 
-fn scan(keys: &[KeyState], direction: Direction, ts: u64, newest_blocking: u64) -> Outcome {
+fn scan(keys: &[KeyState], direction: Direction, ts: u64, rule: Blocking) -> Outcome {
     let mut in_order: Vec<&KeyState> = keys.iter().collect();
     in_order.sort_by_key(|state| state.key);
     if direction == Direction::Backward {
         in_order.reverse();
     }
-    let reply = |state: &KeyState| match get(state, ts, newest_blocking)? {
+    let reply = |state: &KeyState| match get(state, ts, rule)? {
         Reply::Value(value) => Some(Reply::Pair(state.key.into(), value)),
         error => Some(error),
     };
@@ -193,9 +222,9 @@ fn commit(state: &KeyState, commit_ts: u64, error: fn(String) -> Error) -> Resul
     }
 }
 
-fn rollback(state: &KeyState, start_ts: u64) -> Result<KeyState, Error> {
+fn rollback(state: &KeyState, start_ts: u64, error: fn(String) -> Error) -> Result<KeyState, Error> {
     if state.record_of(start_ts).is_some_and(Record::is_commit) {
-        return Err(Error::abort(ANY_TEXT.to_owned()));
+        return Err(error(ANY_TEXT.to_owned()));
     }
     Ok(state_after_rollback(state, start_ts))
 }

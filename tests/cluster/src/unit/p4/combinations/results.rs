@@ -5,7 +5,7 @@ use kv::txn::time::at_ms;
 use proto::kvrpcpb::Op;
 
 use super::command::Command;
-use super::model::{Outcome, allowed_outcomes};
+use super::model::{allowed_outcomes, states_after_failed_prewrite};
 use super::region::{Region, data_of};
 use super::reply::{describe_response, is_same_response};
 use super::states::{
@@ -26,6 +26,7 @@ fn check_against_model(promise: &Promise, keys: &[KeyState], commands: &[Command
         let Some(first) = expected.next() else {
             let mut responses: Vec<String> =
                 allowed.iter().map(|outcome| describe_response(&outcome.replies)).collect();
+            responses.sort();
             responses.dedup();
             return Err(promise.broken(format!(
                 "{}: expected {}, but got {}",
@@ -37,10 +38,13 @@ fn check_against_model(promise: &Promise, keys: &[KeyState], commands: &[Command
         if actual.writes.is_empty() && first.keys == keys {
             continue;
         }
-        let difference = |outcome: &Outcome| region.after(&actual.writes).difference(&data_of(&outcome.keys));
-        if let Some(difference) =
-            difference(first).filter(|_| expected.all(|other| difference(other).is_some()))
-        {
+        let after = region.after(&actual.writes);
+        let Some(difference) = after.difference(&data_of(&first.keys)) else { continue };
+        let mut others: Vec<_> = expected.map(|outcome| outcome.keys.clone()).collect();
+        if !actual.replies.is_empty() {
+            others.extend(states_after_failed_prewrite(command, keys));
+        }
+        if others.iter().all(|keys| after.difference(&data_of(keys)).is_some()) {
             return Err(promise.broken(format!("{}: {difference}", command.describe(keys))));
         }
     }
@@ -137,8 +141,9 @@ pub fn get_in_every_state() -> Check {
 /// > If any mutation fails, the request must write nothing, and the response lists the errors.
 const PREWRITE: Promise = Promise::new(
     "4b-commit.md#prewrite",
-    "a mutation fails on another transaction's lock, on a write conflict, or on a value that must not exist. \
-     A prewrite locks all of its keys, or writes nothing and lists errors of the keys that failed",
+    "a mutation fails on another transaction's lock, on a write conflict, or on a value that must not \
+     exist. A prewrite locks all of its keys, or lists errors of keys that failed and leaves those \
+     unchanged",
     "an update would be lost, an aborted transaction would come back, or a valid one would be rejected",
 );
 
