@@ -5,6 +5,9 @@
 
 use super::profile::{Regions, StoreTest};
 
+const LOG: &str = "2b-store.md#log";
+const SAVE: &str = "2b-store.md#save";
+const READY: &str = "2b-store.md#ready";
 const COMPACT: &str = "2c-store.md#compact";
 const GENERATE: &str = "2c-store.md#generate";
 const INSTALL: &str = "2c-store.md#install";
@@ -20,7 +23,7 @@ const ROLLBACK: &str = "4c-recovery.md#rollback";
 const RESOLVE: &str = "4c-recovery.md#resolve";
 
 /// The sections for each part and rule. A row holds the part, the ids of some rules, and their sections. A
-/// rule without a row keeps its own sections.
+/// rule of the store without a row keeps its own sections.
 #[rustfmt::skip]
 const SECTIONS: &[(&str, &[&str], &[&str])] = &[
     ("2c-store", &["S1", "S2", "SX1", "S14", "S15", "H1", "H2", "H3", "SL2"], &[GENERATE, INSTALL]),
@@ -38,6 +41,10 @@ const SECTIONS: &[(&str, &[&str], &[&str])] = &[
     ("4c", &["SL3"], &[STATUS, RESOLVE]),
 ];
 
+/// The sections for a rule of Raft that has no row. The Raft core has passed its own tests, so the likely cause
+/// is how the store persists its state.
+const PERSISTENCE: &[&str] = &[SAVE, LOG, READY];
+
 /// The sections that list, for each rule, the functions of a part that typically violate it.
 const SUSPECTS: &[(&str, &str)] =
     &[("3b", "3b-regions.md#from-a-rule-to-a-function"), ("4c", "4c-recovery.md#from-a-rule-to-a-function")];
@@ -46,7 +53,9 @@ const SUSPECTS: &[(&str, &str)] =
 /// commas. Returns `None` if the chapter of the test's part has no fitting section.
 pub fn book_sections_for(test: &StoreTest, rule: &str) -> Option<String> {
     let (part, _) = test.name.split_once("::")?;
-    let (.., sections) = SECTIONS.iter().find(|(of, rules, _)| *of == part && rules.contains(&rule))?;
+    let row = SECTIONS.iter().find(|(of, rules, _)| *of == part && rules.contains(&rule));
+    let is_of_raft = raft_tests::check::rules::RULES.iter().any(|known| known.id == rule);
+    let sections = row.map(|(.., sections)| *sections).or(is_of_raft.then_some(PERSISTENCE))?;
     // A test that only splits regions cannot fail because of a membership change, and the reverse.
     let possible = |section: &&'static str| match (test.profile.regions, *section) {
         (Regions::Splits, MEMBERS | STALE_PEERS) => SPLIT,
@@ -73,12 +82,13 @@ mod tests {
         assert_eq!(of("3b::members", Regions::Members, "S12"), Some(format!("{MEMBERS}, {}", SUSPECTS[0].1)));
         assert_eq!(of("2c-store::chaos", Regions::One, "SL1").as_deref(), Some(INSTALL));
         assert_eq!(of("2b::chaos", Regions::One, "SL1"), None);
+        assert_eq!(of("2b::chaos", Regions::One, "R7"), Some(PERSISTENCE.join(", ")));
     }
 
     #[test]
     fn every_section_and_rule_exists() {
         let book = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src");
-        let topics = SECTIONS.iter().flat_map(|(.., sections)| *sections);
+        let topics = SECTIONS.iter().flat_map(|(.., sections)| *sections).chain(PERSISTENCE);
         for section in topics.chain(SUSPECTS.iter().map(|(_, section)| section)) {
             let (page, anchor) = section.split_once('#').unwrap();
             let page = std::fs::read_to_string(book.join(page)).unwrap().to_lowercase();
