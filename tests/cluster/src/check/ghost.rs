@@ -7,7 +7,7 @@ use proto::metapb::{Region, RegionEpoch};
 use proto::raft_cmdpb::RaftCmdRequest;
 use raft::{Index, Term};
 
-use super::lineage::AdminOutcome;
+use super::lineage::{AdminOutcome, is_same_region, sorted_peers};
 use super::model::{Digest, Model};
 use super::observe::{CommandId, Micros};
 
@@ -31,9 +31,10 @@ pub struct Committed {
     pub commit_term: Term,
     /// The entry's command, or `None` if it has none or cannot be decoded.
     pub request: Option<RaftCmdRequest>,
-    /// Whether the entry's command takes effect. A command takes effect only if it is valid for the region's
-    /// state at the moment when the entry is applied.
+    /// Whether the entry's command takes effect.
     pub is_effective: bool,
+    /// Whether `is_effective` is only an assumption about a decision of the store (see [`super::decisions`]).
+    pub is_assumed: bool,
 }
 
 /// The cluster-wide history of one region: its committed entries, data, metadata, leaders and votes.
@@ -43,6 +44,8 @@ pub struct RegionHistory {
     pub base_index: Index,
     /// The term of the entry at `base`, the index just before the first entry that the checker tracks.
     pub base_term: Term,
+    /// The region and the index of the split that has created this region, if one has.
+    pub origin: Option<(u64, Index)>,
     /// A hash of the region's initial key-value data. A region created by a split inherits that data from its
     /// parent.
     base_digest: Digest,
@@ -92,9 +95,13 @@ impl RegionHistory {
 
     /// Returns the region's metadata from before its last membership change, if there was one.
     pub fn region_before_last_conf_change(&self) -> Option<&Region> {
-        let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
-        let now = conf_ver(self.region());
-        self.region_versions.iter().rev().map(|(_, region)| region).find(|region| conf_ver(region) != now)
+        let now = sorted_peers(self.region());
+        self.region_versions.iter().rev().map(|(_, region)| region).find(|region| sorted_peers(region) != now)
+    }
+
+    /// Returns whether `region` is this region's metadata as of `index` or of a later index.
+    pub fn has_region_since(&self, index: Index, region: &Region) -> bool {
+        self.regions_within(index, Index::MAX).any(|known| is_same_region(known, region))
     }
 
     /// Returns the region's metadata as of `index`.
@@ -118,17 +125,43 @@ impl RegionHistory {
     }
 
     /// Updates the checker's record of this region for the membership change or split at log index `index`.
-    /// `descent` holds the region's new metadata, and the regions that a split creates. Returns a new record
+    /// `outcome` holds the region's new metadata, and the regions that a split creates. Returns a new record
     /// for each created region, with its share of the data.
-    pub fn apply_admin_command(&mut self, index: Index, descent: AdminOutcome) -> Vec<RegionHistory> {
-        let AdminOutcome { region, new_regions: born } = descent;
+    pub fn apply_admin_command(&mut self, index: Index, outcome: AdminOutcome) -> Vec<RegionHistory> {
+        let AdminOutcome { region, new_regions } = outcome;
+        let origin = Some((region.id, index));
         self.set_region(index, region);
-        let mut start = |part: Region| {
+        let start = |part: Region| {
             let model = self.model.split_off(index, &part, RAFT_INIT_LOG_INDEX);
             let empty = RegionHistory::new(RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM, part);
-            RegionHistory { base_digest: model.digest(), model, ..empty }
+            RegionHistory { origin, base_digest: model.digest(), model, ..empty }
         };
-        born.into_iter().map(&mut start).collect()
+        new_regions.into_iter().map(start).collect()
+    }
+
+    /// Replaces the data with `model`, the data that the region starts with. [`RegionHistory::replay`] must
+    /// follow.
+    pub fn set_initial_data(&mut self, model: Model) {
+        (self.base_digest, self.model) = (model.digest(), model);
+    }
+
+    /// Applies the entries after the index `kept` to the model again. `parts` lists the regions that were split
+    /// off, each with the index of its split. Returns the id and the initial data of those after `kept`.
+    pub fn replay(&mut self, kept: Index, parts: &[(Index, Region)]) -> Vec<(u64, Model)> {
+        self.model.rewind(kept);
+        let mut initial_data = Vec::new();
+        for index in kept + 1..=self.commit() {
+            let region = self.region_at(index - 1).clone();
+            let entry = &mut self.log[(index - self.base_index - 1) as usize];
+            if let Some(request) = entry.request.as_ref().filter(|_| entry.is_effective) {
+                self.model.apply(index, request, &region);
+            }
+            for (_, part) in parts.iter().filter(|&&(at, _)| at == index) {
+                initial_data.push((part.id, self.model.split_off(index, part, RAFT_INIT_LOG_INDEX)));
+            }
+            entry.digest = self.model.digest();
+        }
+        initial_data
     }
 
     /// Returns the highest committed index.
@@ -144,6 +177,11 @@ impl RegionHistory {
     /// Returns the committed entry at `index`.
     pub fn committed_entry(&self, index: Index) -> Option<&Committed> {
         self.log.get(index.checked_sub(self.base_index + 1)? as usize)
+    }
+
+    /// Returns the committed entry at `index`, in order to change the decision on it.
+    pub fn committed_entry_mut(&mut self, index: Index) -> Option<&mut Committed> {
+        self.log.get_mut(index.checked_sub(self.base_index + 1)? as usize)
     }
 
     /// Returns the term of the committed entry at `index`. This also works for `self.base`, the index just
@@ -230,6 +268,10 @@ pub struct Command {
     /// The oldest state that the command may read, as a log index. Returning data from before that index
     /// would be a stale read.
     pub min_read_index: Index,
+    /// The term of the region's peer when the store received the command.
+    pub term: Term,
+    /// The last index of that peer's log at the same time.
+    pub last_index: Index,
     /// Whether the command only reads.
     pub is_read_only: bool,
     /// The command itself.
@@ -257,6 +299,8 @@ pub struct ClusterHistory {
     pub regions: BTreeMap<u64, RegionHistory>,
     /// The region and log index at which each command took effect.
     pub applied_positions: BTreeMap<CommandId, (u64, Index)>,
+    /// The region and log index of each write that a store may execute or reject.
+    pub optional_positions: BTreeMap<CommandId, (u64, Index)>,
     /// Commands, by id.
     pub commands: BTreeMap<CommandId, Command>,
     /// Maps a store id and a region id to the id of that region's peer that was last removed from that store.

@@ -1,9 +1,15 @@
-//! A model of how admin commands change a region. It follows the course's book and does not use the store's
-//! functions.
+//! Finds out what a store has made of a membership change or a split, and whether that result is safe.
+//!
+//! The checker does not compute the result. A store may reject such a command, order the peers, assign the ids
+//! and raise the epoch as it likes, provided that the result is safe and the same on all replicas.
+
+use std::collections::BTreeSet;
 
 use proto::eraftpb::ConfChangeType;
-use proto::metapb::{Peer, PeerRole, Region};
+use proto::metapb::{Peer, Region};
 use proto::raft_cmdpb::{AdminCmdType, ChangePeerRequest, RaftCmdRequest, SplitRequest};
+
+use super::model::contains_key;
 
 /// A region after a command, and the regions that were split off from it.
 #[derive(Clone, Debug, PartialEq)]
@@ -14,165 +20,144 @@ pub struct AdminOutcome {
     pub new_regions: Vec<Region>,
 }
 
-/// Returns whether `request` is a membership change or a split.
-pub fn changes_region(request: &RaftCmdRequest) -> bool {
-    let kind = request.admin_request.as_ref().map(|admin| admin.cmd_type());
-    matches!(kind, Some(AdminCmdType::ChangePeer | AdminCmdType::Split | AdminCmdType::BatchSplit))
+/// A command that changes a region's metadata.
+#[derive(Clone, Copy, Debug)]
+pub enum RegionCommand<'a> {
+    /// A membership change.
+    ChangePeer(&'a ChangePeerRequest),
+    /// A split, with one element for each split key.
+    Split(&'a [SplitRequest]),
 }
 
-/// Returns the result of applying `request` to `region`, or `None` if the request is invalid or does not
-/// change the region.
-pub fn apply_admin_request(region: &Region, request: &RaftCmdRequest) -> Option<AdminOutcome> {
-    let admin = request.admin_request.as_ref()?;
-    match admin.cmd_type() {
-        AdminCmdType::ChangePeer => Some(AdminOutcome {
-            region: change_peer(region, admin.change_peer.as_ref()?)?,
-            new_regions: Vec::new(),
-        }),
-        AdminCmdType::Split => {
-            let split = admin.split.as_ref()?;
-            split_region(region, std::slice::from_ref(split), split.right_derive)
-        }
-        AdminCmdType::BatchSplit => {
-            let splits = admin.splits.as_ref()?;
-            split_region(region, &splits.requests, splits.right_derive)
-        }
-        _ => None,
-    }
-}
-
-/// Adds, removes or promotes one peer, and increments `conf_ver`. Returns `None` if the change is invalid.
-fn change_peer(region: &Region, change: &ChangePeerRequest) -> Option<Region> {
-    let peer = change.peer?;
-    let mut after = region.clone();
-    let known = after.peers.iter().position(|other| other.id == peer.id && other.store_id == peer.store_id);
-    let role = match ConfChangeType::try_from(change.change_type).ok()? {
-        ConfChangeType::RemoveNode => None,
-        ConfChangeType::AddNode => Some(PeerRole::Voter as i32),
-        ConfChangeType::AddLearnerNode => Some(PeerRole::Learner as i32),
-    };
-    match (known, role) {
-        (Some(at), None) => _ = after.peers.remove(at),
-        (Some(at), Some(role)) => {
-            let is_promoted = after.peers[at].is_learner() && role == PeerRole::Voter as i32;
-            after.peers[at].role = is_promoted.then_some(role)?;
-        }
-        (None, Some(role)) => {
-            let is_taken =
-                after.peers.iter().any(|other| other.id == peer.id || other.store_id == peer.store_id);
-            after.peers.push((!is_taken).then_some(Peer { role, ..peer })?);
-        }
-        (None, None) => return None,
-    }
-    after.region_epoch.get_or_insert_default().conf_ver += 1;
-    after.peers.iter().any(|peer| !peer.is_learner()).then_some(after)
-}
-
-/// Splits `region` at each key in `cuts`, and increases the `version` of all parts by the number of new
-/// regions. The original region keeps the last part if `right_derive` is set, and otherwise the first.
-/// Returns `None` if the split is invalid.
-fn split_region(region: &Region, cuts: &[SplitRequest], right_derive: bool) -> Option<AdminOutcome> {
-    let mut edges = vec![region.start_key.clone()];
-    edges.extend(cuts.iter().map(|cut| cut.split_key.clone()));
-    let is_before_end = |key: &[u8]| region.end_key.is_empty() || key < &region.end_key[..];
-    let is_whole = edges.is_sorted_by(|a, b| a < b)
-        && edges[1..].iter().all(|key| is_before_end(key))
-        && cuts.iter().all(|cut| cut.new_peer_ids.len() == region.peers.len());
-    if !is_whole || cuts.is_empty() {
-        return None;
-    }
-    let mut epoch = region.region_epoch.unwrap_or_default();
-    epoch.version += cuts.len() as u64;
-    edges.push(region.end_key.clone());
-    let mut parts: Vec<Region> = edges
-        .windows(2)
-        .map(|ends| Region {
-            start_key: ends[0].clone(),
-            end_key: ends[1].clone(),
-            region_epoch: Some(epoch),
-            ..region.clone()
+impl<'a> RegionCommand<'a> {
+    /// Returns the membership change or split in `request`, if it has one.
+    pub fn of(request: &'a RaftCmdRequest) -> Option<RegionCommand<'a>> {
+        let admin = request.admin_request.as_ref()?;
+        Some(match admin.cmd_type() {
+            AdminCmdType::ChangePeer => RegionCommand::ChangePeer(admin.change_peer.as_ref()?),
+            AdminCmdType::Split => RegionCommand::Split(std::slice::from_ref(admin.split.as_ref()?)),
+            AdminCmdType::BatchSplit => RegionCommand::Split(&admin.splits.as_ref()?.requests),
+            _ => return None,
         })
-        .collect();
-    let old = parts.remove(if right_derive { cuts.len() } else { 0 });
-    for (part, cut) in parts.iter_mut().zip(cuts) {
-        part.id = cut.new_region_id;
-        part.peers.iter_mut().zip(&cut.new_peer_ids).for_each(|(peer, id)| peer.id = *id);
     }
-    Some(AdminOutcome { region: old, new_regions: parts })
+
+    /// Returns the result that a store has given this command, or `None` if it has rejected it. `written` holds
+    /// the region states of the store's batch that no earlier entry explains, in the order of the batch.
+    pub fn find_outcome(self, before: &Region, written: &[&Region]) -> Option<AdminOutcome> {
+        let first_of = |id: u64| written.iter().find(|region| region.id == id).map(|&region| region.clone());
+        let next = first_of(before.id);
+        match self {
+            RegionCommand::ChangePeer(_) => {
+                let region = next.filter(|next| has_same_range(next, before))?;
+                Some(AdminOutcome { region, new_regions: Vec::new() })
+            }
+            RegionCommand::Split(cuts) => {
+                let new_regions = Vec::from_iter(cuts.iter().filter_map(|cut| first_of(cut.new_region_id)));
+                let shrunk = next.filter(|next| !has_same_range(next, before));
+                // Other new regions belong to another split in the same batch.
+                let lacks_new_regions = shrunk.is_some() && written.iter().all(|other| other.id == before.id);
+                (!new_regions.is_empty() || lacks_new_regions)
+                    .then(|| AdminOutcome { region: shrunk.unwrap_or_else(|| before.clone()), new_regions })
+            }
+        }
+    }
+
+    /// Returns why `outcome` is not a safe result of this command, or `None` if it is.
+    pub fn find_fault(self, before: &Region, outcome: &AdminOutcome) -> Option<&'static str> {
+        let after = &outcome.region;
+        let parts = Vec::from_iter(std::iter::once(after).chain(&outcome.new_regions));
+        let (old, new) = (before.region_epoch.unwrap_or_default(), after.region_epoch.unwrap_or_default());
+        let named = match self {
+            RegionCommand::ChangePeer(change) => change.peer.map(|peer| peer.id),
+            RegionCommand::Split(_) => None,
+        };
+        let others = |region: &Region| {
+            Vec::from_iter(sorted_peers(region).into_iter().filter(|peer| Some(peer.id) != named))
+        };
+        let stores = |region: &Region| BTreeSet::from_iter(region.peers.iter().map(|peer| peer.store_id));
+        let ids = |region: &Region| BTreeSet::from_iter(region.peers.iter().map(|peer| peer.id));
+        let has_duplicate = |part: &&Region| stores(part).len().min(ids(part).len()) < part.peers.len();
+        let faults = [
+            (
+                !divide_range(&parts, before),
+                "The ranges must divide the old range into nonempty parts, or keys have two regions or none",
+            ),
+            (
+                parts.iter().any(has_duplicate),
+                "A peer or a store is listed twice, so a removal would leave it in the list",
+            ),
+            (
+                parts.iter().any(|part| part.peers.iter().all(Peer::is_learner)),
+                "A region without a voter can never elect a leader",
+            ),
+            (
+                others(after) != others(before),
+                "A peer that the command does not name has changed, so Raft counts other members than these",
+            ),
+            (
+                outcome.new_regions.iter().any(|part| stores(part) != stores(before)),
+                "A new region needs its peers on the stores that hold its data",
+            ),
+            (
+                new.version < old.version || new.conf_ver < old.conf_ver,
+                "The epoch has decreased, so the scheduler rejects the region's heartbeats as outdated",
+            ),
+            (
+                !has_same_range(after, before) && new.version == old.version,
+                "The range has changed without a higher `version`, so clients keep using the old range",
+            ),
+            (
+                sorted_peers(after) != sorted_peers(before) && new.conf_ver == old.conf_ver,
+                "The members have changed without a higher `conf_ver`, so a removed peer is never destroyed",
+            ),
+        ];
+        faults.into_iter().find(|&(is_fault, _)| is_fault).map(|(_, why)| why)
+    }
+
+    /// Returns whether `region` is as this command requests, so that reporting success is true.
+    pub fn is_fulfilled_by(self, region: &Region) -> bool {
+        match self {
+            RegionCommand::ChangePeer(change) => {
+                let id = change.peer.map(|peer| peer.id);
+                let member = region.peers.iter().find(|peer| Some(peer.id) == id);
+                match change.change_type() {
+                    ConfChangeType::AddNode => member.is_some_and(|peer| !peer.is_learner()),
+                    ConfChangeType::AddLearnerNode => member.is_some(),
+                    ConfChangeType::RemoveNode => member.is_none(),
+                }
+            }
+            RegionCommand::Split(cuts) => cuts
+                .iter()
+                .all(|cut| cut.split_key == region.start_key || !contains_key(region, &cut.split_key)),
+        }
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use proto::metapb::RegionEpoch;
-    use proto::raft_cmdpb::{AdminRequest, BatchSplitRequest};
+/// Returns whether two regions are equal, except for the order of their peers.
+pub fn is_same_region(a: &Region, b: &Region) -> bool {
+    (a.id, a.region_epoch) == (b.id, b.region_epoch)
+        && has_same_range(a, b)
+        && sorted_peers(a) == sorted_peers(b)
+}
 
-    use super::*;
+/// Returns the peers of `region`, ordered by id.
+pub fn sorted_peers(region: &Region) -> Vec<Peer> {
+    let mut peers = region.peers.clone();
+    peers.sort_unstable_by_key(|peer| peer.id);
+    peers
+}
 
-    fn region() -> Region {
-        Region {
-            id: 1,
-            start_key: "b".into(),
-            end_key: "y".into(),
-            region_epoch: Some(RegionEpoch { conf_ver: 3, version: 5 }),
-            peers: vec![Peer::voter(11, 1), Peer::learner(12, 2)],
-        }
-    }
+fn has_same_range(a: &Region, b: &Region) -> bool {
+    (&a.start_key, &a.end_key) == (&b.start_key, &b.end_key)
+}
 
-    fn change(kind: ConfChangeType, peer: Peer) -> Option<Vec<Peer>> {
-        let change_peer = Some(ChangePeerRequest { change_type: kind.into(), peer: Some(peer) });
-        let cmd_type = AdminCmdType::ChangePeer.into();
-        let admin_request = Some(AdminRequest { cmd_type, change_peer, ..AdminRequest::default() });
-        let request = RaftCmdRequest { admin_request, ..RaftCmdRequest::default() };
-        let AdminOutcome { region, new_regions: born } = apply_admin_request(&region(), &request)?;
-        assert_eq!((region.region_epoch.unwrap().conf_ver, born.len()), (4, 0));
-        Some(region.peers)
-    }
-
-    #[test]
-    fn members_come_and_go_one_by_one() {
-        use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
-        let (a, b, c) = (Peer::voter(11, 1), Peer::learner(12, 2), Peer::voter(13, 3));
-        assert_eq!(change(AddNode, c), Some(vec![a, b, c]));
-        assert_eq!(change(AddNode, b), Some(vec![a, Peer::voter(12, 2)]));
-        assert_eq!(change(RemoveNode, b), Some(vec![a]));
-        for (kind, peer) in [
-            (AddNode, a),
-            (AddLearnerNode, a),
-            (RemoveNode, c),
-            (RemoveNode, a),
-            (AddNode, Peer::voter(14, 1)),
-        ] {
-            assert_eq!(change(kind, peer), None, "{kind:?} {peer:?}");
-        }
-    }
-
-    fn split(keys: &[&'static str], right_derive: bool) -> Option<AdminOutcome> {
-        let cut = |(n, key): (usize, &&'static str)| {
-            let id = 2 + n as u64;
-            let new_peer_ids = vec![id * 10 + 1, id * 10 + 2];
-            SplitRequest { split_key: (*key).into(), new_region_id: id, new_peer_ids, ..Default::default() }
-        };
-        let requests = keys.iter().enumerate().map(cut).collect();
-        let splits = Some(BatchSplitRequest { requests, right_derive });
-        let cmd_type = AdminCmdType::BatchSplit.into();
-        let admin_request = Some(AdminRequest { cmd_type, splits, ..AdminRequest::default() });
-        apply_admin_request(&region(), &RaftCmdRequest { admin_request, ..RaftCmdRequest::default() })
-    }
-
-    #[test]
-    fn a_range_is_cut_in_parts_of_one_version() {
-        let ranges = |right_derive: bool| {
-            let AdminOutcome { region, new_regions: born } = split(&["d", "m"], right_derive).unwrap();
-            assert!(born.iter().all(|part| part.region_epoch == region.region_epoch));
-            assert_eq!(region.region_epoch.unwrap().version, 7);
-            let range = |part: &Region| (part.id, part.start_key.clone(), part.end_key.clone());
-            std::iter::once(&region).chain(&born).map(range).collect::<Vec<_>>()
-        };
-        let part = |id: u64, start: &'static str, end: &'static str| (id, start.into(), end.into());
-        assert_eq!(ranges(false), [part(1, "b", "d"), part(2, "d", "m"), part(3, "m", "y")]);
-        assert_eq!(ranges(true), [part(1, "m", "y"), part(2, "b", "d"), part(3, "d", "m")]);
-        for keys in [&["b"][..], &["y"], &["z"], &["m", "d"], &["m", "m"], &[]] {
-            assert_eq!(split(keys, false), None, "{keys:?}");
-        }
-    }
+/// Returns whether each key of `whole` is in exactly one of `parts`, and they hold no other keys.
+fn divide_range(parts: &[&Region], whole: &Region) -> bool {
+    let mut parts = parts.to_vec();
+    parts.sort_by_key(|part| &part.start_key);
+    let starts = parts.iter().map(|part| &part.start_key).chain([&whole.end_key]);
+    let ends = std::iter::once(&whole.start_key).chain(parts.iter().map(|part| &part.end_key));
+    starts.eq(ends)
+        && parts.is_sorted_by(|a, b| a.start_key < b.start_key)
+        && parts.iter().all(|part| contains_key(part, &part.start_key))
 }

@@ -8,7 +8,8 @@
 //! | `ghost` | the cluster-wide history, which no single store knows |
 //! | `mirror` | a copy of each store's databases, both as written and as durable |
 //! | `model` | the data that results from applying the committed log |
-//! | `lineage` | the region metadata that results from applying the committed log |
+//! | `decisions` | which writes with an outdated epoch the stores execute |
+//! | `lineage` | the results that the stores give membership changes and splits |
 //! | [`history`] | the requests of clients and their outcomes |
 //! | [`linear`] | the linearizability checker |
 //! | [`log_order`] | the check that the order of the log explains every response |
@@ -24,8 +25,12 @@
 //!
 //! The checker does not compare replicas with each other. It applies the log to its own model and compares
 //! each store with that, so it can name the first store that goes wrong, even if there is only one.
+//!
+//! A rule fails only for harm, or for a state from which some schedule leads to harm. Where several decisions
+//! are safe, the checker adopts that of the first store, and verifies its consequences.
 
 pub mod cycles;
+mod decisions;
 mod ensure;
 mod ghost;
 pub mod history;
@@ -99,6 +104,11 @@ impl Checker {
     /// input of [`log_order::check`].
     pub fn log(&self) -> Vec<log_order::Applied> {
         log_order::data_changing_entries(self.world.history.regions.values())
+    }
+
+    /// Returns whether an append has left the entry at `index` on `store` after the end of a region's log.
+    pub(crate) fn is_leftover_entry(&self, store: StoreId, region_id: u64, index: Index) -> bool {
+        self.world.history.leaked_entries.contains(&(store, region_id, index))
     }
 
     /// Sets the current simulated time.
@@ -184,6 +194,7 @@ impl Checker {
     pub fn end_of_run(&mut self) {
         self.run_check(|world| {
             invariant::answer::check_all_commands_answered(world)?;
+            invariant::data::check_applied_indexes_recorded(world)?;
             invariant::life::check_removed_peers_cleaned_up(world)
         });
     }

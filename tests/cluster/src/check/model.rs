@@ -1,13 +1,13 @@
 //! The reference model of a region's data: a single-copy, crash-free key-value store that applies the
 //! committed log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use harness::rng::fold_bytes;
 use kv::engine::Cf;
 use proto::metapb::Region;
-use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest, Request};
+use proto::raft_cmdpb::{CmdType, RaftCmdRequest, Request};
 use raft::Index;
 
 use super::history::{DataKey, format_value};
@@ -47,23 +47,33 @@ impl Model {
         versions[..count].last()?.1.as_ref()
     }
 
-    /// Describes the first key at which the pairs in `found`, given by their digests, differ from the data as
-    /// of `index`.
-    pub fn describe_difference(&self, index: Index, found: &BTreeMap<DataKey, Digest>) -> String {
-        let differs = |key: &&DataKey| {
-            self.value_at(key, index).map(|value| pair_digest(key, value)) != found.get(key).copied()
-        };
-        let Some(key) = self.versions.keys().chain(found.keys()).filter(differs).min() else {
-            return "no single key differs".to_owned();
-        };
+    /// Returns the digest of `key` and its value as of `index`, or `None` if it is absent.
+    pub fn digest_of(&self, key: &DataKey, index: Index) -> Option<Digest> {
+        self.value_at(key, index).map(|value| pair_digest(key, value))
+    }
+
+    /// Returns the keys of `region` at which the pairs in `found`, given by their digests, differ from the data
+    /// as of `index`.
+    pub fn differing_keys(
+        &self,
+        index: Index,
+        region: &Region,
+        found: &BTreeMap<DataKey, Digest>,
+    ) -> BTreeSet<DataKey> {
+        let keys = self.versions.keys().chain(found.keys()).filter(|key| contains_key(region, &key.key));
+        keys.filter(|key| self.digest_of(key, index) != found.get(key).copied()).cloned().collect()
+    }
+
+    /// Describes how the pair with the digest `found` differs from the value of `key` as of `index`.
+    pub fn describe_key(&self, index: Index, key: &DataKey, found: Option<Digest>) -> String {
         let expected = match self.value_at(key, index) {
             Some(value) => format!("{key} should be {}", format_value(Some(value))),
             None => format!("{key} should be absent"),
         };
-        let Some(digest) = found.get(key) else { return format!("{expected}, but is absent") };
+        let Some(digest) = found else { return format!("{expected}, but is absent") };
         let versions = self.versions.get(key).into_iter().flatten();
         let mut values = versions.filter_map(|(since, value)| Some((since, value.as_ref()?)));
-        match values.rfind(|(_, value)| pair_digest(key, value) == *digest) {
+        match values.rfind(|(_, value)| pair_digest(key, value) == digest) {
             Some((since, value)) => {
                 format!("{expected}, but is {}, its value as of index {since}", format_value(Some(value)))
             }
@@ -71,18 +81,18 @@ impl Model {
         }
     }
 
-    /// Applies the command at `index`. Returns whether it takes effect, which requires that its epoch matches
-    /// `region` and that all its keys are in range.
-    pub fn apply(&mut self, index: Index, request: &RaftCmdRequest, region: &Region) -> bool {
-        if !has_current_epoch(request, region)
-            || !request.requests.iter().all(|request| is_within_region(request, region))
-        {
-            return false;
-        }
+    /// Executes the command at `index` of the log of `region`.
+    pub fn apply(&mut self, index: Index, request: &RaftCmdRequest, region: &Region) {
         for request in &request.requests {
             self.execute(index, request, region);
         }
-        true
+    }
+
+    /// Undoes all changes after `index`.
+    pub fn rewind(&mut self, index: Index) {
+        self.versions.values_mut().for_each(|versions| versions.retain(|&(since, _)| since <= index));
+        let digests = self.versions.keys().filter_map(|key| self.digest_of(key, index));
+        self.digest = digests.fold(0, Digest::wrapping_add);
     }
 
     /// Applies a split at `index`: moves the keys of the new region `part` out of this model, and returns
@@ -146,23 +156,66 @@ pub fn data_key(cf: &str, key: &Bytes) -> Option<DataKey> {
     Some(DataKey { cf: Cf::of_client(cf)?, key: key.clone() })
 }
 
-/// Returns whether the epoch of `request` matches `region`. The type of the command determines whether
-/// `version`, `conf_ver`, both or neither are compared.
-fn has_current_epoch(request: &RaftCmdRequest, region: &Region) -> bool {
-    let (version, conf_ver) = match request.admin_request.as_ref().map(|admin| admin.cmd_type()) {
-        None => (true, false),
-        Some(
-            AdminCmdType::InvalidAdmin
-            | AdminCmdType::CompactLog
-            | AdminCmdType::ComputeHash
-            | AdminCmdType::VerifyHash,
-        ) => (false, false),
-        Some(AdminCmdType::ChangePeer) => (false, true),
-        Some(AdminCmdType::Split | AdminCmdType::BatchSplit | AdminCmdType::TransferLeader) => (true, true),
-    };
-    let meant = request.header.as_ref().and_then(|header| header.region_epoch).unwrap_or_default();
-    let now = region.region_epoch.unwrap_or_default();
-    (!version || meant.version == now.version) && (!conf_ver || meant.conf_ver == now.conf_ver)
+/// Returns the digest that `request` gives `key` if it is executed: `Some(None)` for a deletion, and `None` if
+/// it does not write the key.
+pub fn written_digest(request: &RaftCmdRequest, key: &DataKey) -> Option<Option<Digest>> {
+    let is_cf = |cf: &str| Cf::of_client(cf) == Some(key.cf);
+    request.requests.iter().rev().find_map(|request| {
+        if let Some(put) = &request.put {
+            return (put.key == key.key && is_cf(&put.cf)).then(|| Some(pair_digest(key, &put.value)));
+        }
+        if let Some(delete) = &request.delete {
+            return (delete.key == key.key && is_cf(&delete.cf)).then_some(None);
+        }
+        let range = request.delete_range.as_ref()?;
+        let is_inside = range.start_key <= key.key && (range.end_key.is_empty() || key.key < range.end_key);
+        (is_inside && is_cf(&range.cf)).then_some(None)
+    })
+}
+
+/// Returns whether `request` only reads.
+pub fn is_read_only(request: &RaftCmdRequest) -> bool {
+    let is_read = |request: &Request| matches!(request.cmd_type(), CmdType::Get | CmdType::Snap);
+    request.admin_request.is_none() && request.requests.iter().all(is_read)
+}
+
+/// What a store may safely do with a committed write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Execution {
+    /// The write has the region's epoch and keys, so nothing justifies rejecting it.
+    Required,
+    /// The epoch is outdated, but the keys are still in the region. The reference solution executes the write
+    /// if `has_current_version` is set.
+    Optional {
+        /// Whether only `conf_ver` is outdated.
+        has_current_version: bool,
+    },
+    /// The write refers to keys outside the region.
+    Forbidden,
+}
+
+impl Execution {
+    /// Classifies `request`, which is applied to `region`. A command that writes no keys is `Required`.
+    pub fn of(request: &RaftCmdRequest, region: &Region) -> Execution {
+        if request.requests.is_empty() || is_read_only(request) {
+            return Execution::Required;
+        }
+        let meant = request.header.as_ref().and_then(|header| header.region_epoch).unwrap_or_default();
+        let now = region.region_epoch.unwrap_or_default();
+        let has_current_version = meant.version == now.version;
+        // An empty end key means the end of the range that the client knows.
+        let mut ranges = request.requests.iter().filter_map(|request| request.delete_range.as_ref());
+        let depends_on_range = ranges.any(|range| range.end_key.is_empty() && !region.end_key.is_empty());
+        if !request.requests.iter().all(|request| is_within_region(request, region))
+            || (depends_on_range && !has_current_version)
+        {
+            Execution::Forbidden
+        } else if meant == now {
+            Execution::Required
+        } else {
+            Execution::Optional { has_current_version }
+        }
+    }
 }
 
 /// Returns whether `key` is in the range of `region`.

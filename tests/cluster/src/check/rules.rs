@@ -3,6 +3,9 @@
 //! `S` rules check a store's side effects: writes, syncs, messages and responses. `H` rules check the history
 //! that clients observed.
 //!
+//! Each rule fails only for harm, or for a state from which some schedule leads to harm. Its `why` names that
+//! harm.
+//!
 //! Two more groups are defined elsewhere. The `SL` rules, in `sim/world/laws.rs`, cover liveness and
 //! conditions that hold only once the cluster has converged. Raft's own guarantees (`R1` to `R14`) are in
 //! `raft_tests::check::rules`. A store can violate those even with a correct Raft core, by writing, syncing
@@ -11,14 +14,14 @@
 use harness::rules;
 
 rules! {
-    APPLY_ATOMIC "S1" Safety "invariant" "2b-store.md#apply" "the applied index moves with the changes of its entries"
-        promised "every committed entry is executed, and its changes are written to kvdb in one batch with \
-            the applied index that covers it"
-        why "a skipped entry is a lost write. A crash between two batches also loses writes, or leaves data \
-            that is ahead of the applied index, so entries are applied twice"
+    APPLY_ATOMIC "S1" Safety "invariant" "2b-store.md#apply" "the applied index never gets ahead of the data"
+        promised "every committed entry is executed, and its changes reach kvdb no later than the applied \
+            index that covers it; that index then follows"
+        why "an entry below the applied index is never executed again, so a skipped entry is a lost write, \
+            and so are changes that a crash separates from their applied index"
     SAME_DATA "S2" Safety "invariant" "§5.4.3, 2b-store.md#apply" "same applied index, same data"
-        promised "on every store, and after every restart, a region's data is exactly the result of \
-            applying the committed log up to its applied index"
+        promised "on every store, and after every restart, each key has the value that the committed log \
+            gives it at the applied index, or one that a later entry writes"
         why "replicas that differ return different results, depending on which one is the leader"
     RESTARTABLE "S3" Safety "invariant" "2b-store.md#restart" "raftdb and kvdb stay consistent after a power loss"
         promised "whichever unsynced writes each database loses, the store can restart: the Raft log \
@@ -28,28 +31,29 @@ rules! {
             from its log cannot start, and looks the same as one that has lost committed entries"
     DISJOINT "S4" Safety "invariant" "2b-store.md#three-terms" "regions of a store do not overlap"
         promised "the key ranges of the regions that a store holds have no key in common"
-        why "if two regions overlapped, their Raft groups would write the same key without knowing of each \
-            other"
+        why "a store whose disk holds overlapping regions cannot restart. While it runs, two Raft groups \
+            write the same key without knowing of each other"
     EPOCH "S6" Safety "invariant" "GLOSSARY.md#nouns" "an epoch identifies one range and one membership"
         promised "a region with a given epoch always has the same key range and the same peers, on every \
             store"
         why "stores and clients detect changes to a region by its epoch; if two different regions share an \
             epoch, commands reach the wrong keys"
-    CHECKED_AT_APPLY "S7" Safety "invariant" "2b-store.md#write" "epoch and keys are checked when a command is applied"
-        promised "a command has no effect if, when it is applied, its epoch no longer matches the region's \
-            or its keys are outside the region's range"
-        why "the region may change between proposing and applying; without the check, a command writes \
-            keys that now belong to another region"
+    CHECKED_AT_APPLY "S7" Safety "invariant" "2b-store.md#write" "a rejected write has no effect"
+        promised "a write has no effect if, when it is applied, one of its keys is outside the region. If only \
+            its epoch is outdated, it may be executed or rejected, but on all stores alike, and as its \
+            response says"
+        why "the region may split between proposing and applying. A write to a key of the new region is not \
+            ordered by that region's log, so its replicas end up with different values"
     TOMBSTONE "S8" Safety "invariant" "data-on-disk.md#when-they-are-written" "a removed peer never comes back"
         promised "once a store has marked a region as a tombstone, that peer writes nothing and sends \
             nothing except vote rejections; only a peer with a higher id may replace it"
         why "a removed peer that kept running would vote and acknowledge entries, although its log is no \
             longer maintained"
-    DESTROYED "S9" Contract "invariant" "data-on-disk.md#when-they-are-written" "a removed peer leaves nothing behind"
-        promised "a removed peer's log entries and data are deleted from the store"
-        why "leftover data would show up in the next region that covers the same keys on this store"
+    DESTROYED "S9" Contract "invariant" "data-on-disk.md#when-they-are-written" "a removed peer leaves no log behind"
+        promised "a removed peer's log entries are deleted from the store"
+        why "nothing deletes those entries later, so each removal leaks disk space"
     SNAPSHOT "S10" Safety "invariant" "§7, 2c-store.md#install" "a snapshot is installed atomically"
-        promised "installing a snapshot takes the region from its old state to exactly the state at the \
+        promised "installing a snapshot takes the region from its old state to the state at the \
             snapshot's index: first one batch writes the region state *Applying*, the apply state and the \
             snapshot's Raft state; then the old data is replaced; then the region state becomes *Normal*; \
             no entry is applied in between"
@@ -64,10 +68,11 @@ rules! {
         promised "a running store responds to every command that it accepts, with the result or with an \
             error that the client can act on; the outcome may be left unknown only if a snapshot replaced \
             the command's entry"
-        why "a client whose command is dropped waits forever, and cannot know whether the command took effect"
+        why "a client whose command is dropped gets no result, and cannot safely retry a write, because it cannot \
+            know whether the write took effect"
     ANSWER_TRUE "S13" Safety "invariant" "2b-store.md#apply" "a response reports the true outcome of its command"
-        promised "a store reports success only after it has applied that exact command, identified by \
-            index *and* term; it returns an error that guarantees no effect only if the command never \
+        promised "a store reports success only after it has written the result of that exact command, \
+            identified by index *and* term, or if the command needs no change; it returns an error that guarantees no effect only if the command never \
             takes effect; and a command takes effect at most once"
         why "if a callback is matched to an entry by index alone, it can get the result of another leader's \
             command. Then a lost write is reported as successful, or a successful write is reported as lost \
@@ -79,25 +84,24 @@ rules! {
             overwritten"
     READ_STATE "S15" Safety "invariant" "2b-store.md#read" "a read sees one consistent state"
         promised "a snapshot for reading shows the region's data and metadata as of one applied index; if \
-            the read went through the log, the snapshot reports that index and the term of its entry"
-        why "mixing data from before and after a write shows a state that never existed"
+            the read went through the log, the snapshot reports the term of its entry"
+        why "mixing data from before and after a write shows a state that never existed. With a wrong term, a \
+            compare-and-swap can overwrite what another leader has written since the read"
     LOG_GC "S16" Safety "invariant" "§7, 2c-store.md#compact" "the log is the redo log of the data"
         promised "log entries are deleted only up to the truncated index that is durable in kvdb; that \
             index never exceeds the applied index, and its term is recorded"
         why "kvdb is not synced after every batch, so after a power loss its lost changes are replayed from \
             the log; deleting those entries early loses acknowledged writes"
     LINEAGE "S17" Safety "invariant" "3b-regions.md#split" "a region's metadata follows from its log"
-        promised "on every store, a region's range, peers and epoch are the result of applying its log up \
-            to the applied index: a split divides the range and increases the version by the number of new \
-            regions, a membership change increases `conf_ver` by one, and an invalid command changes \
-            nothing"
+        promised "all stores give a split or a membership change the same result, and write it no later than \
+            the applied index. A split divides the range and increases `version`. A membership change affects \
+            only the peer that it names, leaves a voter, and increases `conf_ver`"
         why "stores that disagree about key ownership or about the set of voters end up with two leaders, \
             or with none"
     OWN_KEYS "S20" Contract "invariant" "data-on-disk.md#keys" "every record is written to the right database and key"
-        promised "raftdb holds Raft logs and Raft states, and kvdb holds data, apply states and region \
-            states. Each record uses the key that the page *data on disk* lists for it. A store writes data \
-            only inside its own regions"
-        why "a record in the wrong place is not found after a restart, or is mistaken for something else"
+        promised "log entries go to raftdb and data goes to kvdb, with the keys and formats that the page *data \
+            on disk* lists. A store writes data only inside its own regions"
+        why "a record in the wrong place or format is not found after a restart, and is never deleted"
     FAIL_STOP "S22" Safety "invariant" "2b-store.md#ready" "a store stops after a failed write or sync"
         promised "after a failed write or sync, a store sends no messages, reports no success and writes \
             nothing more"

@@ -59,6 +59,9 @@ pub struct StoreView {
     /// The metadata records in kvdb, such as apply states and region states, that would survive a power loss,
     /// by region id.
     pub durable_kv: BTreeMap<u64, RegionStates>,
+    /// The highest index that each region has been seen to apply since the store started. The applied index in
+    /// kvdb may be lower.
+    highest_applied: BTreeMap<u64, Index>,
     /// The number of open readers of each snapshot file.
     pub open_files: BTreeMap<SnapshotFile, u32>,
     /// The time at which each region last began to install a snapshot.
@@ -110,6 +113,18 @@ impl StoreView {
     /// region state.
     pub fn region_states(&self, region_id: u64) -> RegionStates {
         self.kv.states.get(&region_id).cloned().unwrap_or_default()
+    }
+
+    /// Records that the store has applied the log of a region up to `index`, whatever its kvdb says.
+    pub fn record_applied(&mut self, region_id: u64, index: Index) {
+        let highest = self.highest_applied.entry(region_id).or_default();
+        *highest = index.max(*highest);
+    }
+
+    /// Returns the index up to which the store is known to have applied the log of a region.
+    pub fn applied_index(&self, region_id: u64) -> Index {
+        let recorded = self.kv.states.get(&region_id).map_or(0, RegionStates::applied_index);
+        recorded.max(self.highest_applied.get(&region_id).copied().unwrap_or(0))
     }
 
     /// Returns whether the entry at `index`, or a snapshot that covers it, would survive a power loss. A

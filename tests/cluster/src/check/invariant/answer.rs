@@ -14,17 +14,22 @@ use proto::raft_cmdpb::{CmdType, RaftCmdRequest};
 
 use super::super::ghost::{Command, CommandOutcome, RegionHistory};
 use super::super::history::{DataKey, format_time, format_value};
-use super::super::model::{Digest, data_key, pair_digest};
+use super::super::lineage::RegionCommand;
+use super::super::mirror::kv::region_in;
+use super::super::model::{Digest, data_key, is_read_only, pair_digest};
 use super::super::observe::CommandId;
 use super::super::rules::{ANSWER_TRUE, ANSWERED_ONCE, READ_FRESH, READ_STATE};
 use super::super::words::describe_region;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
-use super::fail_stop;
+use super::{apply, data, fail_stop};
 
 /// The size limit for verifying the data of read snapshots, in key-value pairs. If a store holds more pairs
 /// than this, the checker does not compare its read snapshots with the expected data.
 const PAIRS_MAX: usize = 512;
+
+/// An upper bound on the number of entries that a peer appends between receiving a command and proposing it.
+const QUEUED_ENTRIES_MAX: Index = 64;
 
 /// Records that `store` has received a command.
 pub fn record_command(world: &mut World, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
@@ -32,9 +37,9 @@ pub fn record_command(world: &mut World, store: StoreId, id: CommandId, request:
     let group = world.history.regions.get(&region_id);
     let fresh =
         group.map_or(0, |group| if world.lease_reads { group.max_observed_index } else { group.commit() });
-    let is_read = |kind: CmdType| matches!(kind, CmdType::Get | CmdType::Snap);
-    let reads =
-        request.admin_request.is_none() && request.requests.iter().all(|request| is_read(request.cmd_type()));
+    let reads = is_read_only(request);
+    let log = world.stores.get(&store).and_then(|view| view.raft.get(&region_id));
+    let (term, last_index) = log.map_or((0, 0), |log| (log.hard_state().term, log.last_index()));
     let request = request.clone();
     world.history.commands.insert(
         id,
@@ -43,6 +48,8 @@ pub fn record_command(world: &mut World, store: StoreId, id: CommandId, request:
             region_id,
             received_at: world.now,
             min_read_index: fresh,
+            term,
+            last_index,
             is_read_only: reads,
             request,
             outcome: None,
@@ -93,7 +100,9 @@ pub fn check_response(
         command.outcome = Some(CommandOutcome::Done);
         let command = command.clone();
         fail_stop::check_no_success_after_failure(world, store)?;
-        check_response_types(store, &command, result)?;
+        if let Some(change) = RegionCommand::of(&command.request) {
+            return check_region_changed(world, id, &command, change);
+        }
         return match command.is_read_only {
             true => check_read_result(world, store, id, &command, result),
             false => check_write_applied(world, store, id, &command),
@@ -104,33 +113,30 @@ pub fn check_response(
     });
     command.outcome =
         Some(kind.map_or(CommandOutcome::Open, |kind| CommandOutcome::Refused(kind.to_owned())));
-    let reads = command.is_read_only;
+    let (reads, region_id) = (command.is_read_only, command.region_id);
     ensure(kind.is_some() || !error.message.is_empty(), &ANSWERED_ONCE, store, || {
         format!("Store {store} responds to {told} with an error that has neither a kind nor a message")
     })?;
-    let place = world.history.applied_positions.get(&id).filter(|_| kind.is_some() && !reads);
-    ensure(place.is_none(), &ANSWER_TRUE, store, || {
+    let place = world.history.applied_positions.get(&id).copied().filter(|_| kind.is_some() && !reads);
+    let is_reversed = kind.is_some() && world.history.adopt_response(id, false);
+    let has_no_effect = place
+        .is_none_or(|(_, index)| is_reversed && find_wrong_data(world, store, region_id, index).is_none());
+    ensure(has_no_effect, &ANSWER_TRUE, store, || {
         format!(
             "Store {store} responds to {told} with the error \"{}\". That error guarantees that the command \
              has no effect, but the command took effect at log index {}",
             kind.unwrap_or_default(),
-            place.map_or(0, |&(_, index)| index)
+            place.map_or(0, |(_, index)| index)
         )
     })
 }
 
-/// Checks that a command's result has one response per request in the command, each of its request's type.
-fn check_response_types(store: StoreId, command: &Command, result: &CmdResult) -> Verdict {
-    let asked = command.request.requests.iter().map(|request| request.cmd_type());
-    let told = result.response.responses.iter().map(|response| response.cmd_type());
-    ensure(asked.clone().eq(told.clone()), &ANSWER_TRUE, store, || {
-        let (asked, told): (Vec<CmdType>, Vec<CmdType>) = (asked.collect(), told.collect());
-        format!(
-            "Store {store} responds to {} with the response types {told:?}, but the request types were \
-             {asked:?}",
-            describe_command(command)
-        )
-    })
+/// Describes a key of a region on `store` that does not reflect the log up to at least `index`, if there is one.
+fn find_wrong_data(world: &mut World, store: StoreId, region_id: u64, index: Index) -> Option<String> {
+    let view = world.store(store);
+    let index =
+        view.region_states(region_id).is_normal().then(|| index.max(view.applied_index(region_id)))?;
+    Some(data::find_wrong_key(world, store, region_id, index)?.description)
 }
 
 /// Checks that every running store has responded to all its commands.
@@ -141,18 +147,32 @@ pub fn check_all_commands_answered(world: &mut World) -> Verdict {
             format!("Store {store} dropped {told} without a response, and kept running")
         })?;
     }
-    for command in world.history.commands.values().filter(|command| command.outcome.is_none()) {
+    for (id, command) in world.history.commands.iter().filter(|(_, command)| command.outcome.is_none()) {
         let store = command.store;
         let is_up = world.stores.get(&store).is_some_and(|view| view.is_running && view.failed_db.is_none());
-        ensure(!is_up, &ANSWERED_ONCE, store, || {
+        ensure(!is_up || may_wait_for_its_index(world, *id, command), &ANSWERED_ONCE, store, || {
             format!("Store {store} never responded to {}", describe_command(command))
         })?;
     }
     Ok(())
 }
 
+/// Returns whether another leader may have overwritten the entry of `command`, and the log may still end before
+/// its index. A store may wait with its response until it applies that index.
+fn may_wait_for_its_index(world: &World, id: CommandId, command: &Command) -> bool {
+    let view = &world.stores[&command.store];
+    view.raft.get(&command.region_id).is_some_and(|log| log.hard_state().term > command.term)
+        && view.applied_index(command.region_id) < command.last_index + QUEUED_ENTRIES_MAX
+        && !world.history.applied_positions.contains_key(&id)
+}
+
 fn describe_command(command: &Command) -> String {
-    let kind = if command.is_read_only { "a read" } else { "a write" };
+    let kind = match RegionCommand::of(&command.request) {
+        Some(RegionCommand::ChangePeer(_)) => "a membership change",
+        Some(RegionCommand::Split(_)) => "a split",
+        None if command.is_read_only => "a read",
+        None => "a write",
+    };
     format!("{kind} of region {} that it received at {}", command.region_id, format_time(command.received_at))
 }
 
@@ -175,12 +195,37 @@ fn classify_error(error: &errorpb::Error) -> Option<&'static str> {
     kinds.into_iter().find(|&(_, is)| is).map(|(kind, _)| kind)
 }
 
-/// Checks that `store` has applied the log entry of a write that it reported as successful.
+/// Checks that a store has written the result of a membership change or split that it reports as successful. A
+/// command that needs no change may succeed without one.
+fn check_region_changed(
+    world: &mut World,
+    id: CommandId,
+    command: &Command,
+    change: RegionCommand<'_>,
+) -> Verdict {
+    let Command { store, region_id, .. } = *command;
+    let view = world.store(store);
+    let applied = view.applied_index(region_id);
+    let region = view.region_states(region_id).region.and_then(|state| region_in(&state, store));
+    let is_applied = world.history.applied_positions.get(&id).is_some_and(|&(_, index)| index <= applied);
+    let is_true = is_applied || region.as_ref().is_some_and(|region| change.is_fulfilled_by(region));
+    ensure(is_true, &ANSWER_TRUE, store, || {
+        format!(
+            "Store {store} reports success for {}, but at the applied index {applied} its kvdb still holds {}",
+            describe_command(command),
+            region.as_ref().map_or("no such region".to_owned(), describe_region)
+        )
+    })
+}
+
+/// Checks that a write that `store` reports as successful is committed, and is visible in the store's data.
 fn check_write_applied(world: &mut World, store: StoreId, id: CommandId, command: &Command) -> Verdict {
     let region_id = command.region_id;
-    let applied = world.store(store).region_states(region_id).applied_index();
+    let applied = world.store(store).applied_index(region_id);
+    let is_committed = apply::record_answered_entry(world, store, region_id, id).is_ok();
+    let is_reversed = world.history.adopt_response(id, true);
     let told = describe_command(command);
-    let Some(&(_, index)) = world.history.applied_positions.get(&id) else {
+    let Some(&(_, index)) = world.history.applied_positions.get(&id).filter(|_| is_committed) else {
         return ensure(false, &ANSWER_TRUE, store, || {
             format!(
                 "Store {store} reports success for {told}, but no store has applied an entry that executes \
@@ -191,10 +236,16 @@ fn check_write_applied(world: &mut World, store: StoreId, id: CommandId, command
     if let Some(group) = world.history.regions.get_mut(&region_id) {
         group.max_observed_index = group.max_observed_index.max(index);
     }
-    ensure(index <= applied, &ANSWER_TRUE, store, || {
+    if index <= applied && !is_reversed {
+        return Ok(());
+    }
+    let wrong = find_wrong_data(world, store, region_id, index);
+    world.store(store).record_applied(region_id, index);
+    ensure(wrong.is_none(), &ANSWER_TRUE, store, || {
         format!(
-            "Store {store} reports success for {told}, but its entry is at index {index} and the store has \
-             applied only up to {applied}"
+            "Store {store} reports success for {told}, but its kvdb does not reflect that entry, {index}: {}. \
+             Its applied index is {applied}",
+            wrong.unwrap_or_default()
         )
     })
 }
@@ -208,11 +259,13 @@ fn check_read_result(
     result: &CmdResult,
 ) -> Verdict {
     let region_id = command.region_id;
-    let view = world.stores.entry(store).or_default();
-    let applied = view.region_states(region_id).applied_index();
-    let Some(group) = world.history.regions.get_mut(&region_id) else { return Ok(()) };
+    apply::record_answered_entry(world, store, region_id, id)?;
     // A read that went through the log must see every entry before it.
     let place = world.history.applied_positions.get(&id).map_or(0, |&(_, index)| index);
+    let view = world.stores.entry(store).or_default();
+    view.record_applied(region_id, place);
+    let applied = view.applied_index(region_id);
+    let Some(group) = world.history.regions.get_mut(&region_id) else { return Ok(()) };
     let (fresh, why) = match place > command.min_read_index {
         true => (place, format!("the read is at index {place} of the log")),
         false => (
@@ -244,9 +297,20 @@ fn check_read_result(
     match &result.snapshot {
         _ if !snaps => Ok(()),
         Some(snapshot) => {
-            check_snapshot_position(group, &window, snapshot, place)?;
+            check_snapshot_term(group, &window, snapshot, place)?;
             let is_small = view.kv.pair_digests.len() <= PAIRS_MAX;
-            check_snapshot_read(group, &window, snapshot, is_small)
+            let Err(violation) = check_snapshot_read(group, &window, snapshot, is_small) else {
+                return Ok(());
+            };
+            // The read may be the first evidence of a decision, or of entries beyond the applied index.
+            let known = (&*snapshot.region, if place > 0 { place } else { applied });
+            let Ok(index) = apply::record_read_entries(world, store, known, &pair_digests(snapshot)) else {
+                return Err(violation);
+            };
+            world.store(store).record_applied(region_id, index);
+            let window = ReadWindow { applied_index: index.max(applied), ..window };
+            let group = world.history.regions.get_mut(&region_id).expect("looked up above");
+            check_snapshot_read(group, &window, snapshot, is_small).map_err(|_| violation)
         }
         None => ensure(false, &READ_STATE, store, || {
             format!("Store {store} responds to {} without a snapshot", window.description)
@@ -254,25 +318,20 @@ fn check_read_result(
     }
 }
 
-/// Checks the term and the applied index that the read snapshot `view` reports. The read went through the
-/// Raft log, and its entry is at index `place`.
-///
-/// - The term must equal the term of that entry.
-/// - The applied index must be `place` or `place - 1`. Both show the same data, because a read's entry
-///   changes nothing.
-fn check_snapshot_position(
+/// Checks that a read whose entry is at index `place` reports the term of that entry. A write that depends on
+/// the read is accepted only in that term, so with another term it is never accepted, or accepted although
+/// another leader has changed the data.
+fn check_snapshot_term(
     group: &RegionHistory,
     window: &ReadWindow,
     view: &RegionSnapshot,
     place: Index,
 ) -> Verdict {
     let Some(entry) = group.committed_entry(place) else { return Ok(()) };
-    let counts = view.applied_index == place || view.applied_index + 1 == place;
-    ensure(view.term == entry.term && counts, &READ_STATE, window.store, || {
+    ensure(view.term == entry.term, &READ_STATE, window.store, || {
         format!(
-            "Store {} responds to {}, which is entry {place} of term {}, with a snapshot that reports \
-             index {} and term {}",
-            window.store, window.description, entry.term, view.applied_index, view.term
+            "Store {} responds to {}, which is entry {place} of term {}, with a snapshot that reports term {}",
+            window.store, window.description, entry.term, view.term
         )
     })
 }
@@ -382,19 +441,26 @@ fn check_snapshot_read(
         Err(Some(index)) => return window.stale_read_violation("a snapshot", index),
         Err(None) => {
             return ensure(false, &READ_STATE, *store, || {
-                let mut pairs = BTreeMap::new();
-                // The snapshot was readable a moment ago.
-                _ = visit_pairs(snapshot, |key, pair| _ = pairs.insert(key, pair));
+                let (index, pairs) = (window.applied_index, pair_digests(snapshot));
+                let key = group.model.differing_keys(index, &snapshot.region, &pairs).pop_first();
+                let difference =
+                    key.map(|key| group.model.describe_key(index, &key, pairs.get(&key).copied()));
                 format!(
                     "Store {store} responds to {told} with a snapshot of a state that never existed. At its \
-                     applied index {}, {}",
-                    window.applied_index,
-                    group.model.describe_difference(window.applied_index, &pairs)
+                     applied index {index}, {}",
+                    difference.as_deref().unwrap_or("no single key differs")
                 )
             });
         }
     }
     Ok(())
+}
+
+/// Returns the digest of each of the region's key-value pairs that can be read from `snapshot`.
+fn pair_digests(snapshot: &RegionSnapshot) -> BTreeMap<DataKey, Digest> {
+    let mut pairs = BTreeMap::new();
+    _ = visit_pairs(snapshot, |key, pair| _ = pairs.insert(key, pair));
+    pairs
 }
 
 /// Calls `visit` with the key and the digest of each of the region's key-value pairs in `snapshot`.

@@ -2,6 +2,7 @@
 //! region. The checker passes it to each function that verifies such writes.
 
 use kv::raftstore::StoreId;
+use proto::metapb::Region;
 
 use super::super::mirror::kv::RegionStates;
 
@@ -19,4 +20,6 @@ pub struct RegionWrite<'a> {
     pub new: &'a RegionStates,
     /// Whether the batch changes the region's data.
     pub writes_data: bool,
+    /// The metadata that the batch writes, of this and of other regions, in order.
+    pub written_regions: &'a [Region],
 }

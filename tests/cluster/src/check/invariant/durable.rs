@@ -1,9 +1,11 @@
 //! Checks that a message is sent only after the state that it depends on is durable (Raft paper, figure 2).
 //! Failure reports call these rules R9, R10 and R11.
 //!
-//! One exception is allowed: a peer that has persisted a higher term may still send messages of an earlier
-//! term. Even after a crash, the peer can never return to that earlier term, so it cannot contradict those
-//! messages.
+//! Only some messages depend on that state: granted votes, acknowledgements of entries, a leader's messages,
+//! and vote requests that cite an entry which is not durable. A crash cannot make any other message untrue.
+//!
+//! A peer that has persisted a higher term may still send messages of an earlier term. Even after a crash, the
+//! peer can never return to that earlier term, so it cannot contradict those messages.
 
 use ::kv::raftstore::StoreId;
 use proto::eraftpb::{Message, MessageType};
@@ -13,18 +15,20 @@ use raft_tests::check::rules::{ENTRIES_DURABLE, TERM_DURABLE, VOTE_DURABLE};
 use super::super::words;
 use super::super::world::{StoreView, World};
 use super::super::{Verdict, ensure};
-use super::life::is_vote_rejection;
 
 /// Checks that the term, vote and entries on which the message `sent` depends are durable on `store`.
 pub fn check_durable_before_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict {
     use MessageType::*;
-    if is_vote_rejection(sent) && world.history.destroyed_peers.contains_key(&(store, sent.region_id)) {
-        return Ok(());
-    }
     let (region_id, view) = (sent.region_id, world.store(store));
     let Some(message) = &sent.message else { return Ok(()) };
     let kind = message.msg_type();
-    if matches!(kind, MsgRequestPreVote | MsgRequestPreVoteResponse | MsgTransferLeader | MsgReadIndex) {
+    let depends_on_disk = match kind {
+        MsgRequestVoteResponse | MsgAppendResponse => !message.reject,
+        MsgAppend | MsgHeartbeat | MsgSnapshot | MsgTimeoutNow => true,
+        MsgRequestVote => !view.holds_durably(region_id, message.index, Some(message.log_term)),
+        _ => false,
+    };
+    if !depends_on_disk {
         return Ok(());
     }
     let disk = view.durable_raft.get(&region_id).map(|group| group.hard_state()).unwrap_or_default();
@@ -39,7 +43,7 @@ pub fn check_durable_before_send(world: &mut World, store: StoreId, sent: &RaftM
         return Ok(());
     }
     let needed = match kind {
-        MsgRequestVoteResponse if !message.reject => message.to,
+        MsgRequestVoteResponse => message.to,
         MsgAppend | MsgHeartbeat | MsgSnapshot | MsgTimeoutNow => message.from,
         _ => disk.vote,
     };
@@ -52,7 +56,7 @@ pub fn check_durable_before_send(world: &mut World, store: StoreId, sent: &RaftM
             view.region_states(region_id).store_of(disk.vote)
         )
     })?;
-    if kind == MsgAppendResponse && !message.reject {
+    if kind == MsgAppendResponse {
         return check_entries_are_durable(view, store, sent, message);
     }
     Ok(())

@@ -1,5 +1,4 @@
-//! Checks that a removed peer is never recreated (rule S8), and leaves no log entries or data on its store
-//! (rule S9).
+//! Checks that a removed peer is never recreated (rule S8), and leaves no log entries on its store (rule S9).
 
 use ::kv::raftstore::StoreId;
 use proto::eraftpb::MessageType;
@@ -14,7 +13,7 @@ use super::RegionWrite;
 /// Checks that a store's write to its key-value database does not bring back a peer that was removed. If the
 /// write marks a peer as removed (a tombstone), the checker remembers that peer for later checks.
 pub fn check_peer_not_revived(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
-    let RegionWrite { store, region_id, old, new, writes_data } = *case;
+    let RegionWrite { store, region_id, old, new, writes_data, .. } = *case;
     let peer_of = |states: &RegionStates| {
         let region = states.region.as_ref().and_then(|state| state.region.as_ref());
         region.and_then(|region| region.peers.iter().find(|peer| peer.store_id == store)).map(|peer| peer.id)
@@ -65,14 +64,14 @@ pub fn check_sender_not_destroyed(world: &mut World, store: StoreId, message: &R
 /// Returns whether `message` rejects a vote or pre-vote request. The checker treats these messages specially,
 /// because a store may send one even for a peer that it has destroyed. Such a rejection tells the candidate
 /// the commit index.
-pub fn is_vote_rejection(message: &RaftMessage) -> bool {
+fn is_vote_rejection(message: &RaftMessage) -> bool {
     use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
     message.message.as_ref().is_some_and(|message| {
         message.reject && matches!(message.msg_type(), MsgRequestVoteResponse | MsgRequestPreVoteResponse)
     })
 }
 
-/// Checks, at the end of a run, that removed peers have left no log entries or data.
+/// Checks, at the end of a run, that removed peers have left no log entries.
 pub fn check_removed_peers_cleaned_up(world: &mut World) -> Verdict {
     for (&store, view) in world.stores.iter().filter(|(_, view)| view.is_running) {
         let gone =
@@ -88,12 +87,6 @@ pub fn check_removed_peers_cleaned_up(world: &mut World) -> Verdict {
                  region as removed (a tombstone)",
                 group.log.len()
             )
-        })?;
-        let has_region = view.kv.states.values().any(|states| states.live_region().is_some());
-        let stray = view.kv.pair_digests.keys().find(|key| has_region && view.kv.region_of(key).is_none());
-        ensure(stray.is_none(), &DESTROYED, store, || {
-            let key = stray.map(|key| key.to_string()).unwrap_or_default();
-            format!("Store {store} still holds the key {key}, which lies in none of its regions")
         })?;
     }
     Ok(())

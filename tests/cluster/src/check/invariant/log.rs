@@ -9,7 +9,7 @@
 
 use ::kv::raftstore::StoreId;
 use ::raft::Index;
-use proto::eraftpb::HardState;
+use proto::eraftpb::{Entry, HardState};
 use raft_tests::check::rules::{
     COMMIT_MONOTONIC, LOG_MATCHING, ONE_VOTE, STATE_MACHINE_SAFETY, TERM_MONOTONIC,
 };
@@ -152,7 +152,9 @@ fn check_written_entries(
     })?;
     let Some(ghost) = ghost else { return Ok(()) };
     // Digests are chained, so the entries after the new ones need new digests too.
-    let mut before = match group.log.get(&(first - 1)) {
+    // A log that a snapshot has replaced may still be on disk.
+    let is_replaced = |entry: &Entry| entry.index == truncated.index && entry.term != truncated.term;
+    let mut before = match group.log.get(&(first - 1)).filter(|slot| !is_replaced(&slot.entry)) {
         Some(slot) => slot.prefix_digest,
         None => {
             let known = ghost.committed_entry(first - 1).and_then(|entry| entry.chain);

@@ -5,7 +5,8 @@
 //! | `durable` | R9, R10, R11: state is durable before a message depends on it |
 //! | `election` | R1, R4, R14: one leader and one vote per term, and leader completeness |
 //! | `log` | R3, R5, R6, R7, S3, S16: writes to raftdb |
-//! | `apply` | S1, S2, S3, S7, R5: writes to kvdb when entries are applied |
+//! | `apply` | S3, S16, R5: writes to kvdb when entries are applied |
+//! | `data` | S1, S2, S7: the data is the result of the log |
 //! | `quorum` | R12: committed entries are durable on a majority |
 //! | `lineage` | S17: region metadata follows from the log |
 //! | `snapshot` | S10, S16: sending and installing snapshots |
@@ -23,6 +24,7 @@
 pub mod answer;
 pub mod apply;
 mod case;
+pub mod data;
 pub mod durable;
 pub mod election;
 pub mod fail_stop;
@@ -95,9 +97,10 @@ pub fn on_kv_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Ver
         let states = mirror.states.get(&region_id).cloned().unwrap_or_default();
         cases.push((region_id, states.clone(), states));
     }
+    let written_regions = &kv::written_regions(&batch, store);
     for (region_id, old, new) in cases {
-        let case =
-            RegionWrite { store, region_id, old: &old, new: &new, writes_data: touched.contains(&region_id) };
+        let writes_data = touched.contains(&region_id);
+        let case = RegionWrite { store, region_id, old: &old, new: &new, writes_data, written_regions };
         life::check_peer_not_revived(world, &case)?;
         snapshot::check_snapshot_write(world, &case)?;
         // Check this before comparing the region with its log: "the epoch was not increased" is the clearer
@@ -127,7 +130,7 @@ fn parse_batch(store: StoreId, db: Db, batch: &WriteBatch) -> Result<Changes, su
     ensure(stray.is_none(), &OWN_KEYS, store, || {
         let key = format_bytes(stray.unwrap_or_default());
         format!(
-            "Store {store} writes the key {key} to {}, but that database is not allowed to hold such a key",
+            "Store {store} writes the key {key} to a column family of {} in which it is never read or deleted",
             db.name()
         )
     })?;

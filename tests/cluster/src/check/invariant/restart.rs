@@ -11,6 +11,7 @@ use super::super::mirror::raft::{self, RegionLog};
 use super::super::rules::{RESTARTABLE, SAME_DATA};
 use super::super::world::{StoreView, World};
 use super::super::{Verdict, Violation, ensure};
+use super::data;
 
 /// Checks that the two databases of `store` are consistent when it is about to start, possibly after losing
 /// unsynced writes. Each region's Raft log must agree with its applied state, and its data must match its
@@ -52,10 +53,11 @@ pub fn check_recovered_store(
             let first = || ghost::RegionHistory::new(applied, truncated.term, region.clone());
             world.history.regions.entry(region_id).or_insert_with(first);
         }
-        check_recovered_data(world, store, region_id, &kv, states)?;
     }
+    let states = kv.states.clone();
     world.stores.insert(store, StoreView::started(groups, kv));
-    Ok(())
+    let mut complete = states.iter().filter(|(_, states)| states.is_normal());
+    complete.try_for_each(|(&region_id, states)| check_recovered_data(world, store, region_id, states))
 }
 
 fn check_states_agree(store: StoreId, region_id: u64, group: &RegionLog, states: &RegionStates) -> Verdict {
@@ -101,7 +103,7 @@ fn compute_prefix_digests(world: &World, region_id: u64, group: &mut RegionLog, 
     let (mut at, truncated) = (0, states.truncated_id());
     let mut before = None;
     for (&index, slot) in &mut group.log {
-        if index != at + 1 {
+        if index != at + 1 || index == truncated.index + 1 {
             before = ghost.committed_entry(index - 1).and_then(|entry| entry.chain);
             before = before.or_else(|| ghost.prefix_digest(index - 1, truncated.term));
         }
@@ -110,23 +112,14 @@ fn compute_prefix_digests(world: &World, region_id: u64, group: &mut RegionLog, 
     }
 }
 
-fn check_recovered_data(
-    world: &World,
-    store: StoreId,
-    region_id: u64,
-    kv: &ShadowKvdb,
-    states: &RegionStates,
-) -> Verdict {
-    let Some(group) = world.history.regions.get(&region_id).filter(|_| states.is_normal()) else {
-        return Ok(());
-    };
-    let expected = group.digest_at(states.applied_index());
-    ensure(expected.is_none_or(|expected| expected == kv.region_digest(region_id)), &SAME_DATA, store, || {
+fn check_recovered_data(world: &mut World, store: StoreId, region_id: u64, states: &RegionStates) -> Verdict {
+    let applied = states.applied_index();
+    let Some(wrong) = data::find_wrong_key(world, store, region_id, applied) else { return Ok(()) };
+    ensure(false, &SAME_DATA, store, || {
         format!(
             "On the disk of store {store}, the data of region {region_id} does not match the log at its \
-             applied index {}: {}",
-            states.applied_index(),
-            group.model.describe_difference(states.applied_index(), &kv.pair_digests_of(region_id))
+             applied index {applied}: {}",
+            wrong.description
         )
     })
 }

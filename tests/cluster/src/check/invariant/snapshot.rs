@@ -8,7 +8,7 @@ use proto::raft_serverpb::RaftMessage;
 use super::super::rules::SNAPSHOT;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
-use super::{RegionWrite, lineage};
+use super::{RegionWrite, data, lineage};
 
 /// Checks that a snapshot in `message` is at an index that `store` has applied, and has that entry's term.
 pub fn check_sent_snapshot(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
@@ -19,7 +19,7 @@ pub fn check_sent_snapshot(world: &mut World, store: StoreId, message: &RaftMess
         return Ok(());
     };
     let meta = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.clone()).unwrap_or_default();
-    let applied = world.store(store).region_states(region_id).applied_index();
+    let applied = world.store(store).applied_index(region_id);
     let Some(group) = world.history.regions.get(&region_id) else { return Ok(()) };
     let term = group.term(meta.index);
     let told = |what: String| {
@@ -92,24 +92,18 @@ fn check_install_start(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     ensure(term.is_none_or(|term| term == truncated.term), &SNAPSHOT, store, || {
         told(&format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
     })?;
-    lineage::check_snapshot_region(world, case)
+    lineage::check_region_matches_log(world, case)
 }
 
-fn check_install_end(world: &World, case: &RegionWrite<'_>) -> Verdict {
+fn check_install_end(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     let RegionWrite { store, region_id, new, .. } = *case;
     let index = new.applied_index();
-    let Some(group) = world.history.regions.get(&region_id) else { return Ok(()) };
-    let kv = &world.stores[&store].kv;
-    ensure(
-        group.digest_at(index).is_none_or(|expected| expected == kv.region_digest(region_id)),
-        &SNAPSHOT,
-        store,
-        || {
-            format!(
-                "Store {store} has installed a snapshot of region {region_id} at index {index}, but the data \
-             does not match the log at that index: {}",
-                group.model.describe_difference(index, &kv.pair_digests_of(region_id))
-            )
-        },
-    )
+    let Some(wrong) = data::find_wrong_key(world, store, region_id, index) else { return Ok(()) };
+    ensure(false, &SNAPSHOT, store, || {
+        format!(
+            "Store {store} has installed a snapshot of region {region_id} at index {index}, but the data does \
+             not match the log at that index: {}",
+            wrong.description
+        )
+    })
 }

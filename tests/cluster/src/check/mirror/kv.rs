@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::kv::engine::Read;
+use ::kv::raftstore::{RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM, StoreId};
 use bytes::Bytes;
+use prost::Message as _;
 use proto::metapb::Region;
-use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState};
+use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RaftTruncatedState, RegionLocalState};
 use raft::{Index, LogId};
 
 use super::super::history::DataKey;
@@ -102,12 +104,35 @@ impl Change {
     /// Returns a region's metadata after a write. `states` is the metadata before the write, and `self` holds
     /// the records that the write sets or deletes.
     pub fn applied_to(&self, states: &RegionStates) -> RegionStates {
-        RegionStates {
+        let mut states = RegionStates {
             apply_state: self.apply_state.unwrap_or(states.apply_state),
             region: self.region.clone().unwrap_or_else(|| states.region.clone()),
             snapshot_raft_state: self.snapshot_raft_state.unwrap_or(states.snapshot_raft_state),
+        };
+        if states.is_normal() && states.live_region().is_some_and(|region| !region.peers.is_empty()) {
+            // A store treats a missing apply state as that of an empty log.
+            let (index, term) = (RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM);
+            let truncated_state = Some(RaftTruncatedState { index, term });
+            states.apply_state.get_or_insert(RaftApplyState { applied_index: index, truncated_state });
         }
+        states
     }
+}
+
+/// Returns the region in a `state` on `store`, without the removed peer that a tombstone lists in addition to
+/// the members.
+pub fn region_in(state: &RegionLocalState, store: StoreId) -> Option<Region> {
+    let mut region = state.region.clone()?;
+    region.peers.retain(|peer| state.state() != PeerState::Tombstone || peer.store_id != store);
+    Some(region)
+}
+
+/// Returns the regions that a batch of `store` writes, in order, except those of snapshots.
+pub fn written_regions(changes: &Changes, store: StoreId) -> Vec<Region> {
+    let states =
+        changes.region_states.iter().filter_map(|state| RegionLocalState::decode(state.clone()).ok());
+    let states = states.filter(|state| state.state() != PeerState::Applying);
+    states.filter_map(|state| region_in(&state, store)).collect()
 }
 
 /// The checker's copy of a store's kvdb. It holds each region's metadata records, and hashes of the key-value

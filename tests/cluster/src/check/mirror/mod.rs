@@ -22,7 +22,10 @@ pub struct Changes {
     pub local: BTreeMap<SortedKey, (LocalKey, Option<Bytes>)>,
     /// The data changes, as key and new value; `None` is a deletion.
     pub data: Vec<(super::history::DataKey, Option<Bytes>)>,
-    /// A key that does not belong in this database, if the batch has one.
+    /// The encoded region states that the batch puts, in order. A region may have several.
+    pub region_states: Vec<Bytes>,
+    /// A key of a log entry or of user data that the batch puts into the wrong database or column family, if
+    /// there is one. Other keys that the store never reads are ignored, because their number is bounded.
     pub misplaced_key: Option<Bytes>,
 }
 
@@ -60,14 +63,13 @@ impl Changes {
     }
 
     fn add(&mut self, db: Db, cf: Cf, key: Bytes, value: Option<Bytes>) {
-        if cf != Cf::Raft {
-            if db == Db::Raft {
-                self.misplaced_key = Some(key.clone());
-            }
-            self.data.push((super::history::DataKey { cf, key }, value));
-        } else if let Some(local) = LocalKey::parse(&key).filter(|local| local.belongs_to(db)) {
+        let local = LocalKey::parse(&key).filter(|_| cf == Cf::Raft);
+        if let Some(local) = local.filter(|local| local.belongs_to(db)) {
+            self.region_states.extend(value.clone().filter(|_| matches!(local, LocalKey::RegionState(_))));
             self.local.insert(key, (local, value));
-        } else {
+        } else if cf != Cf::Raft && db == Db::Kv {
+            self.data.push((super::history::DataKey { cf, key }, value));
+        } else if value.is_some() && (cf != Cf::Raft || matches!(local, Some(LocalKey::Log(..)))) {
             self.misplaced_key = Some(key);
         }
     }

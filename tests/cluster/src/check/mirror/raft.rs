@@ -53,6 +53,12 @@ impl RegionLog {
         self.log.get(&index).filter(|_| index <= self.last_index())
     }
 
+    /// Returns the entries of the log after `index`.
+    pub fn entries_after(&self, index: Index) -> impl Iterator<Item = &Entry> {
+        let stored = self.log.range(index + 1..).map(|(_, slot)| &slot.entry);
+        stored.take_while(|entry| entry.index <= self.last_index())
+    }
+
     /// Applies a batch's changes to this region.
     pub fn apply(&mut self, change: &Change) {
         for index in &change.deleted {

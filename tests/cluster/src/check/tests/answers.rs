@@ -3,7 +3,7 @@
 
 use proto::errorpb::{Error, NotLeader, StaleCommand};
 
-use super::fixture::{Fixture, INIT, REGION, entries, holding, put, snap};
+use super::fixture::{Fixture, INIT, REGION, entries, holding, put, put_apply, snap};
 
 fn fixture() -> Fixture {
     Fixture::with_entries(vec![put(1, "k", "a"), put(2, "k", "b")])
@@ -177,6 +177,18 @@ fn a_lease_reader_may_be_behind_others_until_a_client_knows() {
 }
 
 #[test]
+fn a_read_may_show_committed_data_that_is_ahead_of_the_applied_index() {
+    let mut fixture = fixture();
+    fixture.apply_spoilt(1, 6, 7, |batch| put_apply(batch, 6, (INIT, INIT)));
+    for id in [21, 22] {
+        fixture.command(1, &snap(id));
+        fixture.answer_snap(1, id, None);
+    }
+    fixture.fine();
+    assert_eq!(fixture.checker.committed(REGION), 7);
+}
+
+#[test]
 fn a_read_shows_a_state_that_was() {
     let mut fixture =
         Fixture::with_entries(vec![put(1, "k", "a"), put(2, "l", "b"), put(3, "k", "c"), put(4, "l", "d")]);
@@ -230,7 +242,7 @@ fn a_read_through_the_log_sees_what_stands_before_it_there() {
 }
 
 #[test]
-fn a_read_through_the_log_says_where_it_stands_there() {
+fn a_read_through_the_log_reports_the_term_of_its_entry() {
     let mut fixture = Fixture::with_entries(vec![put(1, "k", "a"), snap(21)]);
     fixture.command(1, &snap(21));
     fixture.apply(1, 6, 7);
@@ -239,10 +251,10 @@ fn a_read_through_the_log_says_where_it_stands_there() {
 }
 
 #[test]
-fn each_request_has_a_response_of_its_kind() {
-    let mut fixture = fixture();
-    fixture.command(1, &put(1, "k", "a"));
-    fixture.apply(1, 6, 7);
-    fixture.answer_with(1, 1, Vec::new());
-    fixture.broken("S13", 1);
+fn an_overwritten_command_may_wait_until_its_index_is_applied() {
+    let mut fixture = Fixture::new();
+    fixture.command(1, &put(9, "k", "z"));
+    fixture.write_state(1, (7, 12, INIT), INIT);
+    fixture.checker.end_of_run();
+    fixture.fine();
 }

@@ -1,12 +1,13 @@
 //! Tests of the checker's rules on applying log entries. Failure reports cite each rule by the id shown here.
 //!
-//! - S1, S2: data and applied index change together, and equal applied indexes mean equal data.
+//! - S1, S2: the applied index never gets ahead of the data, and equal applied indexes mean equal data.
 //! - S3: a store can restart after a power loss.
 //! - S7, S13: a command is validated when it is applied, and takes effect at most once.
 //! - S20: every record is written to the right database and key.
 //! - R5, R12: a committed entry never changes, and is durable on a majority.
 
 use ::kv::engine::{Cf, WriteBatch};
+use proto::errorpb::{EpochNotMatch, Error};
 
 use super::super::observe::Db;
 use super::fixture::{Fixture, INIT, REGION, delete, entries, execute, put, put_apply};
@@ -51,13 +52,26 @@ fn an_entry_without_effect_only_moves_the_applied_index() {
 }
 
 #[test]
-fn data_without_its_index_is_noticed() {
+fn data_may_be_ahead_of_the_applied_index_and_be_replayed() {
     let mut fixture = three();
-    fixture.apply(1, 6, 6);
+    fixture.command(1, &put(2, "l", "b"));
+    fixture.apply_spoilt(1, 6, 7, |batch| put_apply(batch, INIT, (INIT, INIT)));
+    fixture.answer(1, 2);
+    fixture.apply_spoilt(1, 8, 8, |batch| put_apply(batch, 6, (INIT, INIT)));
+    fixture.restart(1);
+    fixture.apply(1, 7, 7);
+    fixture.apply(1, 8, 8);
+    fixture.fine();
+}
+
+#[test]
+fn data_that_no_later_entry_writes_is_noticed() {
+    let mut fixture = three();
+    fixture.apply(1, 6, 8);
     let mut batch = WriteBatch::new();
-    batch.put(Cf::Default, "l", "b");
+    batch.put(Cf::Default, "k", "a");
     fixture.write(1, Db::Kv, batch);
-    fixture.broken("S1", 1);
+    fixture.broken("S2", 1);
 }
 
 #[test]
@@ -69,14 +83,9 @@ fn an_index_without_its_data_is_noticed() {
 }
 
 #[test]
-fn an_index_that_counts_too_many_or_too_few_is_noticed() {
+fn an_index_that_counts_too_many_is_noticed() {
     let mut fixture = three();
     fixture.apply_spoilt(1, 6, 7, |batch| put_apply(batch, 8, (INIT, INIT)));
-    fixture.broken("S1", 1);
-
-    let mut fixture = three();
-    fixture.apply(2, 6, 8);
-    fixture.apply_spoilt(1, 6, 7, |batch| put_apply(batch, 6, (INIT, INIT)));
     fixture.broken("S1", 1);
 }
 
@@ -87,7 +96,7 @@ fn other_data_than_the_log_says_is_noticed() {
     fixture.broken("S2", 1);
 
     let mut fixture = three();
-    fixture.apply_spoilt(1, 6, 7, |batch| batch.delete(Cf::Default, "k"));
+    fixture.apply_spoilt(1, 6, 8, |batch| batch.put(Cf::Default, "j", "a"));
     fixture.broken("S2", 1);
 
     // Right key and value, wrong family.
@@ -99,38 +108,64 @@ fn other_data_than_the_log_says_is_noticed() {
     fixture.broken("S2", 1);
 }
 
-#[test]
-fn a_command_of_another_epoch_must_not_take_effect() {
-    let mut stale = put(2, "l", "b");
-    stale.header.as_mut().unwrap().region_epoch.as_mut().unwrap().version = 2;
-    let mut fixture = Fixture::with_entries(vec![put(1, "k", "a"), stale.clone()]);
-    fixture.apply(1, 6, 6);
-    fixture.apply_spoilt(1, 7, 7, |batch| {
-        batch.clear();
-        put_apply(batch, 7, (INIT, INIT));
-    });
-    fixture.fine();
+/// Returns a fixture whose entry 7, the command 2, has another `version` or `conf_ver` than the region.
+fn outdated(has_current_version: bool) -> Fixture {
+    let mut write = put(2, "k", "b");
+    let epoch = write.header.as_mut().unwrap().region_epoch.as_mut().unwrap();
+    *if has_current_version { &mut epoch.conf_ver } else { &mut epoch.version } = 0;
+    let mut fixture = Fixture::with_entries(vec![put(1, "k", "a"), write.clone(), put(3, "k", "c")]);
+    fixture.command(1, &write);
+    (1..=3).for_each(|store| fixture.apply(store, 6, 6));
+    fixture
+}
 
-    let mut fixture = Fixture::with_entries(vec![put(1, "k", "a"), stale]);
-    fixture.apply(1, 6, 7);
-    fixture.broken("S7", 1);
+fn decide(fixture: &mut Fixture, store: u64, executes: bool) {
+    if executes { fixture.apply(store, 7, 7) } else { fixture.write_apply(store, 7, (INIT, INIT)) }
+}
+
+fn respond(fixture: &mut Fixture, succeeds: bool) {
+    let error = Error { epoch_not_match: Some(EpochNotMatch::default()), ..Error::default() };
+    if succeeds { fixture.answer(1, 2) } else { fixture.refuse(1, 2, error) }
 }
 
 #[test]
-fn the_membership_does_not_concern_a_write() {
-    let mut other = put(1, "k", "a");
-    other.header.as_mut().unwrap().region_epoch.as_mut().unwrap().conf_ver = 9;
-    let mut fixture = Fixture::with_entries(vec![other]);
-    fixture.apply(1, 6, 6);
-    fixture.fine();
+fn a_write_with_an_outdated_epoch_may_be_executed_or_rejected() {
+    for (has_current_version, executes) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut fixture = outdated(has_current_version);
+        decide(&mut fixture, 1, executes);
+        respond(&mut fixture, executes);
+        decide(&mut fixture, 2, executes);
+        fixture.fine();
+        assert_eq!(fixture.checker.log().len(), 1 + usize::from(executes));
+        decide(&mut fixture, 3, !executes);
+        fixture.broken(if executes { "S1" } else { "S7" }, 3);
+
+        let mut fixture = outdated(has_current_version);
+        decide(&mut fixture, 1, executes);
+        respond(&mut fixture, !executes);
+        fixture.broken("S13", 1);
+    }
 }
 
 #[test]
-fn the_applied_index_never_goes_back() {
+fn a_response_reveals_a_decision_that_a_later_write_hides() {
+    let mut fixture = outdated(false);
+    fixture.apply(1, 7, 8);
+    respond(&mut fixture, true);
+    decide(&mut fixture, 2, true);
+    fixture.fine();
+    assert_eq!(fixture.checker.log().len(), 3);
+}
+
+#[test]
+fn the_applied_index_may_go_back_but_not_below_the_truncated_index() {
     let mut fixture = three();
-    fixture.apply(1, 6, 7);
+    fixture.apply(1, 6, 8);
     fixture.write_apply(1, 6, (INIT, INIT));
-    fixture.broken("R7", 1);
+    fixture.apply_spoilt(1, 7, 8, |batch| put_apply(batch, 8, (7, 6)));
+    fixture.fine();
+    fixture.write_apply(1, 6, (7, 6));
+    fixture.broken("S16", 1);
 }
 
 #[test]
@@ -192,12 +227,12 @@ fn a_command_takes_effect_once() {
 }
 
 #[test]
-fn applying_again_after_a_crash_is_noticed() {
+fn data_that_is_behind_the_applied_index_is_noticed_at_the_start() {
     let mut fixture = three();
     fixture.apply(1, 6, 7);
-    // The data survived, and the index did not: two batches instead of one.
+    fixture.apply(2, 6, 8);
     let mut batch = WriteBatch::new();
-    put_apply(&mut batch, 6, (INIT, INIT));
+    put_apply(&mut batch, 8, (INIT, INIT));
     fixture.engines[&1].kv.write(batch).unwrap();
     fixture.restart(1);
     fixture.broken("S2", 1);

@@ -15,7 +15,7 @@ use proto::metapb::Region;
 use proto::raft_serverpb::{PeerState, RegionLocalState};
 
 use super::super::observe::Db;
-use super::fixture::{Fixture, INIT, REGION, entries, message, put, put_apply, put_entries, put_state};
+use super::fixture::{Fixture, INIT, REGION, entries, message, put, put_entries, put_state};
 
 fn four() -> Fixture {
     let requests = (1..=4).map(|id| put(id, "k", &format!("v{id}"))).collect();
@@ -156,7 +156,7 @@ fn the_log_is_not_deleted_while_a_power_cut_could_need_it() {
 }
 
 #[test]
-fn the_truncated_state_is_applied_and_of_the_right_term_and_never_goes_back() {
+fn the_truncated_state_is_applied_and_of_the_right_term_and_precedes_the_log() {
     for (applied, truncated) in [(6, (7, 6)), (9, (8, 5)), (9, (4, 5))] {
         let mut fixture = four();
         fixture.apply(1, 6, applied);
@@ -286,24 +286,16 @@ fn a_tombstone_leaves_nothing_behind() {
 }
 
 #[test]
-fn every_key_has_its_database() {
-    let mut batch = WriteBatch::new();
-    put_apply(&mut batch, 6, (INIT, INIT));
-    let mut fixture = Fixture::new();
-    fixture.write(1, Db::Raft, batch);
-    fixture.broken("S20", 1);
-
-    let mut fixture = Fixture::new();
-    let mut batch = WriteBatch::new();
-    batch.put(Cf::Raft, keys::raft_gc_key(REGION), states::encode_raft_gc_index(3));
-    fixture.write(1, Db::Raft, batch.clone());
-    fixture.fine();
-    fixture.write(1, Db::Kv, batch);
-    fixture.broken("S20", 1);
-
-    let mut fixture = Fixture::new();
-    let mut batch = WriteBatch::new();
-    batch.put(Cf::Raft, "made up", "x");
-    fixture.write(1, Db::Kv, batch);
-    fixture.broken("S20", 1);
+fn entries_and_data_have_their_database_and_other_keys_are_ignored() {
+    for (db, cf) in [(Db::Kv, Cf::Raft), (Db::Raft, Cf::Default)] {
+        let mut fixture = Fixture::new();
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Raft, keys::raft_gc_key(REGION), states::encode_raft_gc_index(3));
+        batch.put(Cf::Raft, "made up", "x");
+        fixture.write(1, db, batch.clone());
+        fixture.fine();
+        batch.put(cf, log_key(6), "x");
+        fixture.write(1, db, batch);
+        fixture.broken("S20", 1);
+    }
 }

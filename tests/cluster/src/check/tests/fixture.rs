@@ -161,16 +161,7 @@ impl Fixture {
     }
 
     pub fn answer(&mut self, store: u64, id: CommandId) {
-        let asked =
-            self.checker.world.history.commands.get(&id).map(|command| command.request.requests.clone());
-        let kind = |request: Request| Response { cmd_type: request.cmd_type, ..Response::default() };
-        let responses = asked.unwrap_or_default().into_iter().map(kind).collect();
-        self.answer_with(store, id, responses);
-    }
-
-    /// Reports that `store` completes a command with these responses.
-    pub fn answer_with(&mut self, store: u64, id: CommandId, responses: Vec<Response>) {
-        let response = RaftCmdResponse { responses, ..RaftCmdResponse::default() };
+        let response = RaftCmdResponse::default();
         self.checker.on_answer(store, id, Ok(&CmdResult { response, snapshot: None }));
     }
 

@@ -21,18 +21,18 @@ fn state(fixture: &mut Fixture, store: u64, term: u64, vote: u64) {
 }
 
 #[test]
-fn a_term_is_safe_before_a_message_of_that_term() {
-    let mut fixture = Fixture::new();
-    state(&mut fixture, 2, 6, 0);
-    fixture.sync(2);
-    fixture.send(2, message(1, 6, MsgRequestVote));
-    state(&mut fixture, 2, 7, 0);
-    // The peer may still send messages of the old term, and pre-votes for the next one.
-    fixture.send(2, message(1, 6, MsgHeartbeatResponse));
-    fixture.send(2, message(1, 7, MsgRequestPreVote));
-    fixture.fine();
-    fixture.send(2, message(1, 7, MsgRequestVote));
-    fixture.broken("R9", 2);
+fn a_term_is_durable_before_a_message_that_depends_on_it() {
+    let vote_request = |index| Message { index, log_term: INIT, ..message(1, 7, MsgRequestVote) };
+    for dependent in [message(1, 7, MsgRequestVoteResponse), vote_request(INIT + 1)] {
+        let mut fixture = Fixture::new();
+        state(&mut fixture, 2, 7, 0);
+        fixture.send(2, message(1, 7, MsgHeartbeatResponse));
+        fixture.send(2, message(1, 8, MsgRequestPreVote));
+        fixture.send(2, vote_request(INIT));
+        fixture.fine();
+        fixture.send(2, dependent);
+        fixture.broken("R9", 2);
+    }
 }
 
 #[test]

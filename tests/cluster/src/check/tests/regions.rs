@@ -98,14 +98,76 @@ fn a_split_is_the_same_everywhere() {
 }
 
 #[test]
-fn a_split_raises_the_version_by_what_is_new() {
-    for (version, rule) in [(1, "S6"), (3, "S17")] {
+fn a_split_may_have_any_safe_result() {
+    let mut fixture = about_to_split();
+    let mut other = halves(&fixture);
+    other[0].region_epoch.as_mut().unwrap().version = 9;
+    other[1].peers.reverse();
+    other[1].peers[0].id = 99;
+    apply_split(&mut fixture, 1, &other, |batch| batch.delete(Cf::Raft, keys::apply_state_key(NEW)));
+    apply_split(&mut fixture, 2, &other, |_| ());
+    fixture.fine();
+    let ours = halves(&fixture);
+    apply_split(&mut fixture, 3, &ours, |_| ());
+    fixture.broken("S17", 3);
+}
+
+#[test]
+fn an_unsafe_split_is_noticed() {
+    type Spoil = fn(&mut [Region; 2]);
+    let faults: [(Spoil, &str); 7] = [
+        (|[old, _]| old.region_epoch.as_mut().unwrap().version = 1, "the same epoch"),
+        (|[old, _]| old.region_epoch.as_mut().unwrap().conf_ver = 0, "epoch has decreased"),
+        (|[old, _]| _ = old.peers.pop(), "does not name"),
+        (|[_, new]| new.start_key = "n".into(), "divide the old range"),
+        (|[_, new]| new.peers[0].id = 22, "listed twice"),
+        (|[_, new]| _ = new.peers.pop(), "stores that hold its data"),
+        (|[_, new]| new.peers.iter_mut().for_each(|peer| peer.role = 1), "without a voter"),
+    ];
+    for (spoil, fact) in faults {
         let mut fixture = about_to_split();
         let mut wrong = halves(&fixture);
-        wrong.iter_mut().for_each(|region| region.region_epoch.as_mut().unwrap().version = version);
+        spoil(&mut wrong);
         apply_split(&mut fixture, 1, &wrong, |_| ());
-        fixture.broken(rule, 1);
+        fixture.states(fact);
     }
+}
+
+#[test]
+fn a_split_may_be_written_before_its_applied_index_but_not_after() {
+    let mut fixture = about_to_split();
+    let right = halves(&fixture);
+    apply_split(&mut fixture, 1, &right, |batch| put_apply(batch, 7, (INIT, INIT)));
+    fixture.restart(1);
+    fixture.write_apply(1, 8, (INIT, INIT));
+    fixture.fine();
+    fixture.write_apply(2, 8, (INIT, INIT));
+    fixture.broken("S17", 2);
+}
+
+#[test]
+fn a_new_region_inherits_a_write_that_was_executed_with_an_outdated_epoch() {
+    let mut outdated = put(2, "z", "2");
+    outdated.header.as_mut().unwrap().region_epoch.as_mut().unwrap().version = 0;
+    let mut fixture = Fixture::with_entries(vec![put(1, "a", "1"), outdated, split()]);
+    let right = halves(&fixture);
+    fixture.apply(1, 6, 6);
+    apply_split(&mut fixture, 1, &right, |batch| batch.put(Cf::Default, "z", "2"));
+    fixture.apply(2, 6, 7);
+    fixture.fine();
+}
+
+#[test]
+fn a_write_to_a_key_that_was_split_off_is_noticed() {
+    let mut fixture = about_to_split();
+    let right = halves(&fixture);
+    for store in 1..=3 {
+        fixture.append(store, &entries(6, 9, vec![put(3, "z", "3")]), (6, 11));
+        fixture.sync(store);
+    }
+    apply_split(&mut fixture, 1, &right, |_| ());
+    fixture.apply(1, 9, 9);
+    fixture.broken("S7", 1);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use proto::eraftpb::{HardState, Message, MessageType, Snapshot, SnapshotMetadata
 use proto::raft_serverpb::{PeerState, RaftLocalState};
 
 use super::super::observe::{Db, FileEvent, SnapshotFile};
-use super::fixture::{Fixture, INIT, REGION, entries, message, put, put_apply, put_state};
+use super::fixture::{Fixture, INIT, REGION, entries, message, put, put_apply, put_entries, put_state};
 
 /// Returns a fixture in which stores 1 and 2 have applied up to entry 8, and store 3 only up to entry 6.
 fn behind() -> Fixture {
@@ -138,6 +138,20 @@ fn the_old_log_goes_only_when_kvdb_is_safe() {
     put_state(&mut raft, (6, 11, 8), 8);
     fixture.write(3, Db::Raft, raft);
     fixture.broken("S16", 3);
+}
+
+#[test]
+fn a_conflicting_log_may_stay_on_disk_until_log_gc_deletes_it() {
+    let mut fixture = behind();
+    let mut raft = WriteBatch::new();
+    put_entries(&mut raft, &entries(INIT, 7, vec![put(8, "k", "x"), put(9, "k", "y")]));
+    fixture.write(3, Db::Raft, raft);
+    begin(&mut fixture);
+    let next = entries(6, 9, vec![put(4, "k", "d")]);
+    for store in [1, 3] {
+        fixture.append(store, &next, (6, 11));
+    }
+    fixture.fine();
 }
 
 #[test]

@@ -90,6 +90,12 @@ impl simulation::World for World<'_> {
 }
 
 impl World<'_> {
+    /// Returns whether the checker has recorded the whole log. It stops at its first violation, although the run
+    /// goes on if the invariants are switched off.
+    pub(in crate::sim) fn has_complete_log(&self) -> bool {
+        self.lock_shared().checker.violation().is_none()
+    }
+
     /// Checks the clients' history against the committed log, and for linearizability.
     pub fn check_history(&mut self) -> Result<(), Wrong> {
         if !self.layers.relation {
@@ -99,7 +105,9 @@ impl World<'_> {
         let mut log = self.lock_shared().checker.log();
         // Without transactions, raw clients may use all keys.
         log.retain(|entry| self.txn_clients.records.is_empty() || !transactions::changes_txn_keys(entry));
-        log_order::check(history, &log)?;
+        if self.has_complete_log() {
+            log_order::check(history, &log)?;
+        }
         match linear::check(history, linear::BUDGET) {
             linear::Verdict::Ok => Ok(()),
             // An undecided search is neither a failure nor a pass. The log order check has passed, and the

@@ -377,8 +377,7 @@ impl World<'_> {
 
     /// Handles a response at its client, which finishes or retries the request.
     pub fn on_client_response(&mut self, attempt: usize) -> Result<(), Wrong> {
-        let Attempt { client: at, store, oddity, ref mut reply, ref route, .. } =
-            self.clients.attempts[attempt];
+        let Attempt { client: at, store, ref mut reply, ref route, .. } = self.clients.attempts[attempt];
         let reply = reply.take().unwrap_or(Reply::Broken);
         let client = &mut self.clients.all[at];
         let Some(current) =
@@ -389,7 +388,7 @@ impl World<'_> {
         current.attempt = None;
         if let Reply::Answer(answer) = reply {
             client.presumed_leader = store;
-            self.check_misaddressed_request(store, oddity)?;
+            self.check_outdated_scan(attempt)?;
             self.complete_request(at, answer);
             return Ok(());
         }
@@ -417,16 +416,16 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Fails the run if a store has served a request that was deliberately misaddressed.
-    fn check_misaddressed_request(&self, store: usize, oddity: Oddity) -> Result<(), Wrong> {
-        let what = match oddity {
-            Oddity::None | Oddity::AnyStore => return Ok(()),
-            Oddity::StaleEpoch => "an outdated epoch",
-            Oddity::OtherStore => "the peer of another store",
-            Oddity::OtherRegion => "a region that does not exist",
+    /// Fails the run if a store has served a scan with an outdated epoch. Serving any other misaddressed request
+    /// does no harm if the response is right, which the checks of the history verify.
+    fn check_outdated_scan(&self, attempt: usize) -> Result<(), Wrong> {
+        let Attempt { store, oddity: Oddity::StaleEpoch, call: Call::Scan(_), .. } =
+            self.clients.attempts[attempt]
+        else {
+            return Ok(());
         };
         let node = store as u64 + 1;
-        let seen = format!("n{node} served a request that named {what}, instead of rejecting it");
+        let seen = format!("n{node} served a scan that named an outdated epoch, instead of rejecting it");
         Err(Violation { rule: &laws::REFUSES, node, seen }.into())
     }
 

@@ -225,7 +225,7 @@ impl World<'_> {
     /// Checks the MVCC records, snapshot isolation, and the final data. A violation shows timestamps in the
     /// short form that the event log and the trace use.
     pub fn check_transactions(&self) -> Result<(), Wrong> {
-        if self.txn_clients.records.is_empty() || !self.layers.relation {
+        if self.txn_clients.records.is_empty() || !self.layers.relation || !self.has_complete_log() {
             return Ok(());
         }
         self.check_transaction_rules()

@@ -63,11 +63,10 @@ rules! {
     STAYS_UP "SC5" Contract "invariant" "full-disks.md#full-disks" "a store stays up on a full disk"
         promised "A store rejects writes before its disk is full, and resumes when space is freed."
         why "A store that runs out of disk space stops, and then cannot do anything to free space."
-    REFUSES "SC4" Contract "invariant" "2b-store.md#propose" "a misrouted request is rejected"
-        promised "A request for a region that is not on the store, for another store's peer, or with an \
-            outdated epoch gets an error."
-        why "The client's view of the cluster is stale: it would read or write keys that the region no \
-            longer owns."
+    REFUSES "SC4" Contract "invariant" "2b-store.md#propose" "a scan with an outdated epoch is rejected"
+        promised "A scan whose epoch has an outdated `version` gets an error."
+        why "The region may have split. The scan would stop at its new end, and the client would miss the keys \
+            after that."
     CLEAN "SC6" Contract "invariant" "2c-store.md#compact" "log deletion leaks no entries"
         promised "Once a store records that it has deleted a region's log up to an index, no entry at or \
             below that index remains on disk."

@@ -24,7 +24,10 @@ impl World<'_> {
             }
             for (region, indexes) in left {
                 let deleted = states::load_raft_gc_index(&image, region).unwrap_or(0);
-                let left = indexes.iter().filter(|index| **index <= deleted).count();
+                let checker = &self.lock_shared().checker;
+                // Only a unit test requires the deletion of entries after the end of the log (rule S23).
+                let is_leftover = |index: u64| checker.is_leftover_entry(store.id, region, index);
+                let left = indexes.iter().filter(|&&index| index <= deleted && !is_leftover(index)).count();
                 if left == 0 {
                     continue;
                 }
