@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use harness::rng::fold_bytes;
 use kv::engine::Cf;
-use proto::metapb::Region;
-use proto::raft_cmdpb::{CmdType, RaftCmdRequest, Request};
+use prost::Message;
+use proto::eraftpb::{ConfChange, Entry, EntryType};
+use proto::metapb::{Peer, Region};
+use proto::raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerRequest, CmdType, RaftCmdRequest, Request};
 use raft::Index;
 
 use super::history::{DataKey, format_value};
@@ -154,6 +156,24 @@ impl Model {
 /// identifies one stored value. Returns `None` if clients may not use that column family.
 pub fn data_key(cf: &str, key: &Bytes) -> Option<DataKey> {
     Some(DataKey { cf: Cf::of_client(cf)?, key: key.clone() })
+}
+
+/// Returns the command in `entry`, or `None` if it has none or cannot be decoded. If the context of a
+/// `ConfChange` is not its command, returns one that has only the type of the change and the peer's id.
+pub fn decode_command(entry: &Entry) -> Option<RaftCmdRequest> {
+    let data = Some(entry.data.clone()).filter(|data| !data.is_empty())?;
+    if entry.entry_type() == EntryType::EntryNormal {
+        return RaftCmdRequest::decode(data).ok();
+    }
+    let ConfChange { change_type, node_id, context } = ConfChange::decode(data).ok()?;
+    let command = RaftCmdRequest::decode(context).ok().filter(|command| command.admin_request.is_some());
+    command.or_else(|| {
+        let peer = Some(Peer { id: node_id, ..Peer::default() });
+        let change_peer = Some(ChangePeerRequest { change_type, peer });
+        let admin =
+            AdminRequest { cmd_type: AdminCmdType::ChangePeer.into(), change_peer, ..Default::default() };
+        Some(RaftCmdRequest { admin_request: Some(admin), ..RaftCmdRequest::default() })
+    })
 }
 
 /// Returns the digest that `request` gives `key` if it is executed: `Some(None)` for a deletion, and `None` if

@@ -20,13 +20,12 @@ use super::super::ghost::{CommandOutcome, Committed, RegionHistory};
 use super::super::history::DataKey;
 use super::super::lineage::RegionCommand;
 use super::super::mirror::raft::StoredEntry;
-use super::super::model::{Digest, Execution, is_read_only, written_digest};
+use super::super::model::{Digest, Execution, decode_command, is_read_only, written_digest};
 use super::super::observe::{CommandId, stamped};
 use super::super::rules::{ANSWER_TRUE, LOG_GC, RESTARTABLE};
 use super::super::world::World;
 use super::super::{Verdict, Violation, ensure};
-use super::data::{self, decode_command};
-use super::{RegionWrite, lineage, quorum};
+use super::{RegionWrite, data, lineage, quorum};
 
 /// Checks a kvdb write by which a store applies log entries to a region. Snapshot installations are checked
 /// elsewhere.

@@ -5,12 +5,10 @@
 
 use ::kv::raftstore::StoreId;
 use ::raft::Index;
-use prost::Message;
-use proto::eraftpb::{ConfChange, Entry, EntryType};
 use proto::raft_cmdpb::RaftCmdRequest;
 
 use super::super::history::DataKey;
-use super::super::model::{Digest, written_digest};
+use super::super::model::{Digest, decode_command, written_digest};
 use super::super::rules::{APPLY_ATOMIC, CHECKED_AT_APPLY, SAME_DATA};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
@@ -66,15 +64,6 @@ fn is_written_later(
         .flat_map(|entry| &entry.request)
         .any(writes)
         || stored.filter_map(decode_command).any(|request| writes(&request))
-}
-
-/// Returns the command in `entry`, or `None` if it has none or cannot be decoded.
-pub fn decode_command(entry: &Entry) -> Option<RaftCmdRequest> {
-    let data = match entry.entry_type() {
-        EntryType::EntryNormal => entry.data.clone(),
-        EntryType::EntryConfChange => ConfChange::decode(entry.data.clone()).ok()?.context,
-    };
-    if data.is_empty() { None } else { RaftCmdRequest::decode(data).ok() }
 }
 
 /// Checks a region's data after a batch that changes it or moves the applied index.

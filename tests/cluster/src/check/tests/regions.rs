@@ -231,6 +231,24 @@ fn a_removed_peer_says_its_last_words_and_no_more() {
 }
 
 #[test]
+fn the_context_of_a_membership_change_may_hold_only_the_peer() {
+    let mut fixture = Fixture::new();
+    let gone = fixture.region.peers.pop().unwrap();
+    let change_type = ConfChangeType::RemoveNode.into();
+    let change = ConfChange { change_type, node_id: gone.id, context: gone.encode_to_vec().into() };
+    for store in 1..=3 {
+        fixture.append(store, &[Entry { data: change.encode_to_vec().into(), ..removal(6, gone) }], (6, 11));
+        fixture.sync(store);
+    }
+    fixture.region.region_epoch.as_mut().unwrap().conf_ver += 1;
+    let mut batch = WriteBatch::new();
+    put_region(&mut batch, PeerState::Normal, &fixture.region);
+    put_apply(&mut batch, 6, (INIT, INIT));
+    fixture.write(1, Db::Kv, batch);
+    fixture.fine();
+}
+
+#[test]
 fn a_membership_change_counts_once() {
     let mut fixture = removed(2);
     fixture.region.region_epoch.as_mut().unwrap().conf_ver += 1;
