@@ -22,8 +22,7 @@ RUN_CARGO := sh labs/cargo
 LAB := sh labs/run --profile=quick labs lab
 
 # In a student tree, the servers and the book's builder are in a workspace of their own.
-PROGRAMS = $(if $(wildcard labs/programs/Cargo.toml),--manifest-path=labs/programs/Cargo.toml \
-           $(if $(CARGO_TARGET_DIR),,--target-dir=target))
+PROGRAMS = $(if $(wildcard labs/programs/Cargo.toml),--manifest-path=labs/programs/Cargo.toml)
 
 JOBS_FLAG := $(if $(JOBS),--jobs "$$JOBS")
 # How to grade: make project2aa SEEDS=100, or TEST=name SEED=7 TRACE=1, or PLAN=failures/….json, or JSON=result.json

@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
 use super::cache;
+use super::cargo_dirs::CargoDirs;
 pub use super::selection::Effort;
 use super::selection::Selection;
 use crate::added_tests;
@@ -130,6 +131,8 @@ pub(super) struct BuildRequest<'a> {
     /// Set when building a copy of a source tree. Holds the root of the original tree, with which the copy
     /// shares cargo's target folder.
     pub copy_of: Option<&'a Path>,
+    /// Cargo's folders, if the caller has already asked for them.
+    pub dirs: Option<&'a CargoDirs>,
     /// A wrapper command with its arguments, such as a sandbox launcher. The build runs cargo through
     /// `sh -c`, and these words are put in front of that command line. Empty for no wrapper.
     pub command_prefix: &'a [String],
@@ -148,6 +151,7 @@ impl<'a> BuildRequest<'a> {
             selection,
             worker: format!("{}-worker", selection.suite),
             copy_of: None,
+            dirs: None,
             command_prefix: &[],
             jobs: None,
             in_background: false,
@@ -234,26 +238,33 @@ pub fn build_copy_with(of: &Path, root: &Path, suite: &str, name: &str, effort: 
     run_build(root, &BuildRequest { worker, copy_of: Some(of), ..BuildRequest::new(&selection) })
 }
 
-/// Returns whether the optimised test executable of `suite` has been built in the tree at `root` before.
-pub(super) fn has_cached_build(root: &Path, suite: &str) -> bool {
-    target_folder(root).join(format!("debug/{suite}-worker")).exists()
+/// Returns whether the optimised test executable of `suite` has been built in cargo's `target` folder before.
+pub(super) fn has_cached_build(target: &Path, suite: &str) -> bool {
+    // With `build.target`, the profiles are one level deeper.
+    let subfolders = std::fs::read_dir(target).into_iter().flatten().flatten().map(|entry| entry.path());
+    subfolders.chain([target.into()]).any(|folder| folder.join(format!("debug/{suite}-worker")).exists())
 }
 
 /// Makes cargo rebuild the crates whose files have changed in the tree at `root`, whatever their dates. Trees
 /// that [`crate::stamp::tree::write`] keeps up to date, such as the grader's, do not need this.
-pub(super) fn touch_changed_crates(root: &Path) {
+pub(super) fn touch_changed_crates(root: &Path, dirs: &CargoDirs) {
     // Trees of earlier releases lack the script, and the build itself reports a missing shell.
-    let _ = Command::new("sh").arg(root.join("labs/touch-changed")).output();
+    let _ = Command::new("sh").args([&root.join("labs/touch-changed"), &dirs.target, &dirs.build]).output();
 }
 
-fn target_folder(root: &Path) -> PathBuf {
-    root.join(std::env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from))
+/// Returns the folder into which cargo writes the programs of the tree at `root`.
+pub fn target_folder(root: &Path) -> PathBuf {
+    CargoDirs::of(root).target
 }
 
-/// Type-checks a suite in the tree at `root`, with that tree's own target folder. Returns the errors, if any.
+/// Type-checks a suite in the tree at `root`, in a target folder that an editor does not use. Returns the errors, if any.
 pub fn check(root: &Path, suite: &str) -> Result<Option<CompileErrors>> {
     let mut cargo = cargo_command(root, &[], "INT");
-    cargo.args(["check", "--message-format=json", "--target-dir=target", "-p", &format!("{suite}-tests")]);
+    cargo.args(["check", "--message-format=json", "-p", &format!("{suite}-tests")]);
+    let target = target_folder(root);
+    if !target.starts_with(root) {
+        cargo.arg("--target-dir").arg(target.join("submission-check"));
+    }
     let (passed, lines) = run_cargo(&mut cargo, &|| false)?;
     let errors = collect_errors(&lines, ERRORS_MAX);
     ensure!(passed || errors.has_place(), "`cargo check` failed: see its errors above");
@@ -333,10 +344,6 @@ fn build_command(root: &Path, order: &BuildRequest<'_>, profile: &str) -> Comman
     if order.in_background {
         cargo.stderr(Stdio::null());
     }
-    // Build the copy as if it were the original tree, so that the compiled libraries are reused.
-    if let Some(of) = order.copy_of {
-        cargo.env("CARGO_TARGET_DIR", target_folder(of)).env("TINYKV_TREE", of.join(""));
-    }
     cargo
 }
 
@@ -348,16 +355,21 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
     let profile = profile(root, effort);
     // Sandboxed builds belong to the grader, which locks and repairs its own target folder.
-    let owner = starter.is_empty().then_some(copy_of.unwrap_or(root));
-    let _lock = owner.map(|owner| lock_profile(&target_folder(owner), profile, order));
+    let ask = || order.dirs.cloned().unwrap_or_else(|| CargoDirs::of(copy_of.unwrap_or(root)));
+    let dirs = starter.is_empty().then(ask);
+    let _lock = dirs.as_ref().map(|dirs| lock_profile(&dirs.target, profile, order));
     let (mut cargo, added) = (build_command(root, order, profile), order.selection.added_tests(root)?);
+    // Build the copy as if it were the original tree, so that the compiled libraries are reused.
+    if let (Some(of), Some(dirs)) = (copy_of, &dirs) {
+        cargo.envs(dirs.variables()).env("TINYKV_TREE", of.join(""));
+    }
     if !added.is_empty() {
         added_tests::write_index(root, &order.selection.suite, &added)?;
         cargo.arg("--features=added");
     }
     // An interruption can only damage the cache of an optimised build.
-    let (built, lines) = match owner.filter(|_| profile != "quick") {
-        Some(owner) => run_cargo_with_repairs(&mut cargo, owner, cancelled)?,
+    let (built, lines) = match dirs.filter(|_| profile != "quick") {
+        Some(dirs) => run_cargo_with_repairs(&mut cargo, &dirs.build, cancelled)?,
         None => run_cargo(&mut cargo, cancelled)?,
     };
     if built {
@@ -418,16 +430,16 @@ fn run_cargo(
     Ok((succeeded, lines.collect()))
 }
 
-/// Does what [`run_cargo`] does, and recovers from interrupted builds in the target folder of the tree at `root`.
+/// Does what [`run_cargo`] does, and recovers from interrupted builds in cargo's `build` folder.
 fn run_cargo_with_repairs(
     cargo: &mut Command,
-    root: &Path,
+    build: &Path,
     cancelled: &(dyn Fn() -> bool + Sync),
 ) -> Result<(bool, Vec<CargoMessage>)> {
-    cache::repair(root);
+    cache::repair(build);
     let (built, lines) = run_cargo(cargo, cancelled)?;
     let messages = lines.iter().filter_map(|line| line.message.as_ref()?.rendered.as_deref());
-    if !built && cache::repair_after(root, &String::from_iter(messages)) {
+    if !built && cache::repair_after(build, &String::from_iter(messages)) {
         return run_cargo(cargo, cancelled);
     }
     Ok((built, lines))

@@ -3,6 +3,7 @@
 
 pub mod build;
 mod cache;
+pub(crate) mod cargo_dirs;
 pub mod confirm;
 mod debug;
 mod digest;

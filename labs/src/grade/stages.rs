@@ -14,6 +14,7 @@ use anyhow::Result;
 use verdict::{TestInfo, TestKind};
 
 use super::build::{self, Build, BuildRequest, CompileErrors};
+use super::cargo_dirs::CargoDirs;
 use super::digest::hash_student_sources;
 use super::programs::{build_suites, launcher};
 use super::queue::Queue;
@@ -42,20 +43,22 @@ pub(super) fn run(
 ) -> Result<Result<Vec<PartResults>, CompileErrors>> {
     let jobs = Some(options.jobs).filter(|jobs| *jobs != Options::default().jobs);
     let cancelled = || options.cancelled.load(Ordering::Relaxed);
-    let shown = RefCell::default();
+    let (shown, folders) = (RefCell::default(), &CargoDirs::of(root));
+    let dirs = Some(folders);
     let quick = |suite: &str| {
         let selection = Selection::of_parts(root, suite, parts, &[TestKind::Unit]);
-        let request = BuildRequest { jobs, is_cancelled: &cancelled, ..BuildRequest::new(&selection) };
+        let request = BuildRequest { jobs, dirs, is_cancelled: &cancelled, ..BuildRequest::new(&selection) };
         build::run_build(root, &request).inspect(|build| show_warnings(build, &mut shown.borrow_mut()))
     };
     // This build is never cancelled, because an interrupted optimising compiler loses its incremental cache.
     let optimised = |suite: &str, in_background| {
         let selection = Selection::simulations(root, suite);
-        build::run_build(root, &BuildRequest { jobs, in_background, ..BuildRequest::new(&selection) })
+        build::run_build(root, &BuildRequest { jobs, dirs, in_background, ..BuildRequest::new(&selection) })
     };
-    build::touch_changed_crates(root);
-    let early =
-        if simulate == Simulate::Always { suites_to_build_early(root, parts, options) } else { Vec::new() };
+    build::touch_changed_crates(root, folders);
+    // A first build takes minutes, and the report of a compile error would have to wait for it.
+    let mut early = suites_to_build_early(root, parts, options);
+    early.retain(|suite| simulate == Simulate::Always && build::has_cached_build(&folders.target, suite));
     std::thread::scope(|scope| {
         // The build is repeated in the foreground, which reports its errors.
         let early = scope.spawn(|| early.iter().for_each(|suite| drop(optimised(suite, true))));
@@ -69,7 +72,7 @@ pub(super) fn run(
                 Ok(programs) => break programs,
                 Err(errors) => return Ok(Err(errors)),
             }
-            build::touch_changed_crates(root);
+            build::touch_changed_crates(root, folders);
             options.untouched = Untouched::find(root, course, parts.iter().copied());
         };
         let programs: Vec<_> =
@@ -116,15 +119,13 @@ fn show_warnings(build: &Build, shown: &mut BTreeSet<String>) {
     }
 }
 
-/// Returns the suites whose optimised build starts together with the unoptimised one. A first build is not
-/// among them: it takes minutes, and the report of a compile error would have to wait for it.
+/// Returns the suites whose optimised build may start together with the unoptimised one.
 fn suites_to_build_early<'a>(root: &Path, parts: &[&'a Part], options: &Options) -> Vec<&'a str> {
     let runs_all =
         options.test.is_none() && options.plan.is_none() && options.kinds.contains(&TestKind::Simulation);
     let is_slow = |part: &&Part| has_simulations(root, part) && !options.untouched.has_todo(part);
-    let mut suites = Part::suites(&parts.iter().copied().filter(is_slow).collect::<Vec<_>>());
-    suites.retain(|suite| runs_all && options.jobs > 1 && build::has_cached_build(root, suite));
-    suites
+    let is_early = |part: &&Part| runs_all && options.jobs > 1 && is_slow(part);
+    Part::suites(&parts.iter().copied().filter(is_early).collect::<Vec<_>>())
 }
 
 /// Returns the parts whose remaining tests need the optimised build. A single simulated run does not, and

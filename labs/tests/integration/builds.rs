@@ -36,12 +36,18 @@ fn workspace() -> TempDir {
     root
 }
 
-/// Runs a script that must succeed, and returns its standard output.
+/// Runs a script that must succeed, and returns its standard output. It has no settings of cargo but those that the
+/// workspace's file `settings` exports.
 fn run(root: &TempDir, script: &str) -> String {
     let mut shell = Command::new("sh");
-    shell.args(["-ec", script]).current_dir(root).env("TREE", TREE).env("CARGO_TARGET_DIR", "target");
-    // `make ci` turns the incremental caches off.
-    shell.env_remove("CARGO_INCREMENTAL");
+    shell
+        .args(["-ec", &format!("touch settings; . ./settings\n{script}")])
+        .current_dir(root)
+        .env("TREE", TREE);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CARGO_")) {
+        shell.env_remove(name);
+    }
+    shell.env("CARGO_HOME", root.path().join("home"));
     let output = shell.output().unwrap();
     assert!(output.status.success(), "{script}\n{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -82,7 +88,7 @@ fn saved_and_unchanged_files_keep_their_dates() {
     for change in ["true", save, skew] {
         run(&root, change);
         let before = dates();
-        run(&root, "for to in target other target; do CARGO_TARGET_DIR=$to sh labs/touch-changed; done");
+        run(&root, "for to in target other target; do sh labs/touch-changed $to $to; done");
         assert_eq!(dates(), before, "{change}");
     }
 }
@@ -123,42 +129,45 @@ fn no_profile_strips_a_procedural_macro() {
     }
 }
 
-/// Returns the command that makes the program of [`interrupted_workspace`] print `value`.
+/// Returns the command that makes the program of [`interrupt`] print `value`.
 fn set_value(value: u8) -> String {
     format!("echo 'pub fn get(n: usize) -> usize {{ n * {value} }}' >kv/cli/src/inner/value.rs")
 }
 
-/// Returns a workspace whose optimised build was interrupted after the value had changed from 3 to 5. The compiler has
-/// overwritten the files `pattern` of its last cache through hard links, and has not replaced that cache.
+/// Interrupts an optimised build after the value has changed from 3 to 5. The compiler has then overwritten the files
+/// `pattern` of its last cache through hard links, and has not replaced that cache.
 ///
 /// A signal would not always arrive at that moment, so the build completes, and the old cache is put back.
-fn interrupted_workspace(pattern: &str) -> TempDir {
-    let (root, first, second) = (workspace(), set_value(3), set_value(5));
+fn interrupt(root: &TempDir, pattern: &str) {
+    let (first, second) = (set_value(3), set_value(5));
     let script = format!(
         r#"
+        echo 'pub mod inner {{ pub mod value; }}' >kv/cli/src/lib.rs
         echo 'pub mod user {{ pub fn get(n: usize) -> usize {{ crate::inner::value::get(n) + 10 }} }}' >>kv/cli/src/lib.rs
         echo 'fn main() {{ print!("{{}}", show::user::get(std::env::args().count()) - 10) }}' >kv/cli/src/main.rs
         {first}; sh labs/cargo build
-        cp -pR target/debug/incremental old
-        (cd target/debug/incremental; find . -name '{pattern}' -exec ln -f {{}} ../../../old/{{}} ';')
+        cache=$(find "$PWD" -path '*/incremental/show-*' -name thin-lto-past-keys.bin | head -n 1)
+        profile=${{cache%/incremental/*}} old=$PWD/old
+        cp -pR "$profile/incremental" old
+        (cd "$profile/incremental"; find . -name '{pattern}' | while read -r file; do ln -f $file "$old/$file"; done)
         {second}; cargo build
-        rm -r target/debug/incremental target/debug/deps/libshow-*.rlib
-        mv old target/debug/incremental
+        rm -r "$profile/incremental"; find "$profile" -name 'libshow-*.rlib' -exec rm {{}} +
+        mv old "$profile/incremental"
         "#
     );
-    run(&root, &script);
-    root
+    run(root, &script);
 }
 
 /// Runs `before` and then the optimised program. Returns its output, and whether the build has reported a repair.
 fn show_after(root: &TempDir, before: &str) -> (String, bool) {
-    let output = run(root, &format!("{before}; sh labs/run show show 2>errors"));
+    let output = run(root, &format!("{before}; sh labs/run show show 2>errors || true"));
     (output, run(root, "cat errors").contains("damaged the cache of show,"))
 }
 
 #[test]
 fn an_edit_that_was_undone_after_an_interrupted_build_is_not_run() {
-    let root = interrupted_workspace("*.bc");
+    let root = workspace();
+    interrupt(&root, "*.bc");
     assert_eq!(show_after(&root, &set_value(3)), ("3".to_owned(), true));
     let compile_error =
         format!("echo broken >kv/cli/src/inner/value.rs; ! sh labs/cargo build; {}", set_value(4));
@@ -168,9 +177,52 @@ fn an_edit_that_was_undone_after_an_interrupted_build_is_not_run() {
 
 #[test]
 fn a_build_recovers_after_cargo_has_used_a_damaged_cache() {
-    let root = interrupted_workspace("*lto*");
+    let root = workspace();
+    interrupt(&root, "*lto*");
     assert!(run(&root, "! cargo build 2>&1").contains("ndefined"));
     assert_eq!(show_after(&root, "true"), ("5".to_owned(), true));
+}
+
+#[test]
+fn builds_recover_wherever_cargo_puts_its_files() {
+    let config =
+        |folder: &str, line: &str| format!("mkdir -p {folder}; echo 'build.{line}' >{folder}/config.toml");
+    let mut failures = Vec::new();
+    for settings in [
+        r#"export CARGO_TARGET_DIR='a "b" [c]'"#,
+        "export CARGO_BUILD_TARGET_DIR=$PWD/moved",
+        &config(".cargo", r#"target-dir = "moved""#),
+        &config("home", r#"build-dir = "{cargo-cache-home}/{workspace-path-hash}""#),
+        "export CARGO_BUILD_BUILD_DIR='{workspace-root}/moved' CARGO_BUILD_TARGET=host-tuple",
+        "export RUSTC_BOOTSTRAP=1 CARGO_UNSTABLE_BUILD_DIR_NEW_LAYOUT=true",
+    ] {
+        let root = workspace();
+        fs::write(root.path().join("settings"), settings).unwrap();
+        interrupt(&root, "*.bc");
+        let undone = show_after(&root, &set_value(3));
+        let restore = format!("{}; touch -t 198001020000 kv/cli/src/inner/value.rs", set_value(4));
+        let restored = show_after(&root, &restore);
+        interrupt(&root, "*lto*");
+        let unlinkable = show_after(&root, "if cargo build; then exit 1; fi");
+        let shown = [&undone, &restored, &unlinkable].map(|(value, is_repaired)| (&**value, *is_repaired));
+        if shown != [("3", true), ("4", false), ("5", true)] {
+            failures.push(format!("{settings}: {shown:?}"));
+        }
+        assert!(!settings.contains("TARGET_DIR") || !root.path().join("target").exists(), "{settings}");
+    }
+    assert_eq!(failures, [""; 0]);
+}
+
+#[test]
+fn the_second_workspace_builds_in_the_folders_of_the_first() {
+    let script = r#"
+        mkdir -p .cargo labs/programs/src; echo 'fn main() {}' >labs/programs/src/main.rs
+        printf '[workspace]\n[package]\nname = "server"\nedition = "2024"' >labs/programs/Cargo.toml
+        printf '[build]\nbuild-dir = "{workspace-root}/caches"' >.cargo/config.toml
+        sh labs/run --manifest-path=labs/programs/Cargo.toml server server
+        ls -d target/debug/server caches/debug/incremental/server-*; ls labs/programs
+    "#;
+    assert!(run(&workspace(), script).ends_with("\nCargo.lock\nCargo.toml\nsrc\n"));
 }
 
 #[test]
@@ -178,7 +230,7 @@ fn a_real_linker_error_is_retried_once_and_shown() {
     let root = workspace();
     let script = r#"
         echo 'unsafe extern "C" { safe fn missing(); } fn main() { missing() }' >kv/cli/src/main.rs
-        printf '#!/bin/sh\necho >>runs; exec cargo "$@"' >counting && chmod +x counting
+        printf '#!/bin/sh\n[ $1 = -V ] || echo >>runs; exec cargo "$@"' >counting && chmod +x counting
         ! CARGO=./counting sh labs/cargo build 2>&1
     "#;
     assert!(run(&root, script).contains("missing"));

@@ -257,6 +257,30 @@ fn a_log_that_cannot_be_written_is_reported() {
 }
 
 #[test]
+fn an_old_rust_is_named_with_the_version_that_is_needed() {
+    for (version, is_old) in [("1.75.0", true), (env!("CARGO_PKG_RUST_VERSION"), false), ("1.200.0", false)] {
+        let cargo = format!("echo 'cargo {version}.0 (1d8b05cdd 2023-11-20)'; exit 101");
+        let (_, _, errors) = sh(&["labs/cargo", "build"], &cargo);
+        let advice = errors.contains(concat!("needs Rust ", env!("CARGO_PKG_RUST_VERSION"), ","));
+        assert_eq!((advice, errors.contains("https://rustup.rs")), (is_old, is_old), "{errors}");
+    }
+}
+
+#[test]
+fn a_full_disk_is_named_after_any_failure() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = format!("PATH={}:{}", folder.path().display(), std::env::var("PATH").unwrap());
+    for (free_kib, is_full) in [(16_384, true), (9_000_000, false)] {
+        script(folder.path(), "df", &format!("echo 'a disk  9999999 1234 {free_kib}  99% /my disk'"));
+        for command in [&["sh", "labs/cargo", "build"], &[env!("CARGO_BIN_EXE_lab"), "grade", "6"]] {
+            let errors = words(&run("env", &[&[&*path], &command[..]].concat(), "exit 101"));
+            let advice = errors.contains("only 16 MB are free") && errors.contains("`cargo clean`");
+            assert_eq!(advice, is_full, "{errors}");
+        }
+    }
+}
+
+#[test]
 fn run_needs_no_executable_bits() {
     let copy = tempfile::tempdir().unwrap();
     for name in ["run", "cargo"] {
