@@ -114,7 +114,7 @@ publish:
 
 # With these packages and a test, the crates have the same features as in `make ci`, and are not built again.
 TESTED := --workspace $(addprefix --exclude ,tinykv-raft tinykv-kv tinykv-percolator tinykv-scheduler)
-BUILT := "$${CARGO_TARGET_DIR:-target}"/debug
+BUILT := "$$(sh labs/cargo-dirs target)"/debug
 GRADINGS := $(RUN_CARGO) test --no-run $(TESTED) --test grading
 GRADING := cargo test $(TESTED) --test grading -- --nocapture
 

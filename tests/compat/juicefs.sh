@@ -4,7 +4,7 @@
 # Run it in the top folder, after a debug build, with `juicefs` on the PATH. All ports are on loopback.
 # Of these commands, only mdtest would report its usage.
 set -euo pipefail
-programs=${CARGO_TARGET_DIR:-target}/debug
+programs=$(sh labs/cargo-dirs target)/debug
 dir=$(mktemp -d)
 declare -A pids addresses
 trap 'kill -9 $(jobs -p) 2>/dev/null || true; wait 2>/dev/null; rm -rf "$dir"' EXIT

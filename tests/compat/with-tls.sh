@@ -4,7 +4,7 @@
 # Run it in the top folder, after a debug build. The command gets the variables that tinykv-demo sets, those for the
 # certificates of tinykv-ctl, and OTHER_CERTS, a folder with certificates from another CA.
 set -eu
-programs=${CARGO_TARGET_DIR:-target}/debug
+programs=$(sh labs/cargo-dirs target)/debug
 dir=$(mktemp -d)
 servers=
 trap 'kill $servers || true; wait; rm -rf "$dir"' EXIT

@@ -2,7 +2,7 @@
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
-target=${CARGO_TARGET_DIR:-$root/target}
+target=$(cd "$root" && sh labs/cargo-dirs target)
 # The sources and programs of each release, and one build directory that all releases share.
 cache=$target/releases
 

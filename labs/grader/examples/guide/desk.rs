@@ -38,7 +38,7 @@ impl<'a> Desk<'a> {
         tree::write(&tree::of_course(root, &[])?, &instructor, false)?;
         // The course does not need these files, but the instructor's book links to them.
         tree::write(&tree::files(&root.join("deploy"), &[])?, &instructor.join("deploy"), false)?;
-        let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
+        let target = labs::grade::build::target_folder(root);
         let desk = Desk { folder, target, trees };
         desk.set_up(INSTRUCTOR)?;
         Ok(desk)

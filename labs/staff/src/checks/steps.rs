@@ -14,9 +14,9 @@ const STAFF: &str = "sh labs/run --profile=quick staff lab-staff";
 
 /// The folder of the programs that the step `build` of `make ci` writes. `labs/run` would build them again, because
 /// a single package has fewer features enabled.
-const BUILT: &str = "\"${CARGO_TARGET_DIR:-target}\"/debug";
+const BUILT: &str = "\"$(sh labs/cargo-dirs target)\"/debug";
 /// The folder of the unoptimised programs.
-const BUILT_QUICKLY: &str = "\"${CARGO_TARGET_DIR:-target}\"/quick";
+const BUILT_QUICKLY: &str = "\"$(sh labs/cargo-dirs target)\"/quick";
 
 /// Cargo's options for the tests of the core packages. Optimising these tests would take longer than running them.
 /// With `harness` and `testkit`, the libraries have the same features as in the suites, and are built only once.

@@ -67,7 +67,7 @@ pub(super) fn check_all(root: &Path, kind: TreeKind) -> Result<usize> {
 /// Runs `cargo check` in `tree`, with the target folder of `root`. Any output, such as a warning, is a
 /// problem.
 fn type_check(root: &Path, tree: &Path, arguments: &[&str], name: &str) -> Result<usize> {
-    let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
+    let target = grade::build::target_folder(root);
     let mut cargo = Command::new("cargo");
     cargo
         .args(["check", "--quiet", "--locked", "--profile=quick", "--target-dir"])
