@@ -51,7 +51,7 @@ impl Simulation for Scenario<'_> {
     }
 }
 
-/// Runs the current test. It is skipped if it reaches a function that is not written yet.
+/// Runs the current test. It fails if it reaches a function that is not written yet.
 #[track_caller]
 pub fn run(knobs: Knobs, play: Play<'_>) {
     static LOGGER: Once = Once::new();
@@ -70,7 +70,10 @@ pub fn run(knobs: Knobs, play: Play<'_>) {
         match outcome.verdict {
             Verdict::Passed => {}
             Verdict::NotImplemented(what) => {
-                return notify(&format!("{name} is SKIPPED, because it needs {what}"));
+                panic!(
+                    "{name} cannot run, because a function is not implemented yet: {what}\n\
+                     `cargo test` without options names the function to write first."
+                )
             }
             Verdict::Failed(failure) => {
                 panic!("{name} fails with seed {seed}\n{}", report(&failure, &replay))
