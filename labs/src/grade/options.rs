@@ -27,8 +27,8 @@ pub struct Options {
     /// The seed from which all other seeds are derived.
     pub base_seed: u64,
     /// A filter on test names. If a test has exactly this name, only that test runs. If none has, all tests
-    /// whose names contain this text run. `task2` selects the tests of the second task. `None`
-    /// means no filter.
+    /// whose names contain this text run. `task2` selects the tests of the second task, and `a,b` the two
+    /// tests with these names. `None` means no filter.
     pub test: Option<String>,
     /// If set, only this saved simulation run is replayed. A plan holds the run's settings, faults and client
     /// operations.
@@ -156,8 +156,10 @@ impl Options {
     }
 }
 
-pub(super) fn is_named(info: &TestInfo, name: &str) -> bool {
-    info.name == name || info.name.split_once("::").is_some_and(|(_, short)| short == name)
+/// Returns whether `names`, which are separated by commas, include that of the test `info`.
+pub(super) fn is_named(info: &TestInfo, names: &str) -> bool {
+    let short = info.name.split_once("::").map(|(_, short)| short);
+    names.split(',').any(|name| info.name == name || short == Some(name))
 }
 
 impl TestResult {

@@ -1,48 +1,141 @@
-//! Generates a `#[test]` function for each graded test, so that `cargo test`, nextest and editors find it.
-//! The functions call the package `tests/graded`.
+//! Connects `cargo test` in a student tree to the test harness in `tests/graded`, which documents the design.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::tree::{Content, Files};
+use super::workspace::{HARNESS, read};
 use crate::added_tests;
 use crate::config::{self, CourseConfig, EXTENSION_TESTS};
-use crate::manifest::Part;
+use crate::manifest::{Course, Hole, Part, hole_body};
+use crate::syntax::Crates;
+use crate::tasks::{self, Tasks};
 
 /// The generated file of a student tree that has a `#[test]` function for each graded test.
 pub const CARGO_TESTS: &str = "tests/graded/tests/graded.rs";
+/// The generated file of a student tree that describes its graded parts to the test harness.
+pub const CARGO_PARTS: &str = "tests/graded/src/parts.rs";
 
-/// Adds [`CARGO_TESTS`] to `files`, with the tests of `parts` that `config` does not drop. With
-/// `is_open_level`, the tests of the optional exercise are marked as ignored.
+const TESTS_HEAD: &str = "\
+//! The graded tests, for the buttons of an editor. This file is generated.
+
+fn main() -> std::process::ExitCode {
+    graded_tests::run_graded(None)
+}
+";
+const PARTS_HEAD: &str = "\
+//! The parts of this tree that students write. This file is generated.
+
+use crate::part::Part;
+";
+
+/// Adds the tests of `parts` that `config` does not drop to `files`, and a target that runs them to each of the
+/// `students` crates. With `is_open_level`, the tests of the optional exercise are marked as ignored.
 pub fn add_cargo_tests(
     root: &Path,
     config: &CourseConfig,
+    students: &Crates,
     parts: &[&Part],
     is_open_level: bool,
     files: &mut Files,
 ) -> Result<()> {
-    if !files.contains_key(Path::new("tests/graded/Cargo.toml")) {
+    if !files.contains_key(Path::new(CARGO_PARTS)) {
         return Ok(());
     }
-    let mut text = String::from("//! The graded tests, for `cargo test`. This file is generated.\n");
+    let course = Course::load(root)?;
+    let (mut functions, mut table) = (TESTS_HEAD.to_owned(), PARTS_HEAD.to_owned());
+    let folder = |name| Some((format!("tinykv-{name}"), students.folder(name)?.parent()?));
+    let crates = Vec::from_iter(course.student_crates().into_iter().filter_map(folder));
+    write!(table, "\n#[rustfmt::skip]\npub const CRATES: &[(&str, &str)] = &{crates:?};\n")?;
+    table += "\n#[rustfmt::skip]\npub const PARTS: &[Part] = &[\n";
     for part in parts {
-        write!(text, "\nmod {} {{\n    use graded_tests::run;\n", part.target().replace('-', "_"))?;
+        write!(functions, "\nmod {} {{\n    use graded_tests::run;\n", part.target().replace('-', "_"))?;
+        let mut tests = Vec::new();
         for name in config::test_names(root, part)? {
             let full_name = format!("{}::{name}", part.id);
             if config.dropped_tests.contains(&full_name) || added_tests::is_hidden(&full_name) {
                 continue;
             }
-            text.push_str("\n    #[test]\n");
-            if is_open_level && EXTENSION_TESTS.contains(&full_name.as_str()) {
-                text.push_str("    #[ignore = \"optional exercise\"]\n");
+            functions.push_str("\n    #[test]\n");
+            let is_optional = is_open_level && EXTENSION_TESTS.contains(&full_name.as_str());
+            if is_optional {
+                functions.push_str("    #[ignore = \"optional exercise\"]\n");
             }
             let function = name.replace("::", "_");
-            writeln!(text, "    fn {function}() {{\n        run({:?}, {name:?});\n    }}", part.id)?;
+            writeln!(functions, "    fn {function}() {{\n        run({:?}, {name:?});\n    }}", part.id)?;
+            tests.push((name, is_optional));
         }
-        text.push_str("}\n");
+        functions.push_str("}\n");
+        let is_optional =
+            part.is_optional() && config.parts.is_none() && !config.weights.contains_key(&part.id);
+        table += &describe([part, course.part(&part.id)?], is_optional, &tests, students)?;
     }
-    files.insert(CARGO_TESTS.into(), Content::new(text));
+    files.insert(CARGO_TESTS.into(), Content::new(functions));
+    files.insert(CARGO_PARTS.into(), Content::new(table + "];\n"));
+    add_targets(students, files)
+}
+
+/// Returns the lines that name the first function of `part`. At the open level, a part may only extend earlier ones.
+fn first_step(part: &Part, students: &Crates) -> Result<String> {
+    let (tasks, whole) = (Tasks::of(part)?, format!("make {}", part.target()));
+    let Some(&hole) = tasks.holes(part).first() else { return Ok(format!("Next: run `{whole}`.")) };
+    Ok(format!(
+        "Next: write {}, then run `{}`.\n  code  {}\n  read  docs/src/{}",
+        hole.path,
+        tasks.of_hole(hole).map_or(whole, |task| tasks::command(part, task)),
+        students.locate(&hole.path)?.file.display(),
+        if hole.handout.is_empty() { &part.handout } else { &hole.handout }
+    ))
+}
+
+/// Returns the entry of `part` in [`CARGO_PARTS`]. `guided` is the same part with all of its functions.
+fn describe(
+    [part, guided]: [&Part; 2],
+    is_optional: bool,
+    tests: &[(String, bool)],
+    students: &Crates,
+) -> Result<String> {
+    let package = |hole: &Hole| Some(format!("tinykv-{}", hole.path.split_once("::")?.0));
+    let mut packages = Vec::from_iter(guided.holes.iter().filter_map(package));
+    packages.dedup();
+    let first_step = first_step(part, students)?;
+    let mut text = format!(
+        "    Part {{\n        id: {:?},\n        packages: &{packages:?},\n        is_optional: {is_optional},\n        \
+         first_step: {first_step:?},\n        holes: &[\n",
+        part.id
+    );
+    for hole in &part.holes {
+        writeln!(text, "            {:?},", (students.locate(&hole.path)?.file, hole_body(part, hole)?))?;
+    }
+    text += "        ],\n        tests: &[\n";
+    for test in tests {
+        writeln!(text, "            {test:?},")?;
+    }
+    Ok(text + "        ],\n    },\n")
+}
+
+/// Adds the test targets that start the harness to its own manifest, and to those of the `students` crates.
+fn add_targets(students: &Crates, files: &mut Files) -> Result<()> {
+    let mut replace = |folder: &Path, old: &str, new: &str| {
+        let file = folder.join("Cargo.toml");
+        let text = read(files, &file)?;
+        ensure!(text.contains(old), "{} has no line `{}`", file.display(), old.trim());
+        files.insert(file, Content::new(text.replacen(old, new, 1)));
+        Ok(())
+    };
+    let targets = "\nharness = false\nbench = false\n\n[[test]]\nname = \"graded\"\nharness = false\n";
+    replace(Path::new(HARNESS), "\ntest = false\nbench = false\n", targets)?;
+    for folder in students.folders().filter_map(Path::parent) {
+        let harness = "../".repeat(folder.iter().count()) + HARNESS;
+        let sections = format!(
+            "# The graded tests. Cargo orders targets by name, so your own tests run first.\n[[test]]\n\
+             name = \"zz_graded\"\npath = \"{harness}/one_crate.rs\"\nharness = false\n\n\
+             [dev-dependencies.graded-tests]\npath = \"{harness}\"\ndefault-features = false\n\n[lib]\n"
+        );
+        // Students add to the dependencies and to the end of the file, where `make update` would report a conflict.
+        replace(folder, "[lib]\n", &sections)?;
+    }
     Ok(())
 }

@@ -141,6 +141,18 @@ fn find_cfg<'a>(attributes: &'a [syn::Attribute], condition: &str) -> Option<&'a
     })
 }
 
+/// Returns `text` with the examples in its doc comments marked `ignore`, because they may call unwritten functions.
+pub fn ignore_doc_tests(text: &str) -> String {
+    let mut is_inside = false;
+    let mark = |line: &str| {
+        let comment = ["//!", "///"].iter().find_map(|start| line.trim().strip_prefix(start));
+        let language = comment.and_then(|comment| comment.trim().strip_prefix("```"));
+        is_inside ^= language.is_some();
+        if is_inside && language == Some("") { line.replace("```", "```ignore") } else { line.to_owned() }
+    };
+    text.split_inclusive('\n').map(mark).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,11 +30,11 @@ struct LockedPackage<'a> {
     dependencies: Vec<&'a str>,
 }
 
-/// Returns `lock` with only the packages that `members` need. The course's own packages keep only their
+/// Returns `lock` with only the packages that `members` need. The course's own packages get exactly their
 /// `dependencies`.
 pub fn prune_lock_file<'a>(
-    lock: &str,
-    dependencies: &Dependencies<'_>,
+    lock: &'a str,
+    dependencies: &Dependencies<'a>,
     members: impl Iterator<Item = &'a str>,
 ) -> String {
     let (head, packages): (Vec<&str>, Vec<&str>) =
@@ -43,6 +43,9 @@ pub fn prune_lock_file<'a>(
     for package in &mut packages {
         if let Some(own) = dependencies.get(package.name).filter(|_| package.is_workspace_member) {
             package.dependencies.retain(|need| own.contains(name_of(need)));
+            let is_added = |name: &&str| package.dependencies.iter().all(|need| name_of(need) != *name);
+            package.dependencies.extend(Vec::from_iter(own.iter().copied().filter(is_added)));
+            package.dependencies.sort_by_key(|need| name_of(need));
         }
     }
     let members = BTreeSet::from_iter(members);

@@ -37,7 +37,7 @@ use crate::config::{self, CourseConfig};
 pub use crate::manifest::hole_body;
 use crate::manifest::{Course, Hole, Part};
 use crate::syntax::{Crates, is_rust, submodule_folder};
-pub use cargo_tests::CARGO_TESTS;
+pub use cargo_tests::{CARGO_PARTS, CARGO_TESTS};
 use edit::Edit;
 pub use leaks::Secrets;
 use level::OpenLevel;
@@ -245,9 +245,17 @@ impl Stamper {
             left_out.extend(gone.map(|file| file.display().to_string()));
         }
         self.drop_given_tests(&mut files)?;
-        let graded =
-            Vec::from_iter(parts.iter().copied().filter(|part| self.config.is_graded(&self.course, part)));
-        cargo_tests::add_cargo_tests(&self.root, &self.config, &graded, self.level.is_some(), &mut files)?;
+        let mut graded = Vec::from_iter(open.iter().filter(|part| self.config.is_graded(&self.course, part)));
+        graded.sort_by_key(|part| part.order);
+        let (students, is_open_level) = (self.student_crates(), self.level.is_some());
+        cargo_tests::add_cargo_tests(
+            &self.root,
+            &self.config,
+            &students,
+            &graded,
+            is_open_level,
+            &mut files,
+        )?;
         self.complete_pages(&Vec::from_iter(solved.into_iter().chain(&open)), &left_out, &mut files)?;
         self.finish(&parts, &mut files)?;
         Ok((files, open.iter().map(|part| part.holes.len()).sum()))
@@ -436,11 +444,12 @@ impl Stamper {
     }
 }
 
-/// Removes the unit tests from the source files of `crates`.
+/// Removes the unit tests from the source files of `crates`, and disables their doc tests.
 fn drop_tests(crates: &Crates, files: &mut tree::Files) -> Result<()> {
     let mut gone = Vec::new();
     let is_source = |file: &Path| is_rust(file) && crates.module_of(file).is_some();
     for (file, content) in files.iter_mut().filter(|(file, _)| is_source(file)) {
+        content.bytes = edit::ignore_doc_tests(std::str::from_utf8(&content.bytes)?).into_bytes();
         // Parsing is slow, and most files have no tests.
         if !String::from_utf8_lossy(&content.bytes).contains("#[cfg(test)]") {
             continue;

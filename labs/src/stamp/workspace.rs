@@ -1,7 +1,7 @@
 //! Makes the Cargo workspace of a student tree small, so that editors and `cargo test` are quick in it.
 //!
 //! - The given crates lose their tests and development dependencies.
-//! - Cargo's commands select only the students' crates and the graded tests by default.
+//! - By default, `cargo build` compiles only the students' crates, and `cargo test` only its harness.
 //! - The packages that grading does not need, such as the servers, move to a second workspace in
 //!   [`PROGRAMS`]. Their files stay where they are.
 
@@ -19,9 +19,11 @@ use crate::manifest::{Course, suite_manifest};
 const PROGRAMS: &str = "labs/programs";
 /// The folders of the packages that grade. With the test suites and their dependencies, they stay in the
 /// first workspace.
-const GRADERS: [&str; 4] = ["labs", "labs/grader", CARGO_TESTS, "tests/scenarios"];
-/// The folder of the package that runs the graded tests under `cargo test`.
-const CARGO_TESTS: &str = "tests/graded";
+const GRADERS: [&str; 5] = ["labs", "labs/grader", HARNESS, STUDENT_CRATES, "tests/scenarios"];
+/// The folder of the package that runs the tests under `cargo test`.
+pub(super) const HARNESS: &str = "tests/graded";
+/// The folder of the package that depends on the students' crates, and has no tests.
+const STUDENT_CRATES: &str = "tests/graded/crates";
 
 /// A member of the course's workspace.
 struct Member {
@@ -79,8 +81,8 @@ pub fn split_workspace(files: &mut Files, course: &Course) -> Result<()> {
         files.insert(Path::new(folder).join("Cargo.toml"), Content::new(manifest));
         files.insert(Path::new(folder).join("Cargo.lock"), Content::new(lock));
     };
-    let top = with_default_members(&with_debuggable_tests(&manifest, course), &first, course);
-    write("", &top, &first, "");
+    let top = with_default_members(&with_debuggable_tests(&manifest, course), &first);
+    write("", &with_version_guard(&top), &first, "");
     if second.is_empty() {
         return Ok(());
     }
@@ -158,15 +160,11 @@ fn with_members(manifest: &str, members: &[&Member], up: &str) -> String {
     format!("{}members = [\n{list}]{}", &manifest[..start], &manifest[end..])
 }
 
-/// Returns `manifest` with the students' crates and the graded tests as its default members. `cargo test --lib` and
-/// `cargo test NAME` ignore `test = false`, and would build every given crate twice.
-fn with_default_members(manifest: &str, members: &[&Member], course: &Course) -> String {
-    let is_students = |name: &str| course.student_crates().contains(name);
-    let has_tests = |member: &&&Member| {
-        member.folder == Path::new(CARGO_TESTS)
-            || member.name.strip_prefix("tinykv-").is_some_and(is_students)
-    };
-    let folders = Vec::from_iter(members.iter().filter(has_tests).map(|member| &member.folder));
+/// Returns `manifest` with its default members. With the students' crates among them, `cargo test` would compile those
+/// and their dependencies in a profile that `make` does not use.
+fn with_default_members(manifest: &str, members: &[&Member]) -> String {
+    let mut folders = Vec::from_iter(members.iter().map(|member| &*member.folder));
+    folders.retain(|folder| [HARNESS, STUDENT_CRATES].map(Path::new).contains(folder));
     manifest.replacen(
         "[workspace.package]",
         &format!("default-members = {folders:?}\n\n[workspace.package]"),
@@ -174,13 +172,27 @@ fn with_default_members(manifest: &str, members: &[&Member], course: &Course) ->
     )
 }
 
-/// Returns `manifest` with an unoptimised test profile, in which the students' crates have debug information.
+/// Returns `manifest` with a line that names the Rust version to an old cargo, which would only reject the resolver.
+/// The line's last comma needs TOML 1.1, and cargo quotes a line that it cannot parse.
+fn with_version_guard(manifest: &str) -> String {
+    let version = manifest.lines().find_map(|line| line.strip_prefix("rust-version = "));
+    let Some(version) = version else { return manifest.to_owned() };
+    let guard = format!(
+        "[workspace]\n# An old cargo stops at the next line, and prints it.\n\
+         metadata.rust = {{ min = {version}, }} # Your Rust is too old: install {} with https://rustup.rs\n",
+        version.trim_matches('"')
+    );
+    manifest.replacen("[workspace]\n", &guard, 1)
+}
+
+/// Returns `manifest` with an unoptimised test profile, in which the students' code has debug information.
 fn with_debuggable_tests(manifest: &str, course: &Course) -> String {
     const HEADER: &str = "[profile.test.package]";
-    let line = |name| format!("tinykv-{name} = {{ opt-level = 0, debug = true }}\n");
+    let line = |name| format!("tinykv-{name} = {{ debug = true }}\n");
     let lines: String = course.student_crates().into_iter().map(line).collect();
-    let profile =
-        format!("[profile.test]\nopt-level = 0\n\n{HEADER}\ncluster-tests = {{ opt-level = 0 }}\n{lines}\n");
+    let profile = format!(
+        "[profile.test]\ninherits = \"quick\"\n\n{HEADER}\nscenarios = {{ debug = true }}\n{lines}\n"
+    );
     sections(manifest)
         .into_iter()
         .map(|section| if header(section) == HEADER { &profile } else { section })
@@ -219,7 +231,7 @@ pub(super) fn header(section: &str) -> &str {
     section.lines().find(|line| line.starts_with('[')).unwrap_or_default()
 }
 
-fn read(files: &Files, file: &Path) -> Result<String> {
+pub(super) fn read(files: &Files, file: &Path) -> Result<String> {
     let content = files.get(file).with_context(|| format!("the course has no file {}", file.display()))?;
     String::from_utf8(content.bytes.clone()).with_context(|| format!("{} is not UTF-8", file.display()))
 }

@@ -9,7 +9,7 @@ use progress::Progress;
 
 use super::{matrix, mutants, planted, switchable, text};
 use labs::manifest::Part;
-use labs::stamp::{CARGO_TESTS, MARK, Open, Stamper, edit, tree};
+use labs::stamp::{CARGO_PARTS, CARGO_TESTS, MARK, Open, Stamper, edit, tree};
 use labs::submission::handout;
 use labs::syntax::{Crates, is_rust};
 
@@ -95,7 +95,7 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
     for (file, content) in &stamped {
         let changed = file.ends_with("Cargo.toml")
             || file.ends_with("Cargo.lock")
-            || [MARK, handout::FILE, CARGO_TESTS].map(Path::new).contains(&file.as_path())
+            || [MARK, handout::FILE, CARGO_TESTS, CARGO_PARTS].map(Path::new).contains(&file.as_path())
             || file.extension().is_some_and(|e| e == "md")
             || root.join("labs/overlay").join(file).exists();
         if changed {
@@ -135,6 +135,6 @@ fn expected_file(stamper: &Stamper, parts: &[&Part], file: &Path) -> Result<Stri
             removals.push(edit::Edit::removal(&text, place.item));
         }
     }
-    let text = edit::apply_formatted(&text, &removals)?;
+    let text = edit::ignore_doc_tests(&edit::apply_formatted(&text, &removals)?);
     Ok(if text.contains("#[cfg(test)]") { edit::without_tests(&text)?.0 } else { text })
 }

@@ -4,6 +4,7 @@
 
 mod attacks;
 mod builds;
+mod cargo_test;
 mod command;
 mod common;
 mod make;

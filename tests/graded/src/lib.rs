@@ -1,11 +1,67 @@
-//! Runs the graded tests under `cargo test`. In a student tree, the file `tests/graded.rs` of this package has
-//! a `#[test]` function for each of them, which calls [`run`].
+//! The test harness that runs the graded tests under `cargo test`, nextest and editors in a student tree.
 //!
-//! The suites are not linked into that program. It starts `lab grade` instead, and so shares the builds, the
-//! limits and the reports of `make`.
+//! The suites are not linked into it. It starts `lab grade` for each part that the student has begun, and so shares
+//! the builds, the limits and the reports of `make`. It has no dependencies, so it names the first function to write
+//! before any of that is built.
+//!
+//! | test target | runs |
+//! |---|---|
+//! | this library | [`main`]: the student's own tests, because their crates are not default members |
+//! | `tests/graded.rs` | all parts; its `#[test]` functions are not compiled, and only give an editor its buttons |
+//! | `one_crate.rs`, in each crate that students edit | the parts of that crate, unless all parts run anyway |
+//!
+//! The stamper adds these targets to the manifests.
 
-use std::path::Path;
-use std::process::Command;
+mod arguments;
+mod events;
+mod own_tests;
+mod part;
+mod parts;
+mod screen;
+mod selection;
+
+use std::process::ExitCode;
+
+use arguments::Arguments;
+
+/// The exit status of failed tests. For any other, cargo adds an explanation.
+const FAILED: u8 = 101;
+
+/// Runs the student's own tests that the command line selects.
+pub fn main() -> ExitCode {
+    if own_tests::run() { ExitCode::SUCCESS } else { FAILED.into() }
+}
+
+/// Runs the graded tests that the command line selects, of all parts or of those in `package`.
+pub fn run_graded(package: Option<&str>) -> ExitCode {
+    if cfg!(feature = "all-parts") && package.is_some() {
+        return ExitCode::SUCCESS;
+    }
+    let arguments = Arguments::parse(std::env::args().skip(1));
+    if arguments.has("--help") || arguments.has("-h") {
+        println!(
+            "The graded tests accept filters, --exact, --skip, --list, --ignored and --include-ignored."
+        );
+        return ExitCode::SUCCESS;
+    }
+    let parts = parts::PARTS.iter().filter(|part| package.is_none_or(|name| part.packages.contains(&name)));
+    let selection = selection::select(parts, &arguments);
+    let has_passed = if arguments.has("--list") {
+        selection
+            .iter()
+            .flat_map(|selected| &selected.tests)
+            .for_each(|test| println!("{}: test", test.path));
+        true
+    } else if arguments.format == "json" {
+        events::run(&selection)
+    } else if let Some(package) = package.filter(|_| selection.is_empty()) {
+        println!("No graded test of {package} is selected. `cargo test` in the top folder has all parts.\n");
+        true
+    } else {
+        screen::run(&selection, !arguments.filters.is_empty())
+    };
+    if has_passed { ExitCode::SUCCESS } else { FAILED.into() }
+}
 
 /// Runs the test `name` of the course part `part`, as `make project<part> TEST=<name>` does.
 ///
@@ -13,17 +69,7 @@ use std::process::Command;
 /// The test does not pass. Its report is printed first.
 #[track_caller]
 pub fn run(part: &str, name: &str) {
-    let mut lab = Command::new("sh");
-    lab.args(["labs/run", "--profile=quick", "labs", "lab", "grade", part, "--test", name]);
-    lab.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
-    // The variables that cargo has set for this package must not reach the builds of other packages.
-    for (variable, _) in std::env::vars_os() {
-        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|start| variable.to_string_lossy().starts_with(start))
-        {
-            lab.env_remove(variable);
-        }
-    }
-    let output = lab.output().expect("sh can be started");
+    let output = part::grade(part, Some(name)).output().expect("sh can be started");
     print!("{}", String::from_utf8_lossy(&output.stdout));
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{part}::{name} did not pass: see its report");

@@ -31,6 +31,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
     ("tests/client", &["proto", "percolator", "verdict", "harness"]),
     ("tests/graded", &[]),
+    ("tests/graded/crates", &["raft", "kv", "scheduler", "percolator"]),
     // Needs `labs` for the layout of reports and traces.
     ("tests/scenarios", &["proto", "raft", "verdict", "harness", "raft-tests", "cluster-tests", "labs"]),
     ("tests/releases", &[]),

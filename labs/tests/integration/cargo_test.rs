@@ -1,0 +1,160 @@
+//! Tests `cargo test` in a real student tree. Only the test harness is built, and a script stands in for `lab`.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use labs::stamp::{Level, Open};
+use tempfile::TempDir;
+
+/// Records its arguments, and fails the parts that the file `failing` lists.
+const LAB: &str = r#"shift 4; echo "$*" >>calls; ! grep -qsx "$1" failing"#;
+
+struct Tree(TempDir);
+
+/// The result of one command.
+struct Run {
+    has_passed: bool,
+    output: String,
+    /// The arguments of each `lab grade`.
+    calls: Vec<String>,
+}
+
+impl Tree {
+    fn new(level: Level, from: &str) -> Tree {
+        let (root, tree) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), Tree(TempDir::new().unwrap()));
+        level.stamper(&root).unwrap().stamp(&Open::From(from.into()), tree.0.path(), false).unwrap();
+        tree.write("labs/run", LAB);
+        tree
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::write(self.0.path().join(file), text).unwrap();
+    }
+
+    /// Replaces the bodies whose `todo!` message starts with `label`.
+    fn solve(&self, label: &str) {
+        for (file, content) in labs::stamp::tree::files(self.0.path(), &[]).unwrap() {
+            let (text, todo) = (String::from_utf8_lossy(&content.bytes), format!("todo!(\"{label}"));
+            if !file.starts_with("tests") && text.contains(&todo) {
+                self.write(file.to_str().unwrap(), &text.replace(&todo, "panic!(\""));
+            }
+        }
+    }
+
+    fn cargo_test(&self, arguments: &str) -> Run {
+        self.write("calls", "");
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["test", "--offline", "--locked"]).args(arguments.split_whitespace());
+        let output = cargo.current_dir(&self.0).env("CARGO_TARGET_DIR", "target").output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(errors.contains("Running") && !errors.contains("warning"), "{errors}");
+        let calls = fs::read_to_string(self.0.path().join("calls")).unwrap();
+        Run {
+            has_passed: output.status.success(),
+            output: String::from_utf8(output.stdout).unwrap(),
+            calls: calls.lines().map(str::to_owned).collect(),
+        }
+    }
+
+    fn check(&self, arguments: &str, has_passed: bool, calls: &[&str], printed: &str) {
+        let run = self.cargo_test(arguments);
+        assert_eq!(run.calls, calls, "{arguments}");
+        assert!(run.has_passed == has_passed && run.output.contains(printed), "{arguments}: {}", run.output);
+    }
+}
+
+#[test]
+fn only_the_begun_parts_are_tested_and_the_next_step_is_named() {
+    let tree = Tree::new(Level::Guided, "2aa");
+    let first = "Next: write raft::raft::Raft::draw_election_timeout, then run `make project2aa TEST=task1`.";
+    tree.check("", false, &[], first);
+    tree.check("majority_commits", false, &[], "0 passed; 1 not implemented yet");
+    tree.check("-- --format json --exact project2ab::majority_commits", false, &[], r#""failed": 1"#);
+    tree.check("-- --list --format terse", true, &[], "\nproject2ab::majority_commits: test\n");
+
+    tree.solve("2aa");
+    tree.check("", false, &["2aa"], "then run `make project2ab TEST=task1`");
+    tree.check("project2aa -- --nocapture --test-threads 1", true, &["2aa"], "test result: ok");
+
+    // The unfinished part comes first.
+    tree.solve("3a: raft::leader_transfer");
+    tree.write("failing", "3a");
+    tree.check("", false, &["3a"], "FAILED in 3a");
+    tree.check("project2aa -- project3a", false, &["3a", "2aa"], "FAILED in 3a");
+
+    tree.solve("2ab");
+    let one = ["2ab --test majority_commits"];
+    tree.check("-- project2ab::majority_commits --exact --show-output", true, &one, "ok. 1 passed");
+    tree.check("-- project2ab::majority_commits --format=json", true, &one, r#""passed": 1"#);
+    tree.check("-- majority_commits --exact", true, &[], "ok. 0 passed");
+    let calls = tree.cargo_test("project2ab -- --skip majority_commits").calls;
+    assert!(
+        calls.len() == 1 && calls[0].contains(',') && !calls[0].contains("majority_commits"),
+        "{calls:?}"
+    );
+}
+
+#[test]
+fn an_optional_part_is_tested_if_it_is_begun_or_selected() {
+    let tree = Tree::new(Level::Open, "4c");
+    tree.check("", false, &[], "then run `make project4c");
+    tree.solve("4c");
+    tree.check("", true, &["4c"], "test result: ok");
+    tree.check("project5", false, &[], "then run `make project5`");
+    let ignored = tree.cargo_test("-- --list --ignored").output;
+    assert!(ignored.starts_with("project5::"), "{ignored}");
+    let name = ignored.split(": ").next().unwrap();
+    tree.check(&format!("-- --exact {name} --ignored"), false, &[], "1 not implemented yet");
+    tree.solve("5");
+    tree.check("", true, &["4c", "5"], "0 ignored");
+}
+
+#[test]
+fn a_part_without_functions_follows_the_parts_before_it() {
+    let tree = Tree::new(Level::Open, "2aa");
+    tree.check("", false, &[], "2ac, 2b, 2c-raft,");
+    tree.check("project2c_raft", true, &["2c-raft"], "test result: ok");
+    tree.solve("2b");
+    tree.check("-- project2b project2c", false, &["2b", "2c-raft"], "then run `make project2c-store");
+}
+
+#[test]
+fn a_students_own_tests_run_before_the_graded_ones() {
+    let tree = Tree::new(Level::Guided, "3c");
+    // The real crate would take long to compile.
+    let manifest = fs::read_to_string(tree.0.path().join("scheduler/Cargo.toml")).unwrap();
+    tree.write("scheduler/Cargo.toml", manifest.split("[dependencies]").next().unwrap());
+    tree.write("scheduler/src/lib.rs", "#[test] fn mine() {}");
+    let mut update = Command::new(env!("CARGO"));
+    assert!(
+        update
+            .args(["update", "-q", "--workspace", "--offline"])
+            .current_dir(&tree.0)
+            .status()
+            .unwrap()
+            .success()
+    );
+    for (arguments, parts) in [("", "3c, 4a"), ("-p tinykv-scheduler", "3c\n")] {
+        let Run { has_passed, output, .. } = tree.cargo_test(arguments);
+        let (_, rest) = output.split_once("test mine ... ok").expect(&output);
+        assert!(!has_passed && rest.contains(&format!("Not begun: {parts}")), "{output}");
+        assert_eq!(output.matches("Next:").count(), 1, "{output}");
+    }
+    tree.check("--lib", true, &[], "test mine ... ok");
+    tree.check("-- --list", true, &[], "mine: test");
+    tree.write("scheduler/src/lib.rs", "#[test] fn mine() { panic!() }");
+    tree.check("mine", false, &[], "test mine ... FAILED");
+}
+
+#[test]
+fn the_students_crates_start_the_harness_and_run_no_given_example() {
+    let tree = Tree::new(Level::Guided, "1");
+    let read = |file: &str| fs::read_to_string(tree.0.path().join(file)).unwrap();
+    for folder in ["raft", "kv", "kv/percolator", "scheduler"] {
+        let manifest: toml::Table = read(&format!("{folder}/Cargo.toml")).parse().unwrap();
+        let main = Path::new(folder).join(manifest["test"][0]["path"].as_str().unwrap());
+        assert!(read(main.to_str().unwrap()).contains("graded_tests::run_graded"), "{folder}");
+    }
+    assert!(read("raft/src/lib.rs").contains("//! ```ignore\n//! use raft::"));
+}

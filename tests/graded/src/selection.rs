@@ -1,0 +1,70 @@
+//! Selects the tests that a command line asks for.
+
+use crate::arguments::Arguments;
+use crate::part::Part;
+
+/// A selected test.
+pub struct Test {
+    /// Its name for `lab`.
+    pub name: &'static str,
+    /// Its name for cargo, as in `project2c_raft::name`.
+    pub path: String,
+    /// Whether it is listed, but does not run.
+    pub is_ignored: bool,
+}
+
+/// The selected tests of one part.
+pub struct Selected {
+    pub part: &'static Part,
+    pub tests: Vec<Test>,
+    /// Whether the student has edited a function of the part.
+    pub is_begun: bool,
+    /// Whether the student has edited all of them.
+    pub is_written: bool,
+}
+
+impl Selected {
+    /// Returns the names of the tests that run.
+    pub fn names(&self) -> Vec<&'static str> {
+        self.tests.iter().filter(|test| !test.is_ignored).map(|test| test.name).collect()
+    }
+
+    /// Returns the value of `TEST` that selects [`Selected::names`], or `None` if they are the part's required tests.
+    pub fn filter(&self) -> Option<String> {
+        let required = self.part.tests.iter().filter(|(_, is_optional)| !is_optional).map(|(name, _)| *name);
+        let names = self.names();
+        (!required.eq(names.iter().copied())).then(|| names.join(","))
+    }
+}
+
+/// Returns the tests of `parts` that `arguments` select. The tests of an optional exercise, and of an optional part
+/// that is not begun, are ignored unless no other test is selected.
+pub fn select(parts: impl Iterator<Item = &'static Part>, arguments: &Arguments) -> Vec<Selected> {
+    let mut all: Vec<Selected> = Vec::new();
+    for part in parts {
+        let test = |&(name, is_ignored): &(&'static str, bool)| {
+            let path = format!("project{}::{}", part.id.replace('-', "_"), name.replace("::", "_"));
+            arguments.selects(&path).then_some(Test { name, path, is_ignored })
+        };
+        let mut tests = Vec::from_iter(part.tests.iter().filter_map(test));
+        if tests.is_empty() {
+            continue;
+        }
+        let unwritten = part.count_unwritten();
+        // At the open level, a part may have no function of its own. It then follows the parts before it.
+        let is_begun =
+            unwritten < part.holes.len() || part.holes.is_empty() && all.iter().all(|before| before.is_begun);
+        tests.iter_mut().for_each(|test| test.is_ignored |= part.is_optional && !is_begun);
+        all.push(Selected { part, tests, is_begun, is_written: unwritten == 0 });
+    }
+    let has_required = all.iter().any(|selected| !selected.names().is_empty());
+    if arguments.has("--ignored") {
+        // nextest skips the tests that `--list --ignored` prints.
+        let is_kept = has_required || !arguments.has("--list");
+        all.iter_mut().for_each(|selected| selected.tests.retain(|test| test.is_ignored && is_kept));
+    }
+    if !has_required || arguments.has("--ignored") || arguments.has("--include-ignored") {
+        all.iter_mut().flat_map(|selected| &mut selected.tests).for_each(|test| test.is_ignored = false);
+    }
+    all
+}
