@@ -8,18 +8,18 @@ use labs::stamp::{MARK, Open, Stamper};
 use staff::switchable;
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository exists")
 }
 
 /// Returns the files that the command writes, or its error message.
 fn check_off(part: &str, seed: u64, out: &Path) -> Result<Files, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_lab-staff"));
     command.args(["check-off", "--part", part, "--seed", &seed.to_string()]).arg(out).current_dir(root());
-    let output = command.output().unwrap();
+    let output = command.output().expect("lab-staff starts");
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into_owned());
     }
-    Ok(tree::files(out, &[]).unwrap())
+    Ok(tree::files(out, &[]).expect("the output is readable"))
 }
 
 #[test]
