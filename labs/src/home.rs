@@ -86,9 +86,7 @@ impl StudentTree {
         if !compiles || !assembly.may_break_build || assembly.is_rejected() {
             return Ok(assembly.notes);
         }
-        say(
-            "Checking that your code also compiles with the grader's versions of the files that you changed.",
-        );
+        say("Checking that your code compiles with the grader's versions of the given files.");
         screen::expect_progress();
         let folder = self.root.join(BUILD_FOLDER);
         tree::write(&assembly.files, &folder, true)?;

@@ -257,14 +257,14 @@ pub fn target_folder(root: &Path) -> PathBuf {
     CargoDirs::of(root).target
 }
 
-/// Type-checks a suite in the tree at `root`, in a target folder that an editor does not use. Returns the errors, if any.
+/// Type-checks a suite in the tree at `root`, in folders that neither an editor nor grading uses. Returns the errors, if any.
 pub fn check(root: &Path, suite: &str) -> Result<Option<CompileErrors>> {
     let mut cargo = cargo_command(root, &[], "INT");
     cargo.args(["check", "--message-format=json", "-p", &format!("{suite}-tests")]);
-    let target = target_folder(root);
-    if !target.starts_with(root) {
-        cargo.arg("--target-dir").arg(target.join("submission-check"));
-    }
+    let apart =
+        |folder: PathBuf| if folder.starts_with(root) { folder } else { folder.join("submission-check") };
+    let CargoDirs { target, build } = CargoDirs::of(root);
+    cargo.envs(CargoDirs { target: apart(target), build: apart(build) }.variables());
     let (passed, lines) = run_cargo(&mut cargo, &|| false)?;
     let errors = collect_errors(&lines, ERRORS_MAX);
     ensure!(passed || errors.has_place(), "`cargo check` failed: see its errors above");
