@@ -1,7 +1,8 @@
 //! Finds the wrong step of a run, and selects the events that a student reads.
 //!
 //! The wrong step is the first event that differs from the run of the reference solution. A difference can also be
-//! harmless, or follow a violation that the trace does not show. Such a run gives no question.
+//! harmless, or follow a violation that the trace does not show. Such a run gives a question only if its violation is
+//! evident by itself: a response that is sent before the fsync that it depends on.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -27,6 +28,8 @@ const STEPS_AFTER_MIN: usize = 2;
 /// the log index of a read, and the layout of the databases.
 const UNSUITABLE_RULES: &[&str] =
     &["R26", "R28", "R31", "R38", "R39", "R42", "R45", "R46", "R47", "R48", "S3", "S9", "S14", "S15", "S20"];
+/// The rules that make a message wait for an fsync.
+const FSYNC_RULES: &[&str] = &["R9", "R10", "R11"];
 
 /// A run to show, and its answer.
 pub struct Question {
@@ -38,8 +41,9 @@ pub struct Question {
     pub wrong: usize,
     /// The positions of the steps that the peer takes together with the wrong one.
     pub together: Range<usize>,
-    /// The event of the reference solution in place of the wrong step.
-    pub correct: Event,
+    /// The event of the reference solution in place of the wrong step. `None` if that step is a response without an
+    /// fsync, and the runs have differed before it.
+    pub correct: Option<Event>,
     pub finding: Finding,
 }
 
@@ -69,9 +73,12 @@ pub fn suitable_rules(root: &Path) -> Result<Vec<String>> {
 /// Returns the question about `runs`, or `None` if they have no wrong step that a student can find quickly.
 pub fn select(runs: Runs, seed: u64) -> Option<Question> {
     let events = &runs.faulty.events;
-    let wrong = first_difference(events, &runs.correct)?;
+    let first = first_difference(events, &runs.correct)?;
+    let (wrong, (mut shown, note)) = match choose_events(&runs, first, &same_moment(events, first)) {
+        Some(chosen) => (first, chosen),
+        None => response_without_fsync(&runs).and_then(|wrong| Some((wrong, peers(&runs, wrong)?)))?,
+    };
     let together = same_moment(events, wrong);
-    let (mut shown, note) = choose_events(&runs, wrong, &together)?;
     let position = shown.iter().position(|at| *at == wrong)?;
     let together = count_before(&shown, together.start)..count_before(&shown, together.end);
     if shown.len() < together.end + STEPS_AFTER_MIN {
@@ -89,13 +96,36 @@ pub fn select(runs: Runs, seed: u64) -> Option<Question> {
         notes: [runs.notes, vec![note]].concat(),
         wrong: position,
         together,
-        correct: runs.correct[wrong].clone(),
+        correct: (wrong == first).then(|| runs.correct[wrong].clone()),
         finding: runs.finding,
     })
 }
 
 fn first_difference(faulty: &[Event], correct: &[Event]) -> Option<usize> {
     faulty.iter().zip(correct).position(|(one, other)| format!("{one:?}") != format!("{other:?}"))
+}
+
+/// Returns the position of the response at which the checks stop the run, if no fsync has followed its request. An
+/// fsync of the wrong data does not count, because a trace does not show the data.
+fn response_without_fsync(runs: &Runs) -> Option<usize> {
+    let (events, finding) = (&runs.faulty.events, &runs.finding);
+    let is_reported = |event: &Event| {
+        let message = event.text.find("Msg").map_or("", |start| &event.text[start..]);
+        matches!(event.kind, EventKind::Send { .. })
+            && message.contains("Response")
+            && finding.seen.contains(message)
+    };
+    // The checks may stop the run just after it has recorded the response.
+    let sent = (runs.checked_events.saturating_sub(1)..events.len()).find(|at| is_reported(&events[*at]))?;
+    let is_its_request = |event: &Event| match (&event.kind, &events[sent].kind) {
+        (EventKind::Receive { from, name, .. }, EventKind::Send { to, name: response, .. }) => {
+            from == to && response.strip_suffix("Response") == Some(name)
+        }
+        _ => false,
+    };
+    let mut earlier = events[..sent].iter().rev().filter(|event| event.node == finding.node);
+    let cause = earlier.find(|event| is_its_request(event) || matches!(event.kind, EventKind::Sync))?;
+    (FSYNC_RULES.contains(&&*finding.rule) && is_its_request(cause)).then_some(sent)
 }
 
 /// Returns the positions of the events that one peer has at the same time as event `at`: an input and its effects.
@@ -274,7 +304,13 @@ mod tests {
     /// reference solution takes the step `correct`, and the checks stop the run after `checked_events`.
     fn wrong_step(texts: &[&str], correct: (usize, &str), checked_events: usize) -> Option<usize> {
         let event = |(at_us, text): (u64, &&str)| {
-            let kind = if text.starts_with("client") { EventKind::Client } else { EventKind::Apply };
+            let kind = match text.split(' ').next() {
+                Some("client") => EventKind::Client,
+                Some("sends") => EventKind::Send { message: 0, to: 2, name: "MsgAppendResponse".into() },
+                Some("receives") => EventKind::Receive { message: 0, from: 2, name: "MsgAppend".into() },
+                Some("syncs") => EventKind::Sync,
+                _ => EventKind::Apply,
+            };
             let (text, log) = (text.to_string(), Vec::new());
             Event {
                 at_us,
@@ -295,7 +331,8 @@ mod tests {
             Vec::from_iter((0..).zip(texts.iter().chain(&["client 9 sends to n1: get k009"; 9])).map(event));
         let mut reference = events.clone();
         reference[correct.0].text = correct.1.to_owned();
-        let [rule, title, layer, section, promised, seen, why] = Default::default();
+        let (rule, seen) = ("R11".to_owned(), "Store 1 sends MsgAppendResponse".to_owned());
+        let [title, layer, section, promised, why] = Default::default();
         let finding =
             Finding { rule, title, strength: Strength::Safety, layer, section, promised, seen, why, node: 1 };
         let faulty = Trace { events, ..Trace::default() };
@@ -314,6 +351,13 @@ mod tests {
     fn the_first_difference_is_the_answer_only_if_the_violation_is_in_the_same_step() {
         let answers = [1, 2, 3].map(|checked_events| wrong_step(&["a", "b", "c"], (1, "x"), checked_events));
         assert_eq!(answers, [None, Some(1), None]);
+    }
+
+    #[test]
+    fn a_response_without_an_fsync_is_the_answer_although_the_runs_differ_earlier() {
+        let (request, response) = ("receives MsgAppend", "sends MsgAppendResponse");
+        assert_eq!(wrong_step(&["a", "syncs", request, "b", response], (0, "x"), 5), Some(4));
+        assert_eq!(wrong_step(&["a", "b", request, "syncs", response], (0, "x"), 3), None);
     }
 
     #[test]

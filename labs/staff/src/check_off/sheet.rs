@@ -8,6 +8,9 @@ use verdict::{Event, EventKind};
 use super::question::Question;
 use crate::switchable::Injection;
 
+const FSYNC_FIRST: &str = "the store syncs raftdb before it sends this message. If the student names an earlier message \
+    without an fsync, such as a vote request, ask which one does harm.";
+
 /// Returns the start of the sheet. Its first sentence makes `make publish` reject the file.
 pub fn heading(part: &Part, seed: u64) -> String {
     format!(
@@ -46,9 +49,10 @@ pub fn answer(
         &finding.why
     };
     let functions_text = Vec::from_iter(functions.iter().map(|path| format!("`{path}`"))).join(", ");
+    let instead = correct.as_ref().map_or(FSYNC_FIRST.to_owned(), |correct| describe(correct, step));
     let items = [
-        ("Wrong step", format!("{place}\n  {}", describe(step, correct))),
-        ("Correct instead", describe(correct, step)),
+        ("Wrong step", format!("{place}\n  {}", describe(step, correct.as_ref().unwrap_or(step)))),
+        ("Correct instead", instead),
         ("Rule", format!("{}, {}: {}.", finding.rule, finding.title, finding.promised)),
         ("Harm", format!("{}.\n  In this bug (`{}`), {}. {}", harm, bug.id, bug.title, bug.misconception)),
         ("Ask about", functions_text),
