@@ -93,7 +93,7 @@ grade-all:
 		$(if $(COMPARE),--compare="$$COMPARE")
 
 check-off:
-	@$(STAFF) check-off --part=$(call need,PART,make check-off needs PART=2ab) $(if $(SEED),--seed="$$SEED") \
+	@$(STAFF) check-off --part=$(call need,PART,make check-off needs PART=2ab or another part) $(if $(SEED),--seed="$$SEED") \
 		-- $(call need,OUT,make check-off needs OUT=dir)
 
 collect:

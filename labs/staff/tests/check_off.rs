@@ -64,6 +64,7 @@ fn every_part_with_simulations_has_questions_that_reveal_nothing() {
         let answers = Vec::from_iter(sheet.split("\n## Question ").skip(1));
         assert_eq!(answers.len(), files.len(), "{sheet}");
         for (answer, page) in answers.iter().zip(files.values()) {
+            assert!(secrets.find_in(answer.as_bytes()).is_some(), "{answer}");
             let page = String::from_utf8_lossy(&page.bytes);
             let bug =
                 bugs.iter().find(|bug| answer.contains(&format!("In this bug (`{}`)", bug.id))).unwrap();

@@ -50,6 +50,8 @@ pub fn answer(
     };
     let functions_text = Vec::from_iter(functions.iter().map(|path| format!("`{path}`"))).join(", ");
     let instead = correct.as_ref().map_or(FSYNC_FIRST.to_owned(), |correct| describe(correct, step));
+    // An answer that is copied out of the sheet must be rejected too.
+    place += &format!(" <!-- {} -->", Secrets::ANSWER_SHEET_MARK);
     let items = [
         ("Wrong step", format!("{place}\n  {}", describe(step, correct.as_ref().unwrap_or(step)))),
         ("Correct instead", instead),
