@@ -8,8 +8,8 @@ use verdict::{Event, EventKind};
 use super::question::Question;
 use crate::switchable::Injection;
 
-const FSYNC_FIRST: &str = "the store syncs raftdb before it sends this message. If the student names an earlier message \
-    without an fsync, such as a vote request, ask which one does harm.";
+const FSYNC_FIRST: &str = "the store syncs raftdb before it sends this message. Also accept an earlier message \
+    without an fsync, such as a vote request, and then ask which one does harm.";
 
 /// Returns the start of the sheet. Its first sentence makes `make publish` reject the file.
 pub fn heading(part: &Part, seed: u64) -> String {
