@@ -58,10 +58,9 @@ fn make_targets_and_variables() {
             needs.is_some_and(|needs| !needs.is_empty() || rule.contains("\n\t"))
         })
     });
-    let inputs = database.lines().find_map(|line| line.strip_prefix("INPUTS := ")).unwrap();
-    expect_all("make-variable", |name| {
-        inputs.split(' ').any(|input| input == name) || database.contains(&format!("$({name})"))
-    });
+    let list = |start: &str| database.lines().find_map(|line| line.strip_prefix(start)).unwrap().split(' ');
+    let exported = Vec::from_iter(list("INPUTS := ").chain(list("PATHS := ")));
+    expect_all("make-variable", |name| exported.contains(&name) || database.contains(&format!("$({name})")));
 }
 
 #[test]
