@@ -105,6 +105,8 @@ pub struct World {
     pub cluster: Cluster,
     pub store: Store,
     pub monitor: Monitor,
+    /// Whether the monitor gets the events. Without it, a run continues after a violation.
+    pub is_monitored: bool,
     /// The clients by number. Number 0 is unused.
     pub clients: Vec<Client>,
     /// The time at which the last fault is injected or ends.
@@ -129,6 +131,7 @@ impl World {
             cluster: Cluster::new(splits),
             store: Store::default(),
             monitor: Monitor::default(),
+            is_monitored: true,
             clients: (0..=clients).map(|_| Client::default()).collect(),
             faults_end: 0,
             log: is_recorded.then(Log::default),
@@ -277,7 +280,9 @@ impl World {
                 details,
             );
         }
-        self.monitor.on_changes(self.now, origin, &changes, &self.cluster.issued_timestamps)?;
+        if self.is_monitored {
+            self.monitor.on_changes(self.now, origin, &changes, &self.cluster.issued_timestamps)?;
+        }
         Ok(reply)
     }
 
@@ -391,12 +396,14 @@ impl World {
             let is_end = matches!(outcome, Outcome::Committed(_) | Outcome::Failed(_));
             log.step(self.now, state.origin, &text, TxnEventDetails { is_end, ..TxnEventDetails::default() });
         }
-        self.monitor.on_outcome(
-            self.now,
-            origin,
-            (&operation, &outcome),
-            (&self.cluster.issued_timestamps, self.store.keys.keys()),
-        )?;
+        if self.is_monitored {
+            self.monitor.on_outcome(
+                self.now,
+                origin,
+                (&operation, &outcome),
+                (&self.cluster.issued_timestamps, self.store.keys.keys()),
+            )?;
+        }
         self.notices.push_back(Notice::Returned { client, outcome });
         Ok(())
     }
@@ -421,7 +428,9 @@ impl World {
             self.hash = keys_of(request)
                 .iter()
                 .fold(rng::fold(self.hash, route.region.id), |hash, key| rng::fold_bytes(hash, key));
-            self.monitor.on_send(self.now, origin, request)?;
+            if self.is_monitored {
+                self.monitor.on_send(self.now, origin, request)?;
+            }
         }
         let (crashes, number) = (state.crash_count, state.calls_made);
         (state.calls_made, state.calls_in_flight) = (number + 1, state.calls_in_flight + 1);

@@ -133,8 +133,11 @@ fn find_questions(root: &Path, stamper: &Stamper, part: &Part, seed: u64) -> Res
     let (progress, mut found) = (Progress::new("finding questions", QUESTIONS as u64), Vec::<Found>::new());
     for (tried, bug) in bugs.iter().enumerate() {
         progress.update(found.len() as u64, format!("{tried} of {} planted bugs tried", bugs.len()));
-        // A student can show only code of their own.
-        let is_written = |path: &String| course.hole(path).is_some_and(|(of, _)| of.order <= part.order);
+        // A student can show only code of their own: a hole, or their design of a module that student trees omit.
+        let is_written = |path: &String| match course.hole(path) {
+            Some((of, _)) => of.order <= part.order,
+            None => part.drops.iter().any(|module| path.starts_with(&format!("{}::", module.path))),
+        };
         let functions = Vec::from_iter(switchable::bodies(stamper, bug)?.into_keys().filter(is_written));
         if functions.is_empty() {
             continue;

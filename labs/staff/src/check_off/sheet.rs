@@ -16,7 +16,7 @@ pub fn heading(part: &Part, seed: u64) -> String {
     format!(
         "# Check-off for part {} ({}), seed {seed}\n\n{}.\n\nOpen a page in `questions`, and give the student three \
          minutes. Then ask for the harm, and for the lines of their own code that prevent it. Any correct place in \
-         their code counts: at the open level, it may have other functions. Accept any harm that the student can \
+         their code counts: in part 5 and at the open level, it has other functions. Accept any harm that the student can \
          derive from the step.\n",
         part.id,
         part.title,
@@ -68,7 +68,7 @@ pub fn answer(
 fn describe(event: &Event, other: &Event) -> String {
     let others = state(other);
     let differences = state(event).into_iter().filter(|part| !others.contains(part));
-    let who = if event.node == 0 { String::new() } else { format!("n{} ", event.node) };
+    let who = if event.node == 0 { String::new() } else { format!("n{}: ", event.node) };
     let text = format!("`{who}{}`", event.text.replace('`', "'"));
     differences.fold(text, |text, part| format!("{text}; then {part}"))
 }

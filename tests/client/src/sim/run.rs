@@ -56,7 +56,9 @@ fn key(number: u64) -> Bytes {
 impl<'a> Run<'a> {
     pub fn new(plan: &'a Plan, layers: Layers, is_recorded: bool) -> Run<'a> {
         let scripts = (0..=AUDITOR).map(|_| Script::default()).collect();
-        Run { plan, layers, world: World::new(&[], AUDITOR, is_recorded), scripts, value_count: 0 }
+        let mut world = World::new(&[], AUDITOR, is_recorded);
+        world.is_monitored = layers.relation || layers.invariants;
+        Run { plan, layers, world, scripts, value_count: 0 }
     }
 
     fn run_plan(&mut self) -> Verdict {
