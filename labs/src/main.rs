@@ -14,7 +14,7 @@ use labs::config::{self, CourseConfig};
 use labs::grade::build::CompileErrors;
 use labs::grade::{self, Options, Rarity, Selection};
 use labs::manifest::{Course, Part};
-use labs::report::text::{say, short, width};
+use labs::report::text::{say, short, width, wrap};
 use labs::report::{costs, explain, json, notes, scorecard};
 use labs::{ending, handin, home};
 
@@ -208,7 +208,7 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
             say(format!("trace of the run: {}\n", file.display()));
         }
     }
-    costs::costs(&graded).into_iter().for_each(say);
+    costs::costs(&graded).iter().flat_map(|line| wrap(line, width())).for_each(say);
     graded.notes = match fallback {
         Some((_, notes)) => notes,
         None => home::check(root, &Part::suites(&parts), graded.broken.is_none()),

@@ -226,6 +226,21 @@ fn the_second_workspace_builds_in_the_folders_of_the_first() {
 }
 
 #[test]
+fn the_check_of_a_submission_does_not_replace_the_students_build() {
+    let (root, build_dir) = (workspace(), tempfile::tempdir().unwrap());
+    let script = format!(
+        r#"mkdir -p .cargo suite/src; touch suite/src/lib.rs
+        printf '[package]\nname = "raft-tests"\nedition = "2024"' >suite/Cargo.toml
+        printf '[workspace]\nresolver = "3"\nmembers = ["suite"]' >Cargo.toml
+        echo 'build.build-dir = {:?}' >.cargo/config.toml"#,
+        build_dir.path()
+    );
+    run(&root, &script);
+    assert!(labs::grade::build::check(root.path(), "raft").unwrap().is_none());
+    assert!(!build_dir.path().join("debug").exists());
+}
+
+#[test]
 fn a_real_linker_error_is_retried_once_and_shown() {
     let root = workspace();
     let script = r#"

@@ -54,9 +54,9 @@ pub fn written_entries_leave_the_tail() -> Check {
         ensure!(
             LEAVES,
             right,
-            "the follower received {came} while it was writing {} entries from index 2 on; after the write, \
+            "the follower received {came} while it was writing its log from index 2 to {}; after the write, \
              the log's in-memory tail was {}",
-            written.len(),
+            written.len() + 1,
             describe_log(&tail)
         );
         peer.handle_readys()?;
