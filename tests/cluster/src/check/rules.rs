@@ -29,7 +29,7 @@ rules! {
             unfinished snapshot installation can be resumed"
         why "raftdb and kvdb lose unsynced writes independently; a store that has applied entries missing \
             from its log cannot start, and looks the same as one that has lost committed entries"
-    DISJOINT "S4" Safety "invariant" "2b-store.md#three-terms" "regions of a store do not overlap"
+    DISJOINT "S4" Safety "invariant" "2b-store.md#stores-regions-and-peers" "regions of a store do not overlap"
         promised "the key ranges of the regions that a store holds have no key in common"
         why "a store whose disk holds overlapping regions cannot restart. While it runs, two Raft groups \
             write the same key without knowing of each other"

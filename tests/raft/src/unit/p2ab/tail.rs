@@ -54,7 +54,7 @@ pub fn written_entries_leave_the_tail() -> Check {
         ensure!(
             LEAVES,
             right,
-            "the follower received {came} while it was writing its log from index 2 to {}; after the write, \
+            "the follower received {came} while it was writing its log up to index {}; after the write, \
              the log's in-memory tail was {}",
             written.len() + 1,
             describe_log(&tail)
