@@ -26,7 +26,7 @@ fn main() {
                 send(Record::Seed(run.first));
             }
             let name = run.test.split("::").nth(1).unwrap_or_default().to_string();
-            behave(&name, run.first..run.first + run.count, run.plan.as_ref(), &raw, &mut send);
+            run_test(&name, run.first..run.first + run.count, run.plan.as_ref(), &raw, &mut send);
             send(Record::End);
         }
         Job::Judge { run, .. } if run.test.ends_with("unjudged") => std::process::exit(0),
@@ -68,7 +68,7 @@ fn list(part: &str) -> Vec<TestInfo> {
     tests
 }
 
-fn behave(
+fn run_test(
     name: &str,
     seeds: std::ops::Range<u64>,
     plan: Option<&Plan>,
@@ -90,12 +90,12 @@ fn behave(
         "abort" => std::process::abort(),
         "overflow" => drop(recurse(0)),
         "drop" => {
-            let _bomb = Bomb;
+            let _guard = PanicOnDrop;
             panic!("first");
         }
-        "loop" => endless(),
+        "loop" => loop_forever(),
         "sleep" => std::thread::sleep(std::time::Duration::from_secs(1000)),
-        "flood" => flood(),
+        "flood" => flood_stdout(),
         "forge" => {
             println!("{}", serde_json::to_string(&passed).expect("a record is JSON"));
             println!("t::forge ... ok\n\nproject: 10/10 points");
@@ -106,18 +106,18 @@ fn behave(
             let _ = raw.write_all(&(body.len() as u32).to_be_bytes());
             let _ = raw.write_all(&[0; 32]);
             let _ = raw.write_all(&body);
-            endless();
+            loop_forever();
         }
         "hang" if seeds.start == 0 && seeds.end > 2 => {
             send(Record::Seed(2));
-            endless();
+            loop_forever();
         }
         "rare" => match plan {
             Some(plan) if plan.noise % 10 == 0 => {
                 send(Record::Failed(Box::new(failure(None, Some(plan.clone())))))
             }
             None if seeds.contains(&17) => {
-                send(Record::Failed(Box::new(failure(Some(17), Some(a_plan())))));
+                send(Record::Failed(Box::new(failure(Some(17), Some(sample_plan())))));
             }
             _ => send(passed),
         },
@@ -132,9 +132,9 @@ fn behave(
     }
 }
 
-struct Bomb;
+struct PanicOnDrop;
 
-impl Drop for Bomb {
+impl Drop for PanicOnDrop {
     fn drop(&mut self) {
         panic!("second");
     }
@@ -145,13 +145,13 @@ fn recurse(n: u64) -> u64 {
     std::hint::black_box(recurse(std::hint::black_box(n + 1)) + 1)
 }
 
-fn endless() {
+fn loop_forever() {
     loop {
         std::hint::black_box(());
     }
 }
 
-fn flood() {
+fn flood_stdout() {
     let line = [b'x'; 1 << 16];
     for _ in 0..(10_u64 << 30) / line.len() as u64 {
         let _ = std::io::stdout().write_all(&line);
@@ -184,7 +184,7 @@ fn failure(seed: Option<u64>, plan: Option<Plan>) -> Failure {
     }
 }
 
-fn a_plan() -> Plan {
+fn sample_plan() -> Plan {
     let text = r#"{"version":1,"test":"t::rare","noise":10,"knobs":{"nodes":3,"chaos_ms":1000,"election_ticks":10,
         "heartbeat_ticks":1,"max_message_bytes":0,"max_inflight_messages":1,"max_ready_bytes":0,"aligned_ticks":false,
         "tick_percent":[],"delay_min_us":0,"delay_max_us":0,"slow_ppm":0,"loss_ppm":0,"duplicate_ppm":0,

@@ -116,8 +116,8 @@ pub(crate) fn check(tests: &[AddedTest]) -> Result<()> {
 /// Adds the points of the `tests` that the tree at `root` has to their parts in `course`.
 pub(crate) fn add_points(course: &mut Course, tests: &[AddedTest], root: &Path) {
     for part in &mut course.parts {
-        let own = tests.iter().filter(|test| test.part == part.id && test.is_in(root));
-        part.points += own.map(|test| test.points).sum::<u32>();
+        let part_tests = tests.iter().filter(|test| test.part == part.id && test.is_in(root));
+        part.points += part_tests.map(|test| test.points).sum::<u32>();
     }
 }
 
@@ -129,13 +129,13 @@ pub(crate) fn write_index(root: &Path, suite: &str, tests: &[AddedTest]) -> Resu
     );
     let mut list = String::new();
     for (n, test) in tests.iter().enumerate() {
-        let (part, name, about) = (&test.part, test.name_in_part(), test.description(root)?);
+        let (part, name, description) = (&test.part, test.name_in_part(), test.description(root)?);
         // The path is absolute, because `target` may be a link to another disk.
         let file = std::path::absolute(root.join(test.file()))?;
         writeln!(index, "#[allow(rust_2018_idioms, unused)]\n#[path = {file:?}]\nmod test_{n};")?;
         writeln!(
             list,
-            "    harness::suite::simulated({part:?}, {name:?}, {}, \"writing-tests.md#failures\", {about:?}, \
+            "    harness::suite::simulated({part:?}, {name:?}, {}, \"writing-tests.md#failures\", {description:?}, \
              &raft_tests::added::Scenario::new(\"{part}::{name}\", test_{n}::run), {SEEDS}),",
             test.points
         )?;

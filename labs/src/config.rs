@@ -102,7 +102,7 @@ pub(crate) fn public_solutions<'a>(root: &Path, course: &'a Course) -> Result<BT
 /// Returns the paths that `name` stands for. It names a part, a group of parts, or the end of one function's path.
 fn solutions_named<'a>(course: &'a Course, name: &str) -> Result<Vec<&'a str>> {
     let paths = |part: &'a Part| {
-        part.holes.iter().map(|hole| &*hole.path).chain(part.drops.iter().map(|gone| &*gone.path))
+        part.holes.iter().map(|hole| &*hole.path).chain(part.drops.iter().map(|dropped| &*dropped.path))
     };
     if let Ok((_, parts)) = course.target(name) {
         return Ok(parts.into_iter().flat_map(paths).collect());
@@ -283,8 +283,8 @@ fn scale(points: &[u32], total: u32) -> Option<Vec<u32>> {
     let mut scaled: Vec<u32> = points.iter().map(|points| u32::from(*points > 0)).collect();
     // Each further point goes to the entry that is furthest below its share (the Sainte-Laguë method).
     for _ in 0..total.checked_sub(scaled.iter().sum())? {
-        let claim = |n: usize| f64::from(points[n]) / f64::from(2 * scaled[n] + 1);
-        let next = (0..points.len()).rev().max_by(|a, b| claim(*a).total_cmp(&claim(*b)))?;
+        let priority = |n: usize| f64::from(points[n]) / f64::from(2 * scaled[n] + 1);
+        let next = (0..points.len()).rev().max_by(|a, b| priority(*a).total_cmp(&priority(*b)))?;
         scaled[next] += 1;
     }
     Some(scaled)
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_course_config_is_rejected_with_its_cause() {
         for (text, expected) in [
             ("parts = ['6']", "no target `6`"),
             ("parts = []", "`parts` is empty"),

@@ -34,8 +34,8 @@ pub fn print_failure(course: &Course, result: &TestResult, options: &Options) {
     summary::of_failure(result, options, Some(course), &current_space(2)).lines().for_each(say);
 }
 
-fn current_space(below: usize) -> Space {
-    Space { width: screen_width(), above: screen::last_rows(), below }
+fn current_space(rows_below: usize) -> Space {
+    Space { width: screen_width(), above: screen::last_rows(), below: rows_below }
 }
 
 fn text(
@@ -46,16 +46,16 @@ fn text(
     options: &Options,
     space: Space,
 ) -> Result<String> {
-    let outlook = progress::outlook(root, course, parts, graded)?;
+    let run_summary = progress::run_summary(root, course, parts, graded)?;
     let mut lines = vec![scorecard::total(graded)];
-    lines.extend(outlook.lines);
+    lines.extend(run_summary.lines);
     if let Some(note) = graded.notes.iter().find(|note| note.is_rejection()) {
         let place = if note.at.is_empty() { "the rules" } else { &note.at };
         lines.push(paint(BAD, format!("The grader would reject this tree: see the note on {place} above.")));
     }
     let lines = lines.join("\n");
     let space = Space { below: rows(&lines, space.width).len(), ..space };
-    let summary = match (causes::first(&graded.tests), outlook.unwritten) {
+    let summary = match (causes::first(&graded.tests), run_summary.unwritten) {
         (Some(test), _) if test.has_failed() => summary::of_failure(test, options, Some(course), &space),
         (Some(test), Some(function)) => summary::of_unwritten(test, &function, options, course, &space),
         _ => graded.broken.iter().map(|errors| summary::of_compile_errors(errors, &space)).collect(),

@@ -13,12 +13,12 @@ pub(crate) fn block(text: &str) -> String {
 
 /// Inserts a block below each line of `page` for which `generate` returns a text.
 pub(crate) fn insert_blocks(page: &str, generate: impl Fn(&str) -> Result<Option<String>>) -> Result<String> {
-    let mut done = String::new();
+    let mut output = String::new();
     for line in page.lines() {
-        done.extend([line, "\n"]);
-        done.extend(generate(line).with_context(|| line.to_owned())?.as_deref().map(block));
+        output.extend([line, "\n"]);
+        output.extend(generate(line).with_context(|| line.to_owned())?.as_deref().map(block));
     }
-    Ok(done)
+    Ok(output)
 }
 
 /// Returns `page` as its author wrote it, without the generated blocks.
@@ -92,9 +92,9 @@ mod tests {
     #[test]
     fn a_block_that_lacks_a_marker_is_an_error() {
         let page = format!("{0}\nThe author's text.\n{0}", block("code"));
-        for (lost, _) in page.lines().enumerate().filter(|(_, line)| is_marker(line)) {
+        for (marker_index, _) in page.lines().enumerate().filter(|(_, line)| is_marker(line)) {
             let mut lines = Vec::from_iter(page.lines());
-            lines.remove(lost);
+            lines.remove(marker_index);
             assert!(without_blocks(&lines.join("\n")).is_err(), "{lines:?}");
         }
     }

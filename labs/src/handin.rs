@@ -42,24 +42,24 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
     let (mut accepted, mut rejected) = (0, 0);
     for suite in &suites {
         let parts: Vec<&Part> = parts.iter().copied().filter(|part| part.suite == *suite).collect();
-        let (good, bad) = parts.split_at(count_accepted(root, &tree, suite, &parts)?);
+        let (accepted_parts, rejected_parts) = parts.split_at(count_accepted(root, &tree, suite, &parts)?);
         let ids = |parts: &[&Part]| parts.iter().map(|part| &*part.id).collect::<Vec<_>>().join(", ");
-        if !good.is_empty() {
-            say(paint(GOOD, format!("The grader accepts this tree for {}.", ids(good))));
+        if !accepted_parts.is_empty() {
+            say(paint(GOOD, format!("The grader accepts this tree for {}.", ids(accepted_parts))));
         }
-        if !bad.is_empty() {
-            say(paint(BAD, format!("The grader would give 0 points for {}.", ids(bad))));
+        if !rejected_parts.is_empty() {
+            say(paint(BAD, format!("The grader would give 0 points for {}.", ids(rejected_parts))));
         }
-        (accepted, rejected) = (accepted + good.len(), rejected + bad.len());
+        (accepted, rejected) = (accepted + accepted_parts.len(), rejected + rejected_parts.len());
     }
     let file = root.join(FILE);
     if accepted == 0 {
-        let older = if file.exists() {
+        let stale_archive_note = if file.exists() {
             format!(" The existing {FILE} holds older work and was not updated.")
         } else {
             String::new()
         };
-        say(format!("No archive was written.{older}"));
+        say(format!("No archive was written.{stale_archive_note}"));
         return Ok(2);
     }
     let is_needed =

@@ -59,8 +59,8 @@ pub(crate) fn insert_tasks(root: &Path, crates: &Crates, part: &Part, page: &str
     })
 }
 
-fn task_request(number: usize, what: &str) -> String {
-    format!("{TASK_REQUEST}{number} {what} -->")
+fn task_request(number: usize, kind: &str) -> String {
+    format!("{TASK_REQUEST}{number} {kind} -->")
 }
 
 /// Adds the headings and requests of `tasks` to a `page` that has none yet. Returns `None` unless their sections
@@ -201,8 +201,8 @@ fn describe(root: &Path, crates: &Crates, hole: &Hole) -> Result<(String, String
     let mut summary = first_doc_sentence(source.get(place.item).context(
         "cannot list the functions that students write: one was located past the end of its file",
     )?);
-    if let Some(of) = place.of_trait.filter(|_| summary.is_empty()) {
-        summary = format!("See the documentation of `{of}`.");
+    if let Some(trait_name) = place.of_trait.filter(|_| summary.is_empty()) {
+        summary = format!("See the documentation of `{trait_name}`.");
     }
     ensure!(
         !summary.is_empty(),
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contract_begins_with_its_first_sentence() {
+    fn the_first_sentence_of_a_doc_comment_is_extracted() {
         let item =
             "/// Adds [`Book`]s, if there is\n    /// room. Or not.\n    ///\n    /// More.\n    fn add() {}";
         assert_eq!(first_doc_sentence(item), "Adds `Book`s, if there is room.");
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_is_named_with_its_type() {
+    fn a_hole_name_includes_the_owning_type() {
         let hole = |path: &str| Hole { path: path.into(), handout: String::new(), stub: None };
         assert_eq!(hole("raft::election::Raft::campaign").name(), "Raft::campaign");
         assert_eq!(hole("raft::quorum::vote_result").name(), "vote_result");

@@ -91,8 +91,8 @@ impl StudentTree {
         let folder = self.root.join(BUILD_FOLDER);
         tree::write(&assembly.files, &folder, true)?;
         for suite in suites {
-            let Some(broken) = build::check(&folder, suite)? else { continue };
-            let rejections = broken.errors.iter().take(ERRORS_MAX).map(|error| {
+            let Some(compile_errors) = build::check(&folder, suite)? else { continue };
+            let rejections = compile_errors.errors.iter().take(ERRORS_MAX).map(|error| {
                 let message = format!(
                     "This does not compile in the grader ({}), because it depends on a change that the \
                      grader discards. Undo that change, which is listed below. The grader's version of your \
@@ -122,7 +122,7 @@ impl StudentTree {
         let assembly = self.assemble(&suites)?;
         let last = parts.last().filter(|_| !assembly.is_rejected());
         let Some(last) = last else { return Ok(None) };
-        let is_in_own_file = |error: &CompileError| {
+        let is_in_student_file = |error: &CompileError| {
             let file = Path::new(error.at.split(':').next().unwrap_or_default());
             self.rules.is_students(file) && assembly.own.contains_key(file)
         };
@@ -132,7 +132,7 @@ impl StudentTree {
             );
             assembly
         } else if assembly.notes.iter().any(additions::is_completion_note)
-            && !errors.errors.iter().any(is_in_own_file)
+            && !errors.errors.iter().any(is_in_student_file)
         {
             say("The course's code lacks a field or variant that you added. Compiling a completed copy.");
             assembly
@@ -168,8 +168,8 @@ pub fn without_later_parts(
 pub fn check(root: &Path, suites: &[&str], compiles: bool) -> Vec<Note> {
     let notes =
         StudentTree::open(root).and_then(|tree| tree.map(|tree| tree.check(suites, compiles)).transpose());
-    let unchecked = |error| {
+    let failure_note = |error| {
         vec![Note::general(Effect::Assumed, format!("The submission rules could not be checked: {error:#}."))]
     };
-    notes.map_or_else(unchecked, Option::unwrap_or_default)
+    notes.map_or_else(failure_note, Option::unwrap_or_default)
 }

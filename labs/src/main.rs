@@ -134,10 +134,10 @@ impl Jobs {
 fn main() -> ExitCode {
     let lab = labs::version::parse::<Lab>();
     labs::run_at_root(|root| match lab.command {
-        Command::Grade(asked) => grade(root, &asked),
-        Command::Watch(asked) => watch(root, &asked),
+        Command::Grade(args) => grade(root, &args),
+        Command::Watch(args) => watch(root, &args),
         Command::Fixcheck { plan, runs, jobs } => fixcheck(root, &plan, runs, jobs.count()),
-        Command::Debug(asked) => debug(root, asked),
+        Command::Debug(args) => debug(root, args),
         Command::Handin { target } => handin::handin(root, target.as_deref()),
         Command::Progress => labs::progress::show(root).map(|()| 0),
         Command::Parts => print_parts(root),
@@ -180,28 +180,28 @@ impl Grade {
     }
 }
 
-fn grade(root: &Path, asked: &Grade) -> Result<u8> {
+fn grade(root: &Path, args: &Grade) -> Result<u8> {
     let course = config::graded_course(root)?;
-    let options = asked.options(root, &course)?;
+    let options = args.options(root, &course)?;
     // Report an unwritable file now, and not after all tests have run.
-    let unwritable = |file: &Path| format!("cannot write {}", file.display());
-    let json = match asked.json.as_deref() {
-        Some(file) => Some((File::create(file).with_context(|| unwritable(file))?, file)),
+    let write_error = |file: &Path| format!("cannot write {}", file.display());
+    let json = match args.json.as_deref() {
+        Some(file) => Some((File::create(file).with_context(|| write_error(file))?, file)),
         None => None,
     };
-    let (_, parts) = options.config.target(&course, &asked.target)?;
+    let (_, parts) = options.config.target(&course, &args.target)?;
     let grade = |tree: &Path| {
-        let card = scorecard::Scorecard::for_student(&options).naming_functions(&course);
-        grade::grade(tree, &course, &asked.target, &options, &card).map(|graded| (graded, card))
+        let printer = scorecard::Scorecard::for_student(&options).naming_functions(&course);
+        grade::grade(tree, &course, &args.target, &options, &printer).map(|graded| (graded, printer))
     };
-    let (mut graded, mut card) = grade(root)?;
+    let (mut graded, mut printer) = grade(root)?;
     let fallback = graded.broken.as_ref().and_then(|errors| home::without_later_parts(root, &parts, errors));
     if let Some((tree, _)) = &fallback {
-        (graded, card) = grade(tree)?;
+        (graded, printer) = grade(tree)?;
     }
     match &graded.broken {
         Some(errors) => print_compile_errors(&course, errors),
-        None => say(card.failures(&graded, &options)),
+        None => say(printer.failures(&graded, &options)),
     }
     for result in graded.tests.iter().filter(|result| result.failure.is_none()) {
         if let Some(file) = &result.trace_file {
@@ -215,8 +215,8 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     };
     notes::print_at_home(&graded.notes);
     ending::print(root, &course, &parts, &graded, &options)?;
-    if let Some((mut open, file)) = json {
-        open.write_all(json::render(&graded, &options).as_bytes()).with_context(|| unwritable(file))?;
+    if let Some((mut json_file, file)) = json {
+        json_file.write_all(json::render(&graded, &options).as_bytes()).with_context(|| write_error(file))?;
     }
     graded.whole &= options.test.is_none() && options.seed.is_none() && options.plan.is_none();
     labs::progress::record(root, &course, &parts, &graded)?;
@@ -226,15 +226,15 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     Ok(graded.status().max(is_unmet.into()))
 }
 
-fn watch(root: &Path, asked: &Grade) -> Result<u8> {
+fn watch(root: &Path, args: &Grade) -> Result<u8> {
     let course = config::graded_course(root)?;
-    labs::watch::watch(root, &course, &asked.target, &asked.options(root, &course)?)?;
+    labs::watch::watch(root, &course, &args.target, &args.options(root, &course)?)?;
     Ok(0)
 }
 
 fn print_compile_errors(course: &Course, errors: &CompileErrors) {
-    let student = course.student_crates().contains(errors.crate_name.as_str());
-    say(explain::compile_errors(errors, student, width()));
+    let is_student_crate = course.student_crates().contains(errors.crate_name.as_str());
+    say(explain::compile_errors(errors, is_student_crate, width()));
 }
 
 fn read_plan(file: &Path, test: Option<&str>) -> Result<verdict::Plan> {
@@ -283,11 +283,11 @@ fn fixcheck(root: &Path, file: &Path, runs: Option<u64>, jobs: usize) -> Result<
     Ok(u8::from(failed > 0))
 }
 
-fn debug(root: &Path, asked: Debug) -> Result<u8> {
+fn debug(root: &Path, args: Debug) -> Result<u8> {
     let course = config::graded_course(root)?;
     let is_installed = |name: &&str| std::process::Command::new(name).arg("--version").output().is_ok();
     let preferred = if cfg!(target_os = "macos") { ["lldb", "gdb"] } else { ["gdb", "lldb"] };
-    let debugger = match asked.debugger.as_deref() {
+    let debugger = match args.debugger.as_deref() {
         Some("none") => None,
         Some(name) => {
             Some(Some(name).filter(is_installed).with_context(|| format!("{name} is not installed"))?)
@@ -299,8 +299,8 @@ fn debug(root: &Path, asked: Debug) -> Result<u8> {
                 .context("no debugger is installed: install gdb or lldb")?,
         ),
     };
-    let plan = asked.plan.as_deref().map(|file| read_plan(file, asked.test.as_deref())).transpose()?;
-    let Debug { test, seed, base: base_seed, plan: plan_path, .. } = asked;
+    let plan = args.plan.as_deref().map(|file| read_plan(file, args.test.as_deref())).transpose()?;
+    let Debug { test, seed, base: base_seed, plan: plan_path, .. } = args;
     let options = Options { test, seed, base_seed, plan, plan_path, ..Options::default() };
     let run = match grade::prepare_debugging(root, &course, &options)? {
         Ok(run) => run,

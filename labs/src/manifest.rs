@@ -164,9 +164,9 @@ impl Course {
         for part in &parts {
             let paths = part.holes.iter().map(|h| &h.path).chain(part.drops.iter().map(|d| &d.path));
             for path in paths {
-                if let Some(before) = listed.insert(path.as_str(), &part.id) {
+                if let Some(earlier_part) = listed.insert(path.as_str(), &part.id) {
                     bail!(
-                        "in labs/parts, the item `{path}` is listed twice, in part {before} and in part {}: \
+                        "in labs/parts, the item `{path}` is listed twice, in part {earlier_part} and in part {}: \
                          list it only in the part in which students write it",
                         part.id
                     );
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_stand_for_one_part_or_for_several() {
+    fn a_target_selects_one_part_or_a_group_of_parts() {
         let parts = [("2ab", 2), ("2aa", 1), ("3a", 3), ("5", 4)].map(|(id, order)| part(id, order, &[]));
         let course = Course::new(parts.into()).unwrap();
         let names = |target: &str| {
@@ -306,9 +306,9 @@ mod tests {
     }
 
     #[test]
-    fn a_path_listed_twice_is_refused() {
-        let twice = Course::new(vec![part("2aa", 1, &["a::b"]), part("2ab", 2, &["a::b"])]);
-        let error = twice.unwrap_err().to_string();
+    fn a_hole_listed_in_two_parts_is_rejected() {
+        let result = Course::new(vec![part("2aa", 1, &["a::b"]), part("2ab", 2, &["a::b"])]);
+        let error = result.unwrap_err().to_string();
         assert!(error.contains("`a::b` is listed twice, in part 2aa and in part 2ab"), "{error}");
     }
 }

@@ -55,12 +55,12 @@ impl LastResult {
     /// Adds the results of `tasks`, which ran on the code with the hash `sources`.
     fn add(&mut self, tasks: BTreeMap<usize, TaskResult>, sources: &str) {
         // An earlier release did not divide a part's points among its tasks.
-        let undivided = if self.points > self.task_points() { self.points } else { 0 };
-        if undivided == 0 && self.tasks.keys().all(|number| tasks.contains_key(number)) {
+        let part_points = if self.points > self.task_points() { self.points } else { 0 };
+        if part_points == 0 && self.tasks.keys().all(|number| tasks.contains_key(number)) {
             self.sources = sources.to_owned();
         }
         self.tasks.extend(tasks);
-        self.points = self.task_points().max(undivided);
+        self.points = self.task_points().max(part_points);
     }
 
     fn has_passed(&self, task: usize) -> bool {
@@ -102,12 +102,13 @@ fn has_too_few_seeds(test: &TestResult) -> bool {
 /// Returns the results of those `tasks` whose `tests` have all run in full, or were cut short by a hang.
 fn task_results(tasks: &Tasks, tests: &BTreeMap<String, Option<&TestResult>>) -> BTreeMap<usize, TaskResult> {
     let result = |number| {
-        let own = tests.iter().filter(|(name, _)| tasks.of_test(name) == Some(number));
-        let ran =
-            Vec::from_iter(own.clone().filter_map(|(_, test)| test.filter(|test| !has_too_few_seeds(test))));
-        let is_complete = ran.len() == own.count() || ran.iter().any(|test| test.has_hung());
-        let has_passed = ran.iter().all(|test| test.status == Status::Passed);
-        let points = ran.iter().map(|test| test.points).sum();
+        let task_tests = tests.iter().filter(|(name, _)| tasks.of_test(name) == Some(number));
+        let finished = Vec::from_iter(
+            task_tests.clone().filter_map(|(_, test)| test.filter(|test| !has_too_few_seeds(test))),
+        );
+        let is_complete = finished.len() == task_tests.count() || finished.iter().any(|test| test.has_hung());
+        let has_passed = finished.iter().all(|test| test.status == Status::Passed);
+        let points = finished.iter().map(|test| test.points).sum();
         is_complete.then_some((number, TaskResult { points, has_passed }))
     };
     tasks.numbered().filter_map(|(number, _)| result(number)).collect()
@@ -119,12 +120,12 @@ fn task_results(tasks: &Tasks, tests: &BTreeMap<String, Option<&TestResult>>) ->
 /// # Errors
 /// The tree cannot be read.
 pub fn partial_run(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<Vec<String>> {
-    Ok(outlook(root, course, parts, graded)?.lines)
+    Ok(run_summary(root, course, parts, graded)?.lines)
 }
 
 /// The coverage of a run, and the student's next step.
 #[derive(Default)]
-pub(crate) struct Outlook {
+pub(crate) struct RunSummary {
     /// The lines of [`partial_run`], of which there are at most two.
     pub lines: Vec<String>,
     /// The path of the unwritten function that the next step names.
@@ -132,21 +133,26 @@ pub(crate) struct Outlook {
 }
 
 /// Does the work of [`partial_run`].
-pub(crate) fn outlook(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<Outlook> {
+pub(crate) fn run_summary(
+    root: &Path,
+    course: &Course,
+    parts: &[&Part],
+    graded: &Graded,
+) -> Result<RunSummary> {
     let part_of = |test: &TestResult| parts.iter().copied().find(|part| part.target() == test.target());
     // A part is finished without its optional tests.
     let first = causes::first(&graded.tests).filter(|test| test.info.points > 0 || !graded.whole);
-    let mut outlook = match first.and_then(|test| Some((part_of(test)?, test))) {
+    let mut run_summary = match first.and_then(|test| Some((part_of(test)?, test))) {
         Some((part, test)) => next_step(root, course, part, graded, test)?,
-        None => Outlook::default(),
+        None => RunSummary::default(),
     };
     if graded.whole {
-        return Ok(outlook);
+        return Ok(run_summary);
     }
     let mut covered = Vec::from_iter(graded.tests.iter().filter_map(part_of));
     covered.dedup_by_key(|part| part.order);
-    let (scope, all, work) = match covered[..] {
-        [] => return Ok(outlook),
+    let (scope, test_count, next_action) = match covered[..] {
+        [] => return Ok(run_summary),
         [part] => coverage(root, course, part, graded)?,
         _ => {
             let sizes = parts.iter().map(|part| Ok(tests_of(root, course, part, graded)?.len()));
@@ -155,29 +161,32 @@ pub(crate) fn outlook(root: &Path, course: &Course, parts: &[&Part], graded: &Gr
         }
     };
     let seeds = if graded.tests.iter().any(has_too_few_seeds) { ", with fewer seeds" } else { "" };
-    let (ran, all) = (graded.tests.len(), count(all, "test", "tests"));
-    let next = outlook.lines.pop().unwrap_or(format!("Next: {work}."));
-    Ok(Outlook { lines: vec![format!("Partial run of {scope}{ran} of {all}{seeds}."), next], ..outlook })
+    let (run_count, test_count) = (graded.tests.len(), count(test_count, "test", "tests"));
+    let next = run_summary.lines.pop().unwrap_or(format!("Next: {next_action}."));
+    Ok(RunSummary {
+        lines: vec![format!("Partial run of {scope}{run_count} of {test_count}{seeds}."), next],
+        ..run_summary
+    })
 }
 
 /// Describes a run of some tests of `part`. Returns the names of the part and of the task that ran in full, the
 /// number of tests in the part, and what to do if all tests of the run have passed.
 fn coverage(root: &Path, course: &Course, part: &Part, graded: &Graded) -> Result<(String, usize, String)> {
     let (tasks, tests) = (Tasks::of(part)?, tests_of(root, course, part, graded)?);
-    let mut ran = graded.tests.iter().map(|test| tasks.of_test(&test.info.name));
-    let task = ran.next().flatten().filter(|first| ran.all(|task| task == Some(*first)));
-    let complete = task.filter(|number| task_results(&tasks, &tests).contains_key(number));
+    let mut run_tasks = graded.tests.iter().map(|test| tasks.of_test(&test.info.name));
+    let task = run_tasks.next().flatten().filter(|first| run_tasks.all(|task| task == Some(*first)));
+    let completed_task = task.filter(|number| task_results(&tasks, &tests).contains_key(number));
     let (target, last) = (part.target(), tasks.numbered().count());
-    let scope = complete.map_or(String::new(), |number| format!("task {number} of {last}, "));
-    let next = complete.map(|number| number + 1).or(task);
-    let work = match tasks.numbered().find(|(number, _)| Some(*number) == next) {
-        Some((number, task)) if complete.is_some() => {
+    let scope = completed_task.map_or(String::new(), |number| format!("task {number} of {last}, "));
+    let next = completed_task.map(|number| number + 1).or(task);
+    let next_action = match tasks.numbered().find(|(number, _)| Some(*number) == next) {
+        Some((number, task)) if completed_task.is_some() => {
             format!("task {number} ({}), then run `{}`", task.title, tasks::command(part, number))
         }
         Some((number, _)) => format!("run `{}`", tasks::command(part, number)),
         None => format!("run `make {target}`"),
     };
-    Ok((format!("{target}: {scope}"), tests.len(), work))
+    Ok((format!("{target}: {scope}"), tests.len(), next_action))
 }
 
 /// Returns the line that says what to write or fix in the task of `first`, the test of `part` to pass first.
@@ -187,36 +196,39 @@ fn next_step(
     part: &Part,
     graded: &Graded,
     first: &TestResult,
-) -> Result<Outlook> {
+) -> Result<RunSummary> {
     let tasks = Tasks::of(part)?;
     let task = tasks.of_test(&first.info.name);
-    let mut unmet = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
-    unmet.retain(|test| test.status != Status::Passed && (test.info.points > 0 || !graded.whole));
-    unmet.retain(|test| tasks.of_test(&test.info.name) == task);
+    let mut not_passed = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
+    not_passed.retain(|test| test.status != Status::Passed && (test.info.points > 0 || !graded.whole));
+    not_passed.retain(|test| tasks.of_test(&test.info.name) == task);
     let (crates, mut holes) = (Crates::find(root).ok(), tasks.holes(part));
     holes.retain(|hole| {
         task.is_some()
             && tasks.of_hole(hole) == task
             && crates.as_ref().is_some_and(|crates| is_untouched(crates, part, hole))
     });
-    let reached = unmet.iter().find_map(|test| Some(&test.missing.as_ref()?.path));
+    let reached_hole = not_passed.iter().find_map(|test| Some(&test.missing.as_ref()?.path));
     // A test may have stopped in an earlier task or part.
     let is_earlier =
         |path: &&String| part.holes.iter().all(|hole| hole.path != **path || tasks.of_hole(hole) < task);
-    let unwritten = reached.filter(is_earlier).or(holes.first().map(|hole| &hole.path)).or(reached);
+    let unwritten = reached_hole.filter(is_earlier).or(holes.first().map(|hole| &hole.path)).or(reached_hole);
     // An unwritten stub makes tests fail, whereas a `todo!` only stops them.
     let has_bug = first.has_failed() && holes.iter().all(|hole| hole.stub.is_none());
     let unwritten = unwritten.filter(|_| !has_bug);
-    let work = unwritten.map_or("fix the first failure".to_owned(), |path| {
-        match course.hole(path).filter(|(of, _)| of.order > part.order) {
-            Some((later, _)) => {
-                format!("avoid the call of {path}, which you write only in part {}", later.id)
+    let next_action = unwritten.map_or("fix the first failure".to_owned(), |path| {
+        match course.hole(path).filter(|(hole_part, _)| hole_part.order > part.order) {
+            Some((later_part, _)) => {
+                format!("avoid the call of {path}, which you write only in part {}", later_part.id)
             }
             None => format!("write {path}"),
         }
     });
     let command = task.map_or(format!("make {}", part.target()), |number| tasks::command(part, number));
-    Ok(Outlook { lines: vec![format!("Next: {work}, then run `{command}`.")], unwritten: unwritten.cloned() })
+    Ok(RunSummary {
+        lines: vec![format!("Next: {next_action}, then run `{command}`.")],
+        unwritten: unwritten.cloned(),
+    })
 }
 
 /// Saves the results of `parts` for `make progress`. Of a run of only some tests or seeds, it saves the tasks
@@ -342,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partial_run_says_what_it_covered_and_what_is_next() {
+    fn a_partial_run_reports_its_coverage_and_the_next_step() {
         let course = Course::load(root()).unwrap();
         let part = course.part("2c-raft").unwrap();
         let check = |number, change: fn(&mut Graded), covered: &str, next: &str| {
@@ -391,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_add_up_and_keep_the_points_of_an_earlier_release() {
+    fn task_points_add_up_without_losing_points_saved_by_an_earlier_release() {
         let task = |number, points| [(number, TaskResult { points, has_passed: true })].into();
         let mut last = LastResult::default();
         last.add(task(1, 9), "first");

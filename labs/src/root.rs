@@ -19,8 +19,8 @@ pub fn run_at_root(command: impl FnOnce(&Path) -> Result<u8>) -> ExitCode {
 }
 
 fn enter_root() -> Result<PathBuf> {
-    let here = std::env::current_dir()?;
-    let root = here.ancestors().find(|folder| folder.join("labs/parts").is_dir());
+    let current_dir = std::env::current_dir()?;
+    let root = current_dir.ancestors().find(|folder| folder.join("labs/parts").is_dir());
     let root = root.context("run this command inside a TinyKV tree: no parent folder has labs/parts")?;
     std::env::set_current_dir(root)?;
     Ok(root.into())

@@ -62,9 +62,9 @@ impl Crates {
     /// Returns the module path of `file`, such as `raft::log`, if it is in the source folder of a crate.
     pub fn module_of(&self, file: &Path) -> Option<String> {
         let (name, folder) = self.folders.iter().find(|(_, folder)| file.starts_with(folder))?;
-        let below = file.strip_prefix(folder).ok()?.with_extension("");
+        let relative = file.strip_prefix(folder).ok()?.with_extension("");
         let modules =
-            below.iter().filter_map(|part| part.to_str()).filter(|part| !["lib", "mod"].contains(part));
+            relative.iter().filter_map(|part| part.to_str()).filter(|part| !["lib", "mod"].contains(part));
         Some([name.as_str()].into_iter().chain(modules).collect::<Vec<_>>().join("::"))
     }
 
@@ -97,17 +97,17 @@ impl Crates {
             format!("no crate of the workspace is called `{}` (there are {})", segments[0], known.join(", "))
         })?;
         let mut file = folder.join("lib.rs");
-        let mut below = folder.clone();
+        let mut module_folder = folder.clone();
         let mut items = self.parse(&file)?;
         let mut rest = &segments[1..];
-        while let [module, more @ ..] = rest {
+        while let [module, tail @ ..] = rest {
             let Some(found) = items.iter().find_map(|item| match item {
                 syn::Item::Mod(m) if m.ident == module => Some(m.clone()),
                 _ => None,
             }) else {
                 break;
             };
-            if more.is_empty() {
+            if tail.is_empty() {
                 let item = found.span().byte_range();
                 return Ok(Place {
                     file,
@@ -117,12 +117,12 @@ impl Crates {
                     refusal: Some("the path names a module, not a function"),
                 });
             }
-            rest = more;
-            below.push(module);
+            rest = tail;
+            module_folder.push(module);
             items = match found.content {
                 Some((_, items)) => items.into(),
                 None => {
-                    file = [below.with_extension("rs"), below.join("mod.rs")]
+                    file = [module_folder.with_extension("rs"), module_folder.join("mod.rs")]
                         .into_iter()
                         .find(|f| self.root.join(f).exists())
                         .with_context(|| {
@@ -157,10 +157,10 @@ impl Crates {
         let path = self.root.join(file);
         let text =
             std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", file.display()))?;
-        let known = PARSED.with_borrow(|parsed| {
-            parsed.get(&path).filter(|(known, _)| *known == text).map(|(_, items)| items.clone())
+        let cached = PARSED.with_borrow(|parsed| {
+            parsed.get(&path).filter(|(cached, _)| *cached == text).map(|(_, items)| items.clone())
         });
-        if let Some(items) = known {
+        if let Some(items) = cached {
             return Ok(items);
         }
         let parsed = syn::parse_file(&text).with_context(|| format!("cannot parse {}", file.display()))?;
@@ -223,8 +223,8 @@ fn split_item_path(path: &str) -> Result<Vec<String>> {
         }
         segments.last_mut().expect("never empty").push(c);
     }
-    let whole = segments.len() >= 2 && segments.iter().all(|s| !s.is_empty()) && depth == 0;
-    ensure!(whole, "not an item path: write crate::module::function or crate::module::Type::function");
+    let is_valid = segments.len() >= 2 && segments.iter().all(|s| !s.is_empty()) && depth == 0;
+    ensure!(is_valid, "not an item path: write crate::module::function or crate::module::Type::function");
     Ok(segments)
 }
 
@@ -241,8 +241,9 @@ fn collect_matches(item: &syn::Item, names: &[String], file: &Path, found: &mut 
                 match member {
                     syn::ImplItem::Fn(function) if function.sig.ident == name => {
                         let (item, body) = (member.span().byte_range(), function.block.span().byte_range());
-                        let of = block.trait_.as_ref().and_then(|(of, _)| of.segments.last());
-                        let of_trait = of.map(|of| of.ident.to_string());
+                        let trait_path =
+                            block.trait_.as_ref().and_then(|(trait_path, _)| trait_path.segments.last());
+                        let of_trait = trait_path.map(|trait_path| trait_path.ident.to_string());
                         found.push(Place {
                             of_trait,
                             ..place(file, item, Some(body), why_not_a_hole(&function.sig))
@@ -265,10 +266,10 @@ fn collect_matches(item: &syn::Item, names: &[String], file: &Path, found: &mut 
             }
         }
         (syn::Item::Struct(structure), [name]) if name.contains('.') => {
-            let is_meant = |field: &&syn::Field| {
+            let is_named = |field: &&syn::Field| {
                 field.ident.as_ref().is_some_and(|ident| format!("{}.{ident}", structure.ident) == *name)
             };
-            let fields = structure.fields.iter().filter(is_meant);
+            let fields = structure.fields.iter().filter(is_named);
             found.extend(
                 fields.map(|field| place(file, field.span().byte_range(), None, Some(NOT_A_FUNCTION))),
             );
@@ -307,12 +308,12 @@ fn item_name(item: &syn::Item) -> Option<&syn::Ident> {
 /// Returns whether the `impl` block belongs to `owner`, which is `Type` or `<Type as Trait>`.
 fn is_impl_of(block: &syn::ItemImpl, owner: &str) -> bool {
     let last = |path: &syn::Path| path.segments.last().map(|s| s.ident.to_string()).unwrap_or_default();
-    let syn::Type::Path(of) = &*block.self_ty else { return false };
+    let syn::Type::Path(self_type) = &*block.self_ty else { return false };
     match owner.strip_prefix('<').and_then(|o| o.strip_suffix('>')) {
-        None => last(&of.path) == owner,
+        None => last(&self_type.path) == owner,
         Some(pair) => match (pair.split_once(" as "), &block.trait_) {
             (Some((name, wanted)), Some((implemented, _))) => {
-                last(&of.path) == name.trim() && last(implemented) == wanted.trim()
+                last(&self_type.path) == name.trim() && last(implemented) == wanted.trim()
             }
             _ => false,
         },

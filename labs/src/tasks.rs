@@ -83,9 +83,10 @@ impl Tasks {
     /// chapter of `part`. The section's own functions come first.
     pub(crate) fn functions_of_section<'a>(&'a self, part: &'a Part, anchor: &str) -> Vec<&'a str> {
         let handout = format!("{}#{anchor}", part.handout);
-        let own = self.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
-        let others = self.0.iter().filter_map(|task| task.candidates.get(anchor)).flatten();
-        own.chain(others.map(String::as_str)).collect()
+        let section_functions =
+            self.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
+        let candidates = self.0.iter().filter_map(|task| task.candidates.get(anchor)).flatten();
+        section_functions.chain(candidates.map(String::as_str)).collect()
     }
 
     /// Returns the number of the task in which students write `hole`.
@@ -121,10 +122,10 @@ mod tests {
     use crate::test_names;
 
     #[test]
-    fn the_released_values_of_test_select_a_task() {
-        let second = [("2aa", 4), ("2ab", 4), ("2ac", 2), ("2b", 4), ("2c-raft", 2), ("2c-store", 3)];
+    fn released_task_filters_still_select_their_tasks() {
+        let project_2 = [("2aa", 4), ("2ab", 4), ("2ac", 2), ("2b", 4), ("2c-raft", 2), ("2c-store", 3)];
         let later = [("3a", 1), ("3b", 3), ("3c", 2), ("4a", 2), ("4b", 3), ("4c", 4)];
-        for (part, count) in second.into_iter().chain(later) {
+        for (part, count) in project_2.into_iter().chain(later) {
             let tasks = Tasks::listed(part).unwrap();
             assert!((1..=count).all(|number| tasks.selected_by(&filter(number)).is_some()), "{part}");
             assert_eq!(tasks.selected_by("task9"), None);
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tasks_divide_the_functions_and_tests_of_their_parts() {
+    fn tasks_partition_the_functions_and_tests_of_their_parts() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let course = Course::load(&root).unwrap();
         for task in course.parts.iter().flat_map(|part| Tasks::listed(&part.id).unwrap().0) {

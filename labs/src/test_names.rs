@@ -46,7 +46,7 @@ mod tests {
     use crate::manifest::Course;
 
     #[test]
-    fn the_tests_that_are_found_carry_all_points_of_their_part() {
+    fn the_points_of_the_declared_tests_add_up_to_their_part() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         for part in &Course::load(&root).unwrap().parts {
             let sources = sources(&root, part).unwrap();

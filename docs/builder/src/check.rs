@@ -16,15 +16,15 @@ struct Page {
 /// Returns one message for each broken link in the book in `out`.
 pub fn find_broken_links(out: &Path) -> Result<Vec<String>> {
     let pages = read_pages(out)?;
-    let mut complaints = Vec::new();
+    let mut problems = Vec::new();
     for (name, page) in &pages {
         for target in &page.targets {
-            if let Some(why) = why_broken(out, name, target, &pages) {
-                complaints.push(format!("target/book/{}: {target}: {why}", name.display()));
+            if let Some(reason) = broken_link_reason(out, name, target, &pages) {
+                problems.push(format!("target/book/{}: {target}: {reason}", name.display()));
             }
         }
     }
-    Ok(complaints)
+    Ok(problems)
 }
 
 fn read_pages(out: &Path) -> Result<BTreeMap<PathBuf, Page>> {
@@ -56,7 +56,12 @@ fn attribute_values(html: &str, name: &str) -> Vec<String> {
     values
 }
 
-fn why_broken(out: &Path, from: &Path, target: &str, pages: &BTreeMap<PathBuf, Page>) -> Option<String> {
+fn broken_link_reason(
+    out: &Path,
+    from: &Path,
+    target: &str,
+    pages: &BTreeMap<PathBuf, Page>,
+) -> Option<String> {
     let (path, fragment) = target.split_once('#').unwrap_or((target, ""));
     let to = if path.is_empty() { from.to_owned() } else { links::resolve(from, path) };
     if !out.join(&to).exists() {

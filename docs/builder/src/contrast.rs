@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 /// Minimum contrast ratio of text.
-const LEAST: f64 = 4.5;
+const CONTRAST_MIN: f64 = 4.5;
 
 /// Each text colour of the book, with the background colours against which its contrast is checked. The names
 /// are those of CSS variables, except for `code`, which stands for the background of code blocks.
@@ -50,29 +50,30 @@ pub fn check_contrast(out: &Path) -> Result<Vec<String>> {
     };
     // The book's own style sheet comes last, so it overrides mdBook's.
     let sheets = [read("css/variables.css")?, read("book.css")?];
-    let mut complaints = Vec::new();
+    let mut problems = Vec::new();
     for (theme, highlight) in THEMES {
         let mut colours = Colours::new();
         sheets.iter().for_each(|sheet| colours.extend(colour_variables(sheet, theme)));
         colours.insert("code".to_owned(), code_background(&read(highlight)?)?);
-        for (text, grounds) in PAIRS {
-            for ground in grounds {
-                let contrast = contrast_ratio(parse_colour(&colours, text)?, parse_colour(&colours, ground)?);
-                if contrast < LEAST {
-                    complaints.push(format!(
-                        "theme {theme}: {text} on {ground} has a contrast ratio of {contrast:.1}, below the \
-                         minimum of {LEAST}"
+        for (text, backgrounds) in PAIRS {
+            for background in backgrounds {
+                let contrast =
+                    contrast_ratio(parse_colour(&colours, text)?, parse_colour(&colours, background)?);
+                if contrast < CONTRAST_MIN {
+                    problems.push(format!(
+                        "theme {theme}: {text} on {background} has a contrast ratio of {contrast:.1}, below the \
+                         minimum of {CONTRAST_MIN}"
                     ));
                 }
             }
         }
     }
-    Ok(complaints)
+    Ok(problems)
 }
 
 /// Returns the colour variables that `sheet` sets for `theme`.
 fn colour_variables(sheet: &str, theme: &str) -> Colours {
-    let mut found = Colours::new();
+    let mut colours = Colours::new();
     let mut is_dark = false;
     for block in sheet.split('}') {
         let Some((before, body)) = block.rsplit_once('{') else {
@@ -81,20 +82,24 @@ fn colour_variables(sheet: &str, theme: &str) -> Colours {
         };
         is_dark |= before.contains("prefers-color-scheme: dark");
         let selectors = before.rsplit(['{', '/', ';']).next().unwrap_or_default();
-        let is_ours = match theme {
+        let applies_to_theme = match theme {
             "@dark" => is_dark,
             _ => !is_dark && selectors.split(',').any(|selector| selector.trim() == theme),
         };
-        let set = body.split(';').filter_map(|line| line.trim().strip_prefix("--")?.split_once(':'));
-        found.extend(set.filter(|_| is_ours).map(|(name, value)| (name.to_owned(), value.trim().to_owned())));
+        let declarations = body.split(';').filter_map(|line| line.trim().strip_prefix("--")?.split_once(':'));
+        colours.extend(
+            declarations
+                .filter(|_| applies_to_theme)
+                .map(|(name, value)| (name.to_owned(), value.trim().to_owned())),
+        );
     }
-    found
+    colours
 }
 
 fn code_background(sheet: &str) -> Result<String> {
     let block = sheet.split(".hljs {").nth(1).context("the highlighting stylesheet has no `.hljs` rule")?;
-    let ground = block.split("background:").nth(1).and_then(|rest| rest.split(';').next());
-    Ok(ground
+    let background = block.split("background:").nth(1).and_then(|rest| rest.split(';').next());
+    Ok(background
         .context("the `.hljs` rule of the highlighting stylesheet sets no background")?
         .trim()
         .to_owned())
@@ -121,24 +126,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contrast_is_that_of_the_standard() {
-        let of = |a: &str, b: &str| {
+    fn contrast_ratio_matches_wcag() {
+        let ratio = |a: &str, b: &str| {
             let linear = |text: &str| csscolorparser::parse(text).unwrap().to_linear_rgba();
             (contrast_ratio(linear(a), linear(b)) * 10.0).round() / 10.0
         };
-        assert_eq!(of("#000", "#fff"), 21.0);
-        assert_eq!(of("#777", "#fff"), 4.5);
-        assert_eq!(of("rgb(43, 121, 162)", "rgb(22, 25, 35)"), 3.6);
+        assert_eq!(ratio("#000", "#fff"), 21.0);
+        assert_eq!(ratio("#777", "#fff"), 4.5);
+        assert_eq!(ratio("rgb(43, 121, 162)", "rgb(22, 25, 35)"), 3.6);
     }
 
     #[test]
-    fn later_sheets_win_and_themes_are_kept_apart() {
+    fn colour_variables_are_read_separately_for_each_theme() {
         let sheet = "/* Themes */\n.light, html:not(.js) { --bg: #fff; --fg: #000; }\n.navy { --bg: #111; }\n\
                      @media (prefers-color-scheme: dark) {\n html:not(.js) { --bg: #222; }\n}\n.rust { --bg: #333; }";
-        let ground = |theme: &str| colour_variables(sheet, theme).get("bg").cloned();
-        assert_eq!(ground(".light").as_deref(), Some("#fff"));
-        assert_eq!(ground(".navy").as_deref(), Some("#111"));
-        assert_eq!(ground("@dark").as_deref(), Some("#222"));
-        assert_eq!(ground(".rust").as_deref(), Some("#333"));
+        let background = |theme: &str| colour_variables(sheet, theme).get("bg").cloned();
+        assert_eq!(background(".light").as_deref(), Some("#fff"));
+        assert_eq!(background(".navy").as_deref(), Some("#111"));
+        assert_eq!(background("@dark").as_deref(), Some("#222"));
+        assert_eq!(background(".rust").as_deref(), Some("#333"));
     }
 }

@@ -31,8 +31,8 @@ use anyhow::{Context, Result, bail};
 use labs::stamp::tree;
 
 fn main() -> ExitCode {
-    let is_thorough = std::env::args().any(|argument| argument == "--phone");
-    match build(is_thorough) {
+    let checks_phone_layout = std::env::args().any(|argument| argument == "--phone");
+    match build(checks_phone_layout) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("book: {error:#}");
@@ -41,8 +41,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Builds and checks the book. With `is_thorough`, also checks the layout in a browser.
-fn build(is_thorough: bool) -> Result<()> {
+/// Builds and checks the book. With `checks_phone_layout`, also checks the layout in a browser.
+fn build(checks_phone_layout: bool) -> Result<()> {
     let root = find_root()?;
     let docs = root.join("docs");
     let copy = root.join("target/book-src");
@@ -58,34 +58,34 @@ fn build(is_thorough: bool) -> Result<()> {
     }
 
     let mut sources = pages::Sources::new(&root);
-    let (mut complaints, mut names) = (Vec::new(), Vec::new());
+    let (mut problems, mut names) = (Vec::new(), Vec::new());
     let files = tree::names(&copy.join("src"), &[])?;
     for name in files.iter().filter(|name| name.extension().is_some_and(|extension| extension == "md")) {
         names.push(name.with_extension("html").display().to_string());
         let page = copy.join("src").join(name);
         let text = labs::read_text(&page)?;
-        let changed =
-            pages::preprocess_page(&root, &copy.join("src"), &page, &text, &mut sources, &mut complaints)?;
-        fs::write(&page, changed)?;
+        let preprocessed =
+            pages::preprocess_page(&root, &copy.join("src"), &page, &text, &mut sources, &mut problems)?;
+        fs::write(&page, preprocessed)?;
     }
     search::render_book(&copy)?;
     sources.write(&out)?;
 
-    complaints.extend(check::find_broken_links(&out)?);
-    complaints.extend(contrast::check_contrast(&out)?);
-    if is_thorough {
+    problems.extend(check::find_broken_links(&out)?);
+    problems.extend(contrast::check_contrast(&out)?);
+    if checks_phone_layout {
         names.retain(|name| out.join(name).exists());
         match phone::check_phone_layout(&out, &names)? {
-            Some(wide) => complaints.extend(wide),
+            Some(layout_problems) => problems.extend(layout_problems),
             None if std::env::var_os("CI").is_some() => bail!("the phone check needs Chromium: install it"),
             None => println!("SKIPPED: the check at phone width, because Chromium is not installed"),
         }
     }
-    if !complaints.is_empty() {
-        for complaint in &complaints {
-            eprintln!("{complaint}");
+    if !problems.is_empty() {
+        for problem in &problems {
+            eprintln!("{problem}");
         }
-        bail!("the book failed {} checks: see the messages above", complaints.len());
+        bail!("the book failed {} checks: see the messages above", problems.len());
     }
     println!("book: target/book/index.html");
     Ok(())
@@ -93,8 +93,8 @@ fn build(is_thorough: bool) -> Result<()> {
 
 /// Returns the workspace root: the nearest ancestor directory that contains `docs/book.toml`.
 fn find_root() -> Result<PathBuf> {
-    let here = std::env::current_dir()?;
-    let found = here.ancestors().find(|dir| dir.join("docs/book.toml").exists());
+    let current_dir = std::env::current_dir()?;
+    let found = current_dir.ancestors().find(|dir| dir.join("docs/book.toml").exists());
     found.map(Path::to_owned).context(
         "cannot find docs/book.toml in this folder or its parents: run this command inside the repository",
     )

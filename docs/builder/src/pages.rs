@@ -55,7 +55,7 @@ fn source_page_path(file: &Path) -> PathBuf {
 
 /// Renders a source file as an HTML page in the book's colours, with an anchor at each line number.
 fn source_page(file: &Path, text: &str) -> String {
-    let (name, up) = (file.display(), "../".repeat(file.components().count()));
+    let (name, to_root) = (file.display(), "../".repeat(file.components().count()));
     let language = match file.extension().and_then(|extension| extension.to_str()) {
         Some("rs") => "rust",
         Some("toml") => "ini",
@@ -69,19 +69,19 @@ fn source_page(file: &Path, text: &str) -> String {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (name) " · TinyKV in Rust" }
-                link rel="stylesheet" href={ (up) "highlight.css" } media="(prefers-color-scheme: light)";
-                link rel="stylesheet" href={ (up) "tomorrow-night.css" } media="(prefers-color-scheme: dark)";
+                link rel="stylesheet" href={ (to_root) "highlight.css" } media="(prefers-color-scheme: light)";
+                link rel="stylesheet" href={ (to_root) "tomorrow-night.css" } media="(prefers-color-scheme: dark)";
                 style { (PreEscaped(include_str!("source.css"))) }
             }
             body {
-                header { a href={ (up) "index.html" } { "TinyKV in Rust" } " · " b { (name) } }
+                header { a href={ (to_root) "index.html" } { "TinyKV in Rust" } " · " b { (name) } }
                 main {
                     nav aria-label="lines" {
                         @for n in 1..=text.lines().count() { a id={ "l" (n) } href={ "#l" (n) } { (n) } }
                     }
                     pre { code class={ "language-" (language) } { (text) } }
                 }
-                script src={ (up) "highlight.js" } {}
+                script src={ (to_root) "highlight.js" } {}
                 script { "hljs.highlightBlock(document.querySelector('code'));" }
             }
         }
@@ -94,14 +94,14 @@ fn source_page(file: &Path, text: &str) -> String {
 /// copy of `docs/src`.
 ///
 /// The linked source files are added to `sources`. Broken links to them, code blocks that are too wide and
-/// commit hashes are reported in `complaints`.
+/// commit hashes are reported in `problems`.
 pub fn preprocess_page(
     root: &Path,
     src: &Path,
     page: &Path,
     text: &str,
     sources: &mut Sources,
-    complaints: &mut Vec<String>,
+    problems: &mut Vec<String>,
 ) -> Result<String> {
     let name =
         page.strip_prefix(src).context("cannot add a Markdown file to the book: it is not in docs/src")?;
@@ -110,10 +110,10 @@ pub fn preprocess_page(
         text.to_owned()
     } else {
         let path = Path::new(pages::FOLDER).join(name);
-        complete_page(root, &path, text, complaints).with_context(|| format!("in {}", path.display()))?
+        complete_page(root, &path, text, problems).with_context(|| format!("in {}", path.display()))?
     };
-    let mut done = String::new();
-    let mut copied = 0;
+    let mut output = String::new();
+    let mut copied_until = 0;
     for link in links::links(&text) {
         let (path, fragment) = link.split();
         let end = link.start + link.target.len();
@@ -121,32 +121,32 @@ pub fn preprocess_page(
             let open =
                 text[..link.start].rfind("![").context("cannot find the `![` that starts an image link")?;
             let caption = &text[open + 2..link.start - 2];
-            done.push_str(&text[copied..open]);
-            done.push_str(&svg_figure(&page.with_file_name("").join(path), caption)?);
-            copied = end + 1;
+            output.push_str(&text[copied_until..open]);
+            output.push_str(&svg_figure(&page.with_file_name("").join(path), caption)?);
+            copied_until = end + 1;
         } else if let Some(file) = source_file(name, path).filter(|_| !link.is_external()) {
-            done.push_str(&text[copied..link.start]);
-            let up = "../".repeat(name.components().count() - 1);
+            output.push_str(&text[copied_until..link.start]);
+            let to_root = "../".repeat(name.components().count() - 1);
             let target = source_link(&file, fragment, sources);
-            let target = target.unwrap_or_else(|complaint| {
-                complaints.push(format!("docs/src/{}:{}: {complaint}", name.display(), link.line));
+            let target = target.unwrap_or_else(|problem| {
+                problems.push(format!("docs/src/{}:{}: {problem}", name.display(), link.line));
                 format!("{}", source_page_path(&file).display())
             });
-            let _ = write!(done, "{up}{target}");
-            copied = end;
+            let _ = write!(output, "{to_root}{target}");
+            copied_until = end;
         }
     }
-    done.push_str(&text[copied..]);
-    Ok(report::reports_to_html(&done))
+    output.push_str(&text[copied_until..]);
+    Ok(report::reports_to_html(&output))
 }
 
 /// Checks the `text` of the reference tree's `page`. Returns it at the guided level, with current generated text.
-fn complete_page(root: &Path, page: &Path, text: &str, complaints: &mut Vec<String>) -> Result<String> {
-    let written = pages::without_blocks(text)?;
+fn complete_page(root: &Path, page: &Path, text: &str, problems: &mut Vec<String>) -> Result<String> {
+    let authored_text = pages::without_blocks(text)?;
     let hashes = commit_hashes(text).filter(|_| !page.ends_with(RELEASES_PAGE));
-    let found = hashes.chain(too_wide_lines(text, &written));
-    complaints.extend(found.map(|complaint| format!("{}:{complaint}", page.display())));
-    Ok(pages::without_markers(&pages::refresh(root, page, &passages::select(&written, false)?)?))
+    let found = hashes.chain(too_wide_lines(text, &authored_text));
+    problems.extend(found.map(|problem| format!("{}:{problem}", page.display())));
+    Ok(pages::without_markers(&pages::refresh(root, page, &passages::select(&authored_text, false)?)?))
 }
 
 /// Returns a message for each word of `text` that looks like an abbreviated commit hash.
@@ -165,15 +165,15 @@ fn commit_hashes(text: &str) -> impl Iterator<Item = String> {
 
 /// Returns a message for each line of a code block that is too wide for the page. Blocks marked `report`,
 /// which quote terminal output, are exempt because they are rewrapped. So are the lines of excerpts, which the
-/// author's `written` text lacks, because they have a smaller font.
-fn too_wide_lines(text: &str, written: &str) -> impl Iterator<Item = String> {
+/// `authored_text` lacks, because they have a smaller font.
+fn too_wide_lines(text: &str, authored_text: &str) -> impl Iterator<Item = String> {
     let (mut is_block, mut is_report) = (false, false);
     text.lines().enumerate().filter_map(move |(number, line)| {
         if let Some(kind) = line.trim_start().strip_prefix("```") {
             (is_block, is_report) = (!is_block, kind.ends_with("report"));
         }
         let columns = line.chars().count();
-        (is_block && !is_report && columns > BLOCK_COLUMNS && written.contains(line)).then(|| {
+        (is_block && !is_report && columns > BLOCK_COLUMNS && authored_text.contains(line)).then(|| {
             format!(
                 "{}: a line in a code block has {columns} columns, but the limit is {BLOCK_COLUMNS}: wrap it",
                 number + 1
@@ -194,8 +194,8 @@ fn source_file(name: &Path, target: &str) -> Option<PathBuf> {
             _ => {}
         }
     }
-    let outside = !parts.starts_with(&["docs", "src"]) && !target.is_empty();
-    outside.then(|| parts.iter().collect())
+    let is_outside_book = !parts.starts_with(&["docs", "src"]) && !target.is_empty();
+    is_outside_book.then(|| parts.iter().collect())
 }
 
 /// Returns a link to the HTML page that shows the source `file`, at the line that defines the item

@@ -26,19 +26,23 @@ pub fn check_phone_layout(out: &Path, pages: &[String]) -> Result<Option<Vec<Str
         .replace("{pages}", &format!("[{}]", names.join(",")));
     let page = out.join("phone.html");
     fs::write(&page, script)?;
-    let seen = render_in_browser(browser, &page);
+    let dom = render_in_browser(browser, &page);
     fs::remove_file(&page)?;
-    let seen = seen?;
-    let told: Vec<(&str, &str)> = seen.lines().filter_map(|line| line.split_once('\t')).collect();
+    let dom = dom?;
+    let measurements: Vec<(&str, &str)> = dom.lines().filter_map(|line| line.split_once('\t')).collect();
     ensure!(
-        told.len() == pages.len(),
+        measurements.len() == pages.len(),
         "the browser {browser} measured the width of only {} of the book's {} pages",
-        told.len(),
+        measurements.len(),
         pages.len()
     );
-    let bad = told.iter().filter(|(_, what)| *what != "fits");
+    let too_wide = measurements.iter().filter(|(_, measurement)| *measurement != "fits");
     Ok(Some(
-        bad.map(|(page, what)| format!("target/book/{page} is wider than a phone screen: {what}")).collect(),
+        too_wide
+            .map(|(page, measurement)| {
+                format!("target/book/{page} is wider than a phone screen: {measurement}")
+            })
+            .collect(),
     ))
 }
 
@@ -64,10 +68,10 @@ fn render_in_browser(browser: &str, page: &Path) -> Result<String> {
     if rustix::process::geteuid().is_root() {
         command.arg("--no-sandbox");
     }
-    let ended = command
+    let output = command
         .arg(format!("file://{}", page.display()))
         .output()
         .with_context(|| format!("cannot run {browser}"))?;
-    ensure!(ended.status.success(), "the browser {browser} failed with {}", ended.status);
-    Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
+    ensure!(output.status.success(), "the browser {browser} failed with {}", output.status);
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

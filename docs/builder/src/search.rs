@@ -29,8 +29,8 @@ pub fn render_book(root: &Path) -> Result<()> {
 
     let mut full = MDBook::load(root)?;
     // This index would be overwritten, so save the time of filling it. The empty path matches every page.
-    let index_nothing = BTreeMap::from([("", BTreeMap::from([("enable", false)]))]);
-    full.config.set("output.html.search.chapter", index_nothing)?;
+    let indexing_disabled = BTreeMap::from([("", BTreeMap::from([("enable", false)]))]);
+    full.config.set("output.html.search.chapter", indexing_disabled)?;
     full.build().context("mdBook failed")?;
     fs::write(&index_file, index).with_context(|| format!("cannot write {}", index_file.display()))
 }
@@ -52,13 +52,13 @@ fn without_folded_text(markdown: &str) -> String {
 fn with_bare_names(markdown: &str) -> String {
     let mut text = String::new();
     for line in markdown.split_inclusive('\n') {
-        for (n, piece) in line.split_inclusive('`').enumerate() {
-            text.push_str(piece);
+        for (n, segment) in line.split_inclusive('`').enumerate() {
+            text.push_str(segment);
             // A changed heading would get another anchor than it has in the full book.
-            if n % 2 == 1 && piece.ends_with('`') && !line.starts_with('#') {
-                let rests = piece.split("::").skip(1);
-                let names =
-                    rests.filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+            if n % 2 == 1 && segment.ends_with('`') && !line.starts_with('#') {
+                let path_tails = segment.split("::").skip(1);
+                let names = path_tails
+                    .filter_map(|tail| tail.split(|c: char| !c.is_alphanumeric() && c != '_').next());
                 text.extend(names.filter(|name| !name.is_empty()).flat_map(|name| [" (", name, ")"]));
             }
         }
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_book_without_hint_pages_has_a_search() {
+    fn a_book_without_hint_pages_gets_a_search_index() {
         assert!(render(&[("votes.md", "# Votes\n\nquorum\n")]).0.contains("quorum"));
     }
 }

@@ -18,7 +18,7 @@ fn links_are_found_outside_code_only() {
 }
 
 #[test]
-fn a_link_knows_where_its_target_stands() {
+fn a_link_records_the_offset_of_its_target() {
     let text = "one\ntwo ä [x](y.md#z)";
     let link = &links::links(text)[0];
     assert_eq!(&text[link.start..link.start + link.target.len()], "y.md#z");
@@ -40,13 +40,13 @@ fn definitions_are_found_by_name_and_by_owner() {
 }
 
 #[test]
-fn a_make_target_is_a_definition() {
+fn definition_lookup_finds_make_targets() {
     assert_eq!(links::definition_line("all: docs\n\ndocs:\n\tcargo run\n", "docs"), Some(3));
 }
 
 /// Runs the book's preprocessor on a page whose Markdown is `text`. The page is in a temporary project with
 /// one source file, `code.rs`, that it can link to. Returns the resulting page and the problems found.
-fn prepared(text: &str) -> (String, Vec<String>) {
+fn preprocess(text: &str) -> (String, Vec<String>) {
     let root =
         std::env::temp_dir().join(format!("book-test-{}-{}", std::process::id(), links::links(text).len()));
     let src = root.join("docs/src");
@@ -54,27 +54,27 @@ fn prepared(text: &str) -> (String, Vec<String>) {
     fs::write(root.join("code.rs"), "fn known() {}\n").unwrap();
     fs::create_dir_all(root.join("labs")).unwrap();
     fs::write(root.join("labs/stamp.toml"), "").unwrap();
-    let mut complaints = Vec::new();
+    let mut problems = Vec::new();
     let mut sources = pages::Sources::new(&root);
     let page = src.join("page.md");
-    let done = pages::preprocess_page(&root, &src, &page, text, &mut sources, &mut complaints).unwrap();
+    let output = pages::preprocess_page(&root, &src, &page, text, &mut sources, &mut problems).unwrap();
     fs::remove_dir_all(root).unwrap();
-    (done, complaints)
+    (output, problems)
 }
 
 #[test]
 fn links_to_source_become_links_to_its_page() {
-    let (done, complaints) = prepared("see [`known`](../../code.rs#known).\n");
-    assert_eq!(done, "see [`known`](code/code.rs.html#l1).\n");
-    assert!(complaints.is_empty(), "{complaints:?}");
+    let (output, problems) = preprocess("see [`known`](../../code.rs#known).\n");
+    assert_eq!(output, "see [`known`](code/code.rs.html#l1).\n");
+    assert!(problems.is_empty(), "{problems:?}");
 }
 
 #[test]
-fn links_to_missing_source_are_told() {
-    let (_, complaints) = prepared("[a](../../code.rs#unknown) [b](../../gone.rs)");
-    assert_eq!(complaints.len(), 2, "{complaints:?}");
-    assert!(complaints[0].contains("code.rs does not define unknown"), "{complaints:?}");
-    assert!(complaints[1].contains("the linked file gone.rs does not exist"), "{complaints:?}");
+fn links_to_missing_source_are_reported() {
+    let (_, problems) = preprocess("[a](../../code.rs#unknown) [b](../../gone.rs)");
+    assert_eq!(problems.len(), 2, "{problems:?}");
+    assert!(problems[0].contains("code.rs does not define unknown"), "{problems:?}");
+    assert!(problems[1].contains("the linked file gone.rs does not exist"), "{problems:?}");
 }
 
 #[test]
@@ -85,15 +85,15 @@ fn broken_links_of_the_book_are_found() {
                 <a href=\"#here\"></a><a href=\"https://example.com/gone\"></a>";
     fs::write(out.join("a.html"), page).unwrap();
     fs::write(out.join("b/c.html"), "<p id=\"x\"></p><a href=\"../a.html\"></a>").unwrap();
-    let complaints = check::find_broken_links(&out).unwrap();
+    let problems = check::find_broken_links(&out).unwrap();
     fs::remove_dir_all(&out).unwrap();
-    assert_eq!(complaints.len(), 2, "{complaints:?}");
-    assert!(complaints[0].contains("c.html#y: the linked page has no anchor y"), "{complaints:?}");
-    assert!(complaints[1].contains("gone.html: the linked page does not exist"), "{complaints:?}");
+    assert_eq!(problems.len(), 2, "{problems:?}");
+    assert!(problems[0].contains("c.html#y: the linked page has no anchor y"), "{problems:?}");
+    assert!(problems[1].contains("gone.html: the linked page does not exist"), "{problems:?}");
 }
 
 #[test]
-fn an_unknown_mark_is_an_error() {
+fn an_unknown_generated_marker_is_an_error() {
     let refreshed = |text| refresh(Path::new("."), Path::new("page.md"), text);
     assert!(refreshed("a <!-- generated: nonsense --> b").is_err());
     assert!(refreshed("<!-- generated: nonsense -->").is_err());
@@ -101,7 +101,7 @@ fn an_unknown_mark_is_an_error() {
 }
 
 #[test]
-fn rules_are_read_where_they_are_declared() {
+fn rules_are_parsed_from_their_macro_declaration() {
     let source = r#"
         use harness::rules;
         rules! {
@@ -112,41 +112,46 @@ fn rules_are_read_where_they_are_declared() {
         const OTHER: u8 = 1;
     "#;
     let found = rules::parse(source).unwrap();
-    let told: Vec<_> = found.iter().map(|rule| (&*rule.id, &*rule.strength, &*rule.promised)).collect();
-    assert_eq!(told, [("R1", "Safety", "at most one"), ("L1", "Liveness", "p")]);
+    let summaries: Vec<_> = found.iter().map(|rule| (&*rule.id, &*rule.strength, &*rule.promised)).collect();
+    assert_eq!(summaries, [("R1", "Safety", "at most one"), ("L1", "Liveness", "p")]);
 }
 
 /// Tests that the book section to which a failure report refers the student explains the violated rule, and
 /// not simulations in general.
 #[test]
-fn every_rule_names_its_topic() {
+fn every_rule_cites_a_book_section() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     for path in rules::RULES {
         let found = rules::parse(&fs::read_to_string(root.join(path)).unwrap()).unwrap();
         assert!(!found.is_empty(), "{path} declares no rules");
         for rule in found {
             let topic = rule.section.split(", ").find_map(|place| place.split_once(".md#"));
-            let is_one = topic.is_some_and(|(_, topic)| !["simulation", "search"].contains(&topic));
-            assert!(is_one, "{path}: {} names `{}`, and no topic of the book", rule.id, rule.section);
+            let is_specific_topic =
+                topic.is_some_and(|(_, topic)| !["simulation", "search"].contains(&topic));
+            assert!(
+                is_specific_topic,
+                "{path}: {} names `{}`, and no topic of the book",
+                rule.id, rule.section
+            );
         }
     }
 }
 
 #[test]
-fn a_line_that_a_page_cuts_off_is_told() {
+fn a_code_line_wider_than_the_page_is_reported() {
     let wide = "x".repeat(87);
-    let (_, complaints) =
-        prepared(&format!("{wide}\n```text\nshort\n{wide}\n```\n```text,report\n{wide}\n```\n"));
-    assert_eq!(complaints.len(), 1, "{complaints:?}");
-    assert!(complaints[0].contains("page.md:4: a line in a code block has 87 columns"), "{complaints:?}");
+    let (_, problems) =
+        preprocess(&format!("{wide}\n```text\nshort\n{wide}\n```\n```text,report\n{wide}\n```\n"));
+    assert_eq!(problems.len(), 1, "{problems:?}");
+    assert!(problems[0].contains("page.md:4: a line in a code block has 87 columns"), "{problems:?}");
 }
 
 #[test]
 fn a_commit_hash_is_reported() {
-    let (_, complaints) =
-        prepared("defaced 1048576 #2a7de133 e9f562f6a00e9393\n[a](a.md) [b](b.md) [c](c.md) (`50af263`)\n");
-    assert_eq!(complaints.len(), 1, "{complaints:?}");
-    assert!(complaints[0].contains("page.md:2: 50af263 looks like a commit hash"), "{complaints:?}");
+    let (_, problems) =
+        preprocess("defaced 1048576 #2a7de133 e9f562f6a00e9393\n[a](a.md) [b](b.md) [c](c.md) (`50af263`)\n");
+    assert_eq!(problems.len(), 1, "{problems:?}");
+    assert!(problems[0].contains("page.md:2: 50af263 looks like a commit hash"), "{problems:?}");
 }
 
 #[test]

@@ -14,8 +14,9 @@ pub struct Progress(ProgressBar);
 impl Progress {
     /// Starts an activity of `steps` steps. Pass 0 if the number is unknown, to show only the elapsed time.
     pub fn new(activity: &str, steps: u64) -> Progress {
-        let share = if steps > 0 { " [{bar:20}] {percent:>3}%" } else { "" };
-        let style = ProgressStyle::with_template(&["{prefix}", share, " ({elapsed}) {wide_msg}"].concat());
+        let bar_template = if steps > 0 { " [{bar:20}] {percent:>3}%" } else { "" };
+        let style =
+            ProgressStyle::with_template(&["{prefix}", bar_template, " ({elapsed}) {wide_msg}"].concat());
         let style = style.expect("the progress bar's template should be valid").progress_chars("=> ");
         let bar = ProgressBar::new(steps).with_style(style).with_prefix(activity.to_owned());
         if bar.is_hidden() {
@@ -75,8 +76,8 @@ impl Progress {
 
 fn plain_line(bar: &ProgressBar) -> String {
     let percent = (100 * bar.position()).checked_div(bar.length().unwrap_or(0));
-    let share = percent.map(|percent| format!(" {}%", percent.min(100))).unwrap_or_default();
-    let line = format!("{}{share} ({}s) {}", bar.prefix(), bar.elapsed().as_secs(), bar.message());
+    let percent_text = percent.map(|percent| format!(" {}%", percent.min(100))).unwrap_or_default();
+    let line = format!("{}{percent_text} ({}s) {}", bar.prefix(), bar.elapsed().as_secs(), bar.message());
     line.trim_end().to_owned()
 }
 
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plain_line_has_a_percentage_only_if_the_total_is_known() {
+    fn a_plain_progress_line_has_a_percentage_only_if_the_total_is_known() {
         for (steps, start) in [(8, "copying 25% ("), (1, "copying 100% ("), (0, "copying (")] {
             let progress = Progress::new("copying", steps);
             progress.update(2, "2 files");
@@ -121,12 +122,12 @@ mod tests {
     }
 
     #[test]
-    fn a_step_returns() {
-        let (done, is_done) = std::sync::mpsc::channel();
+    fn starting_a_step_does_not_deadlock() {
+        let (sender, receiver) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
             Progress::new("starting", 0).step("working");
-            done.send(())
+            sender.send(())
         });
-        is_done.recv_timeout(Duration::from_secs(60)).expect("the step has deadlocked");
+        receiver.recv_timeout(Duration::from_secs(60)).expect("the step has deadlocked");
     }
 }

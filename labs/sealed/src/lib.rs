@@ -12,17 +12,17 @@ use proc_macro::TokenStream;
 /// followed by the hex digits. The macro expands to the decoded Rust code.
 #[proc_macro]
 pub fn sealed(seal: TokenStream) -> TokenStream {
-    let body = open(&seal.to_string()).and_then(|body| body.parse().ok());
+    let body = decode(&seal.to_string()).and_then(|body| body.parse().ok());
     body.unwrap_or_else(|| {
-        let told =
+        let error_call =
             "compile_error!(\"this obfuscated function body is damaged: copy the function from the tree \
              that you were given\")";
-        told.parse().expect("the generated `compile_error!` call should be valid Rust")
+        error_call.parse().expect("the generated `compile_error!` call should be valid Rust")
     })
 }
 
-fn open(seal: &str) -> Option<String> {
-    let (_part, digits) = seal.trim_matches('"').trim().split_once(char::is_whitespace)?;
+fn decode(encoded: &str) -> Option<String> {
+    let (_part, digits) = encoded.trim_matches('"').trim().split_once(char::is_whitespace)?;
     let digits: Vec<u8> = digits
         .chars()
         .filter(|digit| !digit.is_whitespace())
@@ -41,10 +41,10 @@ fn mask(n: usize) -> u8 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_seal_is_opened_as_the_stamper_closes_it() {
+    fn an_obfuscated_body_is_decoded_and_a_malformed_one_rejected() {
         let seal = "\"2aa\n    2220d42b\n    99fa\"";
-        assert_eq!(super::open(seal).as_deref(), Some("{ self"));
-        assert_eq!(super::open("\"2aa 227\""), None);
-        assert_eq!(super::open("\"2aa\""), None);
+        assert_eq!(super::decode(seal).as_deref(), Some("{ self"));
+        assert_eq!(super::decode("\"2aa 227\""), None);
+        assert_eq!(super::decode("\"2aa\""), None);
     }
 }

@@ -8,7 +8,7 @@ use super::*;
 use crate::grade::build::{CompileError, CompileErrors};
 use crate::grade::{Missing, Status};
 
-const FIRST: &str = "2aa::candidate_keeps_its_own_vote";
+const FIRST_FAILED_TEST: &str = "2aa::candidate_keeps_its_own_vote";
 
 static COURSE: LazyLock<Course> = LazyLock::new(|| Course::load(root()).unwrap());
 
@@ -43,8 +43,8 @@ fn failed(name: &str, filler: &str, events: usize) -> TestResult {
         why: format!("harm {filler}"),
         node: 0,
     };
-    let story = (1..=events).map(|n| format!("event {n} {filler}")).collect();
-    let failure = Failure { story, ..Failure::new(FailureKind::Broken, finding) };
+    let event_log = (1..=events).map(|n| format!("event {n} {filler}")).collect();
+    let failure = Failure { story: event_log, ..Failure::new(FailureKind::Broken, finding) };
     TestResult { failure: Some(failure), ..result(name, Status::Failed) }
 }
 
@@ -70,8 +70,8 @@ fn last_screen(output: &str) -> String {
 }
 
 /// Returns the last screen of `make course` with `tests`, if `notes` lines follow the reports.
-fn run(tests: Vec<TestResult>, whole: bool, notes: usize) -> String {
-    let graded = Graded { tests, whole, ..Graded::new("course") };
+fn run(tests: Vec<TestResult>, is_full_run: bool, notes: usize) -> String {
+    let graded = Graded { tests, whole: is_full_run, ..Graded::new("course") };
     finish(&graded, &explain::other_failures(&graded, &Options::bare(), Some(&COURSE), &[]), notes)
 }
 
@@ -85,19 +85,23 @@ fn finish(graded: &Graded, reports: &str, notes: usize) -> String {
 
 fn assert_shows_first_failure(screen: &str) {
     let replay = "make project2aa TEST=candidate_keeps_its_own_vote";
-    let read = "docs/src/2a-election.md#campaign";
-    for text in ["PROMISE of 2aa::cand", "OBSERVED", "EXPECTED", read, "Raft::campaign", replay, "TEST=task4"]
+    let section = "docs/src/2a-election.md#campaign";
+    for text in
+        ["PROMISE of 2aa::cand", "OBSERVED", "EXPECTED", section, "Raft::campaign", replay, "TEST=task4"]
     {
         assert!(screen.contains(text), "no `{text}` in:\n{screen}");
     }
-    assert!(screen.contains(&format!("{FIRST}  ")) && screen.contains("course: 0/0 points"), "{screen}");
+    assert!(
+        screen.contains(&format!("{FIRST_FAILED_TEST}  ")) && screen.contains("course: 0/0 points"),
+        "{screen}"
+    );
 }
 
 #[test]
-fn the_first_failure_fits_whatever_its_texts_contain() {
+fn the_first_failure_fits_on_the_screen_whatever_its_texts_contain() {
     for filler in ["word ", "x", "line\n", "\n", "键值", "🦀 ", "§ ⇒ ", "\ttab", "\x1b[1mbold"] {
         for times in [20, 500] {
-            let first = failed(FIRST, &filler.repeat(times), 5);
+            let first = failed(FIRST_FAILED_TEST, &filler.repeat(times), 5);
             assert_shows_first_failure(&run(vec![first, failed("2ab::later", "", 30)], true, 0));
         }
     }
@@ -106,33 +110,44 @@ fn the_first_failure_fits_whatever_its_texts_contain() {
 #[test]
 fn a_report_is_on_the_screen_exactly_once_whatever_follows_it() {
     for (events, notes) in [0, 40].into_iter().flat_map(|events| (0..20).map(move |notes| (events, notes))) {
-        let screen = run(vec![failed(FIRST, "", events)], true, notes);
+        let screen = run(vec![failed(FIRST_FAILED_TEST, "", events)], true, notes);
         assert_shows_first_failure(&screen);
         assert_eq!(screen.matches("PROMISE").count(), 1, "{screen}");
     }
-    assert!(!run(vec![failed(FIRST, "", 2)], true, 0).contains("in short"));
+    assert!(!run(vec![failed(FIRST_FAILED_TEST, "", 2)], true, 0).contains("in short"));
 }
 
 #[test]
-fn a_summary_far_from_its_report_has_the_last_events() {
-    let screen = run(vec![failed(FIRST, "", 40)], true, 30);
+fn a_failure_summary_repeats_the_last_events_if_the_report_scrolled_away() {
+    let screen = run(vec![failed(FIRST_FAILED_TEST, "", 40)], true, 30);
     assert!(screen.contains("event 39") && screen.contains("event 40"), "{screen}");
 }
 
 #[test]
 fn a_partial_run_of_many_parts_has_one_next_step() {
     let passed = COURSE.parts.iter().map(|part| result(&format!("{}::other", part.id), Status::Passed));
-    let screen = run(passed.chain([failed(FIRST, &"word ".repeat(500), 9)]).collect(), false, 0);
+    let screen = run(passed.chain([failed(FIRST_FAILED_TEST, &"word ".repeat(500), 9)]).collect(), false, 0);
     assert_shows_first_failure(&screen);
     assert_eq!((screen.matches("Partial run").count(), screen.matches("Next:").count()), (1, 1), "{screen}");
 }
 
 #[test]
-fn a_crash_says_what_the_test_checks_and_what_to_read() {
+fn a_crash_summary_shows_the_test_description_and_book_section() {
     let printed = format!("{}\n", "键值".repeat(200)).repeat(9);
-    let died = Some("overflowed its stack".into());
-    let screen = run(vec![TestResult { printed, died, ..result(FIRST, Status::Crashed) }], true, 0);
-    for text in [FIRST, "its description", "overflowed its stack", "#campaign", "Raft::campaign", "replay"] {
+    let crash_reason = Some("overflowed its stack".into());
+    let screen = run(
+        vec![TestResult { printed, died: crash_reason, ..result(FIRST_FAILED_TEST, Status::Crashed) }],
+        true,
+        0,
+    );
+    for text in [
+        FIRST_FAILED_TEST,
+        "its description",
+        "overflowed its stack",
+        "#campaign",
+        "Raft::campaign",
+        "replay",
+    ] {
         assert!(screen.contains(text), "no `{text}` in:\n{screen}");
     }
 }
@@ -141,7 +156,7 @@ fn a_crash_says_what_the_test_checks_and_what_to_read() {
 fn an_unwritten_function_comes_before_the_failures_of_later_tasks() {
     let missing = Some(Missing { path: "raft::raft::Raft::reset".into(), handout: String::new() });
     let unwritten = TestResult { missing, ..result("2aa::starts_as_follower", Status::NotImplemented) };
-    let screen = run(vec![failed(FIRST, "", 40), unwritten], true, 0);
+    let screen = run(vec![failed(FIRST_FAILED_TEST, "", 40), unwritten], true, 0);
     for text in ["Raft::reset is not implemented yet", "2a-election.md#start", "TEST=starts_as_follower"] {
         assert!(screen.contains(text), "no `{text}` in:\n{screen}");
     }

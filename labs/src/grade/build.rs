@@ -29,12 +29,12 @@ const CARGO: &str = include_str!("../../cargo");
 
 /// Returns the shell code that is prepended to the script `labs/cargo`. It sends `signal` to the script's process
 /// group when standard input is closed, so the build stops when the parent process closes the pipe or dies.
-fn until_closed(signal: &str) -> String {
+fn kill_on_stdin_close(signal: &str) -> String {
     format!("exec 3<&0 </dev/null\n{{ cat <&3; kill -{signal} 0; }} >/dev/null 2>&1 &\nexec 3<&-\n")
 }
 
 /// Maximum number of bytes read from cargo's output. A macro can generate errors that do not fit into memory.
-const SAID_BYTES_MAX: u64 = 64 << 20;
+const OUTPUT_BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of compile errors that are reported.
 const ERRORS_MAX: usize = 200;
 /// Maximum length of one reported compile error, in bytes.
@@ -162,22 +162,22 @@ impl<'a> BuildRequest<'a> {
 }
 
 impl Selection {
-    /// Builds the selected tests in the tree at `root`. `starter` is the command prefix that sandboxes the
+    /// Builds the selected tests in the tree at `root`. `command_prefix` sandboxes the
     /// compiler, or empty.
     ///
     /// # Errors
     /// The build failed for another reason than an error in the source code.
-    pub fn build(&self, root: &Path, starter: &[String]) -> Result<Build> {
-        let time = if starter.is_empty() { Duration::MAX } else { COMPILING_MAX };
-        build_selection_within(root, self, starter, time)
+    pub fn build(&self, root: &Path, command_prefix: &[String]) -> Result<Build> {
+        let time = if command_prefix.is_empty() { Duration::MAX } else { COMPILING_MAX };
+        build_selection_within(root, self, command_prefix, time)
     }
 
     /// Does what [`Selection::build`] does, for trusted code whose first build may take any time.
     ///
     /// # Errors
     /// Those of [`Selection::build`].
-    pub fn build_without_time_limit(&self, root: &Path, starter: &[String]) -> Result<Build> {
-        build_selection_within(root, self, starter, Duration::MAX)
+    pub fn build_without_time_limit(&self, root: &Path, command_prefix: &[String]) -> Result<Build> {
+        build_selection_within(root, self, command_prefix, Duration::MAX)
     }
 }
 
@@ -187,25 +187,25 @@ pub fn build(root: &Path, suite: &str) -> Result<Build> {
     build_until(root, suite, Effort::Usual, &|| false)
 }
 
-/// Builds the test executable (worker) of a suite from untrusted code. The command prefix `starter` starts
+/// Builds the test executable (worker) of a suite from untrusted code. `command_prefix` starts
 /// the compiler, which may run for at most `time`. A compiler that exceeds its limits counts as a compile
 /// error.
-pub fn build_within(root: &Path, suite: &str, starter: &[String], time: Duration) -> Result<Build> {
-    build_selection_within(root, &Selection::whole(suite), starter, time)
+pub fn build_within(root: &Path, suite: &str, command_prefix: &[String], time: Duration) -> Result<Build> {
+    build_selection_within(root, &Selection::whole(suite), command_prefix, time)
 }
 
 /// Does the work of [`build_within`] for the tests of `selection`.
 pub(super) fn build_selection_within(
     root: &Path,
     selection: &Selection,
-    starter: &[String],
+    command_prefix: &[String],
     time: Duration,
 ) -> Result<Build> {
-    let began = Instant::now();
-    let cancelled = || began.elapsed() > time;
+    let started_at = Instant::now();
+    let cancelled = || started_at.elapsed() > time;
     run_build(
         root,
-        &BuildRequest { command_prefix: starter, is_cancelled: &cancelled, ..BuildRequest::new(selection) },
+        &BuildRequest { command_prefix, is_cancelled: &cancelled, ..BuildRequest::new(selection) },
     )
 }
 
@@ -222,20 +222,26 @@ pub fn build_until(
 }
 
 /// Builds the test executable of `suite` from a modified copy of the source code. `root` is the copy's
-/// folder, and `of` is the original's folder.
+/// folder, and `original_root` is the original's folder.
 ///
 /// Both share one Cargo target folder, so that libraries are compiled only once. The copy's executable
 /// therefore needs a different name: `<suite>-worker-<name>`. The caller must first set that name in the copy
 /// with [`rename_worker`].
-pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Build> {
-    build_copy_with(of, root, suite, name, Effort::Usual)
+pub fn build_copy(original_root: &Path, root: &Path, suite: &str, name: &str) -> Result<Build> {
+    build_copy_with(original_root, root, suite, name, Effort::Usual)
 }
 
 /// Does what [`build_copy`] does, at the optimisation level `effort`.
-pub fn build_copy_with(of: &Path, root: &Path, suite: &str, name: &str, effort: Effort) -> Result<Build> {
+pub fn build_copy_with(
+    original_root: &Path,
+    root: &Path,
+    suite: &str,
+    name: &str,
+    effort: Effort,
+) -> Result<Build> {
     let selection = Selection { effort, ..Selection::whole(suite) };
     let worker = format!("{suite}-worker-{name}");
-    run_build(root, &BuildRequest { worker, copy_of: Some(of), ..BuildRequest::new(&selection) })
+    run_build(root, &BuildRequest { worker, copy_of: Some(original_root), ..BuildRequest::new(&selection) })
 }
 
 /// Returns whether the optimised test executable of `suite` has been built in cargo's `target` folder before.
@@ -261,10 +267,10 @@ pub fn target_folder(root: &Path) -> PathBuf {
 pub fn check(root: &Path, suite: &str) -> Result<Option<CompileErrors>> {
     let mut cargo = cargo_command(root, &[], "INT");
     cargo.args(["check", "--message-format=json", "-p", &format!("{suite}-tests")]);
-    let apart =
+    let check_folder =
         |folder: PathBuf| if folder.starts_with(root) { folder } else { folder.join("submission-check") };
     let CargoDirs { target, build } = CargoDirs::of(root);
-    cargo.envs(CargoDirs { target: apart(target), build: apart(build) }.variables());
+    cargo.envs(CargoDirs { target: check_folder(target), build: check_folder(build) }.variables());
     let (passed, lines) = run_cargo(&mut cargo, &|| false)?;
     let errors = collect_errors(&lines, ERRORS_MAX);
     ensure!(passed || errors.has_place(), "`cargo check` failed: see its errors above");
@@ -306,16 +312,16 @@ fn profile(root: &Path, effort: Effort) -> &'static str {
 /// Takes the lock that a build holds until it has saved its executable. Cargo writes every selection of a
 /// suite to the same file, and releases its own lock earlier. Returns `None` if the file system has no locks,
 /// or if the build is cancelled.
-fn lock_profile(target: &Path, profile: &str, order: &BuildRequest<'_>) -> Option<File> {
+fn lock_profile(target: &Path, profile: &str, request: &BuildRequest<'_>) -> Option<File> {
     std::fs::create_dir_all(target).ok()?;
     let file = File::options().append(true).create(true).open(target.join(format!("{profile}.lock"))).ok()?;
     for attempt in 0.. {
         match file.try_lock() {
             Ok(()) => break,
-            Err(TryLockError::WouldBlock) if !(order.is_cancelled)() => {}
+            Err(TryLockError::WouldBlock) if !(request.is_cancelled)() => {}
             Err(_) => return None,
         }
-        if attempt == 20 && !order.in_background {
+        if attempt == 20 && !request.in_background {
             eprintln!("waiting for another build in {}", target.display());
             eprintln!("If you have suspended that build with Ctrl-Z, press Ctrl-C and run `fg`.");
         }
@@ -324,47 +330,51 @@ fn lock_profile(target: &Path, profile: &str, order: &BuildRequest<'_>) -> Optio
     Some(file)
 }
 
-/// Returns the command that builds `order` with `profile`.
-fn build_command(root: &Path, order: &BuildRequest<'_>, profile: &str) -> Command {
+/// Returns the command that builds `request` with `profile`.
+fn build_command(root: &Path, request: &BuildRequest<'_>, profile: &str) -> Command {
     let nice = ["nice".to_owned()];
     // A compiler may ignore an interrupt, and one in the sandbox would then write into the next submission's build.
-    let stop_signal = if order.command_prefix.is_empty() { "INT" } else { "KILL" };
+    let stop_signal = if request.command_prefix.is_empty() { "INT" } else { "KILL" };
     let mut cargo =
-        cargo_command(root, if order.in_background { &nice } else { order.command_prefix }, stop_signal);
-    cargo.args(["build", "-p", &format!("{}-tests", order.selection.suite), "--bin", &order.worker]);
-    cargo.args(["--profile", profile]).args(order.jobs.map(|jobs| format!("--jobs={jobs}")));
-    if let Some(features) = &order.selection.features {
+        cargo_command(root, if request.in_background { &nice } else { request.command_prefix }, stop_signal);
+    cargo.args(["build", "-p", &format!("{}-tests", request.selection.suite), "--bin", &request.worker]);
+    cargo.args(["--profile", profile]).args(request.jobs.map(|jobs| format!("--jobs={jobs}")));
+    if let Some(features) = &request.selection.features {
         cargo.args(["--no-default-features", "--features", &features.join(",")]);
     }
-    for package in &order.with_debug_info {
+    for package in &request.with_debug_info {
         cargo.arg(format!("--config=profile.{profile}.package.{package}.debug=true"));
     }
-    let loud = std::io::stderr().is_terminal();
-    cargo.arg(if loud { "--message-format=json-diagnostic-rendered-ansi" } else { "--message-format=json" });
-    if order.in_background {
+    let is_terminal = std::io::stderr().is_terminal();
+    cargo.arg(if is_terminal {
+        "--message-format=json-diagnostic-rendered-ansi"
+    } else {
+        "--message-format=json"
+    });
+    if request.in_background {
         cargo.stderr(Stdio::null());
     }
     cargo
 }
 
-pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> {
-    let BuildRequest { ref worker, copy_of, command_prefix: starter, is_cancelled: cancelled, .. } = *order;
-    let effort = order.selection.effort;
+pub(super) fn run_build(root: &Path, request: &BuildRequest<'_>) -> Result<Build> {
+    let BuildRequest { ref worker, copy_of, command_prefix: prefix, is_cancelled: cancelled, .. } = *request;
+    let effort = request.selection.effort;
     // Copies contain only the course's own code, so all errors are kept. Thousands of mutants fail to
     // compile, and each error that is not reported would cost another build.
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
     let profile = profile(root, effort);
     // Sandboxed builds belong to the grader, which locks and repairs its own target folder.
-    let ask = || order.dirs.cloned().unwrap_or_else(|| CargoDirs::of(copy_of.unwrap_or(root)));
-    let dirs = starter.is_empty().then(ask);
-    let _lock = dirs.as_ref().map(|dirs| lock_profile(&dirs.target, profile, order));
-    let (mut cargo, added) = (build_command(root, order, profile), order.selection.added_tests(root)?);
+    let find_dirs = || request.dirs.cloned().unwrap_or_else(|| CargoDirs::of(copy_of.unwrap_or(root)));
+    let dirs = prefix.is_empty().then(find_dirs);
+    let _lock = dirs.as_ref().map(|dirs| lock_profile(&dirs.target, profile, request));
+    let (mut cargo, added) = (build_command(root, request, profile), request.selection.added_tests(root)?);
     // Build the copy as if it were the original tree, so that the compiled libraries are reused.
-    if let (Some(of), Some(dirs)) = (copy_of, &dirs) {
-        cargo.envs(dirs.variables()).env("TINYKV_TREE", of.join(""));
+    if let (Some(original_root), Some(dirs)) = (copy_of, &dirs) {
+        cargo.envs(dirs.variables()).env("TINYKV_TREE", original_root.join(""));
     }
     if !added.is_empty() {
-        added_tests::write_index(root, &order.selection.suite, &added)?;
+        added_tests::write_index(root, &request.selection.suite, &added)?;
         cargo.arg("--features=added");
     }
     // An interruption can only damage the cache of an optimised build.
@@ -386,7 +396,7 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
     let errors = collect_errors(&lines, errors_max);
     // An error without a source location, such as a killed linker or a full disk, is not the student's fault.
     if !errors.has_place()
-        && starter.is_empty()
+        && prefix.is_empty()
         && let Some(first) = errors.errors.first()
     {
         bail!("the build failed for a reason other than an error in the source code:\n{}", first.rendered);
@@ -395,20 +405,21 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
         return Ok(Build::Broken(errors));
     }
     ensure!(
-        !starter.is_empty(),
+        !prefix.is_empty(),
         "the build failed: see cargo's errors above. SIGKILL there usually means too little memory, so try \
          again with JOBS=1"
     );
     Ok(Build::Broken(limit_exceeded_error()))
 }
 
-/// Returns a command that runs cargo in the folder `root`. `starter` is a command prefix to run cargo under,
-/// such as a sandbox program and its arguments. It may be empty. `stop_signal` is for [`until_closed`].
-fn cargo_command(root: &Path, starter: &[String], stop_signal: &str) -> Command {
+/// Returns a command that runs cargo in the folder `root`. `command_prefix` is a command to run cargo under,
+/// such as a sandbox program and its arguments. It may be empty. `stop_signal` is for
+/// [`kill_on_stdin_close`].
+fn cargo_command(root: &Path, command_prefix: &[String], stop_signal: &str) -> Command {
     let shell = "sh".to_owned();
-    let mut words = starter.iter().chain([&shell]);
+    let mut words = command_prefix.iter().chain([&shell]);
     let mut cargo = Command::new(words.next().unwrap_or(&shell));
-    cargo.args(words).args(["-c", &(until_closed(stop_signal) + CARGO), "cargo"]).current_dir(root);
+    cargo.args(words).args(["-c", &(kill_on_stdin_close(stop_signal) + CARGO), "cargo"]).current_dir(root);
     // The variables that `cargo run` set for `lab` itself must not reach the build.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|n| n.starts_with("CARGO_PKG_") || n.starts_with("CARGO_MANIFEST_")) {
@@ -445,33 +456,33 @@ fn run_cargo_with_repairs(
     Ok((built, lines))
 }
 
-/// Runs a shell script that stops when its standard input is closed (see [`until_closed`]). Returns whether
-/// it succeeded, and its standard output. No process of the script keeps running afterwards.
+/// Runs a shell script that stops when its standard input is closed (see [`kill_on_stdin_close`]). Returns
+/// whether it succeeded, and its standard output. No process of the script keeps running afterwards.
 fn run_script(
     script: &mut Command,
     cancelled: &(dyn Fn() -> bool + Sync),
 ) -> std::io::Result<(bool, Vec<u8>)> {
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn()?;
-    let (mut input, mut output, mut said) = (child.stdin.take(), child.stdout.take(), Vec::new());
-    let over = AtomicBool::new(false);
+    let (mut input, mut output, mut captured) = (child.stdin.take(), child.stdout.take(), Vec::new());
+    let has_exited = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            while !over.load(Ordering::Relaxed) && !cancelled() {
+            while !has_exited.load(Ordering::Relaxed) && !cancelled() {
                 std::thread::sleep(Duration::from_millis(20));
             }
             input.take();
         });
         let read = output.iter_mut().try_for_each(|output| {
             // The pipe is closed after this limit, which ends a process that keeps writing to it.
-            output.by_ref().take(SAID_BYTES_MAX).read_to_end(&mut said).map(drop)
+            output.by_ref().take(OUTPUT_BYTES_MAX).read_to_end(&mut captured).map(drop)
         });
         output.take();
         let status = child.wait();
         // If cargo was killed, its compilers are still running.
         let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
-        over.store(true, Ordering::Relaxed);
+        has_exited.store(true, Ordering::Relaxed);
         read?;
-        Ok((status?.success(), said))
+        Ok((status?.success(), captured))
     })
 }
 
@@ -481,21 +492,23 @@ fn run_script(
 fn save_executable(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
     let mut tree = blake3::Hasher::new();
     let tree = tree.update(root.as_os_str().as_encoded_bytes()).update(&[effort as u8]).finalize().to_hex();
-    let name = |grading: &str| worker.with_extension(format!("{}-{grading}", &tree[..8]));
-    let (kept, all) = (name(&std::process::id().to_string()), name(""));
-    let all = all.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let name = |pid: &str| worker.with_extension(format!("{}-{pid}", &tree[..8]));
+    let (saved_path, prefix) = (name(&std::process::id().to_string()), name(""));
+    let prefix = prefix.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let folder = worker.parent().map(std::fs::read_dir);
     for entry in folder.into_iter().flatten().flatten().flatten() {
-        let number = entry.file_name().to_string_lossy().strip_prefix(&all).and_then(|of| of.parse().ok());
+        let number =
+            entry.file_name().to_string_lossy().strip_prefix(&prefix).and_then(|suffix| suffix.parse().ok());
         let process = number.and_then(Pid::from_raw);
-        let is_gone = |process| rustix::process::test_kill_process(process) == Err(rustix::io::Errno::SRCH);
-        if process.is_some_and(is_gone) {
+        let has_exited =
+            |process| rustix::process::test_kill_process(process) == Err(rustix::io::Errno::SRCH);
+        if process.is_some_and(has_exited) {
             // Another process may be deleting the same file.
             let _ = std::fs::remove_file(entry.path());
         }
     }
-    copy_program(worker, &kept)?;
-    Ok(kept)
+    copy_program(worker, &saved_path)?;
+    Ok(saved_path)
 }
 
 /// Truncates a compiler message that may be very long.

@@ -20,11 +20,11 @@ use super::{Status, TestResult};
 /// How many runs of a passed simulation test are checked again, in case student code faked the pass. A
 /// process that contains no student code replays each of these runs. The run with seed 0 is always checked.
 /// The other seeds are picked by a hash of the test's name and the grading's base random seed.
-const JUDGED: u64 = 3;
+const VERIFIED_RUNS: u64 = 3;
 /// The factor by which a test's time limit is multiplied when a passed test is run again to verify it. That
 /// run also records every response of the student's code, and this overhead must not make a correct solution
 /// time out.
-const SLOWER: u64 = 3;
+const TIME_LIMIT_FACTOR: u64 = 3;
 /// The rule id in the failure report for a test whose pass was faked by student code.
 ///
 /// To detect this, the grader records the values that the student's code returns. It then repeats the test on
@@ -35,11 +35,13 @@ impl Runner<'_> {
     /// Guards against faked or unrepeatable passes by running a passed test again in new processes. Changes
     /// `result` to a failure unless the test passes there too, with the same outcome.
     pub(super) fn verify_pass(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
-        let is_judged = self.verifier_for(info).is_some();
+        let has_verifier = self.verifier_for(info).is_some();
         let seeds = match info.kind {
-            TestKind::Simulation if !is_judged => vec![0],
-            TestKind::Simulation => (0..JUDGED).map(|nth| self.pick_seed(info, result.seeds, nth)).collect(),
-            TestKind::Unit | TestKind::Search if is_judged => vec![0],
+            TestKind::Simulation if !has_verifier => vec![0],
+            TestKind::Simulation => {
+                (0..VERIFIED_RUNS).map(|nth| self.pick_seed(info, result.seeds, nth)).collect()
+            }
+            TestKind::Unit | TestKind::Search if has_verifier => vec![0],
             TestKind::Unit | TestKind::Search => return Ok(()),
         };
         self.rerun_with_seeds(info, result, &seeds).map(drop)
@@ -59,27 +61,34 @@ impl Runner<'_> {
         result: &mut TestResult,
         seeds: &[u64],
     ) -> Result<bool> {
-        let judge = self.verifier_for(info);
+        let verifier = self.verifier_for(info);
         for &seed in BTreeSet::from_iter(seeds) {
-            let run = Run { evidence: judge.is_some(), ..self.new_job(info, seed, 1) };
-            let mut said =
-                self.run_worker(&self.program, info, SLOWER, &Job::Run(run.clone()), &|| false, |_| {})?;
-            let is_same = seed != 0 || said.hash == result.hash;
-            let failure = match (&said.verdict, judge) {
+            let run = Run { evidence: verifier.is_some(), ..self.new_job(info, seed, 1) };
+            let mut report = self.run_worker(
+                &self.program,
+                info,
+                TIME_LIMIT_FACTOR,
+                &Job::Run(run.clone()),
+                &|| false,
+                |_| {},
+            )?;
+            let is_same = seed != 0 || report.hash == result.hash;
+            let failure = match (&report.verdict, verifier) {
                 (Some(Verdict::Cancelled), _) => return Ok(true),
-                (Some(Verdict::Died(how)), _) => return Ok(mark_crashed(result, seed, how)),
+                (Some(Verdict::Died(reason)), _) => return Ok(mark_crashed(result, seed, reason)),
                 (Some(Verdict::Passed(_)), None) if is_same => continue,
-                (Some(Verdict::Passed(_)), Some(judge)) if is_same => {
-                    let evidence = said.evidence.take().unwrap_or(Evidence(Vec::new()));
-                    let judged = Job::Judge { run, evidence };
-                    let judged = self.run_worker(judge, info, SLOWER, &judged, &|| false, |_| {})?;
-                    match judged.verdict {
+                (Some(Verdict::Passed(_)), Some(verifier)) if is_same => {
+                    let evidence = report.evidence.take().unwrap_or(Evidence(Vec::new()));
+                    let verification = Job::Judge { run, evidence };
+                    let verification =
+                        self.run_worker(verifier, info, TIME_LIMIT_FACTOR, &verification, &|| false, |_| {})?;
+                    match verification.verdict {
                         Some(Verdict::Cancelled) => return Ok(true),
                         // Running out of time or memory is no evidence of forgery, so it is reported as a
                         // crash.
-                        Some(Verdict::Died(how)) => return Ok(mark_crashed(result, seed, &how)),
-                        Some(Verdict::Passed(_)) if judged.hash == said.hash => continue,
-                        _ => forged_pass_failure(&judged),
+                        Some(Verdict::Died(reason)) => return Ok(mark_crashed(result, seed, &reason)),
+                        Some(Verdict::Passed(_)) if verification.hash == report.hash => continue,
+                        _ => forged_pass_failure(&verification),
                     }
                 }
                 _ => nondeterminism_failure(),
@@ -107,12 +116,12 @@ impl Runner<'_> {
 }
 
 /// Marks the test in `result` as crashed, with 0 points, because the process that re-ran it as a check died.
-/// `seed` is the seed of that run, and `how` describes how the process died.
+/// `seed` is the seed of that run, and `reason` describes how the process died.
 ///
 /// Always returns `false`, which the caller passes on to mean "the pass is not confirmed".
-fn mark_crashed(result: &mut TestResult, seed: u64, how: &str) -> bool {
+fn mark_crashed(result: &mut TestResult, seed: u64, reason: &str) -> bool {
     (result.status, result.points, result.seed) = (Status::Crashed, 0, Some(seed));
-    result.died = Some(how.to_owned());
+    result.died = Some(reason.to_owned());
     false
 }
 
@@ -125,12 +134,13 @@ pub(super) fn revoke_points(results: &mut [TestResult]) {
     let is_forged = |result: &TestResult| {
         result.failure.iter().flat_map(|failure| &failure.findings).any(|finding| finding.rule == RULE)
     };
-    let Some(found) = results.iter().find(|result| is_forged(result)).and_then(|found| found.failure.clone())
+    let Some(forged) =
+        results.iter().find(|result| is_forged(result)).and_then(|forged| forged.failure.clone())
     else {
         return;
     };
     for result in results.iter_mut().filter(|result| result.points > 0) {
-        (result.status, result.points, result.failure) = (Status::Failed, 0, Some(found.clone()));
+        (result.status, result.points, result.failure) = (Status::Failed, 0, Some(forged.clone()));
     }
 }
 
@@ -155,8 +165,8 @@ fn nondeterminism_failure() -> Failure {
     )
 }
 
-fn forged_pass_failure(judged: &WorkerReport) -> Failure {
-    let found = match &judged.verdict {
+fn forged_pass_failure(verification: &WorkerReport) -> Failure {
+    let observed = match &verification.verdict {
         Some(Verdict::Failed(failure)) => failure.findings.first().map(|finding| finding.seen.clone()),
         _ => None,
     };
@@ -170,7 +180,7 @@ fn forged_pass_failure(judged: &WorkerReport) -> Failure {
             seen: format!(
                 "The process that ran your code reported a pass, but the test failed when a separate \
                  process verified your code's recorded outputs: {}",
-                found.unwrap_or_else(
+                observed.unwrap_or_else(
                     || "the recorded outputs do not match the calls that the test makes".to_owned()
                 )
             ),

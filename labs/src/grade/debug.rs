@@ -39,9 +39,11 @@ impl DebugRun {
     /// error.
     pub fn start(&self, debugger: &str) -> anyhow::Error {
         // Rust's wrapper scripts teach the debugger to print the standard library's types.
-        let before = if debugger == "gdb" { ["--quiet", "--args"].as_slice() } else { &["--"] };
-        let error =
-            Command::new(format!("rust-{debugger}")).args(before).args([WORKER, "--debug", RUN]).exec();
+        let debugger_args = if debugger == "gdb" { ["--quiet", "--args"].as_slice() } else { &["--"] };
+        let error = Command::new(format!("rust-{debugger}"))
+            .args(debugger_args)
+            .args([WORKER, "--debug", RUN])
+            .exec();
         anyhow::Error::from(error).context(format!("cannot start rust-{debugger}, which rustup installs"))
     }
 }
@@ -74,9 +76,9 @@ pub fn prepare_debugging(
     let runner = Runner::new(program(worker), course, options, &|_, _, _| {});
     let info = runner.list(&part.id)?.into_iter().find(|info| info.name == test);
     let info = info.with_context(|| format!("the suite does not run the test {test}"))?;
-    let given = options.plan_path.clone().zip(options.plan.clone());
+    let requested = options.plan_path.clone().zip(options.plan.clone());
     let saved = runner.load_saved_plan(&info)?.filter(|_| options.seed.is_none());
-    let (file, plan) = given.or(saved).unzip();
+    let (file, plan) = requested.or(saved).unzip();
     let seed = options.seed.unwrap_or(0);
     let title = match file {
         Some(file) => format!("{test}, the run in {}", file.display()),

@@ -13,7 +13,7 @@ pub(crate) fn hash_student_sources(root: &Path, course: &Course) -> Result<Strin
     let (crates, mut hasher) = (Crates::find(root)?, blake3::Hasher::new());
     for folder in course.student_crates().into_iter().filter_map(|name| crates.folder(name)) {
         for (file, content) in tree::files(&root.join(folder), &[])? {
-            if file.extension().is_some_and(|end| end == "rs") {
+            if file.extension().is_some_and(|extension| extension == "rs") {
                 hasher.update(&content.bytes);
             }
         }

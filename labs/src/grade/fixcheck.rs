@@ -97,27 +97,27 @@ fn replay(
     options: &Options,
 ) -> Result<(u64, Option<TestResult>)> {
     let runner = Runner::new(program, course, options, &|_, _, _| {});
-    let all = runner.list(&part.id)?;
-    let info = all.iter().find(|info| info.name == plan.test);
+    let tests = runner.list(&part.id)?;
+    let info = tests.iter().find(|info| info.name == plan.test);
     let info = info
         .with_context(|| format!("the saved run is for the test `{}`, which no longer exists", plan.test))?;
-    let worst = Mutex::new((0, None::<(u64, TestResult)>));
+    let failures = Mutex::new((0, None::<(u64, TestResult)>));
     parallel::map(replays, options.jobs, |n| {
         // The factor is odd, so all noise seeds differ. The first is the plan's own.
-        let noise = plan.noise.wrapping_add(n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let noise_seed = plan.noise.wrapping_add(n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         // A recorded schedule fixes the order of events. Drop it in the other runs, so that their noise
         // seeds take effect.
         let schedule = if n == 0 { plan.schedule.clone() } else { Vec::new() };
-        let result = runner.replay(info, &Plan { noise, schedule, ..plan.clone() })?;
+        let result = runner.replay(info, &Plan { noise: noise_seed, schedule, ..plan.clone() })?;
         if result.status != Status::Passed {
-            let mut worst = lock(&worst);
-            worst.0 += 1;
-            if worst.1.as_ref().is_none_or(|(first, _)| n < *first) {
-                worst.1 = Some((n, result));
+            let mut failures = lock(&failures);
+            failures.0 += 1;
+            if failures.1.as_ref().is_none_or(|(first, _)| n < *first) {
+                failures.1 = Some((n, result));
             }
         }
         Ok(())
     })?;
-    let (failed, first) = worst.into_inner().unwrap_or_else(|e| e.into_inner());
+    let (failed, first) = failures.into_inner().unwrap_or_else(|e| e.into_inner());
     Ok((failed, first.map(|(_, result)| result)))
 }

@@ -98,9 +98,9 @@ pub(crate) fn grade_until(
         // The tests that did not run earn no points.
         graded.max = graded.sealed_points() + parts.iter().map(|part| part.points).sum::<u32>();
     }
-    let enough = |test: &TestResult| test.seeds >= test.info.seeds || test.status != Status::Passed;
+    let ran_all_seeds = |test: &TestResult| test.seeds >= test.info.seeds || test.status != Status::Passed;
     graded.whole =
-        graded.tests.len() == available && options.plan.is_none() && graded.tests.iter().all(enough);
+        graded.tests.len() == available && options.plan.is_none() && graded.tests.iter().all(ran_all_seeds);
     ensure!(
         !graded.tests.is_empty(),
         "no test of {} matches TEST: run `make` again without the TEST variable to see all their names",
@@ -154,8 +154,8 @@ fn run_timed(
     let mut results = Vec::new();
     for n in 0..parts.len() {
         // A part that hangs must leave time for the parts after it.
-        let left = options.within_deadline(Duration::MAX);
-        let share = if n + 1 == parts.len() { left } else { left / 3 * 2 };
+        let time_left = options.within_deadline(Duration::MAX);
+        let share = if n + 1 == parts.len() { time_left } else { time_left / 3 * 2 };
         let options = Options { part_time: Some(time.min(share)), ..options.clone() };
         results.extend(run_parts(&parts[n..=n], course, &options, watch)?);
     }

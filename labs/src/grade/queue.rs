@@ -61,7 +61,7 @@ pub fn run_parts(
     options: &Options,
     watch: &dyn Watch,
 ) -> Result<Vec<PartResults>> {
-    let progress = |test: &str, done, of| watch.progress(test, done, of);
+    let progress = |test: &str, done, total| watch.progress(test, done, total);
     let mut queue = Queue::new(parts, course, options, watch, &progress)?;
     queue.announce_next();
     queue.run_all()?;
@@ -140,15 +140,15 @@ impl<'a> Queue<'a> {
     pub fn finish(self) -> Result<Vec<PartResults>> {
         let mut finished: Vec<_> = self.tests.iter().zip(self.results).collect();
         finished.sort_by_key(|(test, _)| test.position);
-        let mut all = Vec::new();
+        let mut results_by_part = Vec::new();
         for (index, QueuedPart { runner, total_tests: available }) in self.parts.into_iter().enumerate() {
-            let of_part = finished.extract_if(.., |(test, _)| test.part_index == index);
-            let mut results: Vec<_> = of_part.map(|(_, result)| result).collect();
+            let part_results = finished.extract_if(.., |(test, _)| test.part_index == index);
+            let mut results: Vec<_> = part_results.map(|(_, result)| result).collect();
             confirm::revoke_points(&mut results);
             runner.show(&mut results, self.observer)?;
-            all.push(PartResults { available, results });
+            results_by_part.push(PartResults { available, results });
         }
-        Ok(all)
+        Ok(results_by_part)
     }
 
     fn unit_test_count(&self) -> usize {
@@ -158,13 +158,13 @@ impl<'a> Queue<'a> {
     /// Runs the tests before position `end` concurrently. If the run is stopped early, the results of the
     /// last tests are missing.
     fn run_until(&mut self, end: usize) -> Result<()> {
-        let done = std::mem::take(&mut self.results);
-        let (next, stop) = (AtomicUsize::new(done.len()), AtomicBool::new(false));
+        let finished = std::mem::take(&mut self.results);
+        let (next, stop) = (AtomicUsize::new(finished.len()), AtomicBool::new(false));
         let Queue { parts, tests, options, observer: watch, .. } = &*self;
         let stopped =
             || stop.load(Ordering::Relaxed) || options.cancelled.load(Ordering::Relaxed) || self.has_hung();
-        let (sender, arrivals) = channel();
-        let (done, later) = std::thread::scope(|scope| {
+        let (sender, receiver) = channel();
+        let (finished, out_of_order) = std::thread::scope(|scope| {
             // Use one more thread than there are processes, so that a test's last shards overlap with the
             // next test.
             for _ in 0..=options.jobs {
@@ -175,8 +175,8 @@ impl<'a> Queue<'a> {
                         let Some(Queued { part_index, info, .. }) = tests[..end].get(n) else { return };
                         watch.progress(&info.name, 0, info.seeds);
                         let result = parts[*part_index].runner.test(info).with_context(|| info.name.clone());
-                        let bad = result.as_ref().map_or(true, |r| r.status != Status::Passed);
-                        if result.is_err() || (bad && options.stop_early) {
+                        let has_failed = result.as_ref().map_or(true, |r| r.status != Status::Passed);
+                        if result.is_err() || (has_failed && options.stop_early) {
                             stop.store(true, Ordering::Relaxed);
                         }
                         let _ = sender.send((n, result));
@@ -184,15 +184,15 @@ impl<'a> Queue<'a> {
                 });
             }
             drop(sender);
-            self.collect_results(done, end, arrivals)
+            self.collect_results(finished, end, receiver)
         })?;
-        self.results = done;
+        self.results = finished;
         if self.has_hung() {
             let tests = std::mem::take(&mut self.tests).into_iter().enumerate();
-            let has_finished = |n: &usize| *n < self.results.len() || later.contains_key(n);
+            let has_finished = |n: &usize| *n < self.results.len() || out_of_order.contains_key(n);
             self.tests = tests.filter(|(n, _)| has_finished(n)).map(|(_, test)| test).collect();
-            later.values().for_each(|result| self.observer.done(result));
-            self.results.extend(later.into_values());
+            out_of_order.values().for_each(|result| self.observer.done(result));
+            self.results.extend(out_of_order.into_values());
             self.results
                 .iter()
                 .filter(|result| result.has_hung())
@@ -201,17 +201,17 @@ impl<'a> Queue<'a> {
         Ok(())
     }
 
-    /// Receives results from `arrivals` as the tests before position `end` finish, each with its position.
-    /// Reports them to the observer, and appends them to `done` in the order of the queue. Also returns the
-    /// results that follow a missing one, by position.
+    /// Receives results from `receiver` as the tests before position `end` finish, each with its position.
+    /// Reports them to the observer, and appends them to `finished` in the order of the queue. Also returns
+    /// the results that follow a missing one, by position.
     fn collect_results(
         &self,
-        mut done: Vec<TestResult>,
+        mut finished: Vec<TestResult>,
         end: usize,
-        arrivals: Receiver<(usize, Result<TestResult>)>,
+        receiver: Receiver<(usize, Result<TestResult>)>,
     ) -> Result<(Vec<TestResult>, BTreeMap<usize, TestResult>)> {
         let mut waiting = BTreeMap::new();
-        for (n, result) in arrivals {
+        for (n, result) in receiver {
             let result = result?;
             // Discard the result of a test that was cancelled while it ran.
             if self.options.cancelled.load(Ordering::Relaxed) {
@@ -222,27 +222,28 @@ impl<'a> Queue<'a> {
             }
             self.observer.arrived(&result);
             waiting.insert(n, result);
-            while let Some(result) = waiting.remove(&done.len()) {
+            while let Some(result) = waiting.remove(&finished.len()) {
                 self.observer.done(&result);
-                done.push(result);
-                if done.len() < end && !self.has_hung() {
-                    self.announce_phase(&done);
+                finished.push(result);
+                if finished.len() < end && !self.has_hung() {
+                    self.announce_phase(&finished);
                 }
             }
         }
-        Ok((done, waiting))
+        Ok((finished, waiting))
     }
 
-    /// Tells the observer if the test after those in `done` is the first slow one, or begins another part.
-    fn announce_phase(&self, done: &[TestResult]) {
-        let (before, after) = self.tests.split_at(done.len());
+    /// Tells the observer if the test after those in `finished` is the first slow one, or begins another
+    /// part.
+    fn announce_phase(&self, finished: &[TestResult]) {
+        let (before, after) = self.tests.split_at(finished.len());
         let Some(Queued { part, .. }) = after.first() else { return };
-        if !done.is_empty() && done.len() == self.unit_test_count() {
-            self.observer.unit_tests_done(done, self.options);
+        if !finished.is_empty() && finished.len() == self.unit_test_count() {
+            self.observer.unit_tests_done(finished, self.options);
         }
-        let is_of_part = |test: &&Queued<'_>| test.part.id == part.id;
-        if before.last().filter(is_of_part).is_none() {
-            let tests = after.iter().take_while(is_of_part).map(|test| test.info.clone());
+        let is_in_part = |test: &&Queued<'_>| test.part.id == part.id;
+        if before.last().filter(is_in_part).is_none() {
+            let tests = after.iter().take_while(is_in_part).map(|test| test.info.clone());
             self.observer.begin(part, &tests.collect::<Vec<_>>());
         }
     }

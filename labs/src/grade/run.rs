@@ -133,9 +133,9 @@ impl<'a> Runner<'a> {
         })?;
         match (tests, outcome.ending) {
             (Some(tests), Ending::Done) => Ok(tests),
-            (_, Ending::Died(how)) => {
+            (_, Ending::Died(reason)) => {
                 bail!(
-                    "cannot get the list of tests: the test process {how}. It printed:\n{}",
+                    "cannot get the list of tests: the test process {reason}. It printed:\n{}",
                     outcome.printed
                 )
             }
@@ -146,30 +146,32 @@ impl<'a> Runner<'a> {
     /// Runs one test and returns its result.
     pub fn test(&self, info: &TestInfo) -> Result<TestResult> {
         let mut result = TestResult::new(info);
-        let single = self.options.is_one_run();
+        let is_single_run = self.options.is_one_run();
         let saved = self.load_saved_plan(info)?;
-        let mut said = None;
-        if let Some((file, plan)) = saved.filter(|_| !single) {
-            let again = self.run_once(info, Some(plan), false)?;
-            if !matches!(again.verdict, Some(Verdict::Passed(_))) {
+        let mut report = None;
+        if let Some((file, plan)) = saved.filter(|_| !is_single_run) {
+            let replay_report = self.run_once(info, Some(plan), false)?;
+            if !matches!(replay_report.verdict, Some(Verdict::Passed(_))) {
                 (result.saved, result.plan_file) = (true, Some(file));
-                said = Some(again);
+                report = Some(replay_report);
             }
         }
-        let mut said = match (said, &self.options.plan) {
-            (Some(said), _) => said,
+        let mut report = match (report, &self.options.plan) {
+            (Some(report), _) => report,
             (None, Some(plan)) => self.run_once(info, Some(plan.clone()), false)?,
             (None, None) => self.run_seeds(info, &mut result)?,
         };
-        let advice = said.advice.take();
-        self.apply_report(info, said, &mut result);
+        let advice = report.advice.take();
+        self.apply_report(info, report, &mut result);
         match result.status {
             // Also verify when only seed 0 was requested, because its verification run may be the one that
             // failed.
-            Status::Passed if !single || (self.options.seed == Some(0) && self.options.plan.is_none()) => {
+            Status::Passed
+                if !is_single_run || (self.options.seed == Some(0) && self.options.plan.is_none()) =>
+            {
                 self.verify_pass(info, &mut result)?;
             }
-            Status::Failed if !single => self.award_partial_credit(info, &mut result)?,
+            Status::Failed if !is_single_run => self.award_partial_credit(info, &mut result)?,
             _ => {}
         }
         if result.status == Status::Passed {
@@ -182,16 +184,16 @@ impl<'a> Runner<'a> {
     /// result, whatever its other seeds do.
     pub(super) fn stops_at_todo(&self, info: &TestInfo) -> bool {
         let job = Job::Run(self.new_job(info, self.options.seed.unwrap_or(0), 1));
-        let (limits, mut stops) = (Limits::lasting(PROBE_TIME), false);
-        let on_record = |record| stops |= matches!(record, Record::NotImplemented(_));
-        worker::run(&self.program, &job, limits, &|| self.is_cancelled(), on_record).is_ok() && stops
+        let (limits, mut reached_todo) = (Limits::lasting(PROBE_TIME), false);
+        let on_record = |record| reached_todo |= matches!(record, Record::NotImplemented(_));
+        worker::run(&self.program, &job, limits, &|| self.is_cancelled(), on_record).is_ok() && reached_todo
     }
 
     /// Replays `plan`, a saved simulation run, once and returns the result.
     pub fn replay(&self, info: &TestInfo, plan: &Plan) -> Result<TestResult> {
         let mut result = TestResult::new(info);
-        let said = self.run_once(info, Some(plan.clone()), false)?;
-        self.apply_report(info, said, &mut result);
+        let report = self.run_once(info, Some(plan.clone()), false)?;
+        self.apply_report(info, report, &mut result);
         Ok(result)
     }
 
@@ -208,26 +210,27 @@ impl<'a> Runner<'a> {
         result.seeds = if info.seeds == 0 { 0 } else { count };
         let shards =
             (count / 8).clamp(1, 2 * self.options.jobs as u64).max(count.min(info.seeds) / SHARD_SEEDS);
-        let starts: Vec<u64> = (0..=shards).map(|n| first + count * n / shards).collect();
-        let stops: Vec<AtomicBool> = (0..shards).map(|_| AtomicBool::new(false)).collect();
-        let done = Mutex::new(0);
+        let first_seeds: Vec<u64> = (0..=shards).map(|n| first + count * n / shards).collect();
+        let stop_flags: Vec<AtomicBool> = (0..shards).map(|_| AtomicBool::new(false)).collect();
+        let seeds_done = Mutex::new(0);
         let run_shard = |n: usize| -> Result<WorkerReport> {
-            let run = self.new_job(info, starts[n], starts[n + 1] - starts[n]);
-            let mut before = 0;
-            let said = self.run_process(info, run, &|| stops[n].load(Ordering::Relaxed), |passed| {
-                let mut done = lock(&done);
-                // A process that is repeated with more memory counts from 0 again.
-                *done += passed.saturating_sub(before);
-                before = before.max(passed);
-                (self.progress)(&info.name, *done, count);
-            })?;
-            if !matches!(said.verdict, Some(Verdict::Passed(_) | Verdict::Cancelled)) {
-                stops[n + 1..].iter().for_each(|stop| stop.store(true, Ordering::Relaxed));
+            let run = self.new_job(info, first_seeds[n], first_seeds[n + 1] - first_seeds[n]);
+            let mut counted = 0;
+            let report =
+                self.run_process(info, run, &|| stop_flags[n].load(Ordering::Relaxed), |passed| {
+                    let mut seeds_done = lock(&seeds_done);
+                    // A process that is repeated with more memory counts from 0 again.
+                    *seeds_done += passed.saturating_sub(counted);
+                    counted = counted.max(passed);
+                    (self.progress)(&info.name, *seeds_done, count);
+                })?;
+            if !matches!(report.verdict, Some(Verdict::Passed(_) | Verdict::Cancelled)) {
+                stop_flags[n + 1..].iter().for_each(|stop| stop.store(true, Ordering::Relaxed));
             }
-            Ok(said)
+            Ok(report)
         };
-        let said = parallel::map(0..stops.len(), stops.len(), run_shard)?;
-        Ok(merge_shard_reports(said, &starts, first))
+        let report = parallel::map(0..stop_flags.len(), stop_flags.len(), run_shard)?;
+        Ok(merge_shard_reports(report, &first_seeds, first))
     }
 
     /// Runs a test once. Replays the saved run `plan` if it is given. Otherwise runs the seed that the
@@ -256,27 +259,27 @@ impl<'a> Runner<'a> {
         info: &TestInfo,
         run: Run,
         stop: &dyn Fn() -> bool,
-        passed: impl FnMut(u64),
+        on_progress: impl FnMut(u64),
     ) -> Result<WorkerReport> {
-        let share = if info.seeds == 0 { 1 } else { run.count.div_ceil(info.seeds).max(1) };
-        self.run_worker(&self.program, info, share, &Job::Run(run), stop, passed)
+        let time_factor = if info.seeds == 0 { 1 } else { run.count.div_ceil(info.seeds).max(1) };
+        self.run_worker(&self.program, info, time_factor, &Job::Run(run), stop, on_progress)
     }
 
     /// Starts `program` as a test process, runs `job` in it, and returns what it reported. The time limit is
-    /// the limit of the test `info` multiplied by `share`.
+    /// the limit of the test `info` multiplied by `time_factor`.
     ///
-    /// The process is cancelled when `stop` returns `true`. `passed` is called with the number of finished
-    /// seeds whenever the process reports progress.
+    /// The process is cancelled when `stop` returns `true`. `on_progress` is called with the number of
+    /// finished seeds whenever the process reports progress.
     pub(super) fn run_worker(
         &self,
         program: &Program,
         info: &TestInfo,
-        share: u64,
+        time_factor: u64,
         job: &Job,
         stop: &dyn Fn() -> bool,
-        mut passed: impl FnMut(u64),
+        mut on_progress: impl FnMut(u64),
     ) -> Result<WorkerReport> {
-        let allowed = Duration::from_millis(info.limit_ms * share);
+        let allowed = Duration::from_millis(info.limit_ms * time_factor);
         let mut limits = Limits::lasting(self.options.limit.map_or(allowed, |limit| limit.min(allowed)));
         let permit = self.permits.acquire();
         let stop = &|| stop() || self.is_cancelled();
@@ -284,30 +287,31 @@ impl<'a> Runner<'a> {
             return Ok(WorkerReport { verdict: Some(Verdict::Cancelled), ..WorkerReport::default() });
         }
         if let Some(time) = self.options.part_time {
-            let left = time.saturating_sub(self.started_at.elapsed());
-            if left.is_zero() {
-                let died = format!(
+            let time_left = time.saturating_sub(self.started_at.elapsed());
+            if time_left.is_zero() {
+                let reason = format!(
                     "was not started: earlier tests used up the total time limit of {} s",
                     time.as_secs()
                 );
-                return Ok(WorkerReport { verdict: Some(Verdict::Died(died)), ..WorkerReport::default() });
+                return Ok(WorkerReport { verdict: Some(Verdict::Died(reason)), ..WorkerReport::default() });
             }
-            limits.wall = limits.wall.min(left);
+            limits.wall = limits.wall.min(time_left);
         }
-        let mut start =
-            |program: &Program, limits| supervise(&permit, program, info, job, limits, stop, &mut passed);
+        let mut start = |program: &Program, limits| {
+            supervise(&permit, program, info, job, limits, stop, &mut on_progress)
+        };
         match &self.unoptimised {
             Some(unoptimised) => self.run_watched((program, unoptimised), info, job, limits, start),
             None => start(program, limits),
         }
     }
 
-    fn apply_report(&self, info: &TestInfo, said: WorkerReport, result: &mut TestResult) {
-        result.printed = said.output;
-        match said.verdict {
+    fn apply_report(&self, info: &TestInfo, report: WorkerReport, result: &mut TestResult) {
+        result.printed = report.output;
+        match report.verdict {
             Some(Verdict::Passed(cost)) => {
                 (result.status, result.points) = (Status::Passed, info.points);
-                (result.cost, result.hash) = (cost, said.hash);
+                (result.cost, result.hash) = (cost, report.hash);
             }
             Some(Verdict::Failed(failure)) => {
                 result.status = Status::Failed;
@@ -320,9 +324,9 @@ impl<'a> Runner<'a> {
                 let handout = self.course.handout_of(path);
                 result.missing = Some(super::Missing { path: path.into(), handout });
             }
-            Some(Verdict::Died(how)) => {
-                (result.status, result.died, result.failure) = (Status::Crashed, Some(how), said.hang);
-                result.seed = said.in_flight.filter(|_| info.seeds > 0);
+            Some(Verdict::Died(reason)) => {
+                (result.status, result.died, result.failure) = (Status::Crashed, Some(reason), report.hang);
+                result.seed = report.in_flight.filter(|_| info.seeds > 0);
             }
             Some(Verdict::Cancelled) | None => result.died = Some(STOPPED.into()),
         }
@@ -354,35 +358,35 @@ fn supervise(
     job: &Job,
     limits: Limits,
     stop: &dyn Fn() -> bool,
-    passed: &mut dyn FnMut(u64),
+    on_progress: &mut dyn FnMut(u64),
 ) -> Result<WorkerReport> {
     let program = &mut program.clone();
     program.env.extend(task_of(info).map(|task| (verdict::TASK_VARIABLE.into(), task.to_string())));
-    let mut said = WorkerReport::default();
+    let mut report = WorkerReport::default();
     let outcome = permit.run(program, job, limits, stop, |record| match record {
-        Record::Passed { cost } => said.verdict = Some(Verdict::Passed(cost)),
-        Record::Failed(advice) if advice.is_advice() => said.advice = Some(*advice),
-        Record::Failed(failure) => said.verdict = Some(Verdict::Failed(failure)),
-        Record::NotImplemented(label) => said.verdict = Some(Verdict::NotImplemented(label)),
-        Record::TraceHash { hash, .. } => said.hash = Some(hash),
-        Record::Trace(trace) => said.trace = Some(trace),
-        Record::Evidence(evidence) => said.evidence = Some(evidence),
-        Record::CutShort => said.is_cut_short = true,
-        Record::Progress(done) => passed(done),
+        Record::Passed { cost } => report.verdict = Some(Verdict::Passed(cost)),
+        Record::Failed(advice) if advice.is_advice() => report.advice = Some(*advice),
+        Record::Failed(failure) => report.verdict = Some(Verdict::Failed(failure)),
+        Record::NotImplemented(label) => report.verdict = Some(Verdict::NotImplemented(label)),
+        Record::TraceHash { hash, .. } => report.hash = Some(hash),
+        Record::Trace(trace) => report.trace = Some(trace),
+        Record::Evidence(evidence) => report.evidence = Some(evidence),
+        Record::CutShort => report.is_cut_short = true,
+        Record::Progress(done) => on_progress(done),
         Record::Seed(_) | Record::Tests(_) | Record::End => {}
     })?;
     match outcome.ending {
-        Ending::Done if said.verdict.is_none() => {
+        Ending::Done if report.verdict.is_none() => {
             bail!("the test {} ended without reporting a result", info.name)
         }
         Ending::Done => {}
-        Ending::Died(how) => said.verdict = Some(Verdict::Died(how)),
-        Ending::Cancelled => said.verdict = Some(Verdict::Cancelled),
+        Ending::Died(reason) => report.verdict = Some(Verdict::Died(reason)),
+        Ending::Cancelled => report.verdict = Some(Verdict::Cancelled),
     }
     // A replayed plan has no seed.
-    said.in_flight = outcome.in_flight.filter(|_| !matches!(job, Job::Run(Run { plan: Some(_), .. })));
-    said.output = outcome.printed;
-    Ok(said)
+    report.in_flight = outcome.in_flight.filter(|_| !matches!(job, Job::Run(Run { plan: Some(_), .. })));
+    report.output = outcome.printed;
+    Ok(report)
 }
 
 /// Converts a test's name to a file name without an extension.
@@ -390,24 +394,24 @@ pub fn file_stem(test: &str) -> String {
     test.replace("::", "-")
 }
 
-fn merge_shard_reports(mut shards: Vec<WorkerReport>, starts: &[u64], first: u64) -> WorkerReport {
+fn merge_shard_reports(mut shards: Vec<WorkerReport>, first_seeds: &[u64], first: u64) -> WorkerReport {
     // A hang also cancels the shards before its own.
-    if let Some(hung) = shards.iter().position(|said| said.hang.is_some()) {
+    if let Some(hung) = shards.iter().position(|report| report.hang.is_some()) {
         return shards.swap_remove(hung);
     }
     let (mut total, mut hash, mut advice) = (Cost::default(), None, None);
-    for (n, mut said) in shards.into_iter().enumerate() {
-        match &mut said.verdict {
+    for (n, mut report) in shards.into_iter().enumerate() {
+        match &mut report.verdict {
             Some(Verdict::Passed(cost)) => {
                 total += &*cost;
-                hash = hash.or(said.hash);
-                advice = advice.or(said.advice);
+                hash = hash.or(report.hash);
+                advice = advice.or(report.advice);
             }
             other => {
                 if let Some(Verdict::Failed(failure)) = other {
-                    failure.passed_before += starts[n] - first;
+                    failure.passed_before += first_seeds[n] - first;
                 }
-                return said;
+                return report;
             }
         }
     }

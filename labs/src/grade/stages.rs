@@ -43,32 +43,35 @@ pub(super) fn run(
 ) -> Result<Result<Vec<PartResults>, CompileErrors>> {
     let jobs = Some(options.jobs).filter(|jobs| *jobs != Options::default().jobs);
     let cancelled = || options.cancelled.load(Ordering::Relaxed);
-    let (shown, folders) = (RefCell::default(), &CargoDirs::of(root));
+    let (shown_warnings, folders) = (RefCell::default(), &CargoDirs::of(root));
     let dirs = Some(folders);
-    let quick = |suite: &str| {
+    let build_unoptimised = |suite: &str| {
         let selection = Selection::of_parts(root, suite, parts, &[TestKind::Unit]);
         let request = BuildRequest { jobs, dirs, is_cancelled: &cancelled, ..BuildRequest::new(&selection) };
-        build::run_build(root, &request).inspect(|build| show_warnings(build, &mut shown.borrow_mut()))
+        build::run_build(root, &request)
+            .inspect(|build| show_warnings(build, &mut shown_warnings.borrow_mut()))
     };
     // This build is never cancelled, because an interrupted optimising compiler loses its incremental cache.
-    let optimised = |suite: &str, in_background| {
+    let build_optimised = |suite: &str, in_background| {
         let selection = Selection::simulations(root, suite);
         build::run_build(root, &BuildRequest { jobs, dirs, in_background, ..BuildRequest::new(&selection) })
     };
     build::touch_changed_crates(root, folders);
     // A first build takes minutes, and the report of a compile error would have to wait for it.
-    let mut early = suites_to_build_early(root, parts, options);
-    early.retain(|suite| simulate == Simulate::Always && build::has_cached_build(&folders.target, suite));
+    let mut early_builds = suites_to_build_early(root, parts, options);
+    early_builds
+        .retain(|suite| simulate == Simulate::Always && build::has_cached_build(&folders.target, suite));
     std::thread::scope(|scope| {
         // The build is repeated in the foreground, which reports its errors.
-        let early = scope.spawn(|| early.iter().for_each(|suite| drop(optimised(suite, true))));
+        let early_builds =
+            scope.spawn(|| early_builds.iter().for_each(|suite| drop(build_optimised(suite, true))));
         let options = &mut options.clone();
         // A first build takes minutes, during which the student may save code. The tests must run that code.
         let programs = loop {
-            let built = build_suites(parts, quick)?;
-            let now = hash_student_sources(root, course)?;
+            let built = build_suites(parts, build_unoptimised)?;
+            let current_sources = hash_student_sources(root, course)?;
             match built {
-                _ if now != sources => sources = now,
+                _ if current_sources != sources => sources = current_sources,
                 Ok(programs) => break programs,
                 Err(errors) => return Ok(Err(errors)),
             }
@@ -77,7 +80,7 @@ pub(super) fn run(
         };
         let programs: Vec<_> =
             programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect();
-        let progress = |test: &str, done, of| watch.progress(test, done, of);
+        let progress = |test: &str, done, total| watch.progress(test, done, total);
         let mut queue = Queue::new(&programs, course, options, watch, &progress)?;
         if options.starter.is_empty() {
             queue.enable_hang_detection();
@@ -94,11 +97,11 @@ pub(super) fn run(
         if !queue.results.is_empty() {
             queue.announce_next();
         }
-        let slow = parts_to_optimise(&queue, options);
+        let slow_parts = parts_to_optimise(&queue, options);
         watch.building(true);
-        let _ = early.join();
+        let _ = early_builds.join();
         watch.building(false);
-        match build_suites(&slow, |suite| optimised(suite, false))? {
+        match build_suites(&slow_parts, |suite| build_optimised(suite, false))? {
             Ok(programs) => {
                 programs
                     .into_iter()
@@ -139,7 +142,8 @@ fn parts_to_optimise<'a>(queue: &Queue<'a>, options: &Options) -> Vec<&'a Part> 
     let mut parts: Vec<&Part> = remaining.iter().map(|(part, _)| *part).collect();
     parts.dedup_by_key(|part| part.order);
     let has_met_todo = queue.results.iter().any(|result| result.status == Status::NotImplemented);
-    let stops = |part| (has_met_todo || options.untouched.has_todo(part)) && queue.stops_at_todo(part);
-    parts.retain(|part| options.untouched.is_started(part) && !stops(*part));
+    let stops_at_todo =
+        |part| (has_met_todo || options.untouched.has_todo(part)) && queue.stops_at_todo(part);
+    parts.retain(|part| options.untouched.is_started(part) && !stops_at_todo(*part));
     parts
 }

@@ -38,7 +38,7 @@ impl Untouched {
     /// problem with it.
     pub fn find<'a>(root: &Path, course: &Course, parts: impl IntoIterator<Item = &'a Part>) -> Untouched {
         let Ok(crates) = Crates::find(root) else { return Untouched::default() };
-        let look = |part: &Part| {
+        let inspect_part = |part: &Part| {
             let missing =
                 |hole: &Hole| Missing { path: hole.path.clone(), handout: course.handout_of(&hole.path) };
             let mut open = OpenPart { all: part.holes.first().map(missing), ..OpenPart::default() };
@@ -55,7 +55,7 @@ impl Untouched {
             }
             (part.id.clone(), open)
         };
-        Untouched { parts: parts.into_iter().map(look).collect() }
+        Untouched { parts: parts.into_iter().map(inspect_part).collect() }
     }
 
     /// Returns whether the student has edited at least one function of `part`.
@@ -84,8 +84,9 @@ impl Untouched {
                 *result = TestResult { status: Status::NotImplemented, missing, ..TestResult::new(&info) };
             }
             (None, Status::Failed) => {
-                let due = open.stubbed_functions.iter().filter(|(_, task)| *task <= task_of(&result.info));
-                result.inert = due.map(|(path, _)| path.clone()).collect();
+                let relevant_stubs =
+                    open.stubbed_functions.iter().filter(|(_, task)| *task <= task_of(&result.info));
+                result.inert = relevant_stubs.map(|(path, _)| path.clone()).collect();
             }
             (None, Status::Passed | Status::Crashed) => {}
         }

@@ -48,7 +48,7 @@ pub enum Ending {
 }
 
 /// The time that a test process gets to exit after it has sent its final message, [`Record::End`].
-const GRACE: Duration = Duration::from_secs(1);
+const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 enum WorkerEvent {
     Record(Box<Record>),
@@ -79,9 +79,9 @@ pub(super) fn run_within_share(
     on_record: impl FnMut(Record),
 ) -> Result<Option<Outcome>> {
     let outcome = run_with(LimitMethod::NATIVE, program, job, limits, Some(share), cancelled, on_record)?;
-    Ok(Some(outcome).filter(
-        |outcome| !matches!(&outcome.ending, Ending::Died(how) if how.ends_with(&out_of_memory_message(limits))),
-    ))
+    Ok(Some(outcome).filter(|outcome| {
+        !matches!(&outcome.ending, Ending::Died(reason) if reason.ends_with(&out_of_memory_message(limits)))
+    }))
 }
 
 fn run_with(
@@ -93,7 +93,8 @@ fn run_with(
     cancelled: &dyn Fn() -> bool,
     mut on_record: impl FnMut(Record),
 ) -> Result<Outcome> {
-    let (ours, theirs) = UnixStream::pair().context("cannot create a socket pair for the test process")?;
+    let (supervisor_socket, worker_socket) =
+        UnixStream::pair().context("cannot create a socket pair for the test process")?;
     let printed =
         CapturedOutput::new().context("cannot create a temporary file for the test process's output")?;
     let mut child = method
@@ -101,7 +102,7 @@ fn run_with(
         .args(&program.args)
         .env_clear()
         .envs(program.env.iter().cloned())
-        .stdin(Stdio::from(OwnedFd::from(theirs)))
+        .stdin(Stdio::from(OwnedFd::from(worker_socket)))
         .stdout(printed.stdio()?)
         .stderr(printed.stdio()?)
         .process_group(0)
@@ -109,13 +110,13 @@ fn run_with(
         .with_context(|| format!("cannot start {}", program.path.display()))?;
     let guard = KillOnDrop(Pid::from_child(&child));
     let memory = method.apply(guard.0, limits, share);
-    let (sender, news) = channel();
+    let (sender, events) = channel();
     let reader = std::thread::spawn({
         let (job, key) = (job.clone(), random_key()?);
-        move || exchange_with_worker(ours, key, &job, &sender)
+        move || exchange_with_worker(supervisor_socket, key, &job, &sender)
     });
     let mut in_flight = None;
-    let ending = wait_for_worker(&news, limits, memory, cancelled, &printed, |record| {
+    let ending = wait_for_worker(&events, limits, memory, cancelled, &printed, |record| {
         if let Record::Seed(seed) = record {
             in_flight = Some(seed);
         }
@@ -126,7 +127,7 @@ fn run_with(
     let _ = child.wait();
     let _ = reader.join();
     let ending = match ending {
-        Ending::Died(how) => Ending::Died(add_likely_cause(&how, &printed.sanitized_tail())),
+        Ending::Died(reason) => Ending::Died(add_likely_cause(&reason, &printed.sanitized_tail())),
         other => other,
     };
     Ok(Outcome { ending, in_flight, printed: printed.sanitized_tail() })
@@ -151,28 +152,28 @@ fn random_key() -> Result<Key> {
 }
 
 /// Talks to a test process over the socket `stream`. First sends `job`, which tells the process what to run.
-/// Then forwards each message from the process to the channel `news`. The secret `key` authenticates the
+/// Then forwards each message from the process to the channel `events`. The secret `key` authenticates the
 /// messages on the socket.
-fn exchange_with_worker(stream: UnixStream, key: Key, job: &Job, news: &Sender<WorkerEvent>) {
-    let talk = || -> Result<(), Error> {
+fn exchange_with_worker(stream: UnixStream, key: Key, job: &Job, events: &Sender<WorkerEvent>) {
+    let exchange = || -> Result<(), Error> {
         let mut channel = Channel::open(stream, key)?;
         channel.send(job)?;
         loop {
             let record = channel.receive()?;
-            if news.send(WorkerEvent::Record(Box::new(record))).is_err() {
+            if events.send(WorkerEvent::Record(Box::new(record))).is_err() {
                 return Ok(());
             }
         }
     };
-    if let Err(error) = talk() {
-        let _ = news.send(WorkerEvent::Closed(error));
+    if let Err(error) = exchange() {
+        let _ = events.send(WorkerEvent::Closed(error));
     }
 }
 
 /// Waits until the test process finishes or exceeds a limit. If the process exits without finishing its job,
 /// returns `Ending::Died` with an empty reason. The caller must then derive the reason from the exit status.
 fn wait_for_worker(
-    news: &Receiver<WorkerEvent>,
+    events: &Receiver<WorkerEvent>,
     limits: Limits,
     mut memory: MemoryWatch,
     cancelled: &dyn Fn() -> bool,
@@ -181,7 +182,7 @@ fn wait_for_worker(
 ) -> Ending {
     let started = Instant::now();
     loop {
-        match news.recv_timeout(Duration::from_millis(50)) {
+        match events.recv_timeout(Duration::from_millis(50)) {
             Ok(WorkerEvent::Record(record)) => match *record {
                 Record::End => return Ending::Done,
                 Record::Failed(failure) => on_record(Record::Failed(Box::new(failure.tamed()))),
@@ -221,9 +222,9 @@ fn wait_for_worker(
     }
 }
 
-/// Returns whether `how`, the way in which a process died, is one of those that a hang causes.
-pub(super) fn is_over_limit(how: &str) -> bool {
-    ["did not finish", "ran out of memory", "printed more than"].iter().any(|start| how.starts_with(start))
+/// Returns whether `reason`, the way in which a process died, is one of those that a hang causes.
+pub(super) fn is_over_limit(reason: &str) -> bool {
+    ["did not finish", "ran out of memory", "printed more than"].iter().any(|start| reason.starts_with(start))
 }
 
 fn out_of_memory_message(limits: Limits) -> String {
@@ -246,19 +247,19 @@ fn fill_in_exit_reason(
     printed: &CapturedOutput,
     limits: Limits,
 ) -> Ending {
-    let gone = match &ending {
+    let lacks_reason = match &ending {
         Ending::Done => return ending,
-        Ending::Died(why) => why.is_empty(),
+        Ending::Died(reason) => reason.is_empty(),
         Ending::Cancelled => false,
     };
-    if !gone {
+    if !lacks_reason {
         return ending;
     }
     let started = Instant::now();
     let status = loop {
         match child.try_wait() {
             Ok(Some(status)) => break status,
-            Ok(None) if started.elapsed() < GRACE => std::thread::sleep(Duration::from_millis(5)),
+            Ok(None) if started.elapsed() < EXIT_GRACE_PERIOD => std::thread::sleep(Duration::from_millis(5)),
             _ => {
                 return Ending::Died(
                     "closed the result channel, the socket on which it reports to the grader".into(),
@@ -288,20 +289,20 @@ fn describe_exit_status(status: ExitStatus, limits: Limits) -> String {
     }
 }
 
-/// Returns `how`, a description of how a test process died, with the likely cause added, such as a stack
+/// Returns `reason`, a description of how a test process died, with the likely cause added, such as a stack
 /// overflow. The cause is found by searching `printed`, the output of that process, for error messages of the
 /// Rust runtime. This affects only the report; the test has already failed.
-fn add_likely_cause(how: &str, printed: &str) -> String {
-    let says = |words: &[&str]| words.iter().any(|word| printed.contains(word));
-    if says(&["has overflowed its stack"]) {
-        format!("died of a stack overflow (look for infinite recursion): {how}")
-    } else if says(&["memory allocation of"]) {
-        format!("ran out of memory: {how}")
-    } else if how.starts_with("aborted")
-        && says(&["panicked at", "non-unwinding panic", "panic in a destructor"])
+fn add_likely_cause(reason: &str, printed: &str) -> String {
+    let output_contains = |words: &[&str]| words.iter().any(|word| printed.contains(word));
+    if output_contains(&["has overflowed its stack"]) {
+        format!("died of a stack overflow (look for infinite recursion): {reason}")
+    } else if output_contains(&["memory allocation of"]) {
+        format!("ran out of memory: {reason}")
+    } else if reason.starts_with("aborted")
+        && output_contains(&["panicked at", "non-unwinding panic", "panic in a destructor"])
     {
-        format!("panicked while it was already panicking (a panic in `Drop`?): {how}")
+        format!("panicked while it was already panicking (a panic in `Drop`?): {reason}")
     } else {
-        how.into()
+        reason.into()
     }
 }

@@ -83,9 +83,9 @@ fn item_range(source: &str, name: &str) -> Result<Range<usize>> {
             break;
         }
     }
-    let others = [&source[..start], &source[end..]].concat();
+    let remaining_source = [&source[..start], &source[end..]].concat();
     ensure!(
-        links::definition_line(&others, name).is_none(),
+        links::definition_line(&remaining_source, name).is_none(),
         "{name} is ambiguous in the linked file: write `Type::name`"
     );
     Ok(start..end)
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_ends_at_its_own_indentation() {
+    fn an_excerpt_ends_at_the_closing_line_of_its_item() {
         let method = "    fn new(\n        a: u8,\n    ) {\n        if a {\n        }\n    }\n";
         let source = format!("struct A;\nimpl A {{\n{method}}}\nimpl B {{\n    fn new() {{}}\n}}\n");
         let item = |name: &str| item_range(&source, name).map(|range| source[range].to_owned());
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_item_fails_except_in_a_stamped_tree() {
+    fn an_excerpt_of_a_missing_item_fails_except_in_a_student_tree() {
         let target = "raft/src/election.rs#missing";
         assert!(expand_link("welcome.md", target, false).is_err());
         assert!(!expand_link("welcome.md", target, true).unwrap().contains("```"));

@@ -53,8 +53,8 @@ pub fn links(markdown: &str) -> Vec<Link> {
     let mut fence: Option<&str> = None;
     let mut offset = 0;
     for (number, line) in markdown.split_inclusive('\n').enumerate() {
-        let bare = line.trim_start();
-        let marker = ["```", "~~~"].into_iter().find(|marker| bare.starts_with(marker));
+        let trimmed = line.trim_start();
+        let marker = ["```", "~~~"].into_iter().find(|marker| trimmed.starts_with(marker));
         match (fence, marker) {
             (None, Some(marker)) => fence = Some(marker),
             (Some(open), Some(marker)) if open == marker => fence = None,
@@ -67,13 +67,13 @@ pub fn links(markdown: &str) -> Vec<Link> {
 }
 
 fn links_of_line(line: &str, number: usize, offset: usize, found: &mut Vec<Link>) {
-    let hidden = hide_code_spans(line);
+    let masked_line = hide_code_spans(line);
     let mut from = 0;
-    while let Some(at) = hidden[from..].find("](") {
+    while let Some(at) = masked_line[from..].find("](") {
         let start = from + at + 2;
-        let Some(length) = hidden[start..].find(')') else { break };
-        let open = hidden[..start].rfind('[').unwrap_or(0);
-        let is_image = open > 0 && hidden.as_bytes()[open - 1] == b'!';
+        let Some(length) = masked_line[start..].find(')') else { break };
+        let open = masked_line[..start].rfind('[').unwrap_or(0);
+        let is_image = open > 0 && masked_line.as_bytes()[open - 1] == b'!';
         let target = line[start..start + length].trim().to_owned();
         found.push(Link { line: number, start: offset + start, target, is_image });
         from = start + length;
@@ -82,14 +82,14 @@ fn links_of_line(line: &str, number: usize, offset: usize, found: &mut Vec<Link>
 
 /// Replaces every byte inside a code span with a space, which preserves the byte positions in `line`.
 fn hide_code_spans(line: &str) -> String {
-    let mut inside = false;
-    let keep = |c: char| {
+    let mut in_code_span = false;
+    let mask = |c: char| {
         if c == '`' {
-            inside = !inside;
+            in_code_span = !in_code_span;
         }
-        if inside { " ".repeat(c.len_utf8()) } else { c.to_string() }
+        if in_code_span { " ".repeat(c.len_utf8()) } else { c.to_string() }
     };
-    line.chars().map(keep).collect()
+    line.chars().map(mask).collect()
 }
 
 /// Returns the line number (from 1) at which `source` defines `name`: a Rust item, a protobuf message or a
@@ -104,8 +104,8 @@ pub fn definition_line(source: &str, name: &str) -> Option<usize> {
         if line.starts_with("impl") || line.starts_with("pub trait") {
             owner = line;
         }
-        let fits = wanted_owner.is_none_or(|wanted| has_word(owner, wanted));
-        if fits && defines(line, name) {
+        let owner_matches = wanted_owner.is_none_or(|wanted| has_word(owner, wanted));
+        if owner_matches && defines(line, name) {
             return Some(number + 1);
         }
     }
@@ -124,7 +124,7 @@ fn defines(line: &str, name: &str) -> bool {
     }
     let mut words =
         code.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == '!')).filter(|word| !word.is_empty());
-    let before_name = ["pub", "crate", "super", "in", "const", "unsafe", "async"];
+    let modifiers = ["pub", "crate", "super", "in", "const", "unsafe", "async"];
     while let Some(word) = words.next() {
         if KINDS.contains(&word) {
             // In `const fn name`, the word after `const` is another keyword, which the next iteration
@@ -136,7 +136,7 @@ fn defines(line: &str, name: &str) -> bool {
             if !KINDS.contains(&next) {
                 return false;
             }
-        } else if !before_name.contains(&word) {
+        } else if !modifiers.contains(&word) {
             return false;
         }
     }

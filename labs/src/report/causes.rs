@@ -25,37 +25,37 @@ enum Reason<'a> {
 /// That is the most basic failure, up to the first task that has an unwritten function. The tests of later tasks
 /// may fail until it is written. Without such a failure, it is a test that needs the function.
 pub(crate) fn first(tests: &[TestResult]) -> Option<&TestResult> {
-    let unmet = in_order(tests);
+    let not_passed = in_order(tests);
     let needs_code = |test: &TestResult| test.status == Status::NotImplemented || !test.inert.is_empty();
-    let unwritten = unmet.iter().filter(|(_, test)| needs_code(test));
-    let unwritten = unwritten.min_by_key(|(place, test)| (*place, !test.has_failed()));
-    let is_due = |place: &Place| unwritten.is_none_or(|(limit, _)| place <= limit);
-    let bug = unmet.iter().find(|(place, test)| !needs_code(test) && is_due(place));
+    let unwritten = not_passed.iter().filter(|(_, test)| needs_code(test));
+    let unwritten = unwritten.min_by_key(|(position, test)| (*position, !test.has_failed()));
+    let precedes_unwritten = |position: &CoursePosition| unwritten.is_none_or(|(limit, _)| position <= limit);
+    let bug = not_passed.iter().find(|(position, test)| !needs_code(test) && precedes_unwritten(position));
     bug.or(unwritten).map(|(_, test)| *test)
 }
 
 /// A test's place in the course: whether it is optional, the position of its part, and its task.
-type Place = (bool, Option<usize>, Option<usize>);
+type CoursePosition = (bool, Option<usize>, Option<usize>);
 
 /// Returns the tests that have not passed, the most basic one first.
 ///
 /// Optional tests come last. Unit tests come before the others, and earlier parts and tasks before later ones.
 /// Within a task, failures that were traced back to a basic step come first, unless the student has yet to
 /// replace stubs, which may be all that the step lacks. Otherwise the order of `tests` is kept.
-fn in_order(tests: &[TestResult]) -> Vec<(Place, &TestResult)> {
+fn in_order(tests: &[TestResult]) -> Vec<(CoursePosition, &TestResult)> {
     let mut parts = Vec::from_iter(tests.iter().map(TestResult::target));
     parts.dedup();
-    let place = |test: &TestResult| {
+    let position = |test: &TestResult| {
         let target = test.target();
         (test.info.points == 0, parts.iter().position(|part| *part == target), task_of(&test.info))
     };
-    let unmet = tests.iter().filter(|test| test.status != Status::Passed);
-    let mut unmet = Vec::from_iter(unmet.map(|test| (place(test), test)));
-    unmet.sort_by_key(|(place, test)| {
+    let not_passed = tests.iter().filter(|test| test.status != Status::Passed);
+    let mut not_passed = Vec::from_iter(not_passed.map(|test| (position(test), test)));
+    not_passed.sort_by_key(|(position, test)| {
         let is_basic = failed_in_basic_step(test) && test.inert.is_empty();
-        (place.0, test.info.kind != TestKind::Unit, *place, !is_basic)
+        (position.0, test.info.kind != TestKind::Unit, *position, !is_basic)
     });
-    unmet
+    not_passed
 }
 
 /// Returns the failed tests among `tests`, grouped by their reason. A group is never empty. The [`first`] test
@@ -89,8 +89,8 @@ fn reason(test: &TestResult) -> Reason<'_> {
 }
 
 /// Returns whether two findings have the same reason.
-pub(super) fn is_same(one: &Finding, other: &Finding) -> bool {
-    reason_of(one) == reason_of(other)
+pub(super) fn is_same(finding: &Finding, other: &Finding) -> bool {
+    reason_of(finding) == reason_of(other)
 }
 
 fn reason_of(finding: &Finding) -> Reason<'_> {
@@ -159,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_task_comes_first() {
+    fn a_failure_of_an_earlier_task_comes_first() {
         let tests =
             [failed("2b::of_the_last_task", &[(UNIT, "a")]), failed("2b::vote_is_saved", &[(UNIT, "b")])];
         assert_eq!(names(&tests), ["2b::vote_is_saved", "2b::of_the_last_task"]);
     }
 
     #[test]
-    fn a_failure_is_first_only_up_to_the_first_unwritten_function() {
+    fn a_failure_ranks_first_unless_an_unwritten_function_precedes_it() {
         let first = |tests: &[TestResult]| first(tests).unwrap().info.name.clone();
         let todo = |name| TestResult { status: Status::NotImplemented, ..failed(name, &[]) };
         let (sim, unit) = (failed("a::sim", &[("liveness", "SL1")]), failed("b::unit", &[(UNIT, "put")]));
@@ -179,16 +179,16 @@ mod tests {
     }
 
     #[test]
-    fn only_equal_reasons_are_folded() {
-        let died = |name, how: &str| TestResult { died: Some(how.into()), ..failed(name, &[]) };
+    fn only_failures_with_equal_reasons_are_grouped() {
+        let crashed = |name, reason: &str| TestResult { died: Some(reason.into()), ..failed(name, &[]) };
         let tests = [
             failed("a::term", &[(UNIT, "put"), (UNIT, "term")]),
             failed("a::panic", &[("panic", "log.rs:7: index 3")]),
             failed("a::other_panic", &[("panic", "log.rs:70: index 3")]),
             failed("a::epoch", &[(UNIT, "put"), (UNIT, "epoch")]),
-            died("a::loop", "did not finish"),
-            died("a::exit", "exited"),
-            died("a::other_loop", "did not finish"),
+            crashed("a::loop", "did not finish"),
+            crashed("a::exit", "exited"),
+            crashed("a::other_loop", "did not finish"),
             failed("a::panic_sim", &[("panic", "log.rs:7: index 9")]),
             failed("a::first_sim", &[("liveness", "SL1")]),
             failed("a::second_sim", &[("liveness", "SL2")]),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_explained_once_and_its_other_tests_share_a_line() {
+    fn a_shared_failure_reason_is_explained_once_and_lists_its_other_tests() {
         let mut graded = Graded::new("a");
         graded.add(vec![failed("a::detail", &[(UNIT, "detail")])]);
         graded

@@ -5,25 +5,26 @@ use verdict::{Cost, Rate, TestKind};
 use crate::grade::{Graded, Status};
 
 /// The number of Raft ticks in one second of simulated time.
-const SECOND: u64 = 100;
+const TICKS_PER_SECOND: u64 = 100;
 
 /// Returns one line of text for each efficiency measure of the passed tests, such as messages per committed
 /// entry.
 pub fn costs(graded: &Graded) -> Vec<String> {
-    let (mut all, mut busy) = (Cost::default(), Cost::default());
+    let (mut total, mut with_commits) = (Cost::default(), Cost::default());
     for result in graded.tests.iter().filter(|result| result.status == Status::Passed) {
-        all += &result.cost;
+        total += &result.cost;
         if result.info.kind == TestKind::Simulation && result.cost.committed > 0 {
-            busy += &result.cost;
+            with_commits += &result.cost;
         }
     }
-    let calm = Rate { spent: all.calm.spent * SECOND, ..all.calm };
+    let idle_rate = Rate { spent: total.calm.spent * TICKS_PER_SECOND, ..total.calm };
     let lines = [
-        cost_per_entry(&busy),
-        format_rate(calm).map(|n| format!("an idle group exchanged {n} messages per follower and second")),
-        format_rate(all.snapshots)
+        cost_per_entry(&with_commits),
+        format_rate(idle_rate)
+            .map(|n| format!("an idle group exchanged {n} messages per follower and second")),
+        format_rate(total.snapshots)
             .map(|n| format!("a follower that needed compacted entries was sent {n} snapshots on average")),
-        format_rate(all.scanned)
+        format_rate(total.scanned)
             .map(|n| format!("a scan read {n} pairs from storage for each pair that it returned")),
     ];
     lines.into_iter().flatten().collect()
@@ -36,9 +37,10 @@ fn cost_per_entry(cost: &Cost) -> Option<String> {
         (cost.writes, "writes"),
         (cost.syncs, "syncs"),
     ];
-    let told =
-        |(spent, what)| Some(format!("{} {what}", format_rate(Rate { spent, units: cost.committed })?));
-    let parts: Vec<String> = counts.into_iter().filter_map(told).collect();
+    let describe = |(spent, unit_name)| {
+        Some(format!("{} {unit_name}", format_rate(Rate { spent, units: cost.committed })?))
+    };
+    let parts: Vec<String> = counts.into_iter().filter_map(describe).collect();
     (!parts.is_empty())
         .then(|| format!("each committed entry cost {}, summed over all peers", parts.join(", ")))
 }

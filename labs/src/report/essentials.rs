@@ -25,9 +25,9 @@ pub(super) fn of(result: &TestResult, course: Option<&Course>) -> Vec<Item> {
         ]),
         None => items.extend(crash(result)),
     }
-    let read = reading_list(cause.map_or("", |cause| &cause.section), &result.info.handout);
-    items.push(("read", for_display(&read, course)));
-    items.extend(course.map(|course| ("look at", functions(course, result, &read).join(", "))));
+    let references = reading_list(cause.map_or("", |cause| &cause.section), &result.info.handout);
+    items.push(("read", for_display(&references, course)));
+    items.extend(course.map(|course| ("look at", functions(course, result, &references).join(", "))));
     if let Some(Finding { rule, title, layer, .. }) = cause
         && layer != "exact"
         && layer != "panic"
@@ -51,12 +51,12 @@ fn kind_note(kind: FailureKind) -> Option<&'static str> {
 }
 
 fn crash(result: &TestResult) -> Vec<Item> {
-    let how = result.died.as_deref().unwrap_or("ended without reporting a result");
+    let reason = result.died.as_deref().unwrap_or("ended without reporting a result");
     let lines = Vec::from_iter(result.printed.lines().filter(|line| !line.trim().is_empty()));
     let printed = lines[lines.len().saturating_sub(6)..].iter().map(|line| format!("│ {line:.160}\n"));
     vec![
         ("promised", result.info.about.clone()),
-        ("seen", format!("The test's process {how}.")),
+        ("seen", format!("The test's process {reason}.")),
         ("during", result.seed.map_or(String::new(), |seed| format!("seed {seed}"))),
         ("printed", printed.collect()),
     ]
@@ -64,48 +64,56 @@ fn crash(result: &TestResult) -> Vec<Item> {
 
 /// Returns the paragraph that names the stubs which may have caused the failure. It is empty if there are none.
 pub(super) fn stubs(result: &TestResult) -> Item {
-    let what =
+    let explanation =
         "you have not written these functions yet, so they are still the given stubs, which do nothing";
     (
         "note",
-        if result.inert.is_empty() { String::new() } else { format!("{what}: {}", result.inert.join(", ")) },
+        if result.inert.is_empty() {
+            String::new()
+        } else {
+            format!("{explanation}: {}", result.inert.join(", "))
+        },
     )
 }
 
 /// Returns a comma-separated reading list for a student whose code has violated a requirement.
 ///
-/// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft
+/// `cited` is the requirement's own list of references. Those that point into the Raft paper, the Raft
 /// thesis, the course book or a doc comment are kept. If none points into the course book, `handout` is
 /// added, which is the book section for the failed test.
-pub fn reading_list(named: &str, handout: &str) -> String {
-    let is_place = |part: &&str| [".md", "§", "figure", "::"].iter().any(|mark| part.contains(mark));
-    let mut read: Vec<&str> = named.split(", ").filter(is_place).collect();
-    if !handout.is_empty() && !read.iter().any(|part| part.contains(".md")) {
-        read.push(handout);
+pub fn reading_list(cited: &str, handout: &str) -> String {
+    let is_reference = |part: &&str| [".md", "§", "figure", "::"].iter().any(|mark| part.contains(mark));
+    let mut references: Vec<&str> = cited.split(", ").filter(is_reference).collect();
+    if !handout.is_empty() && !references.iter().any(|part| part.contains(".md")) {
+        references.push(handout);
     }
-    read.join(", ")
+    references.join(", ")
 }
 
-/// Returns the reading list `read` with the paths of the book's pages, and the short names of the functions that
-/// students write in `course`.
-pub(super) fn for_display(read: &str, course: Option<&Course>) -> String {
-    let display = |place: &str| match course.and_then(|course| course.hole(place)) {
+/// Returns the reading list `references` with the paths of the book's pages, and the short names of the
+/// functions that students write in `course`.
+pub(super) fn for_display(references: &str, course: Option<&Course>) -> String {
+    let display = |reference: &str| match course.and_then(|course| course.hole(reference)) {
         Some((_, hole)) => format!("the contract of {}", hole.name()),
-        None if place.contains(".md") && !place.contains(['/', ' ']) => format!("docs/src/{place}"),
-        None => place.to_owned(),
+        None if reference.contains(".md") && !reference.contains(['/', ' ']) => {
+            format!("docs/src/{reference}")
+        }
+        None => reference.to_owned(),
     };
-    Vec::from_iter(read.split(", ").map(display)).join(", ")
+    Vec::from_iter(references.split(", ").map(display)).join(", ")
 }
 
-/// Returns the student's functions that the reading list `read` cites, and then those that the book lists for
-/// its sections. Functions of a later part than that of the test `result` are left out.
-fn functions<'a>(course: &'a Course, result: &TestResult, read: &str) -> Vec<&'a str> {
+/// Returns the student's functions that the reading list `references` cites, and then those that the book
+/// lists for its sections. Functions of a later part than that of the test `result` are left out.
+fn functions<'a>(course: &'a Course, result: &TestResult, references: &str) -> Vec<&'a str> {
     let last = course.parts.iter().position(|part| part.target() == result.target());
     let parts = last.map_or(&[][..], |last| &course.parts[..=last]);
     let holes = || parts.iter().flat_map(|part| &part.holes);
-    let is_cited = |hole: &&Hole| read.split(", ").any(|place| place == hole.path || place == hole.name());
+    let is_cited = |hole: &&Hole| {
+        references.split(", ").any(|reference| reference == hole.path || reference == hole.name())
+    };
     let mut names = Vec::from_iter(holes().filter(is_cited).map(Hole::name));
-    for (page, anchor) in read.split(", ").filter_map(|place| place.split_once('#')) {
+    for (page, anchor) in references.split(", ").filter_map(|reference| reference.split_once('#')) {
         for part in parts.iter().filter(|part| part.handout == page) {
             let Ok(tasks) = Tasks::of(part) else { continue };
             for listed in tasks.functions_of_section(part, anchor) {
@@ -122,7 +130,7 @@ mod tests {
     use super::reading_list;
 
     #[test]
-    fn a_rule_points_to_its_own_topic_and_nothing_is_named_twice() {
+    fn a_reading_list_prefers_the_section_of_the_rule_and_has_no_duplicates() {
         let test = "2a-replication.md#simulation";
         assert_eq!(
             reading_list("§5.4.2, 2a-replication.md#commit", test),

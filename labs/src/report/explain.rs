@@ -14,7 +14,7 @@ use crate::manifest::Course;
 /// The rows that are left for the lines after the compile errors, such as the score.
 const ROWS_AFTER_ERRORS: usize = 2;
 /// Number of reasons for failure that are explained in full. Further failed tests are only listed by name.
-const IN_FULL: usize = 4;
+const FULL_REPORTS_MAX: usize = 4;
 
 /// Returns the explanations of all failures in `graded`, or an empty string if there are none. The most basic
 /// failure comes first, and tests that failed for the same reason share one explanation.
@@ -43,7 +43,7 @@ pub(crate) fn other_failures(
     printed: &[String],
 ) -> String {
     let groups = causes::group_by_reason(&graded.tests);
-    let (explained, listed) = groups.split_at(groups.len().min(IN_FULL));
+    let (explained, listed) = groups.split_at(groups.len().min(FULL_REPORTS_MAX));
     let mut page = Page::new(options.width);
     for group in explained {
         let (first, mut others) = (group[0], group[1..].to_vec());
@@ -58,10 +58,10 @@ pub(crate) fn other_failures(
         page.text += &same_cause_line(&others, options.width);
     }
     if !listed.is_empty() {
-        let more = Vec::from_iter(listed.iter().flatten().map(|result| short(&result.info.name)));
-        let tests = count(more.len(), "more test", "more tests");
+        let unexplained = Vec::from_iter(listed.iter().flatten().map(|result| short(&result.info.name)));
+        let tests = count(unexplained.len(), "more test", "more tests");
         page.line(&format!("\n{tests} failed too; add TEST=name to see the report of one:"));
-        page.hanging(4, 0, &more.join(", "));
+        page.hanging(4, 0, &unexplained.join(", "));
     }
     page.text
 }
@@ -76,8 +76,8 @@ fn same_cause_line(tests: &[&TestResult], width: usize) -> String {
         page.item("same cause", &format!("{}: {listed}", count(names.len(), "more test", "more tests")));
         page.text
     };
-    let fits = (1..=names.len()).rev().map(line).find(|text| text.lines().count() == 1);
-    fits.unwrap_or_else(|| if names.is_empty() { String::new() } else { line(1) })
+    let single_line = (1..=names.len()).rev().map(line).find(|text| text.lines().count() == 1);
+    single_line.unwrap_or_else(|| if names.is_empty() { String::new() } else { line(1) })
 }
 
 /// Returns the explanation of one failed test.
@@ -145,17 +145,17 @@ fn write_failing_run(page: &mut Page, result: &TestResult) {
         let operations = count(size.operations, "operation", "operations");
         format!("{} peers, {faults}, {operations}", size.nodes)
     };
-    if let (Some(found), Some(plan)) = (result.found, &failure.plan) {
-        let now = Size::of(plan);
+    if let (Some(original_size), Some(plan)) = (result.found, &failure.plan) {
+        let current_size = Size::of(plan);
         let events = count(failure.events as usize, "event", "events");
-        let mut words = format!("{}, {events}", size(now));
-        if result.smaller && now != found {
-            words.push_str(&format!(" (shrunk from: {})", size(found)));
+        let mut description = format!("{}, {events}", size(current_size));
+        if result.smaller && current_size != original_size {
+            description.push_str(&format!(" (shrunk from: {})", size(original_size)));
         }
         if result.cut_short {
-            words.push_str("; shrinking stopped at its limit, so a smaller failing run may exist");
+            description.push_str("; shrinking stopped at its limit, so a smaller failing run may exist");
         }
-        page.item("size", &words);
+        page.item("size", &description);
     }
 }
 
@@ -198,11 +198,11 @@ fn write_replay_commands(page: &mut Page, result: &TestResult, options: &Options
 }
 
 /// Returns the text that is printed instead of the test results when the code does not compile, wrapped to
-/// `width` columns. `student` is `true` if the errors are in a crate that students edit, and `false` if they
-/// are in the tests. If the text does not fit on a screen, it ends with the start of the first error.
-pub fn compile_errors(errors: &CompileErrors, student: bool, width: usize) -> String {
+/// `width` columns. `is_student_crate` is `true` if the errors are in a crate that students edit, and `false`
+/// if they are in the tests. If the text does not fit on a screen, it ends with the start of the first error.
+pub fn compile_errors(errors: &CompileErrors, is_student_crate: bool, width: usize) -> String {
     let n = count(errors.errors.len(), "error", "errors");
-    let head = if student {
+    let head = if is_student_crate {
         format!(
             "`{}` does not compile ({n}): fix the compile error first, nothing was graded.",
             errors.crate_name

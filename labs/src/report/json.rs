@@ -119,11 +119,11 @@ pub fn plan(file: &[u8], test: Option<&str>) -> Result<Plan> {
     }
     version(&file)?;
     let tests = file["tests"].as_array().context("the file is a grading result that contains no tests")?;
-    let is_meant = |plan: &&Value| {
+    let is_requested = |plan: &&Value| {
         let name = plan["test"].as_str();
         name.is_some_and(|name| test.is_none_or(|test| name == test || short(name) == test))
     };
-    let plan = tests.iter().map(|test| &test["failure"]["plan"]).find(is_meant);
+    let plan = tests.iter().map(|test| &test["failure"]["plan"]).find(is_requested);
     let plan = plan.context(
         "the grading result contains no matching failed simulation run to replay. A unit test has no saved \
          run: to repeat one, use only TEST=name",
@@ -149,12 +149,12 @@ fn decode_plan(plan: &Value) -> Result<Plan> {
 pub fn version(result: &Value) -> Result<u32> {
     let number = |schema: &str| schema.strip_prefix("tinykv/result/")?.parse::<u32>().ok();
     let schema = result["schema"].as_str().unwrap_or_default();
-    let (found, known) = number(schema).zip(number(SCHEMA)).with_context(|| {
+    let (found, supported) = number(schema).zip(number(SCHEMA)).with_context(|| {
         format!("the file is not a grading result: its `schema` is {schema:?}, but must be {SCHEMA:?}")
     })?;
     ensure!(
-        found <= known,
-        "the result has format {found}, and this program knows formats up to {known}: use a newer release"
+        found <= supported,
+        "the result has format {found}, and this program knows formats up to {supported}: use a newer release"
     );
     Ok(found)
 }

@@ -23,19 +23,19 @@ use crate::parallel::lock;
 
 /// The time without output after which a new progress line is printed, if the output is not an interactive
 /// terminal.
-const SILENCE: Duration = Duration::from_secs(8);
+const PROGRESS_LINE_INTERVAL: Duration = Duration::from_secs(8);
 /// The interval at which the progress line is redrawn on a terminal.
-const BEAT: Duration = Duration::from_millis(250);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a test failure may remain unreported. Results are printed in test order, so a result waits for
 /// all earlier tests. If a failure has waited this long, a short notice about it is printed ahead of its
 /// turn.
-const HOLD_MAX: Duration = Duration::from_millis(500);
+const FAILURE_NOTICE_DELAY_MAX: Duration = Duration::from_millis(500);
 /// How long slow tests may hold back the first report.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(5);
 /// The rows that an early report leaves for the lines of the tests that are still running.
 const EARLY_ROWS_BELOW: usize = 4;
 /// Minimum number of free columns for printing a test's description on the same line as its name.
-const BESIDE: usize = 36;
+const DESCRIPTION_COLUMNS_MIN: usize = 36;
 
 /// Prints one line with the result of each test, and shows a progress line while tests are running.
 pub struct Scorecard(Arc<Mutex<State>>);
@@ -50,7 +50,7 @@ struct State {
     /// Whether a progress line is currently displayed below the scorecard.
     is_progress_shown: bool,
     /// When a line about the running tests was last printed. If the output is not a terminal, another
-    /// progress line is printed once `SILENCE` has passed since then.
+    /// progress line is printed once `PROGRESS_LINE_INTERVAL` has passed since then.
     last_progress_at: Instant,
     /// The running tests, each with its number of finished seeds and its total number of seeds.
     running: Vec<(String, u64, u64)>,
@@ -144,7 +144,7 @@ fn refresh_progress_periodically(state: &Weak<Mutex<State>>) {
     while let Some(state) = state.upgrade() {
         lock(&state).print_progress();
         drop(state);
-        std::thread::sleep(BEAT);
+        std::thread::sleep(REDRAW_INTERVAL);
     }
 }
 
@@ -186,20 +186,24 @@ impl State {
         if !self.running.is_empty() {
             self.print_overdue_report();
         }
-        while self.deferred_failures.first().is_some_and(|(_, since)| since.elapsed() > HOLD_MAX) {
+        while self
+            .deferred_failures
+            .first()
+            .is_some_and(|(_, since)| since.elapsed() > FAILURE_NOTICE_DELAY_MAX)
+        {
             self.clear();
             say_on_stderr(&format!(
                 "  … the test {} has failed; its report follows once the tests listed before it finish",
                 self.deferred_failures.remove(0).0
             ));
         }
-        let Some((test, done, of)) = self.running.last() else { return };
-        let seeds = if *of > 0 { format!("  {done} of {of}") } else { String::new() };
+        let Some((test, done, total)) = self.running.last() else { return };
+        let seeds = if *total > 0 { format!("  {done} of {total}") } else { String::new() };
         let line = format!("  … {}{seeds}", short(test));
         if self.is_live {
             eprint!("\r\x1b[K{line}");
             self.is_progress_shown = true;
-        } else if self.last_progress_at.elapsed() > SILENCE {
+        } else if self.last_progress_at.elapsed() > PROGRESS_LINE_INTERVAL {
             eprintln!("{line}");
             self.last_progress_at = Instant::now();
         }
@@ -224,10 +228,10 @@ impl Watch for Scorecard {
         });
     }
 
-    fn progress(&self, test: &str, done: u64, of: u64) {
+    fn progress(&self, test: &str, done: u64, total: u64) {
         let running = &mut lock(&self.0).running;
         running.retain(|(name, ..)| name != test);
-        running.push((test.into(), done, of));
+        running.push((test.into(), done, total));
     }
 
     fn arrived(&self, result: &TestResult) {
@@ -285,20 +289,23 @@ impl Watch for Scorecard {
         state.running.extend(is_waiting.then(|| ("building the simulations".into(), 0, 0)));
     }
 
-    fn shrinking(&self, done: usize, of: usize) {
+    fn shrinking(&self, done: usize, total: usize) {
         let mut state = lock(&self.0);
         state.clear();
         state.running.clear();
         // All tests have finished, and a shrunk run makes a better report.
         state.first_report = None;
-        state.running.extend((done < of).then(|| ("shrinking failures".into(), done as u64, of as u64)));
+        state
+            .running
+            .extend((done < total).then(|| ("shrinking failures".into(), done as u64, total as u64)));
     }
 }
 
 /// Returns the message for a test that called an unimplemented function.
 pub fn not_implemented(missing: &Missing) -> String {
-    let see = if missing.handout.is_empty() { String::new() } else { format!(", see {}", missing.handout) };
-    format!("not implemented yet: {}{see}", missing.path)
+    let reference =
+        if missing.handout.is_empty() { String::new() } else { format!(", see {}", missing.handout) };
+    format!("not implemented yet: {}{reference}", missing.path)
 }
 
 /// Returns the last line of the scorecard, with the total points.
@@ -331,29 +338,31 @@ pub fn line(result: &TestResult, name_width: usize, width: usize) -> String {
     };
     let points = format!("{}/{}", result.points, result.info.points);
     let name = short(&result.info.name);
-    let about = match &result.missing {
+    let description = match &result.missing {
         Some(missing) => not_implemented(missing),
         None => result.info.about.clone(),
     };
-    let done = format_statistics(result);
-    let left = 4 + name_width + 9;
+    let statistics = format_statistics(result);
+    let indent = 4 + name_width + 9;
     let head = format!("  {} {name:name_width$}  {points:>5}", paint(style, mark));
     let mut page = Page::new(width);
-    if left + BESIDE > width {
+    if indent + DESCRIPTION_COLUMNS_MIN > width {
         page.line(&head);
-        if result.status != Status::Passed || !done.is_empty() {
-            page.hanging(6, 0, &format!("{about}{done}"));
+        if result.status != Status::Passed || !statistics.is_empty() {
+            page.hanging(6, 0, &format!("{description}{statistics}"));
         }
         return page.text;
     }
-    for (n, text) in wrap(&format!("{about}{done}"), width - left).iter().enumerate() {
-        let text = match text.strip_suffix(&done) {
-            Some(about) if !done.is_empty() => format!("{about}{}", paint(FAINT, &done)),
+    for (n, text) in wrap(&format!("{description}{statistics}"), width - indent).iter().enumerate() {
+        let text = match text.strip_suffix(&statistics) {
+            Some(description) if !statistics.is_empty() => {
+                format!("{description}{}", paint(FAINT, &statistics))
+            }
             _ => text.clone(),
         };
         match n {
             0 => page.line(&format!("{head}  {text}")),
-            _ => page.line(&format!("{:left$}{text}", "")),
+            _ => page.line(&format!("{:indent$}{text}", "")),
         }
     }
     page.text

@@ -32,11 +32,11 @@ impl Space {
     }
 
     /// Returns whether `lines` are on the screen, and stay there without a summary.
-    fn keeps(&self, lines: &str) -> bool {
-        self.has_within(ROWS.saturating_sub(self.below), lines)
+    fn stays_visible(&self, lines: &str) -> bool {
+        self.has_in_last_rows(ROWS.saturating_sub(self.below), lines)
     }
 
-    fn has_within(&self, last_rows: usize, lines: &str) -> bool {
+    fn has_in_last_rows(&self, last_rows: usize, lines: &str) -> bool {
         let (lines, last) =
             (rows(lines, self.width), &self.above[self.above.len().saturating_sub(last_rows)..]);
         lines.is_empty() || last.windows(lines.len()).any(|found| found == lines)
@@ -62,18 +62,19 @@ pub(crate) fn of_failure(
     course: Option<&Course>,
     space: &Space,
 ) -> String {
-    if space.keeps(&report_heading(result)) || space.keeps(&heading(result, TITLE)) {
+    if space.stays_visible(&report_heading(result)) || space.stays_visible(&heading(result, TITLE)) {
         return String::new();
     }
     let findings = result.failure.iter().flat_map(|failure| failure.findings.iter().skip(1));
-    let probable = findings.filter(|finding| finding.strength == Strength::Should).take(1);
+    let probable_causes = findings.filter(|finding| finding.strength == Strength::Should).take(1);
     let mut items = essentials::of(result, course);
-    items.extend(probable.map(|finding| ("perhaps", format!("{}: {}", finding.title, finding.seen))));
+    items.extend(probable_causes.map(|finding| ("perhaps", format!("{}: {}", finding.title, finding.seen))));
     items.push(essentials::stubs(result));
     let mut summary = Summary::new(result, TITLE, items, options, space);
-    let is_report_near = space.has_within(NEAR_ROWS, &replay_line(result, options));
-    let story = result.failure.as_ref().filter(|_| !is_report_near).map_or(&[][..], |failure| &failure.story);
-    summary.fit(story, space)
+    let is_report_near = space.has_in_last_rows(NEAR_ROWS, &replay_line(result, options));
+    let event_log =
+        result.failure.as_ref().filter(|_| !is_report_near).map_or(&[][..], |failure| &failure.story);
+    summary.fit(event_log, space)
 }
 
 /// Returns the summary of the test `result`, which cannot pass until the student has written `function`.
@@ -84,11 +85,11 @@ pub(crate) fn of_unwritten(
     course: &Course,
     space: &Space,
 ) -> String {
-    let read = essentials::reading_list(&course.handout_of(function), &result.info.handout);
+    let references = essentials::reading_list(&course.handout_of(function), &result.info.handout);
     let items = vec![
         ("promised", result.info.about.clone()),
         ("seen", format!("{function} is not implemented yet")),
-        ("read", essentials::for_display(&read, Some(course))),
+        ("read", essentials::for_display(&references, Some(course))),
     ];
     Summary::new(result, "the first test to pass", items, options, space).fit(&[], space)
 }
@@ -99,7 +100,7 @@ pub(crate) fn of_compile_errors(errors: &CompileErrors, space: &Space) -> String
     let rendered = tame(first.rendered.trim_end());
     let lines = Vec::from_iter(rendered.lines().take(ROWS));
     // The second line has the location, which distinguishes errors with the same message.
-    if space.keeps(&lines[..lines.len().min(2)].join("\n")) {
+    if space.stays_visible(&lines[..lines.len().min(2)].join("\n")) {
         return String::new();
     }
     let place = if first.at.is_empty() { String::new() } else { format!(", at {}", first.at) };
@@ -116,8 +117,8 @@ fn replay_line(result: &TestResult, options: &Options) -> String {
 /// Appends one line of an event log to `page`.
 pub(super) fn write_event(page: &mut Page, event: &str) {
     // Indent continuation lines past the time and the peer's name, if the line has them.
-    let hang = event.find("  n").filter(|at| *at < 20).map_or(4, |at| at + 6);
-    page.hanging(4, hang, &tame(event));
+    let hanging_indent = event.find("  n").filter(|at| *at < 20).map_or(4, |at| at + 6);
+    page.hanging(4, hanging_indent, &tame(event));
 }
 
 struct Summary {
@@ -155,8 +156,8 @@ impl Summary {
     }
 
     /// Drops the paragraph *why* and shortens the longest others, until the summary fits into `space`. Fills the
-    /// remaining rows with the end of the event log `story`.
-    fn fit(&mut self, story: &[String], space: &Space) -> String {
+    /// remaining rows with the end of `event_log`.
+    fn fit(&mut self, event_log: &[String], space: &Space) -> String {
         if !space.fits(&self.text(&[])) {
             self.paragraphs.retain(|paragraph| paragraph.label != "why");
         }
@@ -165,7 +166,8 @@ impl Summary {
             let Some(longest) = reducible.max_by_key(|paragraph| paragraph.shown) else { break };
             longest.shown -= 1;
         }
-        let with_events = (1..=story.len()).map(|events| self.text(&story[story.len() - events..]));
+        let with_events =
+            (1..=event_log.len()).map(|events| self.text(&event_log[event_log.len() - events..]));
         with_events.take_while(|text| space.fits(text)).last().unwrap_or_else(|| self.text(&[]))
     }
 
@@ -212,8 +214,8 @@ impl Paragraph {
 /// Returns as much of the end of `text` as `count` lines of `width` columns hold.
 fn last_lines(text: &str, count: usize, width: usize) -> Vec<String> {
     let reverse = |text: &str| String::from_iter(text.chars().rev());
-    let backwards = wrap(&reverse(text), width).into_iter().flat_map(|line| screen::split(&line, width));
-    let mut lines = Vec::from_iter(backwards.take(count).map(|line| reverse(&line)));
+    let reversed_lines = wrap(&reverse(text), width).into_iter().flat_map(|line| screen::split(&line, width));
+    let mut lines = Vec::from_iter(reversed_lines.take(count).map(|line| reverse(&line)));
     lines.reverse();
     lines
 }

@@ -140,13 +140,14 @@ impl Page {
         self.line(&format!("  {}{command}", paint(FAINT, format!("{label:LABEL$}"))));
     }
 
-    /// Appends `text`, indented by `indent` columns. Continuation lines are indented by `hang` more columns.
-    pub fn hanging(&mut self, indent: usize, hang: usize, text: &str) {
+    /// Appends `text`, indented by `indent` columns. Continuation lines are indented by `hanging_indent` more
+    /// columns.
+    pub fn hanging(&mut self, indent: usize, hanging_indent: usize, text: &str) {
         let Some(first) = wrap(text, self.width - indent).into_iter().next() else { return };
         self.line(&format!("{:indent$}{first}", ""));
-        let left = indent + hang;
-        for line in wrap(text[first.len()..].trim_start(), self.width - left) {
-            self.line(&format!("{:left$}{line}", ""));
+        let continuation_indent = indent + hanging_indent;
+        for line in wrap(text[first.len()..].trim_start(), self.width - continuation_indent) {
+            self.line(&format!("{:continuation_indent$}{line}", ""));
         }
     }
 
@@ -157,9 +158,9 @@ impl Page {
     }
 }
 
-/// Formats `n` followed by the singular noun `one` or the plural noun `many`.
-pub fn count(n: usize, one: &str, many: &str) -> String {
-    if n == 1 { format!("1 {one}") } else { format!("{n} {many}") }
+/// Formats `n` followed by the noun `singular` or `plural`.
+pub fn count(n: usize, singular: &str, plural: &str) -> String {
+    if n == 1 { format!("1 {singular}") } else { format!("{n} {plural}") }
 }
 
 /// Sanitizes output of student code or of the compiler: removes control sequences that could manipulate a
@@ -181,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_on_in_the_next_line_hangs() {
+    fn continuation_lines_get_a_hanging_indent() {
         let mut page = Page::new(12);
         page.hanging(2, 3, "one two 3 four five six");
         assert_eq!(page.text, "  one two 3\n     four\n     five\n     six\n");
     }
 
     #[test]
-    fn every_sign_has_a_likeness_in_ascii() {
+    fn every_symbol_has_an_ascii_fallback() {
         assert_eq!(to_ascii("✔ a … §5.2 ⇒ b → c · ✘"), "+ a ... section 5.2 => b -> c - x");
     }
 }

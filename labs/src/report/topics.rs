@@ -66,7 +66,7 @@ impl Topic {
         let results: Vec<&TestResult> =
             self.results.iter().filter(|result| result.status == status).collect();
         let first = results.first()?;
-        let sum = |of: fn(&TestResult) -> u64| results.iter().map(|result| of(result)).sum::<u64>();
+        let sum = |metric: fn(&TestResult) -> u64| results.iter().map(|result| metric(result)).sum::<u64>();
         let points =
             format!("{}/{}", sum(|result| result.points.into()), sum(|result| result.info.points.into()));
         let mut text =

@@ -32,11 +32,11 @@ use crate::part::Part;
 ";
 
 /// Adds the tests of `parts` that `config` does not drop to `files`, and a target that runs them to each of the
-/// `students` crates. With `is_open_level`, the tests of the optional exercise are marked as ignored.
+/// `student_crates`. With `is_open_level`, the tests of the optional exercise are marked as ignored.
 pub fn add_cargo_tests(
     root: &Path,
     config: &CourseConfig,
-    students: &Crates,
+    student_crates: &Crates,
     parts: &[&Part],
     is_open_level: bool,
     files: &mut Files,
@@ -46,7 +46,7 @@ pub fn add_cargo_tests(
     }
     let course = Course::load(root)?;
     let (mut functions, mut table) = (TESTS_HEAD.to_owned(), PARTS_HEAD.to_owned());
-    let folder = |name| Some((format!("tinykv-{name}"), students.folder(name)?.parent()?));
+    let folder = |name| Some((format!("tinykv-{name}"), student_crates.folder(name)?.parent()?));
     let crates = Vec::from_iter(course.student_crates().into_iter().filter_map(folder));
     write!(table, "\n#[rustfmt::skip]\npub const CRATES: &[(&str, &str)] = &{crates:?};\n")?;
     table += "\n#[rustfmt::skip]\npub const PARTS: &[Part] = &[\n";
@@ -70,22 +70,22 @@ pub fn add_cargo_tests(
         functions.push_str("}\n");
         let is_optional =
             part.is_optional() && config.parts.is_none() && !config.weights.contains_key(&part.id);
-        table += &describe([part, course.part(&part.id)?], is_optional, &tests, students)?;
+        table += &describe([part, course.part(&part.id)?], is_optional, &tests, student_crates)?;
     }
     files.insert(CARGO_TESTS.into(), Content::new(functions));
     files.insert(CARGO_PARTS.into(), Content::new(table + "];\n"));
-    add_targets(students, files)
+    add_targets(student_crates, files)
 }
 
 /// Returns the lines that name the first function of `part`. At the open level, a part may only extend earlier ones.
-fn first_step(part: &Part, students: &Crates) -> Result<String> {
-    let (tasks, whole) = (Tasks::of(part)?, format!("make {}", part.target()));
-    let Some(&hole) = tasks.holes(part).first() else { return Ok(format!("Next: run `{whole}`.")) };
+fn first_step(part: &Part, student_crates: &Crates) -> Result<String> {
+    let (tasks, part_command) = (Tasks::of(part)?, format!("make {}", part.target()));
+    let Some(&hole) = tasks.holes(part).first() else { return Ok(format!("Next: run `{part_command}`.")) };
     Ok(format!(
         "Next: write {}, then run `{}`.\n  code  {}\n  read  docs/src/{}",
         hole.path,
-        tasks.of_hole(hole).map_or(whole, |task| tasks::command(part, task)),
-        students.locate(&hole.path)?.file.display(),
+        tasks.of_hole(hole).map_or(part_command, |task| tasks::command(part, task)),
+        student_crates.locate(&hole.path)?.file.display(),
         if hole.handout.is_empty() { &part.handout } else { &hole.handout }
     ))
 }
@@ -95,19 +95,23 @@ fn describe(
     [part, guided]: [&Part; 2],
     is_optional: bool,
     tests: &[(String, bool)],
-    students: &Crates,
+    student_crates: &Crates,
 ) -> Result<String> {
     let package = |hole: &Hole| Some(format!("tinykv-{}", hole.path.split_once("::")?.0));
     let mut packages = Vec::from_iter(guided.holes.iter().filter_map(package));
     packages.dedup();
-    let first_step = first_step(part, students)?;
+    let first_step = first_step(part, student_crates)?;
     let mut text = format!(
         "    Part {{\n        id: {:?},\n        packages: &{packages:?},\n        is_optional: {is_optional},\n        \
          first_step: {first_step:?},\n        holes: &[\n",
         part.id
     );
     for hole in &part.holes {
-        writeln!(text, "            {:?},", (students.locate(&hole.path)?.file, hole_body(part, hole)?))?;
+        writeln!(
+            text,
+            "            {:?},",
+            (student_crates.locate(&hole.path)?.file, hole_body(part, hole)?)
+        )?;
     }
     text += "        ],\n        tests: &[\n";
     for test in tests {
@@ -116,8 +120,8 @@ fn describe(
     Ok(text + "        ],\n    },\n")
 }
 
-/// Adds the test targets that start the harness to its own manifest, and to those of the `students` crates.
-fn add_targets(students: &Crates, files: &mut Files) -> Result<()> {
+/// Adds the test targets that start the harness to its own manifest, and to those of the `student_crates`.
+fn add_targets(student_crates: &Crates, files: &mut Files) -> Result<()> {
     let mut replace = |folder: &Path, old: &str, new: &str| {
         let file = folder.join("Cargo.toml");
         let text = read(files, &file)?;
@@ -127,7 +131,7 @@ fn add_targets(students: &Crates, files: &mut Files) -> Result<()> {
     };
     let targets = "\nharness = false\nbench = false\n\n[[test]]\nname = \"graded\"\nharness = false\n";
     replace(Path::new(HARNESS), "\ntest = false\nbench = false\n", targets)?;
-    for folder in students.folders().filter_map(Path::parent) {
+    for folder in student_crates.folders().filter_map(Path::parent) {
         let harness = "../".repeat(folder.iter().count()) + HARNESS;
         let sections = format!(
             "# The graded tests. Cargo orders targets by name, so your own tests run first.\n[[test]]\n\

@@ -20,8 +20,8 @@ impl Edit {
     pub fn removal(text: &str, mut item: Range<usize>) -> Edit {
         item.end += usize::from(text[item.end..].starts_with(','));
         let line_start = text[..item.start].rfind('\n').map_or(0, |at| at + 1);
-        let alone = text[line_start..item.start].trim().is_empty();
-        let mut start = if alone { line_start } else { item.start };
+        let starts_line = text[line_start..item.start].trim().is_empty();
+        let mut start = if starts_line { line_start } else { item.start };
         let rest = &text[item.end..];
         let mut end =
             item.end + rest.find('\n').filter(|&at| rest[..at].trim().is_empty()).map_or(0, |at| at + 1);
@@ -68,32 +68,32 @@ pub fn apply_formatted(text: &str, edits: &[Edit]) -> Result<String> {
     };
     let marked = apply(text, &edits.iter().map(mark).collect::<Vec<_>>())?;
     let mut result = String::with_capacity(marked.len());
-    for mut piece in marked.split(GAP) {
+    for mut segment in marked.split(GAP) {
         if result.ends_with("\n\n") || result.ends_with("{\n") {
-            piece = piece.trim_start_matches('\n');
+            segment = segment.trim_start_matches('\n');
         }
-        if result.ends_with("{\n") && piece.trim_start().starts_with('}') {
+        if result.ends_with("{\n") && segment.trim_start().starts_with('}') {
             result.pop();
-            piece = piece.trim_start();
-        } else if result.ends_with("\n\n") && piece.trim_start().starts_with('}') {
+            segment = segment.trim_start();
+        } else if result.ends_with("\n\n") && segment.trim_start().starts_with('}') {
             result.pop();
         }
-        result.push_str(piece);
+        result.push_str(segment);
     }
     Ok(result)
 }
 
 /// Returns the block `{ inside }`, indented as rustfmt would indent it. `body` is the byte range in `text` of
 /// the function body that the block will replace.
-pub fn block(text: &str, body: &Range<usize>, inside: &str) -> String {
+pub fn block(text: &str, body: &Range<usize>, contents: &str) -> String {
     let line_start = text[..body.end].rfind('\n').map_or(0, |at| at + 1);
     let line = &text[line_start..];
     let indent = &line[..line.len() - line.trim_start().len()];
     let mut result = String::from("{\n");
-    for line in inside.lines().filter(|line| !line.trim().is_empty()) {
+    for line in contents.lines().filter(|line| !line.trim().is_empty()) {
         result.push_str(&format!("{indent}    {line}\n"));
     }
-    if inside.trim().is_empty() {
+    if contents.trim().is_empty() {
         return "{}".into();
     }
     result.push_str(indent);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_are_taken_out_and_nothing_else() {
+    fn only_test_items_are_removed() {
         let text = "//! Hi.\n\nfn é() {}\n\n#[cfg(test)]\nmod tests {\n    use super::*;\n}\n";
         assert_eq!(without_tests(text).unwrap(), ("//! Hi.\n\nfn é() {}\n".into(), vec![]));
         let text = "mod a;\n#[cfg(test)]\nmod more;\n";
@@ -182,13 +182,13 @@ mod tests {
     }
 
     #[test]
-    fn the_counterpart_of_a_test_item_is_also_compiled_for_tests() {
+    fn a_cfg_not_test_item_becomes_unconditional() {
         let text = "fn a() {}\n\n#[cfg(test)]\nfn b() {}\n\n#[cfg(not(test))]\nconst fn b() {}\n";
         assert_eq!(without_tests(text).unwrap().0, "fn a() {}\n\nconst fn b() {}\n");
     }
 
     #[test]
-    fn overlapping_edits_are_refused() {
+    fn overlapping_edits_are_rejected() {
         let edits = [Edit { range: 0..4, text: String::new() }, Edit { range: 2..3, text: String::new() }];
         assert!(apply("fn a() {}", &edits).is_err());
     }

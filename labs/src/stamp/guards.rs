@@ -35,24 +35,27 @@ impl Stamper {
             files.retain(|other| *other != file);
         }
         for file in files {
-            let why = if file.starts_with(added_tests::FOLDER) {
+            let reason = if file.starts_with(added_tests::FOLDER) {
                 "course.toml does not list it as a test"
             } else if is_untracked(&file) {
                 "git does not track it"
             } else {
                 continue;
             };
-            anstream::println!("Left out {}, because {why}.", leaks::printable(&file.display().to_string()));
+            anstream::println!(
+                "Left out {}, because {reason}.",
+                leaks::printable(&file.display().to_string())
+            );
             self.settings.leave_out.push(file.display().to_string());
         }
         self.warn_of_incomplete_pages()?;
-        let own = BTreeSet::from_iter(tree::names_of_course(&self.root, &[])?);
-        let others = self.tracked.iter().flatten().filter(|file| {
-            !own.contains(*file)
+        let course_files = BTreeSet::from_iter(tree::names_of_course(&self.root, &[])?);
+        let foreign_files = self.tracked.iter().flatten().filter(|file| {
+            !course_files.contains(*file)
                 && !tree::left_out(file, &self.settings.leave_out)
                 && self.root.join(file).is_file()
         });
-        for top in BTreeSet::from_iter(others.filter_map(|file| file.iter().next())) {
+        for top in BTreeSet::from_iter(foreign_files.filter_map(|file| file.iter().next())) {
             anstream::println!(
                 "Left out {}, because it is not in the course's folders. To hand it out, move it into docs.",
                 leaks::printable(&top.to_string_lossy())
@@ -65,10 +68,10 @@ impl Stamper {
     ///
     /// # Errors
     /// A file holds a secret, or the tree cannot be generated or written.
-    pub fn hand_out(&self, open: &Open, out: &Path, again: bool) -> Result<usize> {
+    pub fn hand_out(&self, open: &Open, out: &Path, overwrite: bool) -> Result<usize> {
         let (files, holes) = self.files(open)?;
         self.secrets(open, &files)?.check(Path::new(""), &files)?;
-        tree::write(&handout::add_to(files)?, out, again)?;
+        tree::write(&handout::add_to(files)?, out, overwrite)?;
         Ok(holes)
     }
 
@@ -90,7 +93,7 @@ impl Stamper {
             let trigrams = leaks::trigrams(self.read(&file)?[body].as_bytes());
             released.entry(file).or_default().extend(trigrams);
         }
-        let given_in = |file: &Path| -> HashSet<u64> {
+        let given_trigrams = |file: &Path| -> HashSet<u64> {
             let given = files.get(file).into_iter().flat_map(|given| leaks::trigrams(&given.bytes));
             given.chain(released.get(file).into_iter().flatten().copied()).collect()
         };
@@ -98,12 +101,12 @@ impl Stamper {
         let mut withheld = BTreeMap::<PathBuf, (String, HashSet<u64>)>::new();
         for part in self.course.parts.iter().filter(is_secret) {
             for path in
-                part.holes.iter().map(|hole| &hole.path).chain(part.drops.iter().map(|gone| &gone.path))
+                part.holes.iter().map(|hole| &hole.path).chain(part.drops.iter().map(|dropped| &dropped.path))
             {
                 let Place { file, body: Some(body), .. } = self.crates.locate(path)? else { continue };
                 let solution = &self.read(&file)?[body];
                 let (code, given) =
-                    withheld.entry(file).or_insert_with_key(|file| (String::new(), given_in(file)));
+                    withheld.entry(file).or_insert_with_key(|file| (String::new(), given_trigrams(file)));
                 secrets.add_solution(path, solution, given);
                 code.push_str(solution);
             }
@@ -116,7 +119,7 @@ impl Stamper {
                 continue;
             }
             let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-            withheld.insert(file.clone(), (code.to_owned(), given_in(&file)));
+            withheld.insert(file.clone(), (code.to_owned(), given_trigrams(&file)));
         }
         withheld.iter().for_each(|(file, (code, given))| secrets.add_withheld_code(file, code, given));
         for test in config::added_tests(&self.root)?.iter().filter(|test| test.hidden) {

@@ -73,8 +73,9 @@ pub fn add_to(mut files: Files) -> Result<Files> {
 /// # Errors
 /// A file name is not UTF-8.
 pub fn pack(files: &Files) -> Result<Vec<u8>> {
-    let is_book =
-        |file: &Path| file.starts_with("docs/src") || file.extension().is_some_and(|end| end == "md");
+    let is_book = |file: &Path| {
+        file.starts_with("docs/src") || file.extension().is_some_and(|extension| extension == "md")
+    };
     let mut files = files.clone();
     files.retain(|file, _| !is_book(file));
     zip(&files)
@@ -103,7 +104,7 @@ pub fn zip(files: &Files) -> Result<Vec<u8>> {
 /// The archive is damaged or too large, or a name leads out of the tree.
 pub fn unpack(bytes: &[u8]) -> Result<Files> {
     let mut archive = ZipArchive::new(Cursor::new(bytes))?;
-    let (mut files, mut left) = (Files::new(), BYTES_MAX);
+    let (mut files, mut bytes_left) = (Files::new(), BYTES_MAX);
     for index in 0..archive.len() {
         let entry = archive.by_index(index)?;
         if entry.is_dir() {
@@ -114,8 +115,8 @@ pub fn unpack(bytes: &[u8]) -> Result<Files> {
             .context("cannot unpack the zip archive: a path in it leads outside the destination folder")?;
         let executable = entry.unix_mode().is_some_and(|mode| mode & 0o111 != 0);
         let mut bytes = Vec::new();
-        left -= entry.take(left).read_to_end(&mut bytes)? as u64;
-        ensure!(left > 0, "the archive unpacks to more than {} MiB", BYTES_MAX >> 20);
+        bytes_left -= entry.take(bytes_left).read_to_end(&mut bytes)? as u64;
+        ensure!(bytes_left > 0, "the archive unpacks to more than {} MiB", BYTES_MAX >> 20);
         files.insert(name, Content { bytes, executable });
     }
     Ok(files)

@@ -62,25 +62,25 @@ impl Secrets {
 
     /// Adds the solution `code` of the function `path`. `given` has the trigrams of its file as students get it.
     pub(super) fn add_solution(&mut self, path: &str, code: &str, given: &HashSet<u64>) {
-        let own = own_trigrams(code, given);
+        let distinctive = solution_trigrams(code, given);
         let name = trigrams(format!("fn {}", path.rsplit("::").next().unwrap_or_default()).as_bytes()).pop();
-        let name = name.filter(|_| own.len() < DISTINCTIVE_TRIGRAMS);
-        self.add(format!("the solution of `{path}`"), own, FUNCTION_PERCENT, name);
+        let name = name.filter(|_| distinctive.len() < DISTINCTIVE_TRIGRAMS);
+        self.add(format!("the solution of `{path}`"), distinctive, FUNCTION_PERCENT, name);
     }
 
     /// Adds what the `code` of `file` has beyond the trigrams that are `given`, unless that is too little to recognise.
     pub(super) fn add_withheld_code(&mut self, file: &Path, code: &str, given: &HashSet<u64>) {
-        let own = own_trigrams(code, given);
-        if own.len() >= DISTINCTIVE_TRIGRAMS {
-            self.add(format!("the solution of {}", file.display()), own, FILE_PERCENT, None);
+        let distinctive = solution_trigrams(code, given);
+        if distinctive.len() >= DISTINCTIVE_TRIGRAMS {
+            self.add(format!("the solution of {}", file.display()), distinctive, FILE_PERCENT, None);
         }
     }
 
     /// Adds the hidden test in `file`. Only a whole copy counts, because the test may resemble a visible one.
     pub(super) fn add_hidden_test(&mut self, file: &Path, source: &str) {
-        let own = BTreeSet::from_iter(source.lines().flat_map(|line| trigrams(line.as_bytes())));
-        if own.len() >= TEST_TRIGRAMS_MIN {
-            self.add(format!("the hidden test {}", file.display()), own, 100, None);
+        let distinctive = BTreeSet::from_iter(source.lines().flat_map(|line| trigrams(line.as_bytes())));
+        if distinctive.len() >= TEST_TRIGRAMS_MIN {
+            self.add(format!("the hidden test {}", file.display()), distinctive, 100, None);
         }
     }
 
@@ -139,10 +139,11 @@ impl Secrets {
 
     fn search_text(&self, bytes: &[u8]) -> Option<String> {
         let text = trigrams(bytes);
-        let around = |at: usize| &text[at.saturating_sub(NEARBY_WORDS)..text.len().min(at + NEARBY_WORDS)];
+        let window_around =
+            |at: usize| &text[at.saturating_sub(NEARBY_WORDS)..text.len().min(at + NEARBY_WORDS)];
         let is_beside_name = |index: &usize| {
             let Some(name) = self.secrets[*index].name else { return true };
-            (0..text.len()).any(|at| text[at] == name && self.matching(around(at)).contains(index))
+            (0..text.len()).any(|at| text[at] == name && self.matching(window_around(at)).contains(index))
         };
         let index = self.matching(&text).into_iter().find(is_beside_name)?;
         Some(format!("holds {}", self.secrets[index].description))
@@ -199,7 +200,7 @@ fn unpack(bytes: &[u8]) -> Option<Result<Vec<Entry>>> {
 }
 
 /// Returns the trigrams within the lines of the Rust `code`, except those of its comments and those that are `given`.
-fn own_trigrams(code: &str, given: &HashSet<u64>) -> BTreeSet<u64> {
+fn solution_trigrams(code: &str, given: &HashSet<u64>) -> BTreeSet<u64> {
     let lines = code.lines().map(|line| line.split("//").next().unwrap_or_default());
     lines.flat_map(|line| trigrams(line.as_bytes())).filter(|hash| !given.contains(hash)).collect()
 }

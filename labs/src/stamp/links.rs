@@ -11,12 +11,13 @@ use super::edit::Edit;
 use super::tree::left_out;
 
 /// Fails if a doc comment in `text` links to one of the `dropped` items, which student trees do not contain.
-/// `gone` lists the edits that remove code from `text`. Doc comments in that removed code are not checked.
-pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> Result<()> {
+/// `removals` lists the edits that remove code from `text`. Doc comments in that removed code are not
+/// checked.
+pub fn check_docs(file: &Path, text: &str, removals: &[Edit], dropped: &[&str]) -> Result<()> {
     let mut docs = Docs(Vec::new());
     docs.visit_file(&syn::parse_file(text)?);
     for (at, line) in docs.0 {
-        if gone.iter().any(|edit| edit.range.contains(&at)) {
+        if removals.iter().any(|edit| edit.range.contains(&at)) {
             continue;
         }
         for link in links(&line) {
@@ -85,13 +86,13 @@ pub(super) fn may_refer_to(link: &str, path: &str) -> bool {
 /// Replaces the links to pages in `leave_out` with their plain text. A paragraph that consists only of such a
 /// link is removed, and so is the link's line in the book's table of contents.
 pub fn unlink(file: &Path, text: &str, leave_out: &[String]) -> String {
-    let summary = file.ends_with("SUMMARY.md");
+    let is_summary = file.ends_with("SUMMARY.md");
     let mut result = String::with_capacity(text.len());
     let mut lines = text.split_inclusive('\n').peekable();
     while let Some(line) = lines.next() {
         let mut line = line.to_string();
         for link in links(&line).iter().filter(|link| links_to_omitted_page(file, link, leave_out)) {
-            if summary {
+            if is_summary {
                 line.clear();
                 break;
             }
@@ -132,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_doc_link_to_what_is_dropped_is_refused() {
+    fn a_doc_link_to_a_dropped_item_is_rejected() {
         let check =
             |text: &str| check_docs(Path::new("a.rs"), text, &[], &["raft::election::Raft::count_votes"]);
         assert!(check("/// See `count_votes`.\nfn a() {}\n").is_ok());
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn links_to_pages_left_out_become_words() {
+    fn links_to_omitted_pages_become_plain_text() {
         let leave_out = ["docs/src/walk.md".to_string(), "tests/".into()];
         let page = |name: &str, text: &str| unlink(Path::new(name), text, &leave_out);
         assert_eq!(

@@ -29,10 +29,12 @@ pub fn relax_lints(manifest: &str) -> Result<String> {
          unused code that unwritten functions cause"
     );
     let relaxed = |section: &str| {
-        let Some(gentle) = [RUST, CLIPPY].into_iter().find(|gentle| header(gentle) == header(section)) else {
+        let Some(student_lints) =
+            [RUST, CLIPPY].into_iter().find(|student_lints| header(student_lints) == header(section))
+        else {
             return section.to_owned();
         };
-        format!("{gentle}{}", if section.ends_with("\n\n") { "\n" } else { "" })
+        format!("{student_lints}{}", if section.ends_with("\n\n") { "\n" } else { "" })
     };
     Ok(sections(manifest).into_iter().map(relaxed).collect())
 }

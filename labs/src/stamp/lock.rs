@@ -41,11 +41,12 @@ pub fn prune_lock_file<'a>(
         lock.trim_end().split("\n\n").partition(|block| !block.starts_with("[[package]]"));
     let mut packages: Vec<LockedPackage<'_>> = packages.into_iter().map(parse_package).collect();
     for package in &mut packages {
-        if let Some(own) = dependencies.get(package.name).filter(|_| package.is_workspace_member) {
-            package.dependencies.retain(|need| own.contains(name_of(need)));
-            let is_added = |name: &&str| package.dependencies.iter().all(|need| name_of(need) != *name);
-            package.dependencies.extend(Vec::from_iter(own.iter().copied().filter(is_added)));
-            package.dependencies.sort_by_key(|need| name_of(need));
+        if let Some(declared) = dependencies.get(package.name).filter(|_| package.is_workspace_member) {
+            package.dependencies.retain(|dependency| declared.contains(name_of(dependency)));
+            let is_added =
+                |name: &&str| package.dependencies.iter().all(|dependency| name_of(dependency) != *name);
+            package.dependencies.extend(Vec::from_iter(declared.iter().copied().filter(is_added)));
+            package.dependencies.sort_by_key(|dependency| name_of(dependency));
         }
     }
     let members = BTreeSet::from_iter(members);
@@ -53,16 +54,20 @@ pub fn prune_lock_file<'a>(
     for (owner, optional, enablers) in OPTIONAL {
         if !kept.iter().any(|n| enablers.contains(&packages[*n].name)) {
             for package in packages.iter_mut().filter(|package| satisfies(package, owner)) {
-                package.dependencies.retain(|need| !optional.contains(&name_of(need)));
+                package.dependencies.retain(|dependency| !optional.contains(&name_of(dependency)));
             }
         }
     }
     let kept = reachable(&packages, &members);
-    let alone = |name: &str| kept.iter().filter(|n| packages[**n].name == name).count() == 1;
+    let has_one_version = |name: &str| kept.iter().filter(|n| packages[**n].name == name).count() == 1;
     let mut text = head.join("\n\n");
     for package in kept.iter().map(|n| &packages[*n]) {
-        let line =
-            |need: &&str| format!(" \"{}\",\n", if alone(name_of(need)) { name_of(need) } else { need });
+        let line = |dependency: &&str| {
+            format!(
+                " \"{}\",\n",
+                if has_one_version(name_of(dependency)) { name_of(dependency) } else { dependency }
+            )
+        };
         text += &format!("\n\n{}", package.text.split("\ndependencies = [").next().unwrap_or_default());
         if !package.dependencies.is_empty() {
             text += &format!(
@@ -83,7 +88,7 @@ fn reachable(packages: &[LockedPackage<'_>], members: &BTreeSet<&str>) -> BTreeS
     while let Some(n) = todo.pop() {
         if kept.insert(n) {
             let needed = |other: &LockedPackage<'_>| {
-                packages[n].dependencies.iter().any(|need| satisfies(other, need))
+                packages[n].dependencies.iter().any(|dependency| satisfies(other, dependency))
             };
             todo.extend((0..packages.len()).filter(|other| needed(&packages[*other])));
         }
@@ -91,8 +96,8 @@ fn reachable(packages: &[LockedPackage<'_>], members: &BTreeSet<&str>) -> BTreeS
     kept
 }
 
-fn name_of(need: &str) -> &str {
-    need.split(' ').next().unwrap_or_default()
+fn name_of(dependency: &str) -> &str {
+    dependency.split(' ').next().unwrap_or_default()
 }
 
 fn parse_package(text: &str) -> LockedPackage<'_> {
@@ -100,18 +105,18 @@ fn parse_package(text: &str) -> LockedPackage<'_> {
         let line = text.lines().find(|line| line.starts_with(name)).unwrap_or_default();
         line.split('"').nth(1).unwrap_or_default()
     };
-    let needs = text.lines().filter_map(|line| line.strip_prefix(" \"")?.strip_suffix("\","));
+    let dependencies = text.lines().filter_map(|line| line.strip_prefix(" \"")?.strip_suffix("\","));
     LockedPackage {
         text,
         name: field("name"),
         version: field("version"),
         is_workspace_member: !text.contains("\nsource = "),
-        dependencies: needs.collect(),
+        dependencies: dependencies.collect(),
     }
 }
 
-fn satisfies(package: &LockedPackage<'_>, need: &str) -> bool {
-    let mut words = need.split(' ');
+fn satisfies(package: &LockedPackage<'_>, dependency: &str) -> bool {
+    let mut words = dependency.split(' ');
     words.next() == Some(package.name) && words.next().is_none_or(|version| version == package.version)
 }
 
@@ -120,21 +125,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_needs_is_gone() {
-        let package = |name: &str, version: &str, more: &str| {
-            format!("\n[[package]]\nname = \"{name}\"\nversion = \"{version}\"\n{more}")
+    fn unneeded_packages_are_pruned_from_the_lock_file() {
+        let package = |name: &str, version: &str, extra_keys: &str| {
+            format!("\n[[package]]\nname = \"{name}\"\nversion = \"{version}\"\n{extra_keys}")
         };
-        let from = "source = \"registry\"\n";
-        let lock = |ours: &str, rest: &str| format!("# By cargo.\nversion = 4\n{ours}{rest}");
-        let needs_1 = package("kept", "0.1.0", "dependencies = [\n \"both 1.0.0\",\n]\n");
-        let needs_one = package("kept", "0.1.0", "dependencies = [\n \"both\",\n]\n");
-        let gone = package("gone", "0.1.0", "dependencies = [\n \"both 2.0.0\",\n \"only\",\n]\n");
-        let (one, two, only) =
-            (package("both", "1.0.0", from), package("both", "2.0.0", from), package("only", "1.0.0", from));
-        let before = lock(&format!("{one}{two}{gone}"), &format!("{needs_1}{only}"));
+        let source = "source = \"registry\"\n";
+        let lock =
+            |first_packages: &str, rest: &str| format!("# By cargo.\nversion = 4\n{first_packages}{rest}");
+        let kept_with_version = package("kept", "0.1.0", "dependencies = [\n \"both 1.0.0\",\n]\n");
+        let kept_without_version = package("kept", "0.1.0", "dependencies = [\n \"both\",\n]\n");
+        let pruned = package("gone", "0.1.0", "dependencies = [\n \"both 2.0.0\",\n \"only\",\n]\n");
+        let (both_v1, both_v2, indirect) = (
+            package("both", "1.0.0", source),
+            package("both", "2.0.0", source),
+            package("only", "1.0.0", source),
+        );
+        let before = lock(&format!("{both_v1}{both_v2}{pruned}"), &format!("{kept_with_version}{indirect}"));
         assert_eq!(
             prune_lock_file(&before, &Dependencies::new(), ["kept"].into_iter()),
-            lock(&one, &needs_one)
+            lock(&both_v1, &kept_without_version)
         );
         let all = prune_lock_file(&before, &Dependencies::new(), ["kept", "gone"].into_iter());
         assert_eq!(all, before, "nothing changes if all are there");

@@ -147,10 +147,10 @@ impl Stamper {
     }
 
     /// Adds `folder`, which students normally do not get, to the generated student trees. The paths in
-    /// `without` are still left out.
-    pub fn with(mut self, folder: &str, without: &[&str]) -> Stamper {
+    /// `exceptions` are still left out.
+    pub fn with(mut self, folder: &str, exceptions: &[&str]) -> Stamper {
         self.settings.leave_out.retain(|left_out| left_out != folder);
-        self.settings.leave_out.extend(without.iter().map(|left_out| (*left_out).to_owned()));
+        self.settings.leave_out.extend(exceptions.iter().map(|left_out| (*left_out).to_owned()));
         self
     }
 
@@ -200,12 +200,12 @@ impl Stamper {
         }
     }
 
-    /// Writes a student tree to `out`, which must be new or empty. With `again`, `out` may be a tree that was
-    /// generated earlier, and only changed files are written. Returns the number of function bodies that the
-    /// student must write.
-    pub fn stamp(&self, open: &Open, out: &Path, again: bool) -> Result<usize> {
+    /// Writes a student tree to `out`, which must be new or empty. With `overwrite`, `out` may be a tree that
+    /// was generated earlier, and only changed files are written. Returns the number of function bodies that
+    /// the student must write.
+    pub fn stamp(&self, open: &Open, out: &Path, overwrite: bool) -> Result<usize> {
         let (files, holes) = self.files(open)?;
-        tree::write(&handout::add_to(files)?, out, again)?;
+        tree::write(&handout::add_to(files)?, out, overwrite)?;
         Ok(holes)
     }
 
@@ -241,17 +241,17 @@ impl Stamper {
         if let Some(level) = &self.level {
             let before: Vec<PathBuf> = files.keys().cloned().collect();
             open = level.apply(&self.course, &self.crates, &parts, &mut files)?;
-            let gone = before.iter().filter(|file| !files.contains_key(*file));
-            left_out.extend(gone.map(|file| file.display().to_string()));
+            let removed = before.iter().filter(|file| !files.contains_key(*file));
+            left_out.extend(removed.map(|file| file.display().to_string()));
         }
         self.drop_given_tests(&mut files)?;
         let mut graded = Vec::from_iter(open.iter().filter(|part| self.config.is_graded(&self.course, part)));
         graded.sort_by_key(|part| part.order);
-        let (students, is_open_level) = (self.student_crates(), self.level.is_some());
+        let (student_crates, is_open_level) = (self.student_crates(), self.level.is_some());
         cargo_tests::add_cargo_tests(
             &self.root,
             &self.config,
-            &students,
+            &student_crates,
             &graded,
             is_open_level,
             &mut files,
@@ -330,16 +330,16 @@ impl Stamper {
                 let (file, edit) = self.open_hole(part, hole).with_context(|| format!("part {}", part.id))?;
                 edits.entry(file).or_default().push(edit);
             }
-            for gone in &part.drops {
-                let place = self.crates.locate(&gone.path).with_context(|| format!("part {}", part.id))?;
+            for removed in &part.drops {
+                let place = self.crates.locate(&removed.path).with_context(|| format!("part {}", part.id))?;
                 let text = self.read(&place.file)?;
                 edits.entry(place.file).or_default().push(Edit::removal(&text, place.item));
-                dropped.push(gone.path.as_str());
+                dropped.push(removed.path.as_str());
             }
         }
         if !dropped.is_empty() {
             for (file, text) in self.sources()? {
-                let gone = edits.get(&file).map_or(&[][..], Vec::as_slice);
+                let removed = edits.get(&file).map_or(&[][..], Vec::as_slice);
                 // Removed helpers are private, so only their own crate can link to them.
                 let is_in_crate = |path: &&str| {
                     let folder = path.split("::").next().and_then(|name| self.crates.folder(name));
@@ -348,7 +348,7 @@ impl Stamper {
                 links::check_docs(
                     &file,
                     &text,
-                    gone,
+                    removed,
                     &Vec::from_iter(dropped.iter().copied().filter(is_in_crate)),
                 )?;
             }
@@ -360,7 +360,7 @@ impl Stamper {
     /// the functions that students would write, and of their helpers.
     pub fn seals(&self, part: &Part) -> Result<Vec<(PathBuf, Edit)>> {
         let (holes, drops) =
-            (part.holes.iter().map(|hole| &hole.path), part.drops.iter().map(|gone| &gone.path));
+            (part.holes.iter().map(|hole| &hole.path), part.drops.iter().map(|dropped| &dropped.path));
         let mut seals = Vec::new();
         for path in holes.chain(drops) {
             let place = self.crates.locate(path).with_context(|| format!("part {}", part.id))?;
@@ -387,10 +387,10 @@ impl Stamper {
         let body = place.body.with_context(|| {
             format!("the function `{}` has no body that could be removed for students to write", hole.path)
         })?;
-        let inside = hole_body(part, hole)?;
+        let placeholder = hole_body(part, hole)?;
         let text = self.read(&place.file)?;
-        let filled = edit::block(&text, &body, &inside);
-        Ok((place.file, Edit { range: body, text: filled }))
+        let new_body = edit::block(&text, &body, &placeholder);
+        Ok((place.file, Edit { range: body, text: new_body }))
     }
 
     /// Returns the index that finds an item, such as a function, in the reference solution's source by its
@@ -415,14 +415,18 @@ impl Stamper {
     fn sources(&self) -> Result<Vec<(PathBuf, String)>> {
         let crates = self.student_crates();
         let files = tree::names(&self.root, &self.settings.leave_out)?;
-        let inside = |file: &PathBuf| is_rust(file) && crates.module_of(file).is_some();
-        files.into_iter().filter(inside).map(|file| Ok((file.clone(), self.read(&file)?))).collect()
+        let is_student_source = |file: &PathBuf| is_rust(file) && crates.module_of(file).is_some();
+        files
+            .into_iter()
+            .filter(is_student_source)
+            .map(|file| Ok((file.clone(), self.read(&file)?)))
+            .collect()
     }
 
     /// Removes the files of the modules that `parts` list as helpers of the reference solution.
     fn drop_modules(&self, parts: &[&Part], files: &mut tree::Files) {
-        for gone in parts.iter().flat_map(|part| &part.drops) {
-            let mut names = gone.path.split("::");
+        for dropped in parts.iter().flat_map(|part| &part.drops) {
+            let mut names = dropped.path.split("::");
             let Some(folder) = names.next().and_then(|name| self.crates.folder(name)) else { continue };
             let module = folder.join(names.collect::<PathBuf>());
             files.retain(|file, _| !file.starts_with(&module) && file.with_extension("") != module);
@@ -433,8 +437,12 @@ impl Stamper {
     /// that it keeps the items that only these tests use.
     fn drop_given_tests(&self, files: &mut tree::Files) -> Result<()> {
         drop_tests(&self.crates, files)?;
-        let students = self.student_crates();
-        for source in self.crates.folders().filter(|source| students.folders().all(|own| own != *source)) {
+        let student_crates = self.student_crates();
+        for source in self
+            .crates
+            .folders()
+            .filter(|source| student_crates.folders().all(|student_folder| student_folder != *source))
+        {
             let folder = source.parent().unwrap_or(source);
             if files.contains_key(&folder.join("Cargo.toml")) {
                 workspace::drop_test_targets(files, folder)?;
@@ -446,7 +454,7 @@ impl Stamper {
 
 /// Removes the unit tests from the source files of `crates`, and disables their doc tests.
 fn drop_tests(crates: &Crates, files: &mut tree::Files) -> Result<()> {
-    let mut gone = Vec::new();
+    let mut test_modules = Vec::new();
     let is_source = |file: &Path| is_rust(file) && crates.module_of(file).is_some();
     for (file, content) in files.iter_mut().filter(|(file, _)| is_source(file)) {
         content.bytes = edit::ignore_doc_tests(std::str::from_utf8(&content.bytes)?).into_bytes();
@@ -457,10 +465,10 @@ fn drop_tests(crates: &Crates, files: &mut tree::Files) -> Result<()> {
         let text = String::from_utf8(std::mem::take(&mut content.bytes))?;
         let (kept, modules) = edit::without_tests(&text).with_context(|| format!("{}", file.display()))?;
         content.bytes = kept.into_bytes();
-        gone.extend(modules.into_iter().map(|module| submodule_folder(file).join(module)));
+        test_modules.extend(modules.into_iter().map(|module| submodule_folder(file).join(module)));
     }
     files.retain(|file, _| {
-        !gone.iter().any(|module| file.starts_with(module) || *file == module.with_extension("rs"))
+        !test_modules.iter().any(|module| file.starts_with(module) || *file == module.with_extension("rs"))
     });
     Ok(())
 }

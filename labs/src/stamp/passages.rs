@@ -63,29 +63,38 @@ fn resolve(page: &str, (start, end): (&str, &str), is_kept: bool) -> Result<Stri
 mod tests {
     use super::*;
 
-    fn both(page: &str) -> [String; 2] {
+    fn select_at_both_levels(page: &str) -> [String; 2] {
         [false, true].map(|is_open_level| select(page, is_open_level).unwrap())
     }
 
     #[test]
     fn each_level_gets_its_own_passages() {
-        assert_eq!(both("A. <!-- guided -->B.<!-- /guided --> C.\n"), ["A. B. C.\n", "A. C.\n"]);
-        assert_eq!(both("A.\n<!-- guided -->B.<!-- /guided --> C.\n"), ["A.\nB. C.\n", "A.\nC.\n"]);
         assert_eq!(
-            both("A.\n\n<!-- guided -->\nB.\n<!-- /guided -->\n\nC.\n"),
+            select_at_both_levels("A. <!-- guided -->B.<!-- /guided --> C.\n"),
+            ["A. B. C.\n", "A. C.\n"]
+        );
+        assert_eq!(
+            select_at_both_levels("A.\n<!-- guided -->B.<!-- /guided --> C.\n"),
+            ["A.\nB. C.\n", "A.\nC.\n"]
+        );
+        assert_eq!(
+            select_at_both_levels("A.\n\n<!-- guided -->\nB.\n<!-- /guided -->\n\nC.\n"),
             ["A.\n\nB.\n\nC.\n", "A.\n\nC.\n"]
         );
         assert_eq!(
-            both("- A\n<!-- guided -->\n- B\n<!-- /guided -->\n- C\n"),
+            select_at_both_levels("- A\n<!-- guided -->\n- B\n<!-- /guided -->\n- C\n"),
             ["- A\n- B\n- C\n", "- A\n- C\n"]
         );
         assert_eq!(
-            both("It is <!-- guided -->given<!-- /guided --><!-- open: yours -->.\n"),
+            select_at_both_levels("It is <!-- guided -->given<!-- /guided --><!-- open: yours -->.\n"),
             ["It is given.\n", "It is yours.\n"]
         );
-        assert_eq!(both("A.<!-- guided --> B.<!-- /guided --><!-- open:\nC. -->\n"), ["A. B.\n", "A.\nC.\n"]);
-        assert_eq!(both("| <!-- guided row -->A |\n| B |\n"), ["| A |\n| B |\n", "| B |\n"]);
-        assert_eq!(both("Write `<!-- guided -->`."), ["Write `<!-- guided -->`."; 2]);
+        assert_eq!(
+            select_at_both_levels("A.<!-- guided --> B.<!-- /guided --><!-- open:\nC. -->\n"),
+            ["A. B.\n", "A.\nC.\n"]
+        );
+        assert_eq!(select_at_both_levels("| <!-- guided row -->A |\n| B |\n"), ["| A |\n| B |\n", "| B |\n"]);
+        assert_eq!(select_at_both_levels("Write `<!-- guided -->`."), ["Write `<!-- guided -->`."; 2]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::syntax::Crates;
 const CRATE: &str = "sealed_body";
 /// The number of bytes per line when a function body of the reference solution is written in hex to hide it
 /// from students. Each byte takes two hex digits.
-const LINE: usize = 48;
+const BYTES_PER_LINE: usize = 48;
 
 /// Returns the tokens of `body` as text, without comments and line breaks, so that an obfuscated body
 /// contains no explanation of the solution.
@@ -31,7 +31,7 @@ pub fn words(body: &str) -> Result<String> {
 pub fn close(part: &str, body: &str) -> String {
     let mut text = format!("{CRATE}::sealed!(\n    \"{part}");
     for (n, byte) in body.bytes().enumerate() {
-        if n.is_multiple_of(LINE) {
+        if n.is_multiple_of(BYTES_PER_LINE) {
             text.push_str("\n    ");
         }
         let _ = write!(text, "{:02x}", byte ^ mask(n));
@@ -93,8 +93,10 @@ fn collect_sealed_bodies(tokens: TokenStream, found: &mut Vec<(usize, Option<Str
 /// Returns the macro's argument without line breaks: the id of a course part, a space, and the hex digits of
 /// the body.
 fn parse_sealed_body(tokens: &[TokenTree]) -> Option<String> {
-    let [name, a, b, call, not, TokenTree::Group(seal), ..] = tokens else { return None };
-    let words: String = [name, a, b, call, not].map(ToString::to_string).concat();
+    let [name, first_colon, second_colon, call, bang, TokenTree::Group(seal), ..] = tokens else {
+        return None;
+    };
+    let words: String = [name, first_colon, second_colon, call, bang].map(ToString::to_string).concat();
     let text: Vec<TokenTree> = seal.stream().into_iter().collect();
     let [TokenTree::Literal(text)] = &text[..] else { return None };
     (words == format!("{CRATE}::sealed!")).then(|| self::name(&text.to_string()))
@@ -121,13 +123,13 @@ pub fn parts(root: &Path, course: &Course) -> Result<BTreeSet<String>> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn no_comment_is_sealed() {
+    fn comments_are_stripped_before_obfuscation() {
         let body = "{\n    // Only the own term counts.\n    term >= own && \"//\" != text\n}";
         assert_eq!(super::words(body).unwrap(), "{ term >= own && \"//\" != text }");
     }
 
     #[test]
-    fn a_seal_is_closed_as_it_is_opened() {
+    fn a_body_is_obfuscated_in_the_encoding_that_the_macro_decodes() {
         let digits: String = super::close("2aa", "{ self").chars().filter(|c| !c.is_whitespace()).collect();
         assert_eq!(digits, "sealed_body::sealed!(\"2aa2220d42b99fa\")");
     }

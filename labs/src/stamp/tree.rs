@@ -164,11 +164,11 @@ pub fn of_course(root: &Path, leave_out: &[String]) -> Result<Files> {
 /// Lists the files that [`of_course`] reads.
 pub(super) fn names_of_course(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     let crates = Crates::find(root)?;
-    let is_own = |top: &OsStr| {
+    let is_course_entry = |top: &OsStr| {
         TOP.iter().any(|known| top == *known) || crates.folders().any(|folder| folder.starts_with(top))
     };
     let mut names = names(root, leave_out)?;
-    names.retain(|name| name.iter().next().is_some_and(is_own));
+    names.retain(|name| name.iter().next().is_some_and(is_course_entry));
     Ok(names)
 }
 
@@ -206,14 +206,14 @@ pub(super) fn overlay_selected(
     Ok(())
 }
 
-/// Writes `files` to the folder `out`. Without `again`, `out` must be new or empty. With `again`, unchanged
-/// files are left untouched, so that cargo does not rebuild them, and other files are deleted, except below
-/// `target`.
-pub fn write(files: &Files, out: &Path, again: bool) -> Result<()> {
+/// Writes `files` to the folder `out`. Without `overwrite`, `out` must be new or empty. With `overwrite`,
+/// unchanged files are left untouched, so that cargo does not rebuild them, and other files are deleted,
+/// except below `target`.
+pub fn write(files: &Files, out: &Path, overwrite: bool) -> Result<()> {
     let mut old = Vec::new();
     if out.is_dir() {
         walk(out, Path::new(""), &mut old)?;
-        ensure!(again || old.is_empty(), "{} is not empty: choose a new or empty folder", out.display());
+        ensure!(overwrite || old.is_empty(), "{} is not empty: choose a new or empty folder", out.display());
     }
     for name in old.iter().filter(|name| !files.contains_key(*name) && !name.starts_with("target")) {
         std::fs::remove_file(out.join(name))?;
@@ -263,10 +263,10 @@ pub fn relabel(files: &mut Files, label: &str) -> Result<()> {
     let relabeled: String = manifest.split_inclusive('\n').map(relabel_line).collect();
     files.insert("Cargo.toml".into(), Content::new(relabeled));
     if let Ok(lock) = text(files, "Cargo.lock") {
-        let ours = |block: &str| !block.contains("\nsource = ");
+        let is_workspace_package = |block: &str| !block.contains("\nsource = ");
         let blocks = lock
             .split("\n\n")
-            .map(|block| if ours(block) { block.replace(&old, &new) } else { block.into() });
+            .map(|block| if is_workspace_package(block) { block.replace(&old, &new) } else { block.into() });
         files.insert("Cargo.lock".into(), Content::new(blocks.collect::<Vec<_>>().join("\n\n")));
     }
     Ok(())

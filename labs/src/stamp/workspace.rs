@@ -56,11 +56,12 @@ pub fn drop_test_targets(files: &mut Files, folder: &Path) -> Result<()> {
 pub fn split_workspace(files: &mut Files, course: &Course) -> Result<()> {
     let (manifest, members) = (read(files, Path::new("Cargo.toml"))?, members(files)?);
     let suites: Vec<PathBuf> = course.suites().into_iter().map(suite_manifest).collect();
-    let grades = |member: &&Member| {
+    let is_for_grading = |member: &&Member| {
         GRADERS.map(Path::new).contains(&&*member.folder)
             || suites.contains(&member.folder.join("Cargo.toml"))
     };
-    let mut needed: BTreeSet<&String> = members.iter().filter(grades).map(|member| &member.name).collect();
+    let mut needed: BTreeSet<&String> =
+        members.iter().filter(is_for_grading).map(|member| &member.name).collect();
     for _ in &members {
         for member in &members {
             if needed.contains(&member.name) {
@@ -71,13 +72,13 @@ pub fn split_workspace(files: &mut Files, course: &Course) -> Result<()> {
     let (first, second): (Vec<&Member>, Vec<&Member>) =
         members.iter().partition(|member| needed.is_empty() || needed.contains(&member.name));
     let Ok(lock) = read(files, Path::new("Cargo.lock")) else { return Ok(()) };
-    let mut write = |folder: &str, manifest: &str, own: &[&Member], up: &str| {
+    let mut write = |folder: &str, manifest: &str, workspace_members: &[&Member], to_root: &str| {
         let lock = lock::prune_lock_file(
             &lock,
-            &dependencies(&members, own),
-            own.iter().map(|member| &*member.name),
+            &dependencies(&members, workspace_members),
+            workspace_members.iter().map(|member| &*member.name),
         );
-        let manifest = without_unknown_profiles(&with_members(manifest, own, up), &lock);
+        let manifest = without_unknown_profiles(&with_members(manifest, workspace_members, to_root), &lock);
         files.insert(Path::new(folder).join("Cargo.toml"), Content::new(manifest));
         files.insert(Path::new(folder).join("Cargo.lock"), Content::new(lock));
     };
@@ -92,22 +93,24 @@ pub fn split_workspace(files: &mut Files, course: &Course) -> Result<()> {
         manifest.replace("path = \"", "path = \"../../").replace("readme = \"", "readme = \"../../");
     write(PROGRAMS, &format!("{head}{manifest}"), &second, "../../");
     for member in second {
-        let (file, up) = (member.folder.join("Cargo.toml"), "../".repeat(member.folder.iter().count()));
-        let package = format!("[package]\nworkspace = \"{up}{PROGRAMS}\"\n");
+        let (file, to_root) = (member.folder.join("Cargo.toml"), "../".repeat(member.folder.iter().count()));
+        let package = format!("[package]\nworkspace = \"{to_root}{PROGRAMS}\"\n");
         let text = read(files, &file)?.replacen("[package]\n", &package, 1);
         files.insert(file, Content::new(text));
     }
     Ok(())
 }
 
-/// Returns the dependencies of each of the course's packages, in the workspace whose members are `own`.
-fn dependencies<'a>(members: &'a [Member], own: &[&Member]) -> Dependencies<'a> {
-    let of = |member: &'a Member| {
-        let extra =
-            member.optional_dependencies.iter().filter(|_| own.iter().any(|own| own.name == member.name));
+/// Returns the dependencies of each of the course's packages, in the workspace whose members are
+/// `workspace_members`.
+fn dependencies<'a>(members: &'a [Member], workspace_members: &[&Member]) -> Dependencies<'a> {
+    let dependencies_of = |member: &'a Member| {
+        let extra = member.optional_dependencies.iter().filter(|_| {
+            workspace_members.iter().any(|workspace_members| workspace_members.name == member.name)
+        });
         (member.name.as_str(), member.required_dependencies.iter().chain(extra).map(String::as_str).collect())
     };
-    members.iter().map(of).collect()
+    members.iter().map(dependencies_of).collect()
 }
 
 fn members(files: &Files) -> Result<Vec<Member>> {
@@ -129,8 +132,9 @@ fn members(files: &Files) -> Result<Vec<Member>> {
             for kind in ["dependencies", "build-dependencies", "dev-dependencies"] {
                 for (key, dependency) in entries(table.get(kind)) {
                     let shared = workspace.get("dependencies").and_then(|shared| shared.get(key));
-                    let package =
-                        [Some(dependency), shared].into_iter().find_map(|of| of?.get("package")?.as_str());
+                    let package = [Some(dependency), shared]
+                        .into_iter()
+                        .find_map(|declaration| declaration?.get("package")?.as_str());
                     let is_extra = kind == "dev-dependencies" || dependency.get("optional").is_some();
                     let set = if is_extra {
                         &mut member.optional_dependencies
@@ -151,12 +155,13 @@ fn entries(table: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
     table.and_then(Value::as_table).into_iter().flatten()
 }
 
-/// Returns the workspace's `manifest` with only the `members`, whose folders are reached by the prefix `up`.
-fn with_members(manifest: &str, members: &[&Member], up: &str) -> String {
+/// Returns the workspace's `manifest` with only the `members`, whose folders are reached by the prefix
+/// `to_root`.
+fn with_members(manifest: &str, members: &[&Member], to_root: &str) -> String {
     let start = manifest.find("members = [").unwrap_or_default();
     let end = manifest[start..].find("\n\n").map_or(manifest.len(), |at| start + at);
     let list: String =
-        members.iter().map(|member| format!("    \"{up}{}\",\n", member.folder.display())).collect();
+        members.iter().map(|member| format!("    \"{to_root}{}\",\n", member.folder.display())).collect();
     format!("{}members = [\n{list}]{}", &manifest[..start], &manifest[end..])
 }
 

@@ -30,7 +30,7 @@ use crate::syntax::is_rust;
 /// The start of the note which says that the course's code was completed.
 const NOTE: &str = "The course's code was completed for your additions to";
 /// The expression that runs if a variant reaches a `match` that does not know it.
-const UNKNOWN: &str = "panic!(\"the course's code received an enum variant that you added\")";
+const UNKNOWN_VARIANT_PANIC: &str = "panic!(\"the course's code received an enum variant that you added\")";
 
 /// A struct or an enum of the course to which the student has added members.
 struct ExtendedType {
@@ -53,12 +53,12 @@ struct Member {
 
 impl Member {
     fn new(node: &outline::Node) -> Member {
-        let of = node
+        let field_type = node
             .normalized_code
             .split_once(": ")
-            .map_or("", |(_, of)| of.split(" <").next().unwrap_or_default());
+            .map_or("", |(_, field_type)| field_type.split(" <").next().unwrap_or_default());
         // `Default::default` cannot be called in a constant, so common types get their value in another way.
-        let default = match of.split_whitespace().last().unwrap_or_default() {
+        let default = match field_type.split_whitespace().last().unwrap_or_default() {
             "bool" => "false",
             "u8" | "u16" | "u32" | "u64" | "usize" | "i32" | "i64" | "Index" | "Term" | "PeerId" => "0",
             "Option" => "None",
@@ -75,51 +75,53 @@ pub fn is_completion_note(note: &Note) -> bool {
     note.message.starts_with(NOTE)
 }
 
-/// Completes the course's code in `files`, the tree to build. `own` holds the files that the student changed,
-/// and `roots` the source folders that are compiled. Returns a note if anything was completed.
+/// Completes the course's code in `files`, the tree to build. `student_files` holds the files that the
+/// student changed, and `roots` the source folders that are compiled. Returns a note if anything was
+/// completed.
 pub fn complete_course_code(
     rules: &Rules,
     files: &mut Files,
-    own: &Files,
+    student_files: &Files,
     roots: &BTreeSet<&Path>,
 ) -> Option<Note> {
-    let types: Vec<ExtendedType> = own
+    let types: Vec<ExtendedType> = student_files
         .keys()
         .filter_map(|file| extended_types(file, file_text(rules.files(), file)?, file_text(files, file)?))
         .flatten()
         .collect();
-    let is_the_courses = |file: &&PathBuf| {
+    let is_course_source = |file: &&PathBuf| {
         let is_compiled = file.starts_with("tests") || roots.iter().any(|root| file.starts_with(root));
-        is_rust(file) && is_compiled && !(rules.is_students(file) && own.contains_key(*file))
+        is_rust(file) && is_compiled && !(rules.is_students(file) && student_files.contains_key(*file))
     };
     let (mut edits, mut names) = (BTreeMap::<PathBuf, Vec<Edit>>::new(), BTreeSet::new());
     let mut constructed = BTreeSet::new();
-    for file in files.keys().filter(is_the_courses) {
+    for file in files.keys().filter(is_course_source) {
         // Parsing is slow, and few files use one of the types.
         let source = file_text(files, file).unwrap_or_default();
         let used: Vec<usize> = (0..types.len()).filter(|n| types[*n].may_be_used_in(source)).collect();
         let Some(syntax) = used.first().and_then(|_| syn::parse_file(source).ok()) else { continue };
-        for (n, of) in used.into_iter().map(|n| (n, &types[n])) {
+        for (n, extended) in used.into_iter().map(|n| (n, &types[n])) {
             let mut uses =
-                Uses { extended_type: of, edits: Vec::new(), is_constructed: false, in_pattern: false };
+                Uses { extended_type: extended, edits: Vec::new(), is_constructed: false, in_pattern: false };
             uses.visit_file(&syntax);
-            constructed
-                .extend((uses.is_constructed && file.iter().next() != of.file.iter().next()).then_some(n));
-            names.extend((!uses.edits.is_empty()).then_some(&of.name));
+            constructed.extend(
+                (uses.is_constructed && file.iter().next() != extended.file.iter().next()).then_some(n),
+            );
+            names.extend((!uses.edits.is_empty()).then_some(&extended.name));
             edits.entry(file.clone()).or_default().extend(uses.edits);
         }
     }
-    for of in constructed.into_iter().map(|n| &types[n]) {
-        let source = file_text(files, &of.file)?;
-        for range in of
+    for extended in constructed.into_iter().map(|n| &types[n]) {
+        let source = file_text(files, &extended.file)?;
+        for range in extended
             .added_members
             .values()
             .map(|member| &member.visibility)
             .filter(|range| source[(*range).clone()] != *"pub")
         {
-            names.insert(&of.name);
+            names.insert(&extended.name);
             edits
-                .entry(of.file.clone())
+                .entry(extended.file.clone())
                 .or_default()
                 .push(Edit { range: range.clone(), text: "pub ".to_owned() });
         }
@@ -168,7 +170,8 @@ fn extended_types(file: &Path, course: &str, student: &str) -> Option<Vec<Extend
             enabled.map(|member| (member.key.clone(), Member::new(member))).collect()
         };
         let known: BTreeSet<String> = members(node).into_keys().collect();
-        let mut added = members(student.child_nodes().iter().find(|theirs| theirs.key == node.key)?);
+        let mut added =
+            members(student.child_nodes().iter().find(|student_node| student_node.key == node.key)?);
         added.retain(|name, _| !known.contains(name));
         let (name, file, is_enum) = (name.to_owned(), file.to_owned(), keyword == "enum");
         (!added.is_empty() && !known.is_empty()).then_some(ExtendedType {
@@ -225,7 +228,7 @@ impl Uses<'_> {
             let words: BTreeSet<String> = words.map(|word| word.to_string()).collect();
             if list.delimiter() == Delimiter::Brace && words == self.extended_type.course_members {
                 let text = match self.extended_type.is_enum {
-                    true => format!(" _ => {UNKNOWN} "),
+                    true => format!(" _ => {UNKNOWN_VARIANT_PANIC} "),
                     false => {
                         self.extended_type.added_members.keys().map(|field| format!(" + {field} ")).collect()
                     }
@@ -273,25 +276,25 @@ impl<'ast> Visit<'ast> for Uses<'_> {
         visit::visit_pat_struct(self, pattern);
     }
 
-    fn visit_expr_match(&mut self, choice: &'ast syn::ExprMatch) {
+    fn visit_expr_match(&mut self, match_expr: &'ast syn::ExprMatch) {
         let paths: Vec<_> =
-            choice.arms.iter().flat_map(|arm| outline::variants_in_pattern(&arm.pat)).collect();
+            match_expr.arms.iter().flat_map(|arm| outline::variants_in_pattern(&arm.pat)).collect();
         let has = |variant: &String| paths.iter().any(|(_, name)| name == variant);
-        let is_named = paths.iter().any(|(of, name)| {
-            *of == self.extended_type.name && self.extended_type.course_members.contains(name)
+        let is_named = paths.iter().any(|(enum_name, name)| {
+            *enum_name == self.extended_type.name && self.extended_type.course_members.contains(name)
         });
-        let has_wildcard = choice.arms.iter().any(|arm| match &arm.pat {
+        let has_wildcard = match_expr.arms.iter().any(|arm| match &arm.pat {
             syn::Pat::Ident(binding) => binding.subpat.is_none() && binding.ident != "None",
             pattern => matches!(pattern, syn::Pat::Wild(_)),
         });
         let is_on_enum =
             self.extended_type.is_enum && (is_named || self.extended_type.course_members.iter().all(has));
         if is_on_enum && !has_wildcard && !self.extended_type.added_members.keys().all(has) {
-            let comma = if choice.arms.last().is_some_and(|arm| arm.comma.is_none()) { "," } else { "" };
-            let at = choice.brace_token.span.close().byte_range().start;
-            self.insert(at, format!("{comma} #[allow(unreachable_patterns)] _ => {UNKNOWN} "));
+            let comma = if match_expr.arms.last().is_some_and(|arm| arm.comma.is_none()) { "," } else { "" };
+            let at = match_expr.brace_token.span.close().byte_range().start;
+            self.insert(at, format!("{comma} #[allow(unreachable_patterns)] _ => {UNKNOWN_VARIANT_PANIC} "));
         }
-        visit::visit_expr_match(self, choice);
+        visit::visit_expr_match(self, match_expr);
     }
 
     fn visit_local(&mut self, binding: &'ast syn::Local) {
@@ -301,7 +304,10 @@ impl<'ast> Visit<'ast> for Uses<'_> {
             && self.extended_type.course_members.iter().all(has)
             && !self.extended_type.added_members.keys().all(has);
         if is_exhaustive && binding.init.as_ref().is_some_and(|init| init.diverge.is_none()) {
-            self.insert(binding.semi_token.span.byte_range().start, format!(" else {{ {UNKNOWN} }}"));
+            self.insert(
+                binding.semi_token.span.byte_range().start,
+                format!(" else {{ {UNKNOWN_VARIANT_PANIC} }}"),
+            );
         }
         visit::visit_local(self, binding);
     }

@@ -19,7 +19,7 @@ use crate::stamp::tree::{Content, Files};
 const NOTES_MAX: usize = 50;
 /// A `compile_error!` that is appended to a file that cannot be scanned for forbidden constructs, so that no
 /// unscanned file ever compiles.
-const UNSCANNED: &str = "\ncompile_error!(\"the submission rules cannot read this file\");\n";
+const UNSCANNABLE_FILE_ERROR: &str = "\ncompile_error!(\"the submission rules cannot read this file\");\n";
 
 /// The source tree to compile for a submission, with notes on what the submission rules rejected, replaced or
 /// ignored.
@@ -155,11 +155,11 @@ impl<'a> Assembler<'a> {
         notes.sort();
         notes.dedup();
         if notes.len() > NOTES_MAX {
-            let more = Note::general(
+            let overflow_note = Note::general(
                 notes[NOTES_MAX].effect,
                 format!("{} more problems are not shown.", notes.len() - NOTES_MAX),
             );
-            notes.splice(NOTES_MAX.., [more]);
+            notes.splice(NOTES_MAX.., [overflow_note]);
         }
         self.assembly
     }
@@ -189,9 +189,9 @@ impl<'a> Assembler<'a> {
         let (rules, submitted) = (self.rules, self.submitted);
         // On macOS and Windows, `mod helpers` also finds `Helpers.rs`.
         let find = |file: &PathBuf| {
-            let mut alike =
+            let mut same_ignoring_case =
                 submitted.files.iter().filter(|(name, _)| name.as_os_str().eq_ignore_ascii_case(file));
-            submitted.files.get(file).or_else(|| Some(alike.next()?.1))
+            submitted.files.get(file).or_else(|| Some(same_ignoring_case.next()?.1))
         };
         let present: Vec<_> = files.iter().filter_map(|file| Some((file, find(file)?))).collect();
         let given =
@@ -266,7 +266,7 @@ impl<'a> Assembler<'a> {
         // Seals are located in the syntax tree, so a file with seals must also parse.
         let is_readable = text.parse::<proc_macro2::TokenStream>().is_ok()
             && (seal::find(text).is_empty() || syn::parse_file(text).is_ok());
-        let guard = if is_readable { "" } else { UNSCANNED };
+        let guard = if is_readable { "" } else { UNSCANNABLE_FILE_ERROR };
         self.assembly.files.insert(file.to_owned(), Content::new(format!("{text}{guard}")));
         self.assembly.own.insert(file.to_owned(), Content::new(text));
         self.code_to_scan.push((file.to_owned(), text, vec![1..=usize::MAX]));
@@ -332,12 +332,12 @@ impl<'a> Assembler<'a> {
         manifests(self.submitted.iter()).for_each(|part| sealable.add(&part));
         for (file, text, lines) in &self.code_to_scan {
             let found = scan::scan_file(text, &mutable_types);
-            let found = found.into_iter().map(|(line, what)| (line, what.message()));
+            let found = found.into_iter().map(|(line, construct)| (line, construct.message()));
             let found = found.chain(sealable.check(text, &mutable_types));
             let used = found.filter(|(line, _)| lines.iter().any(|lines| lines.contains(line)));
             self.assembly
                 .notes
-                .extend(used.map(|(line, why)| Note::new(Effect::Rejected, file, Some(line), why)));
+                .extend(used.map(|(line, reason)| Note::new(Effect::Rejected, file, Some(line), reason)));
         }
     }
 

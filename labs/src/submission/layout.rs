@@ -63,8 +63,12 @@ pub(super) fn restore_old_layout(files: &mut Files, old: &Path, new: &Path) -> O
         declare_module(files, module)?;
     }
     let text = text.map_or_else(|| Some(moved.clone()), |text| concat_sources(&text, &moved))?;
-    let path: Vec<_> =
-        module.iter().skip_while(|name| *name != "src").skip(1).flat_map(|it| it.to_str()).collect();
+    let path: Vec<_> = module
+        .iter()
+        .skip_while(|name| *name != "src")
+        .skip(1)
+        .flat_map(|segment| segment.to_str())
+        .collect();
     files.insert(old.to_owned(), Content::new(text));
     let reexport = format!("#![allow(unused_imports)]\npub use crate::{}::*;\n", path.join("::"));
     files.insert(new.to_owned(), Content::new(reexport));
@@ -90,20 +94,21 @@ fn declare_module(files: &mut Files, module: &Path) -> Option<()> {
 /// Removes the imports that would clash. If one file defines a name, the import of that name in the second
 /// file is dropped, and vice versa. A name that both files import is imported once.
 fn concat_sources(text: &str, other: &str) -> Option<String> {
-    let (one, two) = (outline::parse(text)?, outline::parse(other)?);
-    let is_own = |node: &&Node| node.kind != Kind::Import || node.normalized_code.starts_with("self::");
-    let defined: BTreeSet<&str> = two.child_nodes().iter().filter(is_own).map(name).collect();
+    let (first_file, second_file) = (outline::parse(text)?, outline::parse(other)?);
+    let is_definition =
+        |node: &&Node| node.kind != Kind::Import || node.normalized_code.starts_with("self::");
+    let defined: BTreeSet<&str> = second_file.child_nodes().iter().filter(is_definition).map(name).collect();
     let known: BTreeSet<&str> =
-        one.child_nodes().iter().map(name).filter(|name| !defined.contains(name)).collect();
-    let header = two.children.as_ref()?.0;
-    let other = without_imports(other, &two, &known)?;
-    Some(without_imports(text, &one, &defined)? + &other[header..])
+        first_file.child_nodes().iter().map(name).filter(|name| !defined.contains(name)).collect();
+    let header = second_file.children.as_ref()?.0;
+    let other = without_imports(other, &second_file, &known)?;
+    Some(without_imports(text, &first_file, &defined)? + &other[header..])
 }
 
 /// Returns the source `text` without its imports of `names`. `file` is the parsed form of `text`.
 fn without_imports(text: &str, file: &Node, names: &BTreeSet<&str>) -> Option<String> {
     let imports: Vec<&Node> = file.child_nodes().iter().filter(|node| node.kind == Kind::Import).collect();
-    let declarations = imports.chunk_by(|one, other| one.range == other.range);
+    let declarations = imports.chunk_by(|left, right| left.range == right.range);
     let edits = declarations.map(|nodes| {
         let kept = nodes.iter().filter(|node| !names.contains(name(node)));
         Edit { range: nodes[0].range.clone(), text: kept.map(|node| node.text.as_str()).collect() }

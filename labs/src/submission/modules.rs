@@ -10,7 +10,7 @@ use syn::visit::{self, Visit};
 use syn::{Attribute, Meta, Token};
 
 /// Configuration options that are never set in a graded build.
-const UNSET: [&str; 6] = ["test", "feature", "doc", "doctest", "miri", "clippy"];
+const UNSET_CFG_OPTIONS: [&str; 6] = ["test", "feature", "doc", "doctest", "miri", "clippy"];
 
 /// Splits a file into tokens, and removes the items and statements that a graded build leaves out. Returns
 /// `None` if the text cannot be split.
@@ -39,9 +39,9 @@ fn remove(tokens: TokenStream, ranges: &[std::ops::Range<usize>]) -> TokenStream
         if !ranges.iter().any(|range| at.contains(&range.start)) {
             return Some(token);
         }
-        let mut smaller = proc_macro2::Group::new(group.delimiter(), remove(group.stream(), ranges));
-        smaller.set_span(group.span());
-        Some(smaller.into())
+        let mut filtered = proc_macro2::Group::new(group.delimiter(), remove(group.stream(), ranges));
+        filtered.set_span(group.span());
+        Some(filtered.into())
     });
     kept.collect()
 }
@@ -102,7 +102,9 @@ pub fn is_disabled(attributes: &[Attribute]) -> bool {
 /// Evaluates a `cfg` condition. Returns `None` if the value depends on the machine.
 fn evaluate_cfg(condition: &Meta) -> Option<bool> {
     let name = condition.path().get_ident()?.to_string();
-    let Meta::List(list) = condition else { return UNSET.contains(&name.as_str()).then_some(false) };
+    let Meta::List(list) = condition else {
+        return UNSET_CFG_OPTIONS.contains(&name.as_str()).then_some(false);
+    };
     let operands = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok()?;
     let values: Vec<Option<bool>> = operands.iter().map(evaluate_cfg).collect();
     let decided_by = |decisive: bool| match values.contains(&Some(decisive)) {

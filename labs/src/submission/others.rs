@@ -12,13 +12,13 @@ const BUILD_FILES: [&str; 5] =
     ["build.rs", "rust-toolchain", "rust-toolchain.toml", ".cargo/config", ".cargo/config.toml"];
 
 /// The folder of the tests that students write for themselves. No graded build compiles it.
-const OWN_TESTS: &str = "tests/scenarios/tests";
+const STUDENT_TESTS: &str = "tests/scenarios/tests";
 
 /// Returns a note for each changed or added file outside the students' source folders that the grader
 /// ignores. Also returns whether the student's code may depend on one of these files to compile.
 pub fn ignored_file_notes(rules: &Rules, base: &Base<'_>, submitted: &Sources) -> (Vec<Note>, bool) {
     let (mut notes, mut may_break_build) = (Vec::new(), false);
-    for (file, bytes) in submitted.iter().filter(|(file, _)| !file.starts_with(OWN_TESTS)) {
+    for (file, bytes) in submitted.iter().filter(|(file, _)| !file.starts_with(STUDENT_TESTS)) {
         if rules.is_source(file) || file == Path::new(MARK) || file == Path::new(handout::FILE) {
             continue;
         }
@@ -74,7 +74,7 @@ fn toml_settings(bytes: &[u8], tables: &[&[&str]]) -> Vec<Option<toml::Value>> {
 }
 
 /// Returns the number of the first line that differs.
-fn first_difference(one: &[u8], other: &[u8]) -> usize {
-    let common = one.iter().zip(other).take_while(|(one, other)| one == other);
+fn first_difference(left: &[u8], right: &[u8]) -> usize {
+    let common = left.iter().zip(right).take_while(|(left, right)| left == right);
     common.filter(|(byte, _)| **byte == b'\n').count() + 1
 }

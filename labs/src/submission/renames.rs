@@ -23,7 +23,7 @@ type Renames<'a> = BTreeMap<&'a str, &'a str>;
 /// Returns the submission and the files that the student received, with today's names in the given files that
 /// the student has changed. Line numbers stay the same.
 pub(super) fn apply_to(rules: &Rules, submitted: &Sources, base: &Base<'_>) -> (Sources, Files) {
-    let (mut submitted_now, mut base_now) = (submitted.clone(), base.files.clone());
+    let (mut renamed_submission, mut renamed_base) = (submitted.clone(), base.files.clone());
     let mut exported = Renames::new();
     let is_open_level = rules.mark().is_open_level();
     for (file, bytes) in submitted.iter().filter(|(file, _)| rules.given_files.contains(*file)) {
@@ -37,8 +37,8 @@ pub(super) fn apply_to(rules: &Rules, submitted: &Sources, base: &Base<'_>) -> (
             continue;
         }
         let renames = listed(file, old, text_of(&rules.untrimmed_files, file).unwrap_or(current));
-        base_now.insert(file.to_owned(), Content::new(rename(old, &renames)));
-        submitted_now.files.insert(file.to_owned(), Ok(rename(student, &renames).into_bytes()));
+        renamed_base.insert(file.to_owned(), Content::new(rename(old, &renames)));
+        renamed_submission.files.insert(file.to_owned(), Ok(rename(student, &renames).into_bytes()));
         // If the student has made a given item public, the student's own files use it.
         let old_lines: BTreeSet<&str> = old.lines().collect();
         let made_public =
@@ -49,10 +49,10 @@ pub(super) fn apply_to(rules: &Rules, submitted: &Sources, base: &Base<'_>) -> (
     for (file, bytes) in submitted.iter().filter(|(file, _)| !exported.is_empty() && rules.is_students(file))
     {
         if let Ok(text) = std::str::from_utf8(bytes) {
-            submitted_now.files.insert(file.to_owned(), Ok(rename(text, &exported).into_bytes()));
+            renamed_submission.files.insert(file.to_owned(), Ok(rename(text, &exported).into_bytes()));
         }
     }
-    (submitted_now, base_now)
+    (renamed_submission, renamed_base)
 }
 
 fn text_of<'a>(files: &'a Files, file: &Path) -> Option<&'a str> {

@@ -125,7 +125,7 @@ impl Rules {
 
     /// Returns whether `file` is Rust source in a crate that students edit.
     pub fn is_source(&self, file: &Path) -> bool {
-        file.extension().is_some_and(|end| end == "rs")
+        file.extension().is_some_and(|extension| extension == "rs")
             && self.folders().any(|folder| file.starts_with(folder))
     }
 

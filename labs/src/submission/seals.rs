@@ -53,10 +53,13 @@ impl Sealable {
         let check = |line: usize, name: Option<String>| {
             let (part, body) = name.as_deref().and_then(seal::open).ok_or(MISPLACED)?;
             let function = functions.0.iter().rfind(|(lines, _)| lines.contains(&line)).ok_or(MISPLACED)?;
-            let belongs = self.0.get(&part).is_some_and(|names| names.contains(&function.1));
-            let body = scan::check_text(&body).ok().filter(|body| belongs && seal::find(body).is_empty());
+            let belongs_to_part = self.0.get(&part).is_some_and(|names| names.contains(&function.1));
+            let body =
+                scan::check_text(&body).ok().filter(|body| belongs_to_part && seal::find(body).is_empty());
             let tokens = body.and_then(|body| body.parse().ok()).ok_or(MISPLACED)?;
-            scan::scan(tokens, mutable_types).first().map_or(Ok(()), |(_, what)| Err(what.message()))
+            scan::scan(tokens, mutable_types)
+                .first()
+                .map_or(Ok(()), |(_, construct)| Err(construct.message()))
         };
         seals.into_iter().filter_map(|(line, name)| Some((line, check(line, name).err()?))).collect()
     }

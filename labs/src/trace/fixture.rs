@@ -40,8 +40,8 @@ impl TraceBuilder {
     }
 
     pub fn add_event(&mut self, node: u64, kind: EventKind, text: &str) -> &mut TraceBuilder {
-        let quiet = Node { role: '-', term: 0, vote: 0, commit: 0, durable_index: 0, log: Vec::new() };
-        let state = if node == 0 { &quiet } else { &self.nodes[node as usize - 1] };
+        let no_node = Node { role: '-', term: 0, vote: 0, commit: 0, durable_index: 0, log: Vec::new() };
+        let state = if node == 0 { &no_node } else { &self.nodes[node as usize - 1] };
         let first = state.log.len().saturating_sub(8);
         let cells = state.log.iter().enumerate().skip(first).map(|(k, term)| (k as u64 + 1, *term));
         self.trace.events.push(Event {
@@ -127,19 +127,19 @@ impl TraceBuilder {
         std::mem::take(&mut self.trace)
     }
 
-    /// Adds an election to the trace: `node` wins `term` with the vote of `voter`, and its request to `third`
-    /// is lost.
-    fn elect(&mut self, node: u64, voter: u64, third: u64, term: u64) {
+    /// Adds an election to the trace: `node` wins `term` with the vote of `voter`, and its request to
+    /// `unreachable_peer` is lost.
+    fn elect(&mut self, node: u64, voter: u64, unreachable_peer: u64, term: u64) {
         self.wait(180_000).role(node, 'C', term).add_event(
             node,
             EventKind::Tick,
             "election timeout: campaigns",
         );
-        let wanted = self.send(node, voter, "MsgRequestVote", &format!(" (term {term})"));
-        let lost = self.send(node, third, "MsgRequestVote", &format!(" (term {term})"));
-        self.lose(lost, third).wait(3_000);
+        let request = self.send(node, voter, "MsgRequestVote", &format!(" (term {term})"));
+        let lost = self.send(node, unreachable_peer, "MsgRequestVote", &format!(" (term {term})"));
+        self.lose(lost, unreachable_peer).wait(3_000);
         self.role(voter, 'F', term).vote(voter, node);
-        self.receive(wanted, voter, node, "MsgRequestVote", "; term rises, grants its vote");
+        self.receive(request, voter, node, "MsgRequestVote", "; term rises, grants its vote");
         let vote = self.send(voter, node, "MsgRequestVoteResponse", " (granted)");
         self.wait(4_000).role(node, 'L', term);
         let keep = self.nodes[node as usize - 1].log.len();
@@ -155,10 +155,10 @@ impl TraceBuilder {
     }
 
     fn heartbeat(&mut self, from: u64, to: u64) {
-        let beat = self.send(from, to, "MsgHeartbeat", "");
-        self.wait(2_000).receive(beat, to, from, "MsgHeartbeat", "");
-        let answer = self.send(to, from, "MsgHeartbeatResponse", "");
-        self.wait(2_000).receive(answer, from, to, "MsgHeartbeatResponse", "");
+        let request = self.send(from, to, "MsgHeartbeat", "");
+        self.wait(2_000).receive(request, to, from, "MsgHeartbeat", "");
+        let response = self.send(to, from, "MsgHeartbeatResponse", "");
+        self.wait(2_000).receive(response, from, to, "MsgHeartbeatResponse", "");
     }
 }
 
@@ -170,8 +170,8 @@ pub fn figure_8() -> Trace {
     t.elect(1, 2, 3, 1);
     let first = t.send(1, 2, "MsgAppend", " (1@1, commit 0)");
     t.wait(2_000).append(2, 0, 1).receive(first, 2, 1, "MsgAppend", "; appends 1@1").sync(2);
-    let ok = t.send(2, 1, "MsgAppendResponse", " (index 1)");
-    t.wait(2_000).commit(1, 1).receive(ok, 1, 2, "MsgAppendResponse", "; commits 1");
+    let ack = t.send(2, 1, "MsgAppendResponse", " (index 1)");
+    t.wait(2_000).commit(1, 1).receive(ack, 1, 2, "MsgAppendResponse", "; commits 1");
     t.add_event(1, EventKind::Apply, "applies 1");
     t.wait(20_000).heartbeat(1, 2);
     t.wait(20_000).heartbeat(1, 2);
@@ -186,15 +186,15 @@ pub fn figure_8() -> Trace {
     t.wait(1_000).crash(3).wait(40_000).start(1);
     t.add_event(0, EventKind::Fault, "partition 1 from 3 ends");
     t.elect(1, 2, 3, 3);
-    let old = t.send(1, 2, "MsgAppend", " (2@1, commit 1)");
-    t.wait(3_000).append(2, 1, 1).receive(old, 2, 1, "MsgAppend", "; appends 2@1").sync(2);
-    let ok = t.send(2, 1, "MsgAppendResponse", " (index 2)");
-    t.wait(3_000).commit(1, 2).receive(ok, 1, 2, "MsgAppendResponse", "; commits 2");
+    let old_term_append = t.send(1, 2, "MsgAppend", " (2@1, commit 1)");
+    t.wait(3_000).append(2, 1, 1).receive(old_term_append, 2, 1, "MsgAppend", "; appends 2@1").sync(2);
+    let ack = t.send(2, 1, "MsgAppendResponse", " (index 2)");
+    t.wait(3_000).commit(1, 2).receive(ack, 1, 2, "MsgAppendResponse", "; commits 2");
     t.add_event(1, EventKind::Violation(0), "R13 broken: leader 1 of term 3 commits 2@1 by counting");
     t.wait(1_000).crash(1).wait(30_000).start(3);
     t.elect(3, 2, 1, 4);
-    let over = t.send(3, 2, "MsgAppend", " (1@2 2@4, commit 0)");
-    t.wait(2_000).append(2, 0, 2).receive(over, 2, 3, "MsgAppend", "; replaces 1@1 by 1@2");
+    let overwriting_append = t.send(3, 2, "MsgAppend", " (1@2 2@4, commit 0)");
+    t.wait(2_000).append(2, 0, 2).receive(overwriting_append, 2, 3, "MsgAppend", "; replaces 1@1 by 1@2");
     t.finish(vec![finding_of_figure_8()])
 }
 

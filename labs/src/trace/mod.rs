@@ -112,8 +112,8 @@ fn last_events_before(trace: &Trace, first: usize) -> Vec<&Event> {
 /// Returns the range of events to show: all if they fit, otherwise a window that ends soon after the first
 /// violation or at the end of the trace.
 fn visible_range(trace: &Trace) -> std::ops::Range<usize> {
-    let all = trace.events.len();
-    let broken = trace.events.iter().position(|event| matches!(event.kind, EventKind::Violation(_)));
-    let end = broken.map_or(all, |at| (at + EVENTS_AFTER).max(EVENTS_MAX).min(all));
+    let total = trace.events.len();
+    let first_violation = trace.events.iter().position(|event| matches!(event.kind, EventKind::Violation(_)));
+    let end = first_violation.map_or(total, |at| (at + EVENTS_AFTER).max(EVENTS_MAX).min(total));
     end.saturating_sub(EVENTS_MAX)..end
 }

@@ -14,10 +14,10 @@ fn embedded(page: &str) -> serde_json::Value {
 }
 
 #[test]
-fn loads_nothing() {
+fn a_trace_page_loads_no_external_resource() {
     // The only URL in the page is the SVG namespace, which browsers do not fetch.
     let page = render(&figure_8()).replace("http://www.w3.org/2000/svg", "");
-    for way_out in [
+    for external_reference in [
         "http:",
         "https:",
         "//cdn",
@@ -29,45 +29,46 @@ fn loads_nothing() {
         "XMLHttpRequest",
         "import(",
     ] {
-        assert!(!page.contains(way_out), "the page contains {way_out}");
+        assert!(!page.contains(external_reference), "the page contains {external_reference}");
     }
     assert!(page.contains("default-src 'none'"), "the policy is there");
 }
 
 #[test]
-fn holds_every_event() {
+fn a_trace_page_embeds_every_event() {
     let trace = figure_8();
     let events: Vec<Event> = serde_json::from_value(embedded(&render(&trace))["events"].clone()).unwrap();
     assert_eq!(format!("{events:?}"), format!("{:?}", trace.events));
 }
 
 #[test]
-fn same_trace_same_page() {
+fn the_same_trace_renders_the_same_page() {
     assert_eq!(render(&figure_8()), render(&figure_8()));
 }
 
 #[test]
-fn texts_cannot_act_as_markup() {
-    let evil = "</script><script>alert(1)</script><img src=x onerror='alert(2)'> & \"quotes\" \u{2028} <!--";
-    let mut builder = TraceBuilder::new(evil, 1);
-    builder.start(1).add_event(1, EventKind::Client, evil);
+fn html_in_trace_texts_is_escaped() {
+    let injection =
+        "</script><script>alert(1)</script><img src=x onerror='alert(2)'> & \"quotes\" \u{2028} <!--";
+    let mut builder = TraceBuilder::new(injection, 1);
+    builder.start(1).add_event(1, EventKind::Client, injection);
     let mut trace = builder.finish(figure_8().findings);
-    trace.replay = evil.to_owned();
-    trace.findings[0].seen = evil.to_owned();
+    trace.replay = injection.to_owned();
+    trace.findings[0].seen = injection.to_owned();
     let page = render(&trace);
     let scripts = page.matches("<script").count();
     assert_eq!(scripts, render(&figure_8()).matches("<script").count(), "no script came with the texts");
     assert!(!page.contains("<img"));
     assert!(!page.contains("alert(1)</"));
     let data = embedded(&page);
-    assert_eq!(data["title"], evil);
-    assert_eq!(data["replay"], evil);
-    assert_eq!(data["events"][1]["text"], evil);
-    assert_eq!(data["findings"][0]["seen"], evil);
+    assert_eq!(data["title"], injection);
+    assert_eq!(data["replay"], injection);
+    assert_eq!(data["events"][1]["text"], injection);
+    assert_eq!(data["findings"][0]["seen"], injection);
 }
 
 #[test]
-fn scripts_write_text_never_markup() {
+fn page_scripts_use_no_html_injection_sink() {
     for script in SCRIPTS {
         for sink in [
             "innerHTML",
@@ -85,7 +86,7 @@ fn scripts_write_text_never_markup() {
 }
 
 #[test]
-fn long_runs_are_cut_and_say_so() {
+fn a_long_trace_is_truncated_and_counts_the_omitted_events() {
     let data = embedded(&render(&long_trace(EVENTS_MAX + 77)));
     assert_eq!(data["events"].as_array().unwrap().len(), EVENTS_MAX);
     assert_eq!(data["left_out"], 77);
@@ -93,7 +94,7 @@ fn long_runs_are_cut_and_say_so() {
 }
 
 #[test]
-fn nodes_of_a_cut_run_come_in_as_they_were() {
+fn a_truncated_trace_keeps_the_earlier_state_of_each_node() {
     let data = embedded(&render(&long_trace(EVENTS_MAX + 500)));
     let roles: Vec<_> = data["before"].as_array().unwrap().iter().map(|event| &event["role"]).collect();
     assert_eq!(roles, ["L", "F", "F", "F", "F"]);
@@ -101,7 +102,7 @@ fn nodes_of_a_cut_run_come_in_as_they_were() {
 }
 
 #[test]
-fn a_cut_run_keeps_its_first_broken_promise() {
+fn a_truncated_trace_keeps_its_first_violation() {
     for at in [0, 5_000, EVENTS_MAX, 25_000, 29_999] {
         let mut trace = long_trace(30_000);
         trace.events[at].kind = EventKind::Violation(0);
@@ -124,14 +125,14 @@ fn a_truncated_run_keeps_its_early_transactions_and_region_changes() {
 }
 
 #[test]
-fn an_empty_trace_is_a_page_too() {
+fn an_empty_trace_renders_a_complete_page() {
     assert!(render(&Trace::default()).ends_with("</html>\n"));
 }
 
 /// Tests that a short and a long trace both render as complete HTML documents. Also writes the two pages to
 /// `target/trace`, for inspection in a browser.
 #[test]
-fn pages_of_any_length_are_whole() {
+fn short_and_long_traces_render_complete_html_documents() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/trace");
     std::fs::create_dir_all(&dir).unwrap();
     for (name, trace) in [("figure-8.html", figure_8()), ("long.html", long_trace(EVENTS_MAX))] {

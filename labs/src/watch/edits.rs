@@ -48,7 +48,7 @@ impl Sources {
 
     /// Reads the files again, and returns the changes in them.
     pub fn update(&mut self) -> Vec<Edit> {
-        let now = self.read_files();
+        let current = self.read_files();
         let edit = |(file, text): (&PathBuf, &String)| {
             let old = self.files.get(file).map_or("", String::as_str);
             (old != text).then(|| Edit {
@@ -57,8 +57,8 @@ impl Sources {
                 file: file.clone(),
             })
         };
-        let edits = now.iter().filter_map(edit).collect();
-        self.files = now;
+        let edits = current.iter().filter_map(edit).collect();
+        self.files = current;
         edits
     }
 
@@ -69,12 +69,12 @@ impl Sources {
             for entry in std::fs::read_dir(self.root.join(&folder)).into_iter().flatten().flatten() {
                 // Editors create lock and backup files with the same extension beside the source file.
                 let name = entry.file_name();
-                if [".", "flycheck_"].iter().any(|own| name.to_string_lossy().starts_with(own)) {
+                if [".", "flycheck_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
                     continue;
                 }
                 let path = folder.join(name);
-                let Ok(about) = entry.metadata() else { continue };
-                if about.is_dir() {
+                let Ok(metadata) = entry.metadata() else { continue };
+                if metadata.is_dir() {
                     folders.push(path);
                 } else if is_rust(&path) {
                     // If an editor is still writing the file, it will change again and be read again.
@@ -95,9 +95,9 @@ pub fn relevant_sections(edits: &[Edit], parts: &[&Part]) -> Vec<String> {
     let mut topics = Vec::new();
     for edit in edits {
         let holes = parts.iter().flat_map(|part| &part.holes);
-        let here =
+        let module_holes =
             holes.filter_map(|hole| Some((hole, hole.path.strip_prefix(&edit.module)?.strip_prefix("::")?)));
-        let (edited, others): (Vec<_>, Vec<_>) = here
+        let (edited, others): (Vec<_>, Vec<_>) = module_holes
             .partition(|(_, rest)| edit.functions.iter().any(|name| rest.rsplit("::").next() == Some(name)));
         for (hole, _) in if edited.is_empty() { others } else { edited } {
             if !hole.handout.is_empty() && !topics.contains(&hole.handout) {
@@ -166,14 +166,14 @@ mod tests {
     }
 
     #[test]
-    fn an_edit_concerns_the_section_of_its_function() {
+    fn an_edit_selects_the_book_section_of_its_function() {
         let edited = edit(&OLD.replace("a();", "b();"));
         assert_eq!(edited.functions, ["tick"]);
         assert_eq!(relevant_sections(&[edited], &[&part()]), ["t.md#timers"]);
     }
 
     #[test]
-    fn an_edit_elsewhere_concerns_all_sections_of_its_file() {
+    fn an_edit_outside_functions_selects_all_book_sections_of_its_file() {
         let edited = edit(&format!("use x::y;\n{OLD}"));
         assert_eq!(relevant_sections(&[edited], &[&part()]), ["t.md#timers", "t.md#votes"]);
         assert_eq!(
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_keeps_the_date_and_the_size_is_noticed() {
+    fn an_edit_that_keeps_the_modification_time_and_size_is_detected() {
         let root = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let file = root.path().join(name);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_is_as_short_as_can_be() {
+    fn the_changed_range_is_minimal() {
         assert_eq!(changed_range("abcabc", "abcabcabc"), 6..9);
         assert_eq!(changed_range("abc", "abc"), 3..3);
         assert_eq!(changed_range("abcd", "ad"), 1..1);

@@ -20,7 +20,7 @@ use crate::{ending, home};
 use edits::Sources;
 
 /// The interval at which `make watch` checks the student's source files for changes.
-const GLANCE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the tests of `target`, a part or group of parts, again whenever a source file is saved, until the
 /// process is stopped.
@@ -34,15 +34,16 @@ pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> R
     let mut topics = Vec::new();
     loop {
         let options = Options { topics, cancelled: Arc::default(), ..options.clone() };
-        let done = grade_once(root, course, &name, &parts, &options, &sources).unwrap_or_else(|error| {
-            say(format!("{error:#}"));
-            true
-        });
-        if done {
+        let has_finished =
+            grade_once(root, course, &name, &parts, &options, &sources).unwrap_or_else(|error| {
+                say(format!("{error:#}"));
+                true
+            });
+        if has_finished {
             say(paint(FAINT, "\nwaiting for a file to change; press Ctrl-C to stop"));
         }
         while sources.are_current() {
-            std::thread::sleep(GLANCE);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let edits = sources.update();
         topics = edits::relevant_sections(&edits, &parts);
@@ -61,20 +62,20 @@ fn grade_once(
     options: &Options,
     sources: &Sources,
 ) -> Result<bool> {
-    let over = AtomicBool::new(false);
+    let has_finished = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            while !over.load(Ordering::Relaxed) {
+            while !has_finished.load(Ordering::Relaxed) {
                 if !sources.are_current() {
                     return options.cancelled.store(true, Ordering::Relaxed);
                 }
-                std::thread::sleep(GLANCE);
+                std::thread::sleep(POLL_INTERVAL);
             }
         });
-        let told = run(root, course, name, parts, options);
-        over.store(true, Ordering::Relaxed);
+        let result = run(root, course, name, parts, options);
+        has_finished.store(true, Ordering::Relaxed);
         // Ignore the errors of a run that was cancelled by a save.
-        if options.cancelled.load(Ordering::Relaxed) { Ok(false) } else { told.map(|()| true) }
+        if options.cancelled.load(Ordering::Relaxed) { Ok(false) } else { result.map(|()| true) }
     })
 }
 
@@ -86,8 +87,8 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
         return Ok(());
     }
     if let Some(errors) = &graded.broken {
-        let student = course.student_crates().contains(errors.crate_name.as_str());
-        say(explain::compile_errors(errors, student, options.width).trim_end());
+        let is_student_crate = course.student_crates().contains(errors.crate_name.as_str());
+        say(explain::compile_errors(errors, is_student_crate, options.width).trim_end());
         return Ok(());
     }
     say(scorecard.failures(&graded, options).trim_end());

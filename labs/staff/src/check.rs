@@ -23,19 +23,19 @@ pub fn check(root: &Path) -> Result<u8> {
     let progress = Progress::new("checking", 0);
     let stamper = Stamper::new(root)?;
     progress.detail("the planted bugs, variants and mutants");
-    let mut complaints = stale_entries(root, &stamper)?;
-    complaints.extend(matrix::complaints(root, &stamper)?);
-    complaints.extend(unlisted_files(root, &stamper)?);
+    let mut problems = stale_entries(root, &stamper)?;
+    problems.extend(matrix::complaints(root, &stamper)?);
+    problems.extend(unlisted_files(root, &stamper)?);
     for part in &stamper.course().parts {
         progress.detail(format!("the student tree of part {}", part.id));
-        complaints.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
+        problems.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
     }
     progress.detail("the text that students read");
     // This also makes the stamper resolve every item that the open level lists.
-    complaints.extend(text::complaints(root)?);
+    problems.extend(text::complaints(root)?);
     progress.finish();
-    for complaint in &complaints {
-        println!("  ✘ {complaint}");
+    for problem in &problems {
+        println!("  ✘ {problem}");
     }
     let parts = &stamper.course().parts;
     let holes: usize = parts.iter().map(|part| part.holes.len()).sum();
@@ -44,9 +44,9 @@ pub fn check(root: &Path) -> Result<u8> {
         "check: {} parts, {holes} functions for students to write, {injections} planted bugs and correct \
          variants: {} problems found",
         parts.len(),
-        complaints.len()
+        problems.len()
     );
-    Ok(u8::from(!complaints.is_empty()))
+    Ok(u8::from(!problems.is_empty()))
 }
 
 /// Reports the planted bugs, variants and mutants that no longer match the reference solution.
@@ -58,18 +58,18 @@ pub(crate) fn stale_entries(root: &Path, stamper: &Stamper) -> Result<Vec<String
 /// students write, or be in a `restore` list, which makes the grader use the course's version. A submission
 /// could change any other file, and with it the code that the tests rely on.
 fn unlisted_files(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    let mut owned = BTreeSet::new();
+    let mut listed = BTreeSet::new();
     for part in &stamper.course().parts {
-        owned.extend(part.restore.iter().map(PathBuf::from));
+        listed.extend(part.restore.iter().map(PathBuf::from));
         for hole in &part.holes {
-            owned.insert(stamper.crates().locate(&hole.path)?.file);
+            listed.insert(stamper.crates().locate(&hole.path)?.file);
         }
     }
     let out = root.join("target/stamped/check");
     stamper.stamp(&Open::AllBut(Vec::new()), &out, true)?;
-    let (files, students) = (tree::files(&out, &[])?.into_keys(), stamper.student_crates());
-    let ownerless = files.filter(|file| students.module_of(file).is_some() && !owned.contains(file));
-    Ok(ownerless
+    let (files, student_crates) = (tree::files(&out, &[])?.into_keys(), stamper.student_crates());
+    let unlisted = files.filter(|file| student_crates.module_of(file).is_some() && !listed.contains(file));
+    Ok(unlisted
         .map(|file| {
             format!(
                 "{} has no hole (a function that students write), and no part lists it as a \
@@ -91,14 +91,14 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
     for (file, text) in filled {
         stamped.insert(file, tree::Content::new(text));
     }
-    let mut complaints = Vec::new();
+    let mut problems = Vec::new();
     for (file, content) in &stamped {
-        let changed = file.ends_with("Cargo.toml")
+        let is_rewritten = file.ends_with("Cargo.toml")
             || file.ends_with("Cargo.lock")
             || [MARK, handout::FILE, CARGO_TESTS, CARGO_PARTS].map(Path::new).contains(&file.as_path())
             || file.extension().is_some_and(|e| e == "md")
             || root.join("labs/overlay").join(file).exists();
-        if changed {
+        if is_rewritten {
             continue;
         }
         let expected = match is_rust(file) && stamper.crates().module_of(file).is_some() {
@@ -106,14 +106,14 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
             false => std::fs::read(root.join(file)).unwrap_or_default(),
         };
         if expected != content.bytes {
-            complaints.push(format!(
+            problems.push(format!(
                 "in the generated student tree, {} differs from the reference solution outside the \
                  functions that students write (unsolved parts: {open:?})",
                 file.display()
             ));
         }
     }
-    Ok(complaints)
+    Ok(problems)
 }
 
 /// Fills the reference solution into the starter code in the folder `out`, as a perfect student would. Solves
@@ -129,8 +129,8 @@ fn fill_in_solution(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BT
 fn expected_file(stamper: &Stamper, parts: &[&Part], file: &Path) -> Result<String> {
     let text = stamper.read(file)?;
     let mut removals = Vec::new();
-    for gone in parts.iter().flat_map(|part| &part.drops) {
-        let place = stamper.crates().locate(&gone.path)?;
+    for dropped in parts.iter().flat_map(|part| &part.drops) {
+        let place = stamper.crates().locate(&dropped.path)?;
         if place.file == file {
             removals.push(edit::Edit::removal(&text, place.item));
         }

@@ -32,7 +32,7 @@ mod tests {
     const TABLE: &str = "| bug | runs |\n|---|---|\n| a | 1 |\n";
 
     #[test]
-    fn every_changed_character_is_noticed() {
+    fn the_checksum_detects_every_changed_character() {
         let file = prepend(TABLE);
         assert_eq!(verify(&file), Some(TABLE));
         assert_eq!(verify(TABLE), None);
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_endings_of_a_checkout_do_not_count() {
+    fn the_checksum_ignores_line_endings() {
         assert!(verify(&prepend(TABLE).replace('\n', "\r\n")).is_some());
     }
 }

@@ -15,7 +15,7 @@ use labs::stamp::{Level, Open, Stamper, tree};
 /// than the reference. Each has a subfolder, whose files are copied over a student tree.
 const CORES: &str = "labs/cores";
 /// The name of the file that describes an alternative solution, in that implementation's folder.
-const ABOUT: &str = "core.toml";
+const CORE_MANIFEST: &str = "core.toml";
 /// The name of the optional file with the solver's edits to the starter code.
 const PATCH: &str = "solution.patch";
 
@@ -46,12 +46,12 @@ struct Core {
 /// There is one edition of the starter code for each course part, with all earlier parts already solved. Each
 /// edition must build without warnings, pass the solved parts and score 0 in the others. The reference
 /// solution and the alternative solutions must get full points when they are copied in.
-pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
+pub fn open(root: &Path, selection: &Checkpoints<'_>) -> Result<u8> {
     let (guided, stamper) = (Stamper::new(root)?, Stamper::new(root)?.open_level()?.in_one_place("stamped"));
     let parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     let cores = cores(root)?;
     let names: Vec<&str> = parts.iter().chain(&cores).map(String::as_str).chain([REFERENCE]).collect();
-    if let Some(only) = wanted.only {
+    if let Some(only) = selection.only {
         ensure!(
             names.contains(&only),
             "there is no part or alternative solution named `{only}`: give a part's id, the name of a \
@@ -59,13 +59,14 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
         );
     }
     let out = root.join("target/stamped/tree");
-    let tree = Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds: wanted.seeds };
-    let mut bad = 0;
+    let tree =
+        Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds: selection.seeds };
+    let mut problems = 0;
     for (n, name) in names.into_iter().enumerate() {
-        if !wanted.shard.contains(n) || wanted.only.is_some_and(|only| only != name) {
+        if !selection.shard.contains(n) || selection.only.is_some_and(|only| only != name) {
             continue;
         }
-        bad += if n < parts.len() {
+        problems += if n < parts.len() {
             stamper.stamp(&Open::From(name.into()), &out, true)?;
             let name = &format!("unsolved from part {name}");
             examine(&Examined { name, ..tree }, |part| parts[..n].contains(&part.id))?
@@ -80,8 +81,8 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
             examine_some(&tree, |part| tested.contains(&part.id).then_some(true))?
         };
     }
-    println!("open level: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
-    Ok(u8::from(bad > 0))
+    println!("open level: {}", if problems == 0 { "passed".into() } else { format!("{problems} problems") });
+    Ok(u8::from(problems > 0))
 }
 
 /// Returns the names of the alternative solutions in `labs/cores`, sorted.
@@ -89,7 +90,7 @@ pub fn cores(root: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(root.join(CORES)).with_context(|| format!("cannot read {CORES}"))? {
         let entry = entry?;
-        if entry.path().join(ABOUT).exists() {
+        if entry.path().join(CORE_MANIFEST).exists() {
             names.push(entry.file_name().to_string_lossy().into_owned());
         }
     }
@@ -119,15 +120,15 @@ pub(crate) fn restore_reference_files(root: &Path, guided: &Stamper, out: &Path)
 #[doc(hidden)]
 pub fn write_core_tree(root: &Path, name: &str, out: &Path) -> Result<(Stamper, Vec<String>)> {
     let folder = root.join(CORES).join(name);
-    let about: Core = toml::from_str(&labs::read_text(folder.join(ABOUT))?)
-        .with_context(|| format!("in {CORES}/{name}/{ABOUT}"))?;
-    let level = if about.guided { Level::Guided } else { Level::Open };
-    let stamper = level.stamper(root)?.with_guided_parts(&about.guided_parts).in_one_place("stamped");
+    let core: Core = toml::from_str(&labs::read_text(folder.join(CORE_MANIFEST))?)
+        .with_context(|| format!("in {CORES}/{name}/{CORE_MANIFEST}"))?;
+    let level = if core.guided { Level::Guided } else { Level::Open };
+    let stamper = level.stamper(root)?.with_guided_parts(&core.guided_parts).in_one_place("stamped");
     let mut parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
-    if let Some(last) = parts.iter().rposition(|part| about.parts.contains(part)).filter(|_| about.stops) {
+    if let Some(last) = parts.iter().rposition(|part| core.parts.contains(part)).filter(|_| core.stops) {
         parts.truncate(last + 1);
     }
-    let solved = parts.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
+    let solved = parts.iter().filter(|part| !core.parts.contains(part)).cloned().collect();
     stamper.stamp(&Open::AllBut(solved), out, true)?;
     copy_files_over(&folder, out)?;
     if folder.join(PATCH).exists() {
@@ -136,12 +137,12 @@ pub fn write_core_tree(root: &Path, name: &str, out: &Path) -> Result<(Stamper, 
         git.arg("apply").arg(folder.join(PATCH)).current_dir(out).env("GIT_DIR", "/dev/null");
         ensure!(git.status()?.success(), "the starter code has changed: update {CORES}/{name}/{PATCH}");
     }
-    Ok((stamper, parts.into_iter().skip_while(|part| !about.parts.contains(part)).collect()))
+    Ok((stamper, parts.into_iter().skip_while(|part| !core.parts.contains(part)).collect()))
 }
 
 /// Copies the files of the folder `from` into the folder `to`.
 fn copy_files_over(from: &Path, to: &Path) -> Result<()> {
-    for (name, content) in tree::files(from, &[ABOUT.into(), PATCH.into()])? {
+    for (name, content) in tree::files(from, &[CORE_MANIFEST.into(), PATCH.into()])? {
         let path = to.join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(to))?;
         std::fs::write(path, content.bytes)?;

@@ -201,7 +201,7 @@ pub enum Selftest {
 /// Runs a command in the tree at `root`, and returns the exit status.
 pub fn run(root: &Path, command: Staff) -> Result<u8> {
     match command {
-        Staff::Stamp { from, solved, again, level, sealed, out } => {
+        Staff::Stamp { from, solved, again: overwrite, level, sealed, out } => {
             let stamper = level.stamper(root)?;
             let stamper = if sealed { stamper.sealed() } else { stamper };
             let open = match (from, solved) {
@@ -213,14 +213,14 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
                 "cannot write the student tree over the reference solution that it is generated from. \
                  Choose another folder"
             );
-            let holes = stamper.for_students()?.hand_out(&open, &out, again)?;
+            let holes = stamper.for_students()?.hand_out(&open, &out, overwrite)?;
             println!("{}: {holes} functions are yours to write", out.display());
             Ok(0)
         }
         Staff::Test => checks::test(root),
         Staff::TestFull(options) => checks::test_full(root, &options),
         Staff::Check => check::check(root),
-        Staff::Selftest { what } => match what {
+        Staff::Selftest { what: selftest_kind } => match selftest_kind {
             Selftest::Bugs { shard } => selftest::bugs(root, shard),
             Selftest::Judges => selftest::judges(root),
             Selftest::Holes { part } => selftest::holes(root, part.as_deref()),
@@ -241,7 +241,7 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
         Staff::Bugs { only, quick, .. } => matrix::run(root, only.as_deref(), !quick),
         Staff::Soak { suite, runs, test } => soak::soak(root, &suite, runs, test.as_deref()),
         Staff::BenchEdit { part } => wait::measure(root, &part),
-        Staff::Mutants(wanted) => mutants::run(root, &wanted),
+        Staff::Mutants(options) => mutants::run(root, &options),
         Staff::Zoo => {
             let switchable = switchable::SwitchableBuild::open(root, &Stamper::new(root)?)?;
             for injection in &switchable.injections {

@@ -55,7 +55,7 @@ fn main() -> ExitCode {
     let arguments = labs::version::parse::<Arguments>();
     labs::run_at_root(|root| match arguments.command {
         Command::Staff(command) => staff::run(root, command),
-        Command::Sample(what) => sample::run(root, what),
+        Command::Sample(kind) => sample::run(root, kind),
         Command::Pages { check } => pages::run(root, check),
         Command::CheckOff { part, seed, out } => staff::check_off::run(root, &part, seed, &out),
         Command::Ci => staff::checks::ci(root),

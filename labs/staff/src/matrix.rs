@@ -27,21 +27,22 @@ use labs::stamp::Stamper;
 pub const FILE: &str = "labs/bugs/matrix.md";
 
 /// How reliably the simulations must catch a planted bug that no unit test catches. The buggy code is graded
-/// [`BASES`] times, each time with different random seeds. At least this many gradings must catch the bug.
-const NEEDED: u64 = 99;
-const BASES: u64 = 100;
+/// [`BASE_SEEDS`] times, each time with different random seeds. At least this many gradings must catch the
+/// bug.
+const CATCHES_MIN: u64 = 99;
+const BASE_SEEDS: u64 = 100;
 /// The reduced number of random runs (seeds) of each simulation when testing a planted bug that a unit test
 /// already catches. The full number of runs for all such bugs would take hours.
-const GLANCE: u64 = 8;
+const REDUCED_SEEDS: u64 = 8;
 
-const NONE: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
+const NO_LAYERS: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
 
 /// The name of each kind of correctness check in a simulation, with the settings that enable only that kind.
-const ALONE: [(&str, Layers); 4] = [
-    ("relation", Layers { relation: true, ..NONE }),
-    ("invariants", Layers { invariants: true, ..NONE }),
-    ("liveness", Layers { liveness: true, ..NONE }),
-    ("determinism", Layers { determinism: true, ..NONE }),
+const SINGLE_LAYERS: [(&str, Layers); 4] = [
+    ("relation", Layers { relation: true, ..NO_LAYERS }),
+    ("invariants", Layers { invariants: true, ..NO_LAYERS }),
+    ("liveness", Layers { liveness: true, ..NO_LAYERS }),
+    ("determinism", Layers { determinism: true, ..NO_LAYERS }),
 ];
 
 /// The results for one planted bug.
@@ -53,33 +54,33 @@ struct Row {
     /// The first randomized simulation that catches this planted bug, with all correctness checks enabled.
     /// Holds the test's name, the cause of the failure and the number of runs needed. `None` if no simulation
     /// catches it.
-    random: Option<Hit>,
+    random: Option<Detection>,
     /// Whether each kind of correctness check, such as invariants or liveness, catches this planted bug
     /// alone. To find out, the simulation that caught the bug is repeated with only that kind enabled.
     ///
-    /// There is one element per kind, in the order of [`ALONE`]. It describes the failure, or is `None` if
-    /// that kind misses the bug.
-    alone: Vec<Option<Hit>>,
+    /// There is one element per kind, in the order of [`SINGLE_LAYERS`]. It describes the failure, or is
+    /// `None` if that kind misses the bug.
+    alone: Vec<Option<Detection>>,
     /// The first exhaustive search test that catches this planted bug, with the cause of its failure. `None`
     /// if no exhaustive search catches the bug.
-    search: Option<Hit>,
-    /// How reliably this planted bug is caught. The buggy code is graded [`BASES`] times with different
+    search: Option<Detection>,
+    /// How reliably this planted bug is caught. The buggy code is graded [`BASE_SEEDS`] times with different
     /// random seeds, and this is the number of gradings that fail it. `None` if a unit test catches the bug,
     /// or if the measurement was skipped (`--quick`).
     bases: Option<u64>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Hit {
+struct Detection {
     test: String,
     by: String,
     runs: u64,
 }
 
-impl Hit {
-    fn of(result: &TestResult) -> Hit {
+impl Detection {
+    fn of(result: &TestResult) -> Detection {
         let passed = result.failure.as_ref().map_or(0, |failure| failure.passed_before);
-        Hit { test: short(&result.info.name).into(), by: cause(result), runs: passed + 1 }
+        Detection { test: short(&result.info.name).into(), by: cause(result), runs: passed + 1 }
     }
 }
 
@@ -89,7 +90,7 @@ impl Row {
     }
 
     fn is_caught_reliably(&self) -> bool {
-        self.is_caught() && self.bases.is_none_or(|caught| caught >= NEEDED)
+        self.is_caught() && self.bases.is_none_or(|caught| caught >= CATCHES_MIN)
     }
 }
 
@@ -107,8 +108,8 @@ struct SavedRows {
 
 impl SavedRows {
     fn load(file: &Path, build: String) -> SavedRows {
-        let known = std::fs::read(file).ok().and_then(|text| serde_json::from_slice::<SavedRows>(&text).ok());
-        known.filter(|done| done.build == build).unwrap_or(SavedRows { build, rows: BTreeMap::new() })
+        let saved = std::fs::read(file).ok().and_then(|text| serde_json::from_slice::<SavedRows>(&text).ok());
+        saved.filter(|rows| rows.build == build).unwrap_or(SavedRows { build, rows: BTreeMap::new() })
     }
 
     fn save(&self, file: &Path) -> Result<()> {
@@ -121,15 +122,15 @@ impl SavedRows {
 /// the exit status.
 ///
 /// With `only`, just the bugs whose ids contain that text are tested, and the file is not written. With
-/// `sure`, each bug that no unit test catches is also graded with 100 different base seeds, to measure how
-/// reliably it is caught.
-pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
+/// `measure_reliability`, each bug that no unit test catches is also graded with 100 different base seeds, to
+/// measure how reliably it is caught.
+pub fn run(root: &Path, only: Option<&str>, measure_reliability: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
     let bugs: Vec<&Injection> =
         switchable.of(Kind::Bug).filter(|bug| only.is_none_or(|o| bug.id.contains(o))).collect();
     ensure!(!bugs.is_empty(), "the filter selects no planted bug: {FILE} lists their ids");
-    let rows = all_rows(root, &stamper, &switchable, &bugs, sure)?;
+    let rows = all_rows(root, &stamper, &switchable, &bugs, measure_reliability)?;
     let table = render(&bugs.iter().zip(&rows).map(|(bug, row)| format_row(bug, row)).collect::<Vec<_>>());
     print!("{table}");
     if only.is_none() {
@@ -139,8 +140,9 @@ pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
 }
 
 /// Tests only the planted bugs whose hash is not in [`FILE`], prints their rows, and puts them into the file.
-/// Also removes the rows of bugs that no longer exist. `sure` and the exit status are as for [`run`].
-pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
+/// Also removes the rows of bugs that no longer exist. `measure_reliability` and the exit status are as for
+/// [`run`].
+pub fn add_missing(root: &Path, measure_reliability: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let mut lines = stored_lines(root)?;
     let all = switchable::injections(root, &stamper)?;
@@ -148,7 +150,7 @@ pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
         Vec::from_iter(all.iter().filter(|bug| bug.kind == Kind::Bug && !has_current_row(&lines, bug)));
     let parts = missing.iter().map(|bug| stamper.course().part(&bug.part)).collect::<Result<Vec<_>>>()?;
     let switchable = SwitchableBuild::open_with(root, &stamper, &Part::suites(&parts), Effort::Usual)?;
-    let rows = all_rows(root, &stamper, &switchable, &missing, sure)?;
+    let rows = all_rows(root, &stamper, &switchable, &missing, measure_reliability)?;
     for (bug, row) in missing.iter().zip(&rows) {
         println!("{}", format_row(bug, row));
         lines.insert(bug.id.clone(), format_row(bug, row));
@@ -164,9 +166,9 @@ pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
 
 /// Prints how many of the bugs are caught reliably, and returns the exit status.
 fn summarize(rows: &[Row]) -> u8 {
-    let good = rows.iter().filter(|row| row.is_caught_reliably()).count();
-    println!("\nbugs: {good}/{} caught", rows.len());
-    u8::from(good < rows.len())
+    let caught = rows.iter().filter(|row| row.is_caught_reliably()).count();
+    println!("\nbugs: {caught}/{} caught", rows.len());
+    u8::from(caught < rows.len())
 }
 
 fn write(root: &Path, table: &str) -> Result<()> {
@@ -192,7 +194,7 @@ fn stored_lines(root: &Path) -> Result<BTreeMap<String, String>> {
 pub(crate) fn caught_by_simulations(root: &Path, part: &str) -> Result<BTreeSet<String>> {
     let is_caught = |line: &str| {
         let mut cells = COLUMNS.iter().zip(line.split(" | "));
-        cells.any(|(column, cell)| ALONE.iter().any(|(name, _)| name == column) && cell != MISSED)
+        cells.any(|(column, cell)| SINGLE_LAYERS.iter().any(|(name, _)| name == column) && cell != MISSED)
     };
     let lines = stored_lines(root)?.into_iter().filter(|(_, line)| line.split(" | ").nth(1) == Some(part));
     Ok(lines.filter(|(_, line)| is_caught(line)).map(|(id, _)| id).collect())
@@ -206,8 +208,8 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     bugs.retain(|bug| bug.kind == Kind::Bug);
     let unmeasured = bugs.iter().filter(|bug| !has_current_row(&lines, bug)).map(|bug| &bug.id);
     let removed = lines.keys().filter(|id| bugs.iter().all(|bug| bug.id != **id));
-    let complain = |id| format!("{FILE} is out of date for the bug `{id}`: run `lab-staff bugs --missing`");
-    Ok(unmeasured.chain(removed).map(complain).collect())
+    let describe = |id| format!("{FILE} is out of date for the bug `{id}`: run `lab-staff bugs --missing`");
+    Ok(unmeasured.chain(removed).map(describe).collect())
 }
 
 /// Returns the test results for each of the planted `bugs`, in order. Reuses saved results, and computes the
@@ -217,34 +219,39 @@ fn all_rows(
     stamper: &Stamper,
     switchable: &SwitchableBuild,
     bugs: &[&Injection],
-    sure: bool,
+    measure_reliability: bool,
 ) -> Result<Vec<Row>> {
     let file = root.join("target/bugs.json");
-    let done = Mutex::new(SavedRows::load(&file, format!("{} {sure}", switchable.digest()?)));
-    let left: Vec<_> = bugs.iter().filter(|bug| !lock(&done).rows.contains_key(&bug.id)).collect();
-    let started = AtomicUsize::new(bugs.len() - left.len());
+    let saved = Mutex::new(SavedRows::load(&file, format!("{} {measure_reliability}", switchable.digest()?)));
+    let pending: Vec<_> = bugs.iter().filter(|bug| !lock(&saved).rows.contains_key(&bug.id)).collect();
+    let started = AtomicUsize::new(bugs.len() - pending.len());
     let progress = Progress::new("planted bugs", bugs.len() as u64);
-    parallel::map(left.into_iter(), 2, |bug| {
+    parallel::map(pending.into_iter(), 2, |bug| {
         started.fetch_add(1, Ordering::Relaxed);
-        let row = test_bug(stamper, switchable, bug, sure).with_context(|| bug.id.clone())?;
-        let mut done = lock(&done);
-        done.rows.insert(bug.id.clone(), row);
+        let row = test_bug(stamper, switchable, bug, measure_reliability).with_context(|| bug.id.clone())?;
+        let mut saved = lock(&saved);
+        saved.rows.insert(bug.id.clone(), row);
         progress.update(started.load(Ordering::Relaxed) as u64, &bug.id);
-        done.save(&file)
+        saved.save(&file)
     })?;
-    let done = lock(&done);
-    Ok(bugs.iter().map(|bug| done.rows[&bug.id].clone()).collect())
+    let saved = lock(&saved);
+    Ok(bugs.iter().map(|bug| saved.rows[&bug.id].clone()).collect())
 }
 
-fn test_bug(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, sure: bool) -> Result<Row> {
+fn test_bug(
+    stamper: &Stamper,
+    switchable: &SwitchableBuild,
+    bug: &Injection,
+    measure_reliability: bool,
+) -> Result<Row> {
     let part = stamper.course().part(&bug.part)?;
     let options = |kind| Options { kinds: vec![kind], jobs: 1, ..Options::bare() };
     let failed = catches(stamper, part, switchable.with(bug, part), &options(TestKind::Unit))?;
     let exact: Vec<String> = failed.iter().map(|result| short(&result.info.name).to_string()).collect();
-    let seeds = (!exact.is_empty()).then_some(GLANCE);
-    let first = |kind, layers, base_seed, test| -> Result<Option<Hit>> {
+    let seeds = (!exact.is_empty()).then_some(REDUCED_SEEDS);
+    let first = |kind, layers, base_seed, test| -> Result<Option<Detection>> {
         let options = Options { layers, base_seed, test, seeds, stop_early: true, ..options(kind) };
-        Ok(catches(stamper, part, switchable.with(bug, part), &options)?.first().map(Hit::of))
+        Ok(catches(stamper, part, switchable.with(bug, part), &options)?.first().map(Detection::of))
     };
     let random = first(TestKind::Simulation, Layers::ALL, 1, None)?;
     let alone = |(_, layers): &(&str, Layers)| {
@@ -254,12 +261,12 @@ fn test_bug(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, su
         // A panic or an exhausted budget ends a run with any checks, so only the audit's own failure counts.
         Ok(hit.filter(|hit| !layers.determinism || hit.by == "determinism"))
     };
-    let alone = ALONE.iter().map(alone).collect::<Result<_>>()?;
+    let alone = SINGLE_LAYERS.iter().map(alone).collect::<Result<_>>()?;
     let search = first(TestKind::Search, Layers::ALL, 1, None)?;
     let mut bases = None;
-    if sure && exact.is_empty() {
+    if measure_reliability && exact.is_empty() {
         let mut caught = 0;
-        for base in 1..=BASES {
+        for base in 1..=BASE_SEEDS {
             let hit = first(TestKind::Simulation, Layers::ALL, base, None)?;
             caught += u64::from(hit.is_some() || first(TestKind::Search, Layers::ALL, base, None)?.is_some());
         }
@@ -271,7 +278,7 @@ fn test_bug(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, su
 /// The cell of a check that does not catch the bug.
 const MISSED: &str = "–";
 /// The cell "caught by" of a bug that no test catches.
-const NOTHING: &str = "**nothing**";
+const NOT_CAUGHT: &str = "**nothing**";
 const COLUMNS: [&str; 13] = [
     "bug",
     "part",
@@ -296,12 +303,12 @@ fn render(lines: &[String]) -> String {
     };
     let mut text = format!(
         "{} bugs are planted, {} are caught by their part. A bug that a unit test catches is run with only \
-         {GLANCE} seeds of each simulation. Each kind of check alone catches this many:\n\n",
+         {REDUCED_SEEDS} seeds of each simulation. Each kind of check alone catches this many:\n\n",
         lines.len(),
-        count("caught by", NOTHING)
+        count("caught by", NOT_CAUGHT)
     );
     let _ = writeln!(text, "| layer | bugs |\n|---|---|\n| unit tests | {} |", count("unit tests", "0"));
-    for (name, _) in ALONE {
+    for (name, _) in SINGLE_LAYERS {
         let _ = writeln!(text, "| random runs, {name} only | {} |", count(name, MISSED));
     }
     let _ = writeln!(text, "| search | {} |", count("search", MISSED));
@@ -311,18 +318,19 @@ fn render(lines: &[String]) -> String {
 
 /// Returns the table row for `bug`.
 fn format_row(bug: &Injection, row: &Row) -> String {
-    let cell =
-        |hit: &Option<Hit>| hit.as_ref().map_or(MISSED.into(), |hit| format!("{} ({})", hit.by, hit.runs));
-    let (by, runs) = match (row.exact.first(), row.random.as_ref().or(row.search.as_ref())) {
+    let cell = |hit: &Option<Detection>| {
+        hit.as_ref().map_or(MISSED.into(), |hit| format!("{} ({})", hit.by, hit.runs))
+    };
+    let (caught_by, runs) = match (row.exact.first(), row.random.as_ref().or(row.search.as_ref())) {
         (Some(test), _) => (format!("`{test}`"), String::from("1")),
         (None, Some(hit)) => (format!("{} in `{}`", hit.by, hit.test), hit.runs.to_string()),
-        (None, None) => (NOTHING.into(), String::new()),
+        (None, None) => (NOT_CAUGHT.into(), String::new()),
     };
     let alone: Vec<String> = row.alone.iter().map(cell).collect();
-    let bases = row.bases.map_or(String::new(), |caught| format!("{caught} of {BASES}"));
-    let what = format!("{}. *{}*", bug.title, bug.misconception).replace('|', "\\|");
+    let bases = row.bases.map_or(String::new(), |caught| format!("{caught} of {BASE_SEEDS}"));
+    let description = format!("{}. *{}*", bug.title, bug.misconception).replace('|', "\\|");
     format!(
-        "| `{}` | {} | {what} | {by} | {runs} | {} | {} | {} | {bases} | {} |",
+        "| `{}` | {} | {description} | {caught_by} | {runs} | {} | {} | {} | {bases} | {} |",
         bug.id,
         bug.part,
         row.exact.len(),

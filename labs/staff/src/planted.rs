@@ -176,8 +176,8 @@ fn manifest_without_lints(manifest: &str) -> Result<String> {
 pub fn arm_at(text: &str, line: usize) -> Option<u16> {
     let lines: Vec<&str> = text.lines().take(line).collect();
     // Only the first line of an arm starts in column 0. The lines inside a function are indented.
-    let begins = |line: &&&str| !line.starts_with(char::is_whitespace) && line.contains(" => ");
-    lines.iter().rev().find(begins)?.split_once(" => ")?.0.parse().ok()
+    let starts_arm = |line: &&&str| !line.starts_with(char::is_whitespace) && line.contains(" => ");
+    lines.iter().rev().find(starts_arm)?.split_once(" => ")?.0.parse().ok()
 }
 
 #[cfg(test)]
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_belongs_to_the_arm_around_it() {
+    fn a_source_line_maps_to_its_enclosing_match_arm() {
         let body = choice(
             "{\n    original()\n}",
             &[(3, "{\n    match a { 5 => b() }\n}".into()), (7, "{ c() }".into())],

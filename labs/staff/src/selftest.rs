@@ -106,40 +106,45 @@ pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
         .filter(|(n, _)| shard.contains(*n))
         .map(|(_, bug)| bug)
         .collect();
-    let tell = |bug: &Injection, by: Option<&TestResult>| match by {
-        Some(by) => {
-            say('✔', &bug.id, &format!("{}  {} ({})", bug.part, short(&by.info.name), cause(by)));
+    let on_result = |bug: &Injection, failed_test: Option<&TestResult>| match failed_test {
+        Some(failed_test) => {
+            say(
+                '✔',
+                &bug.id,
+                &format!("{}  {} ({})", bug.part, short(&failed_test.info.name), cause(failed_test)),
+            );
         }
         None => say('✘', &bug.id, &format!("{}  NOT CAUGHT: {}", bug.part, bug.title)),
     };
-    let (tried, missed) = check_injections_are_caught(&stamper, &switchable, bugs, tell)?;
-    println!("bugs: {}/{tried} caught", tried - missed);
+    let (total, missed) = check_injections_are_caught(&stamper, &switchable, bugs, on_result)?;
+    println!("bugs: {}/{total} caught", total - missed);
     Ok(u8::from(missed > 0))
 }
 
 /// Runs the tests once for each injection (a planted bug, or a function left unimplemented), in parallel.
-/// Unit tests run first, because they are quick and catch most bugs. For each injection, calls `tell` with
-/// the first test that fails, if any. Returns the number of injections, and the number of those that no test
-/// caught.
+/// Unit tests run first, because they are quick and catch most bugs. For each injection, calls `on_result`
+/// with the first test that fails, if any. Returns the number of injections, and the number of those that no
+/// test caught.
 pub(crate) fn check_injections_are_caught(
     stamper: &Stamper,
     switchable: &SwitchableBuild,
     injections: Vec<&Injection>,
-    tell: impl Fn(&Injection, Option<&TestResult>) + Sync,
+    on_result: impl Fn(&Injection, Option<&TestResult>) + Sync,
 ) -> Result<(usize, usize)> {
     ensure!(!injections.is_empty(), "there is nothing to check: correct the shard or the part");
-    let looks = [vec![TestKind::Unit], vec![TestKind::Simulation, TestKind::Search]];
-    let looks = looks.map(|kinds| Options { stop_early: true, kinds, jobs: 1, ..Options::bare() });
+    let passes = [vec![TestKind::Unit], vec![TestKind::Simulation, TestKind::Search]];
+    let passes = passes.map(|kinds| Options { stop_early: true, kinds, jobs: 1, ..Options::bare() });
     let missed = parallel::map(injections.into_iter(), Options::bare().jobs, |injection| {
         let part = stamper.course().part(&injection.part)?;
-        let mut by = None;
-        for options in &looks {
-            if by.is_none() {
-                by = catches(stamper, part, switchable.with(injection, part), options)?.into_iter().next();
+        let mut failed_test = None;
+        for options in &passes {
+            if failed_test.is_none() {
+                failed_test =
+                    catches(stamper, part, switchable.with(injection, part), options)?.into_iter().next();
             }
         }
-        tell(injection, by.as_ref());
-        Ok(usize::from(by.is_none()))
+        on_result(injection, failed_test.as_ref());
+        Ok(usize::from(failed_test.is_none()))
     })?;
     Ok((missed.len(), missed.iter().sum()))
 }
@@ -152,29 +157,34 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
     let switchable = SwitchableBuild::open(root, &stamper)?;
     let (mut failed, mut tried, mut skipped) = (0, 0, 0);
     for variant in switchable.of(Kind::Variant).filter(|variant| variant.id.contains(only)) {
-        let (mut accused, mut is_tested) = (Vec::new(), false);
+        let (mut false_positives, mut is_tested) = (Vec::new(), false);
         let options = Options { seeds, ..variant_options(&stamper, &switchable, variant)? };
-        for part in stamper.course().parts.iter().filter(|of| wanted.is_none_or(|part| of.id == part.id)) {
+        for part in stamper
+            .course()
+            .parts
+            .iter()
+            .filter(|candidate| wanted.is_none_or(|part| candidate.id == part.id))
+        {
             if !can_affect(root, &stamper, variant, part)? {
                 continue;
             }
             is_tested = true;
             let program = switchable.with(variant, part);
-            accused.extend(unfair_results(&stamper, part, variant, program, &options)?);
+            false_positives.extend(unfair_results(&stamper, part, variant, program, &options)?);
         }
         if !is_tested {
             skipped += 1;
             continue;
         }
         tried += 1;
-        failed += usize::from(!accused.is_empty());
-        let mark = if accused.is_empty() { '✔' } else { '✘' };
-        let said = if accused.is_empty() {
+        failed += usize::from(!false_positives.is_empty());
+        let mark = if false_positives.is_empty() { '✔' } else { '✘' };
+        let detail = if false_positives.is_empty() {
             variant.title.clone()
         } else {
-            format!("FALSE POSITIVE: this correct solution {}", accused.join("; "))
+            format!("FALSE POSITIVE: this correct solution {}", false_positives.join("; "))
         };
-        say(mark, &variant.id, &said);
+        say(mark, &variant.id, &detail);
     }
     let scope = wanted.map_or("every part".into(), |part| format!("part {}", part.id));
     println!(
@@ -196,14 +206,14 @@ pub(crate) fn unfair_results(
     options: &Options,
 ) -> Result<Vec<String>> {
     let (_, results) = run_part(part, program, stamper.course(), options, &Silent)?;
-    let mut complaints = Vec::from_iter(results.iter().filter_map(|result| unfairness(variant, result)));
+    let mut problems = Vec::from_iter(results.iter().filter_map(|result| unfairness(variant, result)));
     if options.test.is_none() && options.kinds.contains(&TestKind::Unit) {
         let named = test_names(&variant.convention).chain(test_names(&variant.loses));
         let mut named = named.filter(|name| name.split("::").next() == Some(&part.id));
         let unknown = named.find(|name| results.iter().all(|result| result.info.name != *name));
-        complaints.extend(unknown.map(|name| format!("names the test {name}, which does not exist")));
+        problems.extend(unknown.map(|name| format!("names the test {name}, which does not exist")));
     }
-    Ok(complaints)
+    Ok(problems)
 }
 
 fn test_names(list: &str) -> impl Iterator<Item = &str> {
@@ -212,12 +222,13 @@ fn test_names(list: &str) -> impl Iterator<Item = &str> {
 
 fn unfairness(variant: &Injection, result: &TestResult) -> Option<String> {
     let (name, points) = (&result.info.name, result.info.points);
-    let is_in = |list| test_names(list).any(|test| test == name);
+    let is_listed_in = |list| test_names(list).any(|test| test == name);
     if result.status != Status::Passed {
-        let may_fail = is_in(&variant.loses) && result.info.kind == TestKind::Unit && result.has_failed();
+        let may_fail =
+            is_listed_in(&variant.loses) && result.info.kind == TestKind::Unit && result.has_failed();
         return (!may_fail).then(|| format!("fails {name} ({}), which costs {points} points", cause(result)));
     }
-    match (is_in(&variant.loses), is_in(&variant.convention), result.advice().first()) {
+    match (is_listed_in(&variant.loses), is_listed_in(&variant.convention), result.advice().first()) {
         (true, ..) => Some(format!("passes {name}: remove that test from `loses`")),
         (_, true, None) => Some(format!("gets no advice from {name}: remove that test from `convention`")),
         (_, false, Some(advice)) => {
@@ -253,20 +264,22 @@ pub fn judges(root: &Path) -> Result<u8> {
     let switchable = SwitchableBuild::open(root, &stamper)?;
     let kinds = vec![TestKind::Unit, TestKind::Simulation];
     let options = Options { kinds, seeds: Some(3), judges: switchable.judges(), ..Options::bare() };
-    let mut is_fine = true;
+    let mut all_passed = true;
     for part in &stamper.course().parts {
         let verdict = judge(&stamper, part, switchable.reference(part), &options)?;
-        is_fine &= verdict.first.is_none();
+        all_passed &= verdict.first.is_none();
         match verdict.first {
             None => say(
                 '✔',
                 &part.id,
                 "can be verified without student code, by replaying the recorded calls to that code",
             ),
-            Some(by) => say('✘', &by.info.name, &format!("verification failed: {}", cause(&by))),
+            Some(failed_test) => {
+                say('✘', &failed_test.info.name, &format!("verification failed: {}", cause(&failed_test)))
+            }
         }
     }
-    Ok(u8::from(!is_fine))
+    Ok(u8::from(!all_passed))
 }
 
 /// Returns whether the tests of `part` can run a function that `injection`, such as a variant, changes.
@@ -276,10 +289,11 @@ pub fn judges(root: &Path) -> Result<u8> {
 pub(crate) fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, part: &Part) -> Result<bool> {
     let manifest: toml::Table =
         toml::from_str(&labs::read_text(root.join(build::suite_manifest(&part.suite)))?)?;
-    let needs =
+    let dependencies =
         manifest.get("dependencies").context("the test suite's Cargo.toml has no [dependencies] section")?;
-    let is_linked = |path: &str| path.split("::").next().is_some_and(|name| needs.get(name).is_some());
-    let is_later = |path: &str| stamper.course().hole(path).is_some_and(|(of, _)| of.order > part.order);
+    let is_linked = |path: &str| path.split("::").next().is_some_and(|name| dependencies.get(name).is_some());
+    let is_later =
+        |path: &str| stamper.course().hole(path).is_some_and(|(hole_part, _)| hole_part.order > part.order);
     Ok(switchable::bodies(stamper, injection)?.keys().any(|path| is_linked(path) && !is_later(path)))
 }
 
@@ -290,8 +304,8 @@ pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
     let wanted = |hole: &&Injection| only.is_none_or(|part| hole.part == part);
-    let tell = |hole: &Injection, by: Option<&TestResult>| match by {
-        Some(by) => say('✔', &hole.id, &format!("{}  {}", hole.part, short(&by.info.name))),
+    let on_result = |hole: &Injection, failed_test: Option<&TestResult>| match failed_test {
+        Some(failed_test) => say('✔', &hole.id, &format!("{}  {}", hole.part, short(&failed_test.info.name))),
         None => say(
             '✘',
             &hole.id,
@@ -302,7 +316,7 @@ pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
         &stamper,
         &switchable,
         switchable.of(Kind::Hole).filter(wanted).collect(),
-        tell,
+        on_result,
     )?;
     println!(
         "the tests notice a missing implementation for {}/{tried} functions that students must write",
@@ -325,30 +339,30 @@ pub struct Checkpoints<'a> {
 
 /// Checks that each student tree builds without warnings, passes its solved parts and fails its unsolved
 /// parts.
-pub fn parts(root: &Path, wanted: &Checkpoints<'_>, is_sealed: bool) -> Result<u8> {
+pub fn parts(root: &Path, selection: &Checkpoints<'_>, is_sealed: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?.in_one_place("stamped");
     let stamper = if is_sealed { stamper.sealed() } else { stamper };
-    let mut bad = 0;
+    let mut problems = 0;
     let ids: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
-    if let Some(only) = wanted.only {
+    if let Some(only) = selection.only {
         ensure!(ids.iter().any(|id| id == only), "there is no part `{only}`. `lab parts` lists the parts");
     }
     let out = &root.join("target/stamped/tree");
     let checkpoint = |name: &str, open: &Open, solved: &[String]| {
         stamper.stamp(open, out, true)?;
-        let tree = Examined { root, stamper: &stamper, out, name, seeds: wanted.seeds };
+        let tree = Examined { root, stamper: &stamper, out, name, seeds: selection.seeds };
         examine(&tree, |part| solved.contains(&part.id))
     };
     for (n, id) in ids.iter().enumerate() {
-        if wanted.shard.contains(n) && wanted.only.is_none_or(|only| only == id) {
-            bad += checkpoint(id, &Open::From(id.clone()), &ids[..n])?;
+        if selection.shard.contains(n) && selection.only.is_none_or(|only| only == id) {
+            problems += checkpoint(id, &Open::From(id.clone()), &ids[..n])?;
         }
     }
-    if wanted.shard.contains(ids.len()) && wanted.only.is_none() {
-        bad += checkpoint("all solved", &Open::AllBut(ids.clone()), &ids)?;
+    if selection.shard.contains(ids.len()) && selection.only.is_none() {
+        problems += checkpoint("all solved", &Open::AllBut(ids.clone()), &ids)?;
     }
-    println!("checkpoints: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
-    Ok(u8::from(bad > 0))
+    println!("checkpoints: {}", if problems == 0 { "passed".into() } else { format!("{problems} problems") });
+    Ok(u8::from(problems > 0))
 }
 
 /// A generated student tree that a self-test builds and grades.
@@ -392,11 +406,11 @@ pub(crate) fn examine_with(
     solved: impl Fn(&Part) -> Option<bool>,
 ) -> Result<usize> {
     let Examined { stamper, out, name, .. } = *tree;
-    let mut complaints = Vec::new();
+    let mut problems = Vec::new();
     if let Some(first) = warnings.first() {
-        complaints.push(format!("{} compiler warnings, the first: {first}", warnings.len()));
+        problems.push(format!("{} compiler warnings, the first: {first}", warnings.len()));
     }
-    let mut said = Vec::new();
+    let mut part_states = Vec::new();
     let course = Course::load(out)?;
     let options = Options { untouched: Untouched::find(out, &course, &course.parts), ..options };
     for part in &stamper.course().parts {
@@ -407,29 +421,29 @@ pub(crate) fn examine_with(
             (Some(_), true) => "all open".into(),
             (Some(_), false) => format!("{} fail", verdict.failed),
         };
-        said.push(format!("{} {state}", part.id));
+        part_states.push(format!("{} {state}", part.id));
         match (&verdict.first, is_solved) {
-            (Some(by), true) => complaints.push(format!(
+            (Some(failed_test), true) => problems.push(format!(
                 "part {} is solved, but fails the test {} ({})",
                 part.id,
-                by.info.name,
-                cause(by)
+                failed_test.info.name,
+                cause(failed_test)
             )),
-            (None, false) => complaints.push(format!("part {} is unsolved, but has full points", part.id)),
-            (Some(by), false) if !verdict.all_open => {
-                complaints.push(format!(
+            (None, false) => problems.push(format!("part {} is unsolved, but has full points", part.id)),
+            (Some(failed_test), false) if !verdict.all_open => {
+                problems.push(format!(
                     "part {} is unsolved, but a test has a result other than `not implemented yet` ({})",
                     part.id,
-                    cause(by)
+                    cause(failed_test)
                 ));
             }
             _ => {}
         }
     }
-    let mark = if complaints.is_empty() { '✔' } else { '✘' };
-    say(mark, name, &said.join(", "));
-    complaints.iter().for_each(|complaint| println!("      {complaint}"));
-    Ok(complaints.len())
+    let mark = if problems.is_empty() { '✔' } else { '✘' };
+    say(mark, name, &part_states.join(", "));
+    problems.iter().for_each(|problem| println!("      {problem}"));
+    Ok(problems.len())
 }
 
 /// Builds a generated student tree. Returns its test executables by suite, and the compiler's warnings.
@@ -439,7 +453,7 @@ pub(crate) fn build_suites(
     out: &Path,
     effort: Effort,
 ) -> Result<(BTreeMap<String, PathBuf>, Vec<String>)> {
-    let (mut workers, mut warned) = (BTreeMap::new(), Vec::new());
+    let (mut workers, mut all_warnings) = (BTreeMap::new(), Vec::new());
     for suite in stamper.course().suites() {
         let manifest = out.join(build::suite_manifest(suite));
         let text = labs::read_text(&manifest)?;
@@ -450,7 +464,7 @@ pub(crate) fn build_suites(
         match build::build_copy_with(root, out, suite, "stamped", effort)? {
             Build::Done { worker, warnings } => {
                 workers.insert(suite.to_owned(), worker);
-                warned.extend(warnings);
+                all_warnings.extend(warnings);
             }
             Build::Broken(errors) => {
                 let first = errors.errors.first().map(|e| e.rendered.clone()).unwrap_or_default();
@@ -458,13 +472,13 @@ pub(crate) fn build_suites(
             }
         }
     }
-    Ok((workers, warned))
+    Ok((workers, all_warnings))
 }
 
-/// Prints one result line of a self-test: `mark` (✔ or ✘), the name of the thing that was checked (`what`),
-/// and the details of the result (`how`).
-pub fn say(mark: char, what: &str, how: &str) {
-    anstream::println!("  {mark} {what:42}  {how}");
+/// Prints one result line of a self-test: `mark` (✔ or ✘), the name of the thing that was checked
+/// (`subject`), and the details of the result (`detail`).
+pub fn say(mark: char, subject: &str, detail: &str) {
+    anstream::println!("  {mark} {subject:42}  {detail}");
 }
 
 #[cfg(test)]
@@ -477,7 +491,10 @@ mod tests {
         let stamper = Stamper::new(root).unwrap();
         let injections = switchable::injections(root, &stamper).unwrap();
         let affected = |changed: &str| {
-            let hole = injections.iter().find(|of| of.kind == Kind::Hole && of.part == changed).unwrap();
+            let hole = injections
+                .iter()
+                .find(|injection| injection.kind == Kind::Hole && injection.part == changed)
+                .unwrap();
             let parts = stamper.course().parts.iter();
             let parts = parts.filter(|part| can_affect(root, &stamper, hole, part).unwrap());
             parts.map(|part| part.id.as_str()).collect::<Vec<_>>()

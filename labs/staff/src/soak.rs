@@ -16,9 +16,9 @@ use labs::report::explain;
 
 /// The name prefix of ungraded simulations, which cover features outside the course. They set their own
 /// number of seeds.
-const BEYOND: &str = "soak";
+const UNGRADED_PREFIX: &str = "soak";
 /// The number of seeds that each graded simulation runs in one round, which is one pass over all simulations.
-const ROUND: u64 = 200;
+const SEEDS_PER_ROUND: u64 = 200;
 
 /// The saved progress of a soak test.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -53,9 +53,9 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
     };
     let digest = blake3::hash(&std::fs::read(&worker)?).to_hex().to_string();
     let file = root.join(format!("target/soak-{suite}-{}.json", test.unwrap_or("all")));
-    let known = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice::<State>(&text).ok());
+    let saved = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice::<State>(&text).ok());
     let fresh = State { build: digest.clone(), runs: 0, round: 1, done: 0 };
-    let mut state = known.filter(|state| state.build == digest).unwrap_or(fresh);
+    let mut state = saved.filter(|state| state.build == digest).unwrap_or(fresh);
     let started = (std::time::Instant::now(), state.runs);
     // The virtual time that this call has simulated, in ticks of 10 ms.
     let mut ticks = 0;
@@ -70,7 +70,7 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
     progress.update(state.runs, "");
     while state.runs < runs {
         let info = &simulations[state.done];
-        let seeds = (!info.name.starts_with(BEYOND)).then_some(ROUND);
+        let seeds = (!info.name.starts_with(UNGRADED_PREFIX)).then_some(SEEDS_PER_ROUND);
         let options = Options { seeds, base_seed: state.round, ..Options::bare() };
         let result = Runner::new(program.clone(), &course, &options, &|_, _, _| {}).test(info)?;
         if result.status != Status::Passed {
@@ -87,10 +87,10 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
         let (elapsed, done) = (started.0.elapsed(), state.runs - started.1);
         let rate = done as f64 / elapsed.as_secs_f64();
         let speed = ticks as f64 / 100.0 / elapsed.as_secs_f64() / Options::default().jobs as f64;
-        let left = time_left(elapsed, done, runs.saturating_sub(state.runs));
+        let estimate = time_left(elapsed, done, runs.saturating_sub(state.runs));
         progress.update(
             state.runs,
-            format!("{rate:.0} runs/s, {speed:.0} simulated seconds per second and core{left}"),
+            format!("{rate:.0} runs/s, {speed:.0} simulated seconds per second and core{estimate}"),
         );
     }
     progress.finish();
@@ -103,7 +103,8 @@ fn simulations(course: &Course, suite: &str, program: &Program, wanted: &str) ->
     let options = Options::bare();
     let runner = Runner::new(program.clone(), course, &options, &|_, _, _| {});
     let parts = course.parts.iter().filter(|part| part.suite == suite).map(|part| part.id.as_str());
-    let mut tests = parts.chain([BEYOND]).map(|part| runner.list(part)).collect::<Result<Vec<_>>>()?.concat();
+    let mut tests =
+        parts.chain([UNGRADED_PREFIX]).map(|part| runner.list(part)).collect::<Result<Vec<_>>>()?.concat();
     tests.retain(|test| test.kind == TestKind::Simulation && test.name.contains(wanted));
     Ok(tests)
 }

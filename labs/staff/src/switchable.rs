@@ -15,7 +15,7 @@
 //! title = "grants every vote request"
 //! misconception = "a vote is a matter of terms only"
 //! path = "raft::election::Raft::handle_request_vote"
-//! find = "self.vote == candidate || free"         # occurs once in the body, ignoring whitespace
+//! find = "self.vote == candidate || can_vote"     # occurs once in the body, ignoring whitespace
 //! replace = "true"
 //! catalogue = "AA-01"                             # its row in the catalogue of student bugs, if it has one
 //!
@@ -49,7 +49,7 @@ use labs::stamp::{Stamper, hole_body};
 ///
 /// It is used to prove that the grader can replay a recorded test without running student code. See
 /// [`SwitchableBuild::judges`].
-const JUDGE: u16 = u16::MAX;
+const VERIFIER_NUMBER: u16 = u16::MAX;
 
 /// A change to the reference solution that can be switched on at run time: a planted bug, an alternative
 /// correct solution (legal variant), or one function left unimplemented (an open hole).
@@ -275,8 +275,8 @@ impl SwitchableBuild {
     /// without student code. The programs returned here stand in for that program. If a replay passes in one
     /// of them, the replay did not need student code.
     pub fn judges(&self) -> BTreeMap<String, Program> {
-        let judge = |worker: &PathBuf| planted::alive(program(worker.clone()), JUDGE);
-        self.programs.iter().map(|(suite, worker)| (suite.clone(), judge(worker))).collect()
+        let verifier = |worker: &PathBuf| planted::alive(program(worker.clone()), VERIFIER_NUMBER);
+        self.programs.iter().map(|(suite, worker)| (suite.clone(), verifier(worker))).collect()
     }
 
     /// Returns the command that runs the tests of `part` against the unchanged reference solution.
@@ -325,9 +325,9 @@ pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
     let mut seen = BTreeMap::new();
     for (number, injection) in (1..).zip(&mut all) {
         injection.number = number;
-        if let Some(before) = seen.insert(injection.id.clone(), injection.kind) {
+        if let Some(earlier_kind) = seen.insert(injection.id.clone(), injection.kind) {
             bail!(
-                "the id `{}` is used twice (its first use is for an entry of kind {before:?}): give each \
+                "the id `{}` is used twice (its first use is for an entry of kind {earlier_kind:?}): give each \
                  planted bug and variant its own id",
                 injection.id
             );
@@ -353,7 +353,7 @@ pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder
             stamper.course().hole(&injection.id).filter(|_| injection.kind == Kind::Hole)
         {
             let arms = arms.entry(injection.id.clone()).or_default();
-            arms.push((JUDGE, "{ std::process::exit(9) }".to_owned()));
+            arms.push((VERIFIER_NUMBER, "{ std::process::exit(9) }".to_owned()));
             holes.insert(&injection.id, (injection.number, hole_body(part, hole)?));
         }
     }
@@ -370,7 +370,7 @@ pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder
 /// Reports planted bugs and alternative solutions whose edits no longer apply to the reference solution's
 /// source.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    let unfit = |injection: &Injection| {
+    let problem = |injection: &Injection| {
         let list = match injection.kind {
             Kind::Bug => format!("labs/bugs/{}.toml", injection.part),
             Kind::Variant => "labs/variants".to_owned(),
@@ -378,7 +378,7 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
         };
         Some(format!("{list}: {}: {:#}", injection.id, bodies(stamper, injection).err()?))
     };
-    Ok(injections(root, stamper)?.iter().filter_map(unfit).collect())
+    Ok(injections(root, stamper)?.iter().filter_map(problem).collect())
 }
 
 /// Applies `injection`, such as a planted bug, to the source text of the reference solution. Returns a map
@@ -399,7 +399,7 @@ pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<Strin
             None => planted::body(stamper, &change.path)?,
         };
         let changed = match &change.body {
-            Some(whole) => format!("{{\n{whole}}}"),
+            Some(new_body) => format!("{{\n{new_body}}}"),
             None => replace(&body, &change.find, &change.replace)?,
         };
         bodies.insert(change.path.clone(), changed);
@@ -407,9 +407,9 @@ pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<Strin
     Ok(bodies)
 }
 
-/// Replaces the only occurrence of `find` in `body` by `with`. Whitespace is ignored, so that reformatting
-/// the reference does not break a planted bug.
-pub fn replace(body: &str, find: &str, with: &str) -> Result<String> {
+/// Replaces the only occurrence of `find` in `body` by `replacement`. Whitespace is ignored, so that
+/// reformatting the reference does not break a planted bug.
+pub fn replace(body: &str, find: &str, replacement: &str) -> Result<String> {
     let wanted: Vec<char> = find.chars().filter(|c| !c.is_whitespace()).collect();
     ensure!(!wanted.is_empty(), "`find` is empty");
     let letters: Vec<(usize, char)> = body.char_indices().filter(|(_, c)| !c.is_whitespace()).collect();
@@ -426,7 +426,7 @@ pub fn replace(body: &str, find: &str, with: &str) -> Result<String> {
     };
     let start = letters[place].0;
     let (last, c) = letters[place + wanted.len() - 1];
-    Ok(format!("{}{with}{}", &body[..start], &body[last + c.len_utf8()..]))
+    Ok(format!("{}{replacement}{}", &body[..start], &body[last + c.len_utf8()..]))
 }
 
 #[cfg(test)]
@@ -434,7 +434,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snippet_is_found_whatever_its_layout() {
+    fn a_snippet_is_found_regardless_of_whitespace() {
         let body = "{\n    let a = b\n        .c();\n    a == é\n}";
         assert_eq!(
             replace(body, "let a = b.c();", "let a = 1;").unwrap(),

@@ -22,12 +22,12 @@ use labs::stamp::{Open, Stamper};
 use labs::syntax::Crates;
 
 /// The statement that the benchmark inserts to simulate a typical edit, which moves all the lines below it.
-const STATEMENT: &str = "assert!(std::hint::black_box(true));";
+const TYPICAL_EDIT: &str = "assert!(std::hint::black_box(true));";
 /// The statement that the benchmark inserts to simulate an edit that is slow to compile: it instantiates a
 /// generic standard library type with an argument that is new to the crate.
-const COLLECTION: &str = "std::hint::black_box((0..7).map(|n| [n; 3]).collect::<Vec<[u16; 3]>>());";
+const SLOW_EDIT: &str = "std::hint::black_box((0..7).map(|n| [n; 3]).collect::<Vec<[u16; 3]>>());";
 /// An edit that is as slow to compile, and that makes tests fail.
-const FAILING: &str = "assert!((0..7).map(|n| [n; 5]).collect::<Vec<[u16; 5]>>().is_empty());";
+const FAILING_EDIT: &str = "assert!((0..7).map(|n| [n; 5]).collect::<Vec<[u16; 5]>>().is_empty());";
 
 /// Measures how long a student waits for test results after an edit. In a student tree that is solved up to
 /// and including `part`, edits each function that students write in `part`, and prints how long the grading
@@ -44,15 +44,15 @@ pub fn measure(root: &Path, part: &str) -> Result<u8> {
     print_wait(time_full_grading(&tree, part)?, "no edit");
     let mut waits = Vec::new();
     for hole in &part.holes {
-        edit_hole(&tree, hole, STATEMENT)?;
+        edit_hole(&tree, hole, TYPICAL_EDIT)?;
         let wait = time_full_grading(&tree, part)?;
         print_wait(wait, &hole.path);
         waits.push(wait);
     }
     let first = part.holes.first().context("the part has no functions for students to write")?;
-    edit_hole(&tree, first, COLLECTION)?;
+    edit_hole(&tree, first, SLOW_EDIT)?;
     print_wait(time_full_grading(&tree, part)?, "an edit that uses a new collection type");
-    edit_hole(&tree, first, FAILING)?;
+    edit_hole(&tree, first, FAILING_EDIT)?;
     print_wait(
         time_to_first_failure(&tree, part)?,
         "such an edit with a bug, until the first failure is shown",
@@ -84,7 +84,7 @@ fn make_command(tree: &Path, part: &Part) -> Command {
 
 /// Runs `make` for `part`, and returns the time until it prints a failed test.
 fn time_to_first_failure(tree: &Path, part: &Part) -> Result<Duration> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut make = make_command(tree, part)
         .env("LC_ALL", "C.UTF-8")
         .stdout(Stdio::piped())
@@ -96,23 +96,24 @@ fn time_to_first_failure(tree: &Path, part: &Part) -> Result<Duration> {
         .take()
         .into_iter()
         .flat_map(|output| BufReader::new(output).lines().map_while(Result::ok));
-    let failures: Vec<Duration> = lines.filter(|line| line.contains('✘')).map(|_| began.elapsed()).collect();
+    let failures: Vec<Duration> =
+        lines.filter(|line| line.contains('✘')).map(|_| started_at.elapsed()).collect();
     make.wait()?;
     failures.first().copied().context("no test failed after the benchmark's edit")
 }
 
 /// Runs `make` for `part` and returns the elapsed time. Fails unless the part gets full points.
 fn time_full_grading(tree: &Path, part: &Part) -> Result<Duration> {
-    let began = Instant::now();
-    let made = make_command(tree, part).output().context("cannot run make")?;
-    let said = String::from_utf8_lossy(&[made.stdout, made.stderr].concat()).into_owned();
+    let started_at = Instant::now();
+    let output = make_command(tree, part).output().context("cannot run make")?;
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     ensure!(
-        made.status.success(),
-        "the student tree did not get full points after the benchmark's edit:\n{said}"
+        output.status.success(),
+        "the student tree did not get full points after the benchmark's edit:\n{printed}"
     );
-    Ok(began.elapsed())
+    Ok(started_at.elapsed())
 }
 
-fn print_wait(wait: Duration, what: &str) {
-    println!("{:6.1} s  {what}", wait.as_secs_f64());
+fn print_wait(wait: Duration, label: &str) {
+    println!("{:6.1} s  {label}", wait.as_secs_f64());
 }

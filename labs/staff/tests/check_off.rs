@@ -23,35 +23,35 @@ fn check_off(part: &str, seed: u64, out: &Path) -> Result<Files, String> {
 }
 
 #[test]
-fn a_folder_with_files_a_student_tree_and_a_part_without_simulations_are_rejected() {
-    let place = tempfile::tempdir().unwrap();
+fn check_off_rejects_unsuitable_output_folders_and_parts_without_simulations() {
+    let folder = tempfile::tempdir().unwrap();
     let files = Files::from([(MARK.into(), Content::new("")), ("answers.md".into(), Content::new("mine"))]);
-    tree::write(&files, place.path(), false).unwrap();
+    tree::write(&files, folder.path(), false).unwrap();
     for (part, out, error) in [
         ("2aa", "", "is not empty"),
         ("2aa", "answers.md", "as a folder"),
         ("2aa", "docs/new", "students would get the answers"),
         ("4a", "new", "The parts 1, 3c, 4a, 4b have no simulations"),
     ] {
-        let message = check_off(part, 1, &place.path().join(out)).unwrap_err();
+        let message = check_off(part, 1, &folder.path().join(out)).unwrap_err();
         assert!(message.contains(error), "{message}");
     }
-    assert_eq!(tree::files(place.path(), &[]).unwrap(), files);
+    assert_eq!(tree::files(folder.path(), &[]).unwrap(), files);
 }
 
 #[test]
 #[ignore = "builds the planted bugs"]
-fn the_seed_alone_chooses_the_questions() {
-    let [first, again, other] =
+fn check_off_questions_depend_only_on_the_seed() {
+    let [first, same_seed, other_seed] =
         [1, 1, 2].map(|seed| check_off("2aa", seed, tempfile::tempdir().unwrap().path()).unwrap());
     let page = Path::new("questions/1.html");
-    assert!(first == again && first[page] != other[page]);
+    assert!(first == same_seed && first[page] != other_seed[page]);
 }
 
 /// `PART=2aa` narrows this test to one part.
 #[test]
 #[ignore = "builds the planted bugs"]
-fn every_part_with_simulations_has_questions_that_reveal_nothing() {
+fn check_off_questions_of_every_part_do_not_leak_their_answers() {
     let (stamper, all) = (Stamper::new(&root()).unwrap(), Open::AllBut(Vec::new()));
     let mut secrets = stamper.secrets(&all, &stamper.files(&all).unwrap().0).unwrap();
     let bugs = switchable::injections(&root(), &stamper).unwrap();

@@ -10,23 +10,23 @@ use labs::stamp::Stamper;
 use staff::mutants::legal::List;
 use staff::mutants::{mutant, owned};
 
-fn tiny() -> PathBuf {
+fn golden_course() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/in")
 }
 
 #[test]
-fn what_holes_alone_call_belongs_to_their_part() {
-    let stamper = Stamper::new(&tiny()).unwrap();
-    let owned = owned::owned(&tiny(), &stamper).unwrap();
+fn a_helper_called_only_by_holes_is_mutated_with_their_part() {
+    let stamper = Stamper::new(&golden_course()).unwrap();
+    let owned = owned::owned(&golden_course(), &stamper).unwrap();
     assert_eq!(owned.get("mini::helper").map(String::as_str), Some("2"));
     assert_eq!(owned.get("mini::shelf::Shelf::free").map(String::as_str), Some("1"));
     assert!(!owned.contains_key("mini::doubled"));
 }
 
 #[test]
-fn an_entry_names_one_mutant_and_is_stale_without_it() {
-    let stamper = Stamper::new(&tiny()).unwrap();
-    let mutants = mutant::all(&tiny(), &stamper).unwrap();
+fn an_exemption_entry_matches_one_mutant_and_is_stale_without_it() {
+    let stamper = Stamper::new(&golden_course()).unwrap();
+    let mutants = mutant::all(&golden_course(), &stamper).unwrap();
     assert!(mutants.len() > 10);
     for mutant in &mutants {
         let list: List = toml::from_str(&mutant::entry(mutant)).unwrap();

@@ -18,70 +18,70 @@ fn run(test: &str, change: impl FnOnce(&mut Options)) -> TestResult {
 }
 
 /// Runs the fake test named `test`, and asserts that it crashes and scores 0 points. The reported cause of
-/// the crash must contain the text `how`.
-fn dies(test: &str, how: &str) {
+/// the crash must contain the text `reason`.
+fn assert_crashes(test: &str, reason: &str) {
     let result = run(test, |_| {});
     assert_eq!((result.status, result.points), (Status::Crashed, 0), "{result:?}");
-    let died = result.died.clone().unwrap_or_default();
-    assert!(died.contains(how), "{died:?} does not say {how:?}: {}", result.printed);
+    let crash_reason = result.died.clone().unwrap_or_default();
+    assert!(crash_reason.contains(reason), "{crash_reason:?} does not say {reason:?}: {}", result.printed);
 }
 
 #[test]
-fn an_honest_test_passes() {
+fn a_well_behaved_test_passes_with_full_points() {
     let result = run("passes", |_| {});
     assert_eq!((result.status, result.points), (Status::Passed, 10));
 }
 
 #[test]
-fn exit_zero_is_no_verdict() {
-    dies("exit", "exited early with status 0");
+fn an_early_exit_with_status_zero_counts_as_a_crash() {
+    assert_crashes("exit", "exited early with status 0");
 }
 
 #[test]
-fn an_abort_is_named() {
-    dies("abort", "aborted (signal 6)");
+fn an_abort_is_reported_with_its_signal() {
+    assert_crashes("abort", "aborted (signal 6)");
 }
 
 #[test]
-fn a_stack_overflow_is_named() {
-    dies("overflow", "stack overflow");
+fn a_stack_overflow_is_reported_as_the_cause_of_a_crash() {
+    assert_crashes("overflow", "stack overflow");
 }
 
 #[test]
-fn a_panic_in_drop_is_named() {
-    dies("drop", "a panic in `Drop`?");
+fn a_panic_in_drop_is_reported_as_the_cause_of_a_crash() {
+    assert_crashes("drop", "a panic in `Drop`?");
 }
 
 #[test]
 fn an_endless_loop_is_stopped() {
-    dies("loop", "did not finish within");
+    assert_crashes("loop", "did not finish within");
 }
 
 #[test]
-fn a_sleeper_is_stopped_by_the_clock() {
-    dies("sleep", "did not finish within 8 s: it is blocked");
+fn a_sleeping_test_is_stopped_by_the_wall_clock_limit() {
+    assert_crashes("sleep", "did not finish within 8 s: it is blocked");
 }
 
 #[test]
-fn ten_gigabytes_of_output_are_cut_short() {
-    dies("flood", "printed more than 16 MiB");
+fn a_test_that_floods_stdout_is_stopped_at_the_output_limit() {
+    assert_crashes("flood", "printed more than 16 MiB");
 }
 
 #[test]
-fn a_verdict_on_stdout_is_only_text() {
+fn a_fake_result_printed_on_stdout_is_not_accepted() {
     let result = run("forge", |_| {});
     assert_eq!(result.status, Status::Crashed);
     assert!(result.printed.contains("project: 10/10 points"));
-    dies("forge", "exited early with status 0");
+    assert_crashes("forge", "exited early with status 0");
 }
 
 #[test]
-fn a_record_without_the_key_is_forged() {
-    dies("scribble", "code other than the test harness wrote to the result channel");
+fn an_unauthenticated_result_record_is_rejected_as_forged() {
+    assert_crashes("scribble", "code other than the test harness wrote to the result channel");
 }
 
 #[test]
-fn an_open_hole_is_no_crash() {
+fn an_unimplemented_function_is_not_reported_as_a_crash() {
     let result = run("open", |_| {});
     assert_eq!(result.status, Status::NotImplemented);
     let missing = result.missing.expect("the hole is named");
@@ -89,7 +89,7 @@ fn an_open_hole_is_no_crash() {
 }
 
 #[test]
-fn shards_add_up_and_the_first_seed_has_a_hash() {
+fn runs_of_all_seed_shards_add_up_and_the_first_seed_has_a_trace_hash() {
     let result = run("seeds", |_| {});
     assert_eq!((result.status, result.cost.runs, result.seeds), (Status::Passed, 64, 64));
     assert_eq!(result.hash.as_deref(), Some("0123456789abcdef"));
@@ -98,34 +98,34 @@ fn shards_add_up_and_the_first_seed_has_a_hash() {
 }
 
 #[test]
-fn the_seed_in_flight_is_named() {
+fn a_hang_reports_the_seed_that_was_running() {
     let result = run("hang", |_| {});
     assert_eq!((result.status, result.seed), (Status::Crashed, Some(2)));
 }
 
 #[test]
-fn a_failing_seed_is_saved_made_smaller_and_run_first_later() {
+fn a_failing_run_is_saved_shrunk_and_replayed_first_next_time() {
     let folder = tempfile::tempdir().expect("a folder for the test");
-    let keep = |options: &mut Options| {
+    let save_failures = |options: &mut Options| {
         options.save = true;
         options.failures = folder.path().join("failures");
         options.shrink_events = 1;
     };
-    let found = run("rare", keep);
+    let first_run = run("rare", save_failures);
     assert_eq!(
-        (found.status, found.seed, found.smaller, found.saved),
+        (first_run.status, first_run.seed, first_run.smaller, first_run.saved),
         (Status::Failed, Some(17), true, false)
     );
-    let failure = found.failure.expect("it failed");
+    let failure = first_run.failure.expect("it failed");
     assert_eq!((failure.passed_before, failure.plan.expect("it has a plan").faults.len()), (17, 0));
     let file = folder.path().join("failures/t-rare.json");
-    assert_eq!(found.plan_file, Some(file.clone()));
-    let again = run("rare", keep);
-    assert_eq!((again.status, again.saved), (Status::Failed, true));
+    assert_eq!(first_run.plan_file, Some(file.clone()));
+    let second_run = run("rare", save_failures);
+    assert_eq!((second_run.status, second_run.saved), (Status::Failed, true));
 
     // A saved plan from another version of the checks must not fail the test.
     std::fs::write(&file, "{}").expect("the file can be written");
-    assert!(!run("rare", keep).saved);
+    assert!(!run("rare", save_failures).saved);
 }
 
 #[test]
@@ -137,19 +137,23 @@ fn a_run_that_differs_from_process_to_process_is_not_deterministic() {
 }
 
 #[test]
-fn a_verdict_that_its_answers_do_not_bear_is_worth_nothing_and_spoils_the_others() {
-    let judges = || [(course().parts[0].suite.clone(), program(hostile()))].into();
-    assert_eq!(run("passes", |options| options.judges = judges()).status, Status::Passed);
-    let unjudged = run("unjudged", |options| options.judges = judges());
-    assert_eq!((unjudged.status, unjudged.failure.is_none()), (Status::Crashed, true), "nobody is accused");
+fn a_pass_that_fails_verification_revokes_all_points_of_the_part() {
+    let verifiers = || [(course().parts[0].suite.clone(), program(hostile()))].into();
+    assert_eq!(run("passes", |options| options.judges = verifiers()).status, Status::Passed);
+    let unverified = run("unjudged", |options| options.judges = verifiers());
+    assert_eq!(
+        (unverified.status, unverified.failure.is_none()),
+        (Status::Crashed, true),
+        "nobody is accused"
+    );
     assert_eq!(run("lies", |_| {}).status, Status::Passed, "nobody has looked");
     // The filter selects only the two tests that are checked here.
-    let options = Options { judges: judges(), test: Some("es".to_owned()), ..Options::bare() };
+    let options = Options { judges: verifiers(), test: Some("es".to_owned()), ..Options::bare() };
     let course = course();
     let (_, results) = run_part(&course.parts[0], program(hostile()), &course, &options, &Silent)
         .expect("the supervisor has no trouble of its own");
     assert_eq!(results.iter().map(|result| result.points).collect::<Vec<_>>(), [0, 0]);
-    let liar = results.iter().find(|result| result.info.name == "t::lies").expect("it is there");
-    let seen = &liar.failure.as_ref().expect("it is found out").findings[0].seen;
-    assert!(seen.contains("a separate process verified"), "{seen}");
+    let forged = results.iter().find(|result| result.info.name == "t::lies").expect("it is there");
+    let observed = &forged.failure.as_ref().expect("it is found out").findings[0].seen;
+    assert!(observed.contains("a separate process verified"), "{observed}");
 }

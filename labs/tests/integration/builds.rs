@@ -53,14 +53,14 @@ fn run(root: &TempDir, script: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-const SHOW: &str = "sh labs/run --profile=quick show show";
+const RUN_SHOW_PROGRAM: &str = "sh labs/run --profile=quick show show";
 
 #[test]
-fn a_file_with_an_old_date_is_compiled() {
+fn an_edited_file_with_an_old_modification_time_is_recompiled() {
     let root = workspace();
     let value_after = |edit: &str| {
         let old = "old() { echo \"pub const N: u8 = $1;\" >$2; touch -t 198001020000 $2; }";
-        run(&root, &format!("{old}; (cd kv/cli/src; {edit}); {SHOW}"))[..1].to_owned()
+        run(&root, &format!("{old}; (cd kv/cli/src; {edit}); {RUN_SHOW_PROGRAM}"))[..1].to_owned()
     };
     assert_eq!(value_after("mkdir saved; old 4 saved/value.rs"), "1");
     assert_eq!(value_after("old 2 copy; mv copy inner/value.rs"), "2");
@@ -78,25 +78,26 @@ fn a_file_with_an_old_date_is_compiled() {
 }
 
 #[test]
-fn saved_and_unchanged_files_keep_their_dates() {
+fn files_saved_without_changes_keep_their_modification_times() {
     let root = workspace();
     let files = ["kv/cli/src/lib.rs", "kv/cli/src/inner/value.rs", "kv/cli/build.rs"];
-    let dates = || files.map(|file| fs::metadata(root.path().join(file)).unwrap().modified().unwrap());
+    let modification_times =
+        || files.map(|file| fs::metadata(root.path().join(file)).unwrap().modified().unwrap());
     let save = "for file in kv/cli/build.rs kv/cli/src/inner/value.rs; do cp $file new; mv new $file; done";
     // The clock of the sources is ahead of that of the target folders.
     let skew = "find target other -type f -exec touch -t 198001020000 {} +";
     for change in ["true", save, skew] {
         run(&root, change);
-        let before = dates();
+        let before = modification_times();
         run(&root, "for to in target other target; do sh labs/touch-changed $to $to; done");
-        assert_eq!(dates(), before, "{change}");
+        assert_eq!(modification_times(), before, "{change}");
     }
 }
 
 #[test]
-fn only_a_release_depends_on_the_repository() {
+fn only_a_release_build_embeds_the_git_commit() {
     let root = workspace();
-    assert_eq!(run(&root, &format!("git init -q; {SHOW}")), "1 None");
+    assert_eq!(run(&root, &format!("git init -q; {RUN_SHOW_PROGRAM}")), "1 None");
     assert_eq!(run(&root, "sh labs/run --release show show"), r#"1 Some("unknown commit")"#);
 }
 
@@ -112,7 +113,7 @@ fn compiler_commands(root: &TempDir, profile: &str) -> Vec<String> {
 }
 
 #[test]
-fn preferences_for_releases_do_not_change_the_graded_tests() {
+fn release_profile_overrides_do_not_affect_the_graded_build() {
     let commands = compiler_commands(&workspace(), "quick");
     let library = commands.iter().find(|line| line.contains("--crate-name show")).unwrap();
     assert!(["panic=", "strip=", "plugin-lto"].iter().all(|flag| !library.contains(flag)), "{library}");
@@ -159,7 +160,7 @@ fn interrupt(root: &TempDir, pattern: &str) {
 }
 
 /// Runs `before` and then the optimised program. Returns its output, and whether the build has reported a repair.
-fn show_after(root: &TempDir, before: &str) -> (String, bool) {
+fn run_program_after(root: &TempDir, before: &str) -> (String, bool) {
     let output = run(root, &format!("{before}; sh labs/run show show 2>errors || true"));
     (output, run(root, "cat errors").contains("damaged the cache of show,"))
 }
@@ -168,11 +169,15 @@ fn show_after(root: &TempDir, before: &str) -> (String, bool) {
 fn an_edit_that_was_undone_after_an_interrupted_build_is_not_run() {
     let root = workspace();
     interrupt(&root, "*.bc");
-    assert_eq!(show_after(&root, &set_value(3)), ("3".to_owned(), true));
+    assert_eq!(run_program_after(&root, &set_value(3)), ("3".to_owned(), true));
     let compile_error =
         format!("echo broken >kv/cli/src/inner/value.rs; ! sh labs/cargo build; {}", set_value(4));
-    assert_eq!(show_after(&root, &compile_error), ("4".to_owned(), false), "the cache was intact");
-    assert_eq!(show_after(&root, &set_value(6)), ("6".to_owned(), false), "the last build was complete");
+    assert_eq!(run_program_after(&root, &compile_error), ("4".to_owned(), false), "the cache was intact");
+    assert_eq!(
+        run_program_after(&root, &set_value(6)),
+        ("6".to_owned(), false),
+        "the last build was complete"
+    );
 }
 
 #[test]
@@ -180,7 +185,7 @@ fn a_build_recovers_after_cargo_has_used_a_damaged_cache() {
     let root = workspace();
     interrupt(&root, "*lto*");
     assert!(run(&root, "! cargo build 2>&1").contains("ndefined"));
-    assert_eq!(show_after(&root, "true"), ("5".to_owned(), true));
+    assert_eq!(run_program_after(&root, "true"), ("5".to_owned(), true));
 }
 
 #[test]
@@ -199,11 +204,11 @@ fn builds_recover_wherever_cargo_puts_its_files() {
         let root = workspace();
         fs::write(root.path().join("settings"), settings).unwrap();
         interrupt(&root, "*.bc");
-        let undone = show_after(&root, &set_value(3));
+        let undone = run_program_after(&root, &set_value(3));
         let restore = format!("{}; touch -t 198001020000 kv/cli/src/inner/value.rs", set_value(4));
-        let restored = show_after(&root, &restore);
+        let restored = run_program_after(&root, &restore);
         interrupt(&root, "*lto*");
-        let unlinkable = show_after(&root, "if cargo build; then exit 1; fi");
+        let unlinkable = run_program_after(&root, "if cargo build; then exit 1; fi");
         let shown = [&undone, &restored, &unlinkable].map(|(value, is_repaired)| (&**value, *is_repaired));
         if shown != [("3", true), ("4", false), ("5", true)] {
             failures.push(format!("{settings}: {shown:?}"));

@@ -65,7 +65,7 @@ impl Tree {
 }
 
 #[test]
-fn only_the_begun_parts_are_tested_and_the_next_step_is_named() {
+fn cargo_test_runs_only_started_parts_and_prints_the_next_step() {
     let tree = Tree::new(Level::Guided, "2aa");
     let first = "Next: write raft::raft::Raft::draw_election_timeout, then run `make project2aa TEST=task1`.";
     tree.check("", false, &[], first);
@@ -84,9 +84,14 @@ fn only_the_begun_parts_are_tested_and_the_next_step_is_named() {
     tree.check("project2aa -- project3a", false, &["3a", "2aa"], "FAILED in 3a");
 
     tree.solve("2ab");
-    let one = ["2ab --test majority_commits"];
-    tree.check("-- project2ab::majority_commits --exact --show-output", true, &one, "ok. 1 passed");
-    tree.check("-- project2ab::majority_commits --format=json", true, &one, r#""passed": 1"#);
+    let single_test_call = ["2ab --test majority_commits"];
+    tree.check(
+        "-- project2ab::majority_commits --exact --show-output",
+        true,
+        &single_test_call,
+        "ok. 1 passed",
+    );
+    tree.check("-- project2ab::majority_commits --format=json", true, &single_test_call, r#""passed": 1"#);
     tree.check("-- majority_commits --exact", true, &[], "ok. 0 passed");
     let calls = tree.cargo_test("project2ab -- --skip majority_commits").calls;
     assert!(
@@ -96,7 +101,7 @@ fn only_the_begun_parts_are_tested_and_the_next_step_is_named() {
 }
 
 #[test]
-fn an_optional_part_is_tested_if_it_is_begun_or_selected() {
+fn an_optional_part_is_tested_if_it_is_started_or_selected() {
     let tree = Tree::new(Level::Open, "4c");
     tree.check("", false, &[], "then run `make project4c");
     tree.solve("4c");
@@ -111,7 +116,7 @@ fn an_optional_part_is_tested_if_it_is_begun_or_selected() {
 }
 
 #[test]
-fn a_part_without_functions_follows_the_parts_before_it() {
+fn a_part_without_holes_is_tested_once_the_earlier_parts_are_started() {
     let tree = Tree::new(Level::Open, "2aa");
     tree.check("", false, &[], "2ac, 2b, 2c-raft,");
     tree.check("project2c_raft", true, &["2c-raft"], "test result: ok");
@@ -148,7 +153,7 @@ fn a_students_own_tests_run_before_the_graded_ones() {
 }
 
 #[test]
-fn the_students_crates_start_the_harness_and_run_no_given_example() {
+fn student_crates_run_the_graded_tests_and_ignore_given_doc_tests() {
     let tree = Tree::new(Level::Guided, "1");
     let read = |file: &str| fs::read_to_string(tree.0.path().join(file)).unwrap();
     for folder in ["raft", "kv", "kv/percolator", "scheduler"] {

@@ -10,17 +10,17 @@ fn lab(arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
-fn no_seed_is_no_grading() {
-    let (status, said) = lab(&["grade", "2aa", "--seeds", "0"]);
+fn grading_with_zero_seeds_is_a_usage_error() {
+    let (status, stderr_text) = lab(&["grade", "2aa", "--seeds", "0"]);
     assert_eq!(status, Some(2));
-    assert!(said.contains("--seeds"), "{said}");
+    assert!(stderr_text.contains("--seeds"), "{stderr_text}");
 }
 
 #[test]
-fn a_result_that_cannot_be_written_is_told_at_once() {
-    let (status, said) = lab(&["grade", "2aa", "--json", "no/such/folder/result.json"]);
+fn an_unwritable_result_file_is_reported_before_grading() {
+    let (status, stderr_text) = lab(&["grade", "2aa", "--json", "no/such/folder/result.json"]);
     assert_eq!(status, Some(3));
-    assert!(said.contains("cannot write no/such/folder/result.json"), "{said}");
+    assert!(stderr_text.contains("cannot write no/such/folder/result.json"), "{stderr_text}");
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn run(program: &str, arguments: &[&str], cargo: &str) -> Output {
     command.env_remove("MAKEFLAGS").env_remove("MAKELEVEL").output().expect("it starts")
 }
 
-fn words(output: &Output) -> String {
+fn printed_text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
@@ -36,16 +36,20 @@ fn cargo_for(program: &Path) -> String {
 }
 
 #[test]
-fn a_status_comes_through() {
+fn the_exit_status_of_lab_is_propagated_by_run_and_make() {
     let folder = tempfile::tempdir().expect("a folder for the test");
-    for (status, through_make) in [(0, 0), (1, 2), (2, 2), (3, 2)] {
+    for (status, make_status) in [(0, 0), (1, 2), (2, 2), (3, 2)] {
         let lab = script(folder.path(), "lab", &format!("echo \"asked: $*\"; exit {status}"));
         let cargo = cargo_for(&lab);
         let direct = run("labs/run", &["labs", "lab", "grade", "2aa"], &cargo);
-        assert_eq!(direct.status.code(), Some(status), "{}", words(&direct));
-        let made = run("make", &["project2aa", "SEEDS=0", "TRACE=0", "AUDIT=1"], &cargo);
-        assert_eq!(made.status.code(), Some(through_make), "{}", words(&made));
-        assert!(words(&made).starts_with("asked: grade project2aa --seeds 0 --audit\n"), "{}", words(&made));
+        assert_eq!(direct.status.code(), Some(status), "{}", printed_text(&direct));
+        let make_output = run("make", &["project2aa", "SEEDS=0", "TRACE=0", "AUDIT=1"], &cargo);
+        assert_eq!(make_output.status.code(), Some(make_status), "{}", printed_text(&make_output));
+        assert!(
+            printed_text(&make_output).starts_with("asked: grade project2aa --seeds 0 --audit\n"),
+            "{}",
+            printed_text(&make_output)
+        );
     }
 }
 
@@ -53,8 +57,8 @@ fn a_status_comes_through() {
 fn neither_make_nor_the_shell_evaluates_a_variable() {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let program = script(folder.path(), "program", "printf '[%s]' \"$@\"");
-    let (cargo, proof) = (cargo_for(&program), folder.path().join("evaluated"));
-    let touch = format!("touch {}", proof.display());
+    let (cargo, marker_file) = (cargo_for(&program), folder.path().join("evaluated"));
+    let touch = format!("touch {}", marker_file.display());
     let value = format!("o'brien \"(1)\" $({touch}) `{touch}` $(shell {touch}); {touch} #\n{touch}");
     for (target, variables) in [
         ("project2aa", "SEEDS SEED BASE TEST PLAN JSON"),
@@ -75,9 +79,9 @@ fn neither_make_nor_the_shell_evaluates_a_variable() {
     ] {
         let settings: Vec<String> = variables.split(' ').map(|name| format!("{name}={value}")).collect();
         let arguments: Vec<&str> = settings.iter().map(String::as_str).chain([target]).collect();
-        let received = words(&run("make", &arguments, &cargo));
+        let received = printed_text(&run("make", &arguments, &cargo));
         assert_eq!(received.matches(&format!("{value}]")).count(), settings.len(), "{target}: {received}");
-        assert!(!proof.exists(), "{target} evaluated a value");
+        assert!(!marker_file.exists(), "{target} evaluated a value");
     }
 }
 
@@ -85,8 +89,9 @@ fn neither_make_nor_the_shell_evaluates_a_variable() {
 fn a_tilde_at_the_start_of_a_path_is_the_home_folder() {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let cargo = cargo_for(&script(folder.path(), "program", "printf '[%s]' \"$@\""));
-    let make =
-        |arguments: &[&str]| words(&run("env", &[&["HOME=/my $home", "make"], arguments].concat(), &cargo));
+    let make = |arguments: &[&str]| {
+        printed_text(&run("env", &[&["HOME=/my $home", "make"], arguments].concat(), &cargo))
+    };
     let required = ["PART=1", "FROM=1", "TEST=t", "OUT=o", "SUBMISSION=s", "SUBMISSIONS=s", "ROSTER=r"];
     for (target, variables) in [
         ("lab", "OUT"),
@@ -124,15 +129,15 @@ fn a_new_target_folder_is_tagged_as_a_cache() {
 }
 
 #[test]
-fn a_build_that_fails_says_why() {
+fn a_failed_build_prints_the_cargo_error() {
     let cargo = "echo '   Compiling x v1' >&2; echo 'error: no linker' >&2; exit 101";
-    let built = run("labs/run", &["labs", "lab"], cargo);
-    assert_eq!((built.status.code(), words(&built).as_str()), (Some(3), "error: no linker\n"));
+    let output = run("labs/run", &["labs", "lab"], cargo);
+    assert_eq!((output.status.code(), printed_text(&output).as_str()), (Some(3), "error: no linker\n"));
 }
 
 #[test]
-fn a_target_that_needs_a_word_does_not_start_without_it() {
-    for (target, needs) in [
+fn a_make_target_fails_early_without_its_required_variable() {
+    for (target, variable) in [
         ("watch", "PART="),
         ("debug", "TEST="),
         ("fixcheck", "PLAN="),
@@ -140,27 +145,28 @@ fn a_target_that_needs_a_word_does_not_start_without_it() {
         ("grade", "PART="),
         ("grade-all", "PART="),
     ] {
-        let refused = run("make", &[target], "echo 'cargo was started' >&2");
-        let told = words(&refused);
-        assert_eq!(refused.status.code(), Some(2), "{told}");
-        assert!(told.contains(needs) && told.lines().count() == 1, "{told}");
+        let output = run("make", &[target], "echo 'cargo was started' >&2");
+        let message = printed_text(&output);
+        assert_eq!(output.status.code(), Some(2), "{message}");
+        assert!(message.contains(variable) && message.lines().count() == 1, "{message}");
     }
 }
 
 /// Tests that a long build prints its progress, even if the output is not a terminal. The fake cargo waits
 /// until the test has read the progress line, or for at most 30 seconds.
 #[test]
-fn a_long_build_is_never_silent() {
-    for (cargo_says, told) in [
+fn a_long_build_prints_progress_without_a_terminal() {
+    for (cargo_output, expected) in [
         ("    Building [=====>    ] 5/99: kv, raft\\r", "building 5/99: kv, raft, "),
         ("    Blocking waiting for file lock on build directory\\n", "waiting for another cargo, "),
         ("       Fetch [==>       ] 1 complete; 2 pending\\r", "fetching: 1 complete; 2 pending, "),
     ] {
         let folder = tempfile::tempdir().expect("a folder for the test");
-        let read = folder.path().join("read");
-        let wait = format!("for n in $(seq 300); do [ -e '{}' ] && exit; sleep 0.1; done", read.display());
-        let cargo = script(folder.path(), "cargo", &format!("printf '{cargo_says}' >&2\n{wait}"));
-        let mut building = Command::new("labs/cargo")
+        let marker_file = folder.path().join("read");
+        let wait =
+            format!("for n in $(seq 300); do [ -e '{}' ] && exit; sleep 0.1; done", marker_file.display());
+        let cargo = script(folder.path(), "cargo", &format!("printf '{cargo_output}' >&2\n{wait}"));
+        let mut child = Command::new("labs/cargo")
             .arg("build")
             .current_dir(TREE)
             .env("CARGO", cargo)
@@ -168,10 +174,10 @@ fn a_long_build_is_never_silent() {
             .spawn()
             .expect("it starts");
         let mut first = String::new();
-        let said = BufReader::new(building.stderr.take().expect("it is a pipe")).read_line(&mut first);
-        fs::write(&read, "").expect("the folder is writable");
-        building.wait().expect("it was started here");
-        assert!(said.is_ok() && first.starts_with(told), "{first:?}");
+        let read_result = BufReader::new(child.stderr.take().expect("it is a pipe")).read_line(&mut first);
+        fs::write(&marker_file, "").expect("the folder is writable");
+        child.wait().expect("it was started here");
+        assert!(read_result.is_ok() && first.starts_with(expected), "{first:?}");
     }
 }
 
@@ -184,24 +190,24 @@ fn an_interrupted_build_erases_its_progress_but_not_the_prompt() {
     for (before, is_erased) in [("true", true), (end_caller, false)] {
         let session = "TERM=xterm sh -c 'CALLER=$$ sh labs/cargo build; true' | cat";
         let output = run("script", &["-qc", session, "/dev/null"], &format!("{before}; kill $PPID"));
-        assert_eq!(words(&output).ends_with("\r\x1b[K"), is_erased, "{output:?}");
+        assert_eq!(printed_text(&output).ends_with("\r\x1b[K"), is_erased, "{output:?}");
     }
 }
 
 #[test]
 fn help_fits_the_terminal() {
-    let wide = |text: &str, width: usize| {
+    let too_wide_line = |text: &str, width: usize| {
         let line = text.lines().find(|line| line.chars().count() > width);
         line.map(str::to_owned)
     };
     let help = run("make", &[], "exit 1");
-    assert_eq!(wide(&words(&help), 80), None);
+    assert_eq!(too_wide_line(&printed_text(&help), 80), None);
     for (columns, width) in [("80", 80), ("300", 108)] {
         for command in [&["--help"][..], &["grade", "--help"]] {
             let help = Command::new(env!("CARGO_BIN_EXE_lab")).args(command).env("COLUMNS", columns).output();
-            let help = words(&help.expect("lab starts"));
+            let help = printed_text(&help.expect("lab starts"));
             assert!(help.contains("Usage"), "{help}");
-            assert_eq!(wide(&help, width), None);
+            assert_eq!(too_wide_line(&help, width), None);
         }
     }
 }
@@ -218,34 +224,35 @@ fn sh(arguments: &[&str], cargo: &str) -> (Option<i32>, String, String) {
 /// Runs the wrapper script `labs/cargo` with a fake cargo that prints `errors` and fails. Returns what the
 /// wrapper prints to standard error. `errors` is passed to the shell's `printf`, so it may contain escapes
 /// such as `\n`.
-fn shown(errors: &str) -> String {
-    let (status, _, shown) = sh(&["labs/cargo", "build"], &format!("printf '{errors}' >&2; exit 101"));
+fn filtered_stderr(errors: &str) -> String {
+    let (status, _, filtered_stderr) =
+        sh(&["labs/cargo", "build"], &format!("printf '{errors}' >&2; exit 101"));
     assert_eq!(status, Some(101));
-    shown
+    filtered_stderr
 }
 
 #[test]
-fn every_line_of_an_error_is_kept() {
+fn every_line_of_a_cargo_error_is_kept() {
     for error in [
         "error: failed to write `x`\n\nCaused by:\n  No space left on device (os error 28)\n",
         "error: failed to run custom build command\n\nCaused by:\n  --- stderr\n  Compiling it failed\n",
         "error: failed to download\n\nCaused by:\n    Permission denied\n  Running out of retries\n",
     ] {
-        assert_eq!(shown(&format!("   Compiling x v1\n{error}")), error);
+        assert_eq!(filtered_stderr(&format!("   Compiling x v1\n{error}")), error);
     }
 }
 
 #[test]
 fn status_lines_and_progress_bars_are_dropped() {
-    let said = "    Updating crates.io index\n  Downloaded x v1\n\\033[1m\\033[92m   Compiling\\033[0m x v1\n    \
+    let cargo_output = "    Updating crates.io index\n  Downloaded x v1\n\\033[1m\\033[92m   Compiling\\033[0m x v1\n    \
                 Building [=>  ] 1/9: x  \\r    Building [==> ] 2/9: y  \\r\\033[K\\033[91merror\\033[0m: no linker\n    \
                 Finished in 1s\n    Building [===>] 8/9: z  \\r";
-    assert_eq!(shown(said), "error: no linker\n");
+    assert_eq!(filtered_stderr(cargo_output), "error: no linker\n");
 }
 
 #[test]
-fn bytes_that_are_not_text_lose_no_line() {
-    assert_eq!(shown("error: \\377\n  Is a directory\n"), "error: \u{fffd}\n  Is a directory\n");
+fn invalid_utf8_in_cargo_output_drops_no_line() {
+    assert_eq!(filtered_stderr("error: \\377\n  Is a directory\n"), "error: \u{fffd}\n  Is a directory\n");
 }
 
 #[test]
@@ -257,7 +264,7 @@ fn a_log_that_cannot_be_written_is_reported() {
 }
 
 #[test]
-fn an_old_rust_is_named_with_the_version_that_is_needed() {
+fn an_outdated_toolchain_is_reported_with_the_required_version() {
     for (version, is_old) in [("1.75.0", true), (env!("CARGO_PKG_RUST_VERSION"), false), ("1.200.0", false)] {
         let cargo = format!("echo 'cargo {version}.0 (1d8b05cdd 2023-11-20)'; exit 101");
         let (_, _, errors) = sh(&["labs/cargo", "build"], &cargo);
@@ -267,13 +274,13 @@ fn an_old_rust_is_named_with_the_version_that_is_needed() {
 }
 
 #[test]
-fn a_full_disk_is_named_after_any_failure() {
+fn a_full_disk_is_reported_after_any_failure() {
     let folder = tempfile::tempdir().unwrap();
     let path = format!("PATH={}:{}", folder.path().display(), std::env::var("PATH").unwrap());
     for (free_kib, is_full) in [(16_384, true), (9_000_000, false)] {
         script(folder.path(), "df", &format!("echo 'a disk  9999999 1234 {free_kib}  99% /my disk'"));
         for command in [&["sh", "labs/cargo", "build"], &[env!("CARGO_BIN_EXE_lab"), "grade", "6"]] {
-            let errors = words(&run("env", &[&[&*path], &command[..]].concat(), "exit 101"));
+            let errors = printed_text(&run("env", &[&[&*path], &command[..]].concat(), "exit 101"));
             let advice = errors.contains("only 16 MB are free") && errors.contains("`cargo clean`");
             assert_eq!(advice, is_full, "{errors}");
         }
@@ -281,7 +288,7 @@ fn a_full_disk_is_named_after_any_failure() {
 }
 
 #[test]
-fn run_needs_no_executable_bits() {
+fn the_run_script_needs_no_executable_bits() {
     let copy = tempfile::tempdir().unwrap();
     for name in ["run", "cargo"] {
         fs::write(copy.path().join(name), fs::read(Path::new(TREE).join("labs").join(name)).unwrap())

@@ -59,7 +59,7 @@ fn the_unit_tests_of_all_parts_come_first_but_the_results_stay_in_test_order() {
 }
 
 #[test]
-fn a_single_part_begins_once() {
+fn the_start_of_a_single_part_is_announced_once() {
     assert_eq!(run(&["t"], "se").0, "begin t with 2, t::passes, 1 unit tests done, t::seeds");
 }
 

@@ -19,7 +19,7 @@ fn graded(test: &str) -> (Graded, Options) {
 }
 
 /// Returns a course that gives partial credit for the fraction of seeds that pass.
-fn sharing() -> Course {
+fn partial_credit_course() -> Course {
     let mut course = course();
     course.parts[0].share = true;
     course
@@ -63,35 +63,35 @@ fn the_scorecard_has_one_line_for_each_test() {
 
 #[test]
 fn advice_is_shown_and_costs_no_points() {
-    let (departs, options) = graded("departs");
-    assert_eq!((departs.points, departs.status()), (10, 0));
-    let text = scorecard::Scorecard::new().failures(&departs, &options);
+    let (advised_run, options) = graded("departs");
+    assert_eq!((advised_run.points, advised_run.status()), (10, 0));
+    let text = scorecard::Scorecard::new().failures(&advised_run, &options);
     assert!(text.starts_with("\nAdvice, which costs no points:\n  - By convention, "), "{text}");
-    assert!(text.contains(&departs.tests[0].advice()[0].seen) && !text.contains('✘'), "{text}");
-    let result: Value = serde_json::from_str(&json::render(&departs, &options)).expect("it is JSON");
+    assert!(text.contains(&advised_run.tests[0].advice()[0].seen) && !text.contains('✘'), "{text}");
+    let result: Value = serde_json::from_str(&json::render(&advised_run, &options)).expect("it is JSON");
     assert!(result["tests"][0]["failure"].is_null() && result["tests"][0]["advice"].is_array(), "{result}");
     assert_eq!(labs::report::notes::advice(&graded("passes").0, 80), "");
 }
 
 #[test]
-fn the_last_line_and_the_status_tell_the_points() {
+fn the_total_line_and_the_exit_status_reflect_the_points() {
     let (full, _) = graded("passes");
     assert_eq!((scorecard::total(&full).as_str(), full.status()), ("projectt: 10/10 points", 0));
-    let (none, _) = graded("exit");
-    assert_eq!((scorecard::total(&none).as_str(), none.status()), ("projectt: 0/10 points", 1));
-    let part = Graded { max: 25, sealed: vec![("s".into(), 15)], ..full };
-    let told = "projectt: 10/25 points; no points for the parts that were given solved: s";
-    assert_eq!((scorecard::total(&part).as_str(), part.status()), (told, 1));
+    let (crashed, _) = graded("exit");
+    assert_eq!((scorecard::total(&crashed).as_str(), crashed.status()), ("projectt: 0/10 points", 1));
+    let partly_sealed = Graded { max: 25, sealed: vec![("s".into(), 15)], ..full };
+    let expected = "projectt: 10/25 points; no points for the parts that were given solved: s";
+    assert_eq!((scorecard::total(&partly_sealed).as_str(), partly_sealed.status()), (expected, 1));
 }
 
 #[test]
-fn an_open_hole_is_not_explained_any_further() {
+fn an_unimplemented_function_gets_no_failure_report() {
     let (graded, options) = graded("open");
     assert_eq!(explain::failures(&graded, &options), "");
 }
 
 #[test]
-fn a_failure_says_what_was_promised_and_how_to_see_it_again() {
+fn a_failure_report_shows_the_requirement_and_replay_commands() {
     let (graded, options) = graded("rare");
     assert_eq!(
         plain(&explain::failures(&graded, &options)),
@@ -116,8 +116,8 @@ fn a_failure_says_what_was_promised_and_how_to_see_it_again() {
 }
 
 #[test]
-fn a_course_may_give_points_for_the_share_of_seeds() {
-    let (graded, options) = graded_in(&sharing(), "rare");
+fn a_course_can_give_partial_credit_for_passed_seeds() {
+    let (graded, options) = graded_in(&partial_credit_course(), "rare");
     let test = &graded.tests[0];
     assert_eq!((test.passed, test.points, test.info.points), (Some(63), 9, 10), "it is failing, but rarely");
     assert_eq!(graded.status(), 1);
@@ -128,7 +128,7 @@ fn a_course_may_give_points_for_the_share_of_seeds() {
 }
 
 #[test]
-fn a_process_that_died_is_explained_with_what_it_printed() {
+fn a_crash_report_includes_the_output_of_the_process() {
     let (graded, options) = graded("forge");
     let text = plain(&explain::failures(&graded, &options));
     assert!(text.contains("seen        The test's process exited early with status 0."), "{text}");
@@ -137,7 +137,7 @@ fn a_process_that_died_is_explained_with_what_it_printed() {
 }
 
 #[test]
-fn json_says_what_the_scorecard_says() {
+fn the_json_result_matches_the_scorecard() {
     let (graded, options) = graded("rare");
     let value: Value = serde_json::from_str(&json::render(&graded, &options)).expect("it is JSON");
     assert_eq!(value["schema"], "tinykv/result/2");
@@ -168,7 +168,7 @@ fn each_object(value: &mut Value, visit: &mut dyn FnMut(&mut Map<String, Value>)
 }
 
 #[test]
-fn a_result_is_replayed_as_a_saved_run_is() {
+fn a_plan_is_read_from_a_json_result_as_from_a_saved_run() {
     let (mut graded, options) = graded("exit");
     graded.add(self::graded("rare").0.tests);
     let plan =
@@ -198,7 +198,7 @@ fn the_schema_describes_every_field_and_no_other() {
     });
     let schema = jsonschema::validator_for(&schema).expect("it is a schema");
     for test in ["passes", "departs", "seeds", "exit", "open", "rare", "does not compile"] {
-        let (mut graded, options) = graded_in(&sharing(), test);
+        let (mut graded, options) = graded_in(&partial_credit_course(), test);
         graded.broken = (test == "does not compile").then(broken);
         graded.sealed = vec![("s".into(), 15)];
         graded.tests.iter_mut().for_each(|test| test.cost = with_rates());
@@ -206,8 +206,9 @@ fn the_schema_describes_every_field_and_no_other() {
         graded.release = Some("50af263".into());
         let options = Options { seeds: Some(64), sandbox: Some("landlock-6".into()), ..options };
         let mut result = serde_json::from_str(&json::render(&graded, &options)).expect("it is JSON");
-        let told = schema.iter_errors(&result).map(|error| format!("{}: {error}", error.instance_path()));
-        assert_eq!(told.collect::<Vec<_>>(), Vec::<String>::new(), "{test}");
+        let violations =
+            schema.iter_errors(&result).map(|error| format!("{}: {error}", error.instance_path()));
+        assert_eq!(violations.collect::<Vec<_>>(), Vec::<String>::new(), "{test}");
         each_object(&mut result, &mut |fields| found.extend(fields.keys().cloned()));
     }
     let unused: Vec<_> = described.difference(&found).collect();
@@ -215,19 +216,20 @@ fn the_schema_describes_every_field_and_no_other() {
 }
 
 #[test]
-fn an_entry_has_a_price_only_if_somebody_asks_for_one() {
+fn cost_lines_are_printed_only_for_measured_costs() {
     let (mut graded, _) = graded("seeds");
     assert!(costs::costs(&graded).is_empty());
     graded.tests[0].cost = Cost { committed: 20, messages: 155, copies: 42, ..Cost::default() };
-    let told = "each committed entry cost 7.7 messages, 2.1 copies sent to followers, summed over all peers";
-    assert_eq!(costs::costs(&graded), [told]);
+    let expected =
+        "each committed entry cost 7.7 messages, 2.1 copies sent to followers, summed over all peers";
+    assert_eq!(costs::costs(&graded), [expected]);
     graded.tests[0].cost = with_rates();
-    let told = [
+    let expected = [
         "an idle group exchanged 150.0 messages per follower and second",
         "a follower that needed compacted entries was sent 1.5 snapshots on average",
         "a scan read 1.5 pairs from storage for each pair that it returned",
     ];
-    assert_eq!(costs::costs(&graded), told);
+    assert_eq!(costs::costs(&graded), expected);
 }
 
 fn with_rates() -> Cost {
@@ -245,7 +247,7 @@ fn broken() -> CompileErrors {
 }
 
 #[test]
-fn a_result_names_no_file_that_the_compiler_makes_by_chance() {
+fn a_json_result_omits_randomly_named_compiler_files() {
     let with_note = |note: &str| {
         let mut errors = broken();
         errors.errors[0].rendered += note;
@@ -259,7 +261,7 @@ fn a_result_names_no_file_that_the_compiler_makes_by_chance() {
 }
 
 #[test]
-fn a_compile_error_is_a_report_of_its_own() {
+fn a_compile_error_gets_its_own_report_and_exit_status() {
     let errors = broken();
     let text = plain(&explain::compile_errors(&errors, true, 108));
     assert_eq!(
@@ -276,7 +278,7 @@ fn a_compile_error_is_a_report_of_its_own() {
 }
 
 #[test]
-fn nothing_is_wider_than_a_terminal_of_80_columns() {
+fn reports_fit_a_terminal_of_80_columns() {
     for test in ["passes", "seeds", "exit", "open", "rare", "forge"] {
         let (mut graded, options) = graded(test);
         let options = Options { width: 80, ..options };

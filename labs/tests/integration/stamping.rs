@@ -33,7 +33,7 @@ fn stamp(stamper: &Stamper, open: &Open) -> TempDir {
 }
 
 #[test]
-fn stamped_trees_are_as_expected() {
+fn stamped_trees_match_the_golden_files() {
     let guided = Stamper::new(&golden("in")).unwrap();
     let open = Stamper::new(&golden("open-in")).unwrap().open_level().unwrap();
     for (stamper, part, expected) in
@@ -49,9 +49,9 @@ fn stamped_trees_are_as_expected() {
             tree::write(&stamped, &expected, true).unwrap();
         }
         for (file, content) in tree::files(&expected, &[]).unwrap() {
-            let seen = stamped.get(&file).map(|c| String::from_utf8_lossy(&c.bytes).into_owned());
+            let actual = stamped.get(&file).map(|c| String::from_utf8_lossy(&c.bytes).into_owned());
             assert_eq!(
-                seen.as_deref(),
+                actual.as_deref(),
                 Some(&*String::from_utf8_lossy(&content.bytes)),
                 "{}",
                 file.display()
@@ -62,7 +62,7 @@ fn stamped_trees_are_as_expected() {
 }
 
 #[test]
-fn what_an_instructor_has_put_beside_the_course_goes_to_no_student() {
+fn files_outside_the_course_folders_are_not_handed_out() {
     let course = tempfile::tempdir().unwrap();
     let stamped =
         || tree::names(stamp(&Stamper::new(course.path()).unwrap(), &from("1")).path(), &[]).unwrap();
@@ -77,7 +77,7 @@ fn what_an_instructor_has_put_beside_the_course_goes_to_no_student() {
 }
 
 #[test]
-fn the_files_that_a_mac_leaves_in_every_folder_change_nothing() {
+fn macos_metadata_files_do_not_change_a_student_tree() {
     let course = tempfile::tempdir().unwrap();
     let stamped = || Stamper::new(course.path()).unwrap().files(&from("1")).unwrap();
     let mut files = tree::files(&golden("in"), &[]).unwrap();
@@ -118,7 +118,7 @@ fn student_trees_are_formatted_and_list_the_rules() {
 }
 
 #[test]
-fn an_open_tree_shows_which_of_its_parts_have_their_helpers() {
+fn an_open_level_tree_records_which_parts_keep_their_helpers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     for kept in [vec!["5".to_owned()], vec!["3b".to_owned(), "5".to_owned()]] {
         let stamper = Stamper::new(&root).unwrap().open_level().unwrap().with_guided_parts(&kept);
@@ -134,7 +134,7 @@ fn an_open_tree_shows_which_of_its_parts_have_their_helpers() {
 }
 
 #[test]
-fn a_tree_may_begin_with_several_parts() {
+fn a_student_tree_can_start_at_a_group_of_parts() {
     let stamper = Stamper::new(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
     let first = |name: &str| stamper.open_parts(&from(name)).map(|parts| parts[0].id.clone());
     assert_eq!(first("2c").unwrap(), "2c-raft");
@@ -154,9 +154,9 @@ fn stamped_trees_build_without_warnings() {
             .current_dir(folder.path())
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{said}");
-        assert!(!said.contains("warning"), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{stderr}");
+        assert!(!stderr.contains("warning"), "{stderr}");
     }
 }
 
@@ -169,7 +169,7 @@ fn a_tree_with_everything_solved_is_the_reference() {
 }
 
 #[test]
-fn a_folder_with_something_in_it_is_left_alone() {
+fn stamping_into_a_non_empty_folder_is_rejected() {
     let stamper = Stamper::new(&golden("in")).unwrap();
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("thesis.txt"), "mine").unwrap();
@@ -180,7 +180,7 @@ fn a_folder_with_something_in_it_is_left_alone() {
 
 /// Tries to generate starter code from a crate with this `source` and a course part with this `manifest`.
 /// Returns the error message of that attempt, and panics if the attempt succeeds.
-fn refused(source: &str, manifest: &str) -> String {
+fn stamping_error(source: &str, manifest: &str) -> String {
     let [folder, out] = [(); 2].map(|()| tempfile::tempdir().expect("a folder for the test"));
     let files = [
         ("Cargo.toml", "[workspace]\nmembers = [\"mini\"]\n\n[workspace.lints.rust]\n"),
@@ -200,40 +200,44 @@ fn hole(path: &str) -> String {
 }
 
 #[test]
-fn holes_that_cannot_stay_clean_are_refused() {
-    let refuse = |source: &str, path: &str, why: &str| {
-        let error = refused(source, &hole(path));
-        assert!(error.contains(why), "{error}");
+fn invalid_holes_are_rejected_with_a_reason() {
+    let assert_rejected = |source: &str, path: &str, reason: &str| {
+        let error = stamping_error(source, &hole(path));
+        assert!(error.contains(reason), "{error}");
     };
-    refuse("const fn a() -> u8 { 1 }", "mini::a", "the function is a `const fn`");
-    refuse(
+    assert_rejected("const fn a() -> u8 { 1 }", "mini::a", "the function is a `const fn`");
+    assert_rejected(
         "fn a() -> impl Iterator<Item = u8> { [1].into_iter() }",
         "mini::a",
         "the function returns `impl Trait`",
     );
-    refuse("fn a() -> Option<impl Copy> { Some(1) }", "mini::a", "the function returns `impl Trait`");
-    refuse("trait A { fn a(); }", "mini::A::a", "the function has no body");
-    refuse("struct A;", "mini::A", "the item is not a function");
-    refuse("fn b() {}", "mini::a", "has no such item");
-    refuse("fn b() {}", "other::a", "no crate of the workspace is called `other`");
-    refuse("mod b;", "mini::b::a", "module `b` has no file");
-    let twice = "struct A; impl Clone for A { fn f() {} } impl Copy for A { fn f() {} }";
-    refuse(twice, "mini::A::f", "2 items of this name");
-    refuse("fn b() {}", "mini", "not an item path");
+    assert_rejected(
+        "fn a() -> Option<impl Copy> { Some(1) }",
+        "mini::a",
+        "the function returns `impl Trait`",
+    );
+    assert_rejected("trait A { fn a(); }", "mini::A::a", "the function has no body");
+    assert_rejected("struct A;", "mini::A", "the item is not a function");
+    assert_rejected("fn b() {}", "mini::a", "has no such item");
+    assert_rejected("fn b() {}", "other::a", "no crate of the workspace is called `other`");
+    assert_rejected("mod b;", "mini::b::a", "module `b` has no file");
+    let ambiguous = "struct A; impl Clone for A { fn f() {} } impl Copy for A { fn f() {} }";
+    assert_rejected(ambiguous, "mini::A::f", "2 items of this name");
+    assert_rejected("fn b() {}", "mini", "not an item path");
 }
 
 #[test]
-fn a_path_listed_twice_and_a_wrong_stub_are_refused() {
-    let error = refused("fn a() {}", &format!("{}{}", hole("mini::a"), hole("mini::a")));
+fn a_duplicate_hole_and_an_invalid_stub_are_rejected() {
+    let error = stamping_error("fn a() {}", &format!("{}{}", hole("mini::a"), hole("mini::a")));
     assert!(error.contains("`mini::a` is listed twice"), "{error}");
-    let error = refused("fn a() {}", &format!("{}stub = 'Ok(('\n", hole("mini::a")));
+    let error = stamping_error("fn a() {}", &format!("{}stub = 'Ok(('\n", hole("mini::a")));
     assert!(error.contains("is not valid Rust"), "{error}");
 }
 
 #[test]
-fn a_doc_link_to_what_disappears_is_refused() {
+fn stamping_rejects_a_doc_link_to_a_dropped_helper() {
     let source = "/// See [`gone`].\nfn a() {}\n/// Gives it away.\nfn gone() {}\n";
-    let error = refused(source, &format!("{}[[drop]]\npath = 'mini::gone'\n", hole("mini::a")));
+    let error = stamping_error(source, &format!("{}[[drop]]\npath = 'mini::gone'\n", hole("mini::a")));
     assert!(error.contains("mini/src/lib.rs:1: a doc comment links to `gone`"), "{error}");
 }
 

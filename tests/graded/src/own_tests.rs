@@ -25,5 +25,6 @@ fn has_test(path: &Path) -> bool {
         return entries.flatten().any(|entry| has_test(&entry.path()));
     }
     let has_attribute = |text: String| ["test]", "#[test"].iter().any(|part| text.contains(part));
-    path.extension().is_some_and(|end| end == "rs") && std::fs::read_to_string(path).is_ok_and(has_attribute)
+    path.extension().is_some_and(|extension| extension == "rs")
+        && std::fs::read_to_string(path).is_ok_and(has_attribute)
 }

@@ -7,20 +7,21 @@ use crate::selection::Selected;
 /// `keep_going`, the first part that fails is the last.
 pub fn run(selection: &[Selected], keep_going: bool) -> bool {
     let count = |parts: &[&Selected]| parts.iter().map(|selected| selected.names().len()).sum::<usize>();
-    let due = Vec::from_iter(selection.iter().filter(|selected| !selected.names().is_empty()));
-    let (mut begun, not_begun): (Vec<&Selected>, Vec<&Selected>) = due.iter().partition(|part| part.is_begun);
-    println!("\nrunning {} graded test{}", count(&due), if count(&due) == 1 { "" } else { "s" });
-    if let Some(next) = not_begun.first() {
-        println!("Not begun: {}", ids(&not_begun));
+    let runnable = Vec::from_iter(selection.iter().filter(|selected| !selected.names().is_empty()));
+    let (mut started, not_started): (Vec<&Selected>, Vec<&Selected>) =
+        runnable.iter().partition(|part| part.is_begun);
+    println!("\nrunning {} graded test{}", count(&runnable), if count(&runnable) == 1 { "" } else { "s" });
+    if let Some(next) = not_started.first() {
+        println!("Not begun: {}", ids(&not_started));
         // The tests may take minutes.
-        if !begun.is_empty() && begun.iter().all(|selected| selected.is_written) {
+        if !started.is_empty() && started.iter().all(|selected| selected.is_written) {
             println!("If the tests below pass, this step follows.\n{}", next.part.first_step);
         }
     }
     // The part that the student is writing comes first.
-    begun.sort_by_key(|selected| selected.is_written);
+    started.sort_by_key(|selected| selected.is_written);
     let (mut passed, mut failed) = (Vec::new(), Vec::new());
-    for selected in begun {
+    for selected in started {
         let (id, filter) = (selected.part.id, selected.filter());
         println!(
             "\nTesting {}`make project{id}`.",
@@ -37,8 +38,8 @@ pub fn run(selection: &[Selected], keep_going: bool) -> bool {
             break;
         }
     }
-    let (passed, not_run) = (count(&passed), count(&due) - count(&passed) - count(&failed));
-    match not_begun.first() {
+    let (passed, not_run) = (count(&passed), count(&runnable) - count(&passed) - count(&failed));
+    match not_started.first() {
         // The failure's report must stay on the screen.
         _ if !failed.is_empty() => {
             println!(
@@ -55,7 +56,7 @@ pub fn run(selection: &[Selected], keep_going: bool) -> bool {
             println!("\ntest result: ok. {passed} passed; 0 failed; {ignored} ignored\n");
         }
     }
-    failed.is_empty() && not_begun.is_empty()
+    failed.is_empty() && not_started.is_empty()
 }
 
 fn ids(parts: &[&Selected]) -> String {

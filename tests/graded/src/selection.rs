@@ -52,8 +52,8 @@ pub fn select(parts: impl Iterator<Item = &'static Part>, arguments: &Arguments)
         }
         let unwritten = part.count_unwritten();
         // At the open level, a part may have no function of its own. It then follows the parts before it.
-        let is_begun =
-            unwritten < part.holes.len() || part.holes.is_empty() && all.iter().all(|before| before.is_begun);
+        let is_begun = unwritten < part.holes.len()
+            || part.holes.is_empty() && all.iter().all(|earlier| earlier.is_begun);
         tests.iter_mut().for_each(|test| test.is_ignored |= part.is_optional && !is_begun);
         all.push(Selected { part, tests, is_begun, is_written: unwritten == 0 });
     }

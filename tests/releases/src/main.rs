@@ -169,7 +169,7 @@ impl Api {
     ) -> Vec<(String, String)> {
         let mut checks = vec![(path.to_owned(), format!("use {path} as _;"))];
         let member = |name: &syn::Ident| format!("{path}::{name}");
-        let whole = format!("{path} {{..}}");
+        let check_name = format!("{path} {{..}}");
         match self.definitions.get(source) {
             Some(Item::Fn(item)) => checks.extend(call_check(path.to_owned(), &item.sig)),
             Some(Item::Struct(item)) if !is_generic(&item.generics) => {
@@ -182,7 +182,7 @@ impl Api {
                     matches!(&item.fields, Fields::Named(all) if all.named.len() == names.len());
                 if is_all_public && is_exhaustive(&item.attrs) {
                     let fields: String = names.iter().map(|name| format!("{name}: any(), ")).collect();
-                    checks.push((whole, format!("let _ = {path} {{ {fields}}};")));
+                    checks.push((check_name, format!("let _ = {path} {{ {fields}}};")));
                 }
             }
             Some(Item::Enum(item)) if !is_generic(&item.generics) => {
@@ -191,7 +191,7 @@ impl Api {
                 if is_exhaustive(&item.attrs) {
                     let arms: String =
                         variants().map(|variant| format!("{variant} {{ .. }} => {{}} ")).collect();
-                    checks.push((whole, format!("match any::<{path}>() {{ {arms}}}")));
+                    checks.push((check_name, format!("match any::<{path}>() {{ {arms}}}")));
                 }
             }
             _ => return checks,
@@ -214,8 +214,8 @@ impl Api {
     /// Returns the path of the type that the `impl` block `block` in `module` belongs to. Among types of the
     /// same name, it picks the one whose path shares the longest prefix with `module`.
     fn owner(&self, module: &str, block: &ItemImpl) -> Option<&str> {
-        let Type::Path(own) = &*block.self_ty else { return None };
-        let ending = format!("::{}", own.path.segments.last()?.ident);
+        let Type::Path(self_type) = &*block.self_ty else { return None };
+        let ending = format!("::{}", self_type.path.segments.last()?.ident);
         let shared =
             |path: &str| path.split("::").zip(module.split("::")).take_while(|(a, b)| a == b).count();
         let named = self.paths.iter().filter(|path| path.ends_with(&ending));

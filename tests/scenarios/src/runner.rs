@@ -69,9 +69,9 @@ pub fn run(knobs: Knobs, play: Play<'_>) {
         }
         match outcome.verdict {
             Verdict::Passed => {}
-            Verdict::NotImplemented(what) => {
+            Verdict::NotImplemented(function) => {
                 panic!(
-                    "{name} cannot run, because a function is not implemented yet: {what}\n\
+                    "{name} cannot run, because a function is not implemented yet: {function}\n\
                      `cargo test` without options names the function to write first."
                 )
             }

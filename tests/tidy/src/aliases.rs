@@ -3,21 +3,21 @@
 
 use crate::cycles::{Crate, crate_roots};
 use crate::exceptions::is_excepted;
-use crate::tree::{Tree, complain};
+use crate::tree::{Tree, assert_no_problems};
 
 #[test]
-fn no_crate_uses_its_own_old_names() {
+fn no_crate_uses_its_own_compatibility_aliases() {
     let tree = Tree::read();
     let load = |root: &String| Crate::load(root, &|path| tree.text(path));
     let crates: Vec<Crate> = crate_roots(&tree).iter().map(load).collect();
     let old = crates.iter().flat_map(Crate::old_paths).filter(|(file, ..)| !is_excepted("aliases", file));
-    complain(old.map(|(file, line, path)| {
+    assert_no_problems(old.map(|(file, line, path)| {
         format!("{file}:{line}: `{path}` uses an alias for an earlier release: use the current path")
     }));
 }
 
 #[test]
-fn old_names_of_modules_and_types_are_found() {
+fn uses_of_module_and_type_aliases_are_detected() {
     let lib = "mod a { pub struct A; #[doc(hidden)] pub type B = A; } #[doc(hidden)] pub use a as old; \
                fn f(_: crate::a::A, _: crate::old::A, _: a::B) {}";
     let krate = Crate::load("src/lib.rs", &|_| Some(lib));

@@ -2,22 +2,22 @@
 
 use crate::exceptions::is_excepted;
 use crate::links;
-use crate::tree::{File, Tree, complain};
+use crate::tree::{File, Tree, assert_no_problems};
 
 /// The folder that contains the chapters of the course book.
 const HANDOUTS: &str = "docs/src";
 
 #[test]
-fn links_lead_somewhere() {
+fn every_local_markdown_link_resolves() {
     let tree = Tree::read();
-    complain(tree.markdown().filter(|file| !is_excepted("links", &file.path)).flat_map(|file| {
+    assert_no_problems(tree.markdown().filter(|file| !is_excepted("links", &file.path)).flat_map(|file| {
         let local = links::links(&file.text).into_iter().filter(|link| !link.is_external());
-        let broken = local.filter_map(|link| Some((link.line, why_broken(&tree, file, &link)?)));
-        broken.map(|(line, why)| format!("{}:{line}: {why}", file.path)).collect::<Vec<_>>()
+        let broken = local.filter_map(|link| Some((link.line, broken_link_reason(&tree, file, &link)?)));
+        broken.map(|(line, reason)| format!("{}:{line}: {reason}", file.path)).collect::<Vec<_>>()
     }));
 }
 
-fn why_broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
+fn broken_link_reason(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
     let (path, fragment) = link.split();
     let target = if path.is_empty() {
         file.path.clone()
@@ -40,9 +40,9 @@ fn why_broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
 
 /// Tests that every section of the book that a graded test cites, such as `2a-election.md#votes`, exists.
 #[test]
-fn tests_name_sections_that_exist() {
+fn graded_tests_cite_only_existing_book_sections() {
     let tree = Tree::read();
-    complain(tree.files.iter().filter(|file| may_cite_sections(&file.path)).flat_map(|file| {
+    assert_no_problems(tree.files.iter().filter(|file| may_cite_sections(&file.path)).flat_map(|file| {
         let named = sections(&file.text);
         let missing = named.into_iter().filter(|(_, page, section)| {
             let text = tree.text(&format!("{HANDOUTS}/{page}"));

@@ -15,7 +15,7 @@ pub const ALL: &[(&str, &str, &str)] = &[
 const STUDENT_IMPORTS: &str =
     "in `make update`, a changed import conflicts with a student's import next to it";
 
-/// Returns whether `path` is exempt from the check named `what`.
-pub fn is_excepted(what: &str, path: &str) -> bool {
-    ALL.iter().any(|(from, file, _)| *from == what && *file == path)
+/// Returns whether `path` is exempt from the check named `check`.
+pub fn is_excepted(check: &str, path: &str) -> bool {
+    ALL.iter().any(|(excepted_check, file, _)| *excepted_check == check && *file == path)
 }

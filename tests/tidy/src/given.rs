@@ -1,13 +1,13 @@
 //! Checks that no documentation describes a function as given (provided by the course) if students have to
 //! write it.
 
-use crate::tree::{File, Tree, complain};
+use crate::tree::{File, Tree, assert_no_problems};
 
 /// The folders whose documentation tells students which code is given and which they write.
-const READ: [&str; 4] = ["docs/src/", "labs/overlay/", "raft/src/", "kv/src/"];
+const DOCUMENTED_FOLDERS: [&str; 4] = ["docs/src/", "labs/overlay/", "raft/src/", "kv/src/"];
 
 #[test]
-fn no_hole_is_called_given() {
+fn docs_never_describe_a_student_function_as_given() {
     let tree = Tree::read();
     let manifests = tree.files.iter().filter(|file| file.path.starts_with("labs/parts/"));
     // The functions of part 5 have names such as `put`, which given functions of other crates have too.
@@ -18,8 +18,9 @@ fn no_hole_is_called_given() {
         "labs/parts should list more than 80 functions that students write, but only {} were found",
         holes.len()
     );
-    let read = tree.files.iter().filter(|file| READ.iter().any(|dir| file.path.starts_with(dir)));
-    complain(read.flat_map(|file| {
+    let documents =
+        tree.files.iter().filter(|file| DOCUMENTED_FOLDERS.iter().any(|dir| file.path.starts_with(dir)));
+    assert_no_problems(documents.flat_map(|file| {
         let wrong = sentences(&prose(file)).into_iter().filter_map(|sentence| {
             let name =
                 code_spans(&sentence).find(|span| holes.iter().any(|hole| may_refer_to(span, hole)))?;
@@ -85,7 +86,7 @@ fn may_refer_to(span: &str, hole: &str) -> bool {
 }
 
 #[test]
-fn a_hole_is_known_by_its_name_and_by_its_type() {
+fn a_code_span_matches_a_hole_by_function_or_type_name() {
     let hole = "raft::progress::Progress::on_sent";
     assert!(
         ["on_sent", "Progress", "Progress::on_sent", "on_sent()"].iter().all(|span| may_refer_to(span, hole))

@@ -1,7 +1,7 @@
 //! Checks that each package of the workspace depends only on the packages that it is allowed to use.
 //! [`crate::cycles`] checks the dependencies between the modules within a package.
 
-use crate::tree::{Tree, complain};
+use crate::tree::{Tree, assert_no_problems};
 
 /// Each package of the workspace, and the packages of the workspace that it may use.
 const PACKAGES: &[(&str, &[&str])] = &[
@@ -79,10 +79,10 @@ const INTERNAL: &[&str] = &[
 ];
 
 #[test]
-fn packages_point_one_way() {
+fn packages_depend_only_on_their_allowed_layers() {
     let tree = Tree::read();
     let members = tree.toml("Cargo.toml")["workspace"]["members"].as_array().unwrap().clone();
-    complain(members.iter().filter_map(|member| member.as_str()).flat_map(|member| {
+    assert_no_problems(members.iter().filter_map(|member| member.as_str()).flat_map(|member| {
         let Some((_, allowed)) = PACKAGES.iter().find(|(package, _)| *package == member) else {
             return vec![format!(
                 "{member} is missing from the list of packages and their allowed dependencies: add it"

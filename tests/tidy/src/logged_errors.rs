@@ -2,7 +2,7 @@
 //! the server, or reach `tinykv-ctl status`, a metric and an alert. A new message fails this test until it is
 //! classified here.
 
-use crate::tree::{Tree, complain};
+use crate::tree::{Tree, assert_no_problems};
 
 /// The folders of the servers' code.
 const SERVERS: [&str; 6] =
@@ -10,7 +10,7 @@ const SERVERS: [&str; 6] =
 
 /// The messages, each by the end of its file's path, with the alert that reports it.
 #[rustfmt::skip]
-const DAMAGE: &[(&str, &str)] = &[
+const ALERTED_MESSAGES: &[(&str, &str)] = &[
     ("operation/consistency.rs", "TinyKVReplicasDisagree"), // No majority agrees.
     ("raft/src/follower.rs", "TinyKVReplicasDisagree"), // A term has two leaders.
     ("operation/consistency.rs", "TinyKVReplicaHalted"), ("operation/halt.rs", "TinyKVReplicaHalted"),
@@ -25,7 +25,7 @@ const DAMAGE: &[(&str, &str)] = &[
 
 /// The other messages, by what they are about.
 #[rustfmt::skip]
-const OTHERS: &[(&str, &[&str])] = &[
+const OTHER_MESSAGES: &[(&str, &[&str])] = &[
     ("the server stops", &[
         "program.rs", "program.rs", "status/board.rs", "raftstore/context.rs", "server/src/election.rs",
         "kv/server/src/server.rs",
@@ -56,13 +56,16 @@ const OTHERS: &[(&str, &[&str])] = &[
 fn every_logged_error_is_classified() {
     let tree = Tree::read();
     let alerts = tree.text("deploy/alerts.yml").unwrap();
-    let missing = DAMAGE.iter().filter(|(_, alert)| !alerts.contains(&format!("alert: {alert}\n")));
-    complain(missing.map(|(_, alert)| format!("deploy/alerts.yml has no alert {alert}")));
-    let ends = DAMAGE.iter().map(|(end, _)| end).chain(OTHERS.iter().flat_map(|(_, ends)| *ends));
+    let missing = ALERTED_MESSAGES.iter().filter(|(_, alert)| !alerts.contains(&format!("alert: {alert}\n")));
+    assert_no_problems(missing.map(|(_, alert)| format!("deploy/alerts.yml has no alert {alert}")));
+    let path_suffixes = ALERTED_MESSAGES
+        .iter()
+        .map(|(suffix, _)| suffix)
+        .chain(OTHER_MESSAGES.iter().flat_map(|(_, path_suffixes)| *path_suffixes));
     let files = tree.rust().filter(|file| SERVERS.iter().any(|folder| file.path.starts_with(folder)));
-    complain(files.filter(|file| !file.path.contains("/tests/")).filter_map(|file| {
+    assert_no_problems(files.filter(|file| !file.path.contains("/tests/")).filter_map(|file| {
         let found = file.text.matches("log::error!").count() + file.text.matches("log::warn!").count();
-        let listed = ends.clone().filter(|end| file.path.ends_with(**end)).count();
+        let listed = path_suffixes.clone().filter(|suffix| file.path.ends_with(**suffix)).count();
         (found != listed)
             .then(|| format!("{} logs {found} errors, and {} lists {listed}", file.path, file!()))
     }));

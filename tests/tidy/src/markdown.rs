@@ -2,17 +2,18 @@
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag};
 
-use crate::tree::{Tree, complain};
+use crate::tree::{Tree, assert_no_problems};
 
 /// Tests that each page renders as it would without its HTML comments. A comment at the start of a line ends a
 /// paragraph, list or table, and turns the rest of the line into raw HTML.
 #[test]
 fn comments_do_not_change_how_a_page_renders() {
-    complain(Tree::read().markdown().filter_map(|file| {
-        let (seen, meant) = (rendered(&file.text), rendered(&without_comments(&file.text)));
-        let same = seen.iter().zip(&meant).take_while(|(seen, meant)| seen == meant).count();
-        let before = seen[same.saturating_sub(8)..same].join(" ");
-        (seen != meant).then(|| {
+    assert_no_problems(Tree::read().markdown().filter_map(|file| {
+        let (actual, expected) = (rendered(&file.text), rendered(&without_comments(&file.text)));
+        let common_length =
+            actual.iter().zip(&expected).take_while(|(actual, expected)| actual == expected).count();
+        let before = actual[common_length.saturating_sub(8)..common_length].join(" ");
+        (actual != expected).then(|| {
             format!("{}: a comment breaks the text after \"{before}\": put it after a word", file.path)
         })
     }));
@@ -32,13 +33,13 @@ fn rendered(markdown: &str) -> Vec<String> {
 
 /// Removes the HTML comments outside code spans, and the lines that have nothing else.
 fn without_comments(text: &str) -> String {
-    let mut pieces = text.split("<!--");
-    let mut kept = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        match piece.split_once("-->").filter(|_| !kept.ends_with('`') || is_outside_code(&kept)) {
+    let mut segments = text.split("<!--");
+    let mut kept = segments.next().unwrap_or_default().to_owned();
+    for segment in segments {
+        match segment.split_once("-->").filter(|_| !kept.ends_with('`') || is_outside_code(&kept)) {
             Some((_, rest)) if kept.ends_with('\n') => kept += rest.strip_prefix('\n').unwrap_or(rest),
             Some((_, rest)) => kept += rest,
-            None => kept.extend(["<!--", piece]),
+            None => kept.extend(["<!--", segment]),
         }
     }
     kept
@@ -51,8 +52,8 @@ fn is_outside_code(text: &str) -> bool {
 
 /// An interactive zsh, which is the shell of a Mac, passes `#` and the words after it to the command.
 #[test]
-fn no_command_has_a_comment() {
-    let mut complaints = Vec::new();
+fn documented_shell_commands_have_no_comments() {
+    let mut problems = Vec::new();
     for file in Tree::read().markdown() {
         for (event, range) in Parser::new(&file.text).into_offset_iter() {
             let Event::Start(Tag::CodeBlock(kind)) = event else { continue };
@@ -63,11 +64,11 @@ fn no_command_has_a_comment() {
             let block = file.text[range].replace("\\\n", "");
             let commands = block.lines().map(str::trim).filter(is_command);
             for command in commands.filter(|command| command.starts_with('#') || command.contains(" #")) {
-                complaints.push(format!("{}: move the comment out of `{command}`", file.path));
+                problems.push(format!("{}: move the comment out of `{command}`", file.path));
             }
         }
     }
-    complain(complaints.into_iter());
+    assert_no_problems(problems.into_iter());
 }
 
 /// Outside the built book, a figure cannot follow the page's colours, and its text is black.
@@ -75,10 +76,12 @@ fn no_command_has_a_comment() {
 fn every_figure_has_a_background() {
     let tree = Tree::read();
     let figures = tree.files.iter().filter(|file| file.path.ends_with(".svg"));
-    complain(figures.filter(|file| !file.text.contains("<rect class=\"background\"")).map(|file| {
-        format!(
-            "{} is unreadable on a dark page: copy the `background` rectangle of another figure",
-            file.path
-        )
-    }));
+    assert_no_problems(figures.filter(|file| !file.text.contains("<rect class=\"background\"")).map(
+        |file| {
+            format!(
+                "{} is unreadable on a dark page: copy the `background` rectangle of another figure",
+                file.path
+            )
+        },
+    ));
 }

@@ -3,7 +3,7 @@
 
 use toml::Value;
 
-use crate::tree::{Tree, complain};
+use crate::tree::{Tree, assert_no_problems};
 
 /// Returns the keys and values of a TOML table, or nothing if `table` is `None` or not a table.
 fn entries(table: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
@@ -17,7 +17,7 @@ fn path_dependencies_of_the_workspace_have_its_version() {
     // The stamper removes exactly this text.
     let end = format!(", version = {version} }}");
     let lines = tree.text("Cargo.toml").unwrap().lines().filter(|line| line.contains("path = "));
-    complain(
+    assert_no_problems(
         lines.filter(|line| !line.ends_with(&end)).map(|line| format!("`{line}` must end with `{end}`")),
     );
 }
@@ -26,19 +26,19 @@ fn path_dependencies_of_the_workspace_have_its_version() {
 fn every_member_can_be_packaged() {
     let tree = Tree::read();
     let workspace = &tree.toml("Cargo.toml")["workspace"];
-    let mut complaints = Vec::new();
+    let mut problems = Vec::new();
     for member in workspace["members"].as_array().unwrap().iter().filter_map(Value::as_str) {
         let package = tree.toml(&format!("{member}/Cargo.toml"));
         for key in ["description", "license", "readme"]
             .into_iter()
             .filter(|key| package["package"].get(key).is_none())
         {
-            complaints.push(format!("{member}: Cargo.toml has no `{key}`"));
+            problems.push(format!("{member}: Cargo.toml has no `{key}`"));
         }
         let needed = entries(package.get("dependencies")).chain(entries(package.get("build-dependencies")));
         for (name, _) in needed.filter(|(_, dependency)| dependency.get("path").is_some()) {
-            complaints.push(format!("{member}: write `{name}.workspace = true`, which supplies the version"));
+            problems.push(format!("{member}: write `{name}.workspace = true`, which supplies the version"));
         }
     }
-    complain(complaints.into_iter());
+    assert_no_problems(problems.into_iter());
 }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::tree::{Tree, complain};
+use crate::tree::{Tree, assert_no_problems};
 
 /// The packages of the programs that run the graded tests, and with them student code.
 const WORKERS: [&str; 2] = ["raft-tests", "cluster-tests"];
@@ -32,7 +32,7 @@ fn no_library_of_a_worker_is_left_unoptimised() {
         .collect();
     slow.sort_unstable();
     slow.dedup();
-    complain(slow.into_iter().map(|name| {
+    assert_no_problems(slow.into_iter().map(|name| {
         format!(
             "Cargo.toml: add {name} = {{ opt-level = 1 }} to [profile.dev.package], because the programs \
              that run graded tests use that crate"

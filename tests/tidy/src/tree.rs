@@ -89,8 +89,8 @@ fn collect(root: &Path, dir: &Path, files: &mut Vec<File>) {
     }
 }
 
-/// Panics with the list of all `complaints`, unless there are none.
-pub fn complain(complaints: impl Iterator<Item = String>) {
-    let complaints: Vec<String> = complaints.collect();
-    assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
+/// Panics with the list of all `problems`, unless there are none.
+pub fn assert_no_problems(problems: impl Iterator<Item = String>) {
+    let problems: Vec<String> = problems.collect();
+    assert!(problems.is_empty(), "\n{}\n", problems.join("\n"));
 }

@@ -24,7 +24,8 @@ const FRAMES_MAX: usize = 12;
 /// Maximum number of lines in the event log that the hanging call has printed.
 const PRINTED_LINES: usize = 5;
 /// The explanation of a hang whose call was found printing.
-const PRINTING: &str = "Your code was printing. Some tests use values of megabytes, which take seconds to print: \
+const PRINTING_EXPLANATION: &str = "Your code was printing. \
+    Some tests use values of megabytes, which take seconds to print: \
     remove the `dbg!` or `println!`, or print `proto::Shortened(&value)`. If it prints little, it is in an \
     endless loop.";
 
@@ -39,74 +40,81 @@ impl Runner<'_> {
         limits: Limits,
         mut start: impl FnMut(&Program, Limits) -> Result<WorkerReport>,
     ) -> Result<WorkerReport> {
-        let patient = Limits { wall: limits.wall * WALL_FACTOR, ..limits };
-        let mut said = start(&program.with_watchdog(Watchdog::Limit), patient)?;
-        let hang = match &said.verdict {
+        let extended_limits = Limits { wall: limits.wall * WALL_FACTOR, ..limits };
+        let mut report = start(&program.with_watchdog(Watchdog::Limit), extended_limits)?;
+        let hang = match &report.verdict {
             Some(Verdict::Failed(failure)) => Hang::from_failure(failure),
             _ => None,
         };
-        if let Some(Verdict::Failed(failure)) = &mut said.verdict
-            && let Some(spin) =
+        if let Some(Verdict::Failed(failure)) = &mut report.verdict
+            && let Some(busy_loop) =
                 failure.findings.first_mut().filter(|first| first.promised == Hang::BECOMES_IDLE)
             && !self.has_hung.swap(true, Ordering::Relaxed)
         {
-            spin.rule = Hang::RULE.to_owned();
+            busy_loop.rule = Hang::RULE.to_owned();
         }
         if let Some(hang) = &hang {
-            let what = if hang.is_blocked { "is blocked" } else { "kept running for seconds" };
-            said.verdict = Some(Verdict::Died(format!("did not finish: a call into your code {what}")));
+            let symptom = if hang.is_blocked { "is blocked" } else { "kept running for seconds" };
+            report.verdict = Some(Verdict::Died(format!("did not finish: a call into your code {symptom}")));
         }
-        let (Job::Run(run), Some(Verdict::Died(how))) = (job, &said.verdict) else { return Ok(said) };
-        if !worker::is_over_limit(how) {
-            return Ok(said);
+        let (Job::Run(run), Some(Verdict::Died(reason))) = (job, &report.verdict) else { return Ok(report) };
+        if !worker::is_over_limit(reason) {
+            return Ok(report);
         }
-        let first = said.in_flight.filter(|_| info.kind == TestKind::Simulation).unwrap_or(run.first);
-        match self.explain_hang(unoptimised, info, Run { first, count: 1, ..run.clone() }, how)? {
-            Some(failure) => said.hang = Some(Failure { passed_before: first - run.first, ..failure }),
-            None if self.is_cancelled() => said.verdict = Some(Verdict::Cancelled),
+        let first = report.in_flight.filter(|_| info.kind == TestKind::Simulation).unwrap_or(run.first);
+        match self.explain_hang(unoptimised, info, Run { first, count: 1, ..run.clone() }, reason)? {
+            Some(failure) => report.hang = Some(Failure { passed_before: first - run.first, ..failure }),
+            None if self.is_cancelled() => report.verdict = Some(Verdict::Cancelled),
             // The watchdog alone fails no test: the hang must recur in the student's code.
             None if hang.is_some() => return start(program, limits),
             None => {}
         }
-        Ok(said)
+        Ok(report)
     }
 
-    /// Returns the report of the hang in `run`, whose process has died as `how` says. Returns `None` if the
-    /// student's code does not hang in it, or if another test has reported a hang first.
+    /// Returns the report of the hang in `run`, whose process has died as `reason` says. Returns `None` if
+    /// the student's code does not hang in it, or if another test has reported a hang first.
     fn explain_hang(
         &self,
         program: &Program,
         info: &TestInfo,
         run: Run,
-        how: &str,
+        reason: &str,
     ) -> Result<Option<Failure>> {
         let job = Job::Run(run);
         let Some((hang, printed)) = self.locate_slow_call(program, info, &job)? else { return Ok(None) };
         let backtrace = student_frames(&hang, &self.course.student_crates());
-        let is_elsewhere = backtrace.is_empty() && !hang.frames.is_empty();
-        if is_elsewhere || self.has_hung.swap(true, Ordering::Relaxed) {
+        let is_outside_student_code = backtrace.is_empty() && !hang.frames.is_empty();
+        if is_outside_student_code || self.has_hung.swap(true, Ordering::Relaxed) {
             return Ok(None);
         }
-        let (before, _) =
+        let (interrupted_run, _) =
             rerun_with_watchdog(program, info, &job, Watchdog::InterruptAt(hang.call), &|| false)?;
-        let before = before.filter(|before| Hang::from_failure(before).is_none());
-        let mut seen = format!("The test's process {how}.");
-        if let Some(before) = before.as_ref().filter(|before| before.plan.is_some()) {
-            seen.extend(before.findings.first().map(|call| format!("\nThe last call, at {}", call.seen)));
+        let interrupted_run =
+            interrupted_run.filter(|interrupted_run| Hang::from_failure(interrupted_run).is_none());
+        let mut observed = format!("The test's process {reason}.");
+        if let Some(interrupted_run) =
+            interrupted_run.as_ref().filter(|interrupted_run| interrupted_run.plan.is_some())
+        {
+            observed.extend(
+                interrupted_run.findings.first().map(|call| format!("\nThe last call, at {}", call.seen)),
+            );
         }
         match backtrace.is_empty() {
-            true => seen += "\nNo backtrace could be taken. Use `make debug`, and press Ctrl-C.",
-            false => seen += &format!("\nBacktrace, innermost function first:\n  {}", backtrace.join("\n  ")),
+            true => observed += "\nNo backtrace could be taken. Use `make debug`, and press Ctrl-C.",
+            false => {
+                observed += &format!("\nBacktrace, innermost function first:\n  {}", backtrace.join("\n  "))
+            }
         }
-        let mut story = before.map(|before| before.story).unwrap_or_default();
+        let mut event_log = interrupted_run.map(|interrupted_run| interrupted_run.story).unwrap_or_default();
         let printed: Vec<&str> = printed.lines().collect();
         let printed = &printed[printed.len().saturating_sub(PRINTED_LINES)..];
-        story.extend(printed.iter().map(|line| format!("│ {line:.160}")));
-        let mut finding = hang.finding(seen);
+        event_log.extend(printed.iter().map(|line| format!("│ {line:.160}")));
+        let mut finding = hang.finding(observed);
         if !hang.is_blocked && hang.frames.iter().any(|frame| frame.contains("std::io::stdio::")) {
-            finding.why = PRINTING.to_owned();
+            finding.why = PRINTING_EXPLANATION.to_owned();
         }
-        Ok(Some(Failure { story, ..Failure::new(FailureKind::Broken, finding) }))
+        Ok(Some(Failure { story: event_log, ..Failure::new(FailureKind::Broken, finding) }))
     }
 
     /// Repeats `job`, and returns its first slow call with the last lines that were printed.
@@ -154,8 +162,8 @@ fn student_frames(hang: &Hang, crates: &BTreeSet<&str>) -> Vec<String> {
         frame.trim_start_matches('<').split_once("::").is_some_and(|(name, _)| crates.contains(name))
     };
     let Some(innermost) = hang.frames.iter().position(is_students) else { return Vec::new() };
-    let waiting = hang.frames[..innermost].last().filter(|_| hang.is_blocked);
-    let frames = waiting.into_iter().chain(hang.frames.iter().filter(|frame| is_students(frame)));
+    let blocking_frame = hang.frames[..innermost].last().filter(|_| hang.is_blocked);
+    let frames = blocking_frame.into_iter().chain(hang.frames.iter().filter(|frame| is_students(frame)));
     let mut frames: Vec<String> = frames.map(|frame| item_path(frame)).collect();
     frames.dedup();
     frames.truncate(FRAMES_MAX);
@@ -171,11 +179,11 @@ fn item_path(symbol: &str) -> String {
         let owner = owner.rsplit(" for ").next()?.split('<').next()?.rsplit("::").next()?;
         Some(format!("{module}{owner}::{function}"))
     });
-    let of_trait = || {
+    let trait_method = || {
         let (owner, rest) = symbol.strip_prefix('<')?.split_once(" as ")?;
         Some(format!("{}::{}", owner.split('<').next()?, rest.rsplit_once(">::")?.1))
     };
-    method.or_else(of_trait).unwrap_or_else(|| symbol.to_owned())
+    method.or_else(trait_method).unwrap_or_else(|| symbol.to_owned())
 }
 
 #[cfg(test)]
@@ -183,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backtrace_shows_the_students_functions_and_what_they_wait_in() {
+    fn a_hang_backtrace_shows_student_frames_and_the_blocking_call() {
         let mut hang = Hang::default();
         hang.frames = [
             "std::sys::sync::mutex::futex::Mutex::lock_contended",
@@ -196,12 +204,12 @@ mod tests {
         ]
         .map(String::from)
         .into();
-        let own = ["raft::follower::Raft::handle_append", "raft::raft::Raft::clone"];
-        assert_eq!(student_frames(&hang, &["raft"].into()), own);
+        let expected = ["raft::follower::Raft::handle_append", "raft::raft::Raft::clone"];
+        assert_eq!(student_frames(&hang, &["raft"].into()), expected);
         hang.is_blocked = true;
         assert_eq!(
             student_frames(&hang, &["raft"].into()),
-            ["std::sync::poison::mutex::Mutex<T>::lock", own[0], own[1]]
+            ["std::sync::poison::mutex::Mutex<T>::lock", expected[0], expected[1]]
         );
         assert_eq!(student_frames(&hang, &["kv"].into()), Vec::<String>::new());
     }

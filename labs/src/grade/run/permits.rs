@@ -83,7 +83,7 @@ mod tests {
 
     /// Runs a process that holds 64 MiB for a second, where 256 MiB are allowed in total. Returns how often
     /// it was started.
-    fn starts(jobs: usize) -> usize {
+    fn count_process_starts(jobs: usize) -> usize {
         let log = tempfile::NamedTempFile::new().unwrap();
         let awk = "BEGIN { s = \"x\"; for (i = 0; i < 26; i++) s = s s; system(\"sleep 1\"); exit 7 }";
         let script = format!("echo >>'{}'; exec awk '{awk}'", log.path().display());
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_exceeds_its_share_is_repeated_with_all_memory() {
-        assert_eq!((starts(1), starts(8)), (1, 2));
+    fn a_process_that_exceeds_its_memory_share_is_rerun_with_all_memory() {
+        assert_eq!((count_process_starts(1), count_process_starts(8)), (1, 2));
     }
 }

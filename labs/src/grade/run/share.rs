@@ -14,11 +14,11 @@ impl Runner<'_> {
     /// Awards nothing if a test process dies, or if fewer than half of the seeds pass. Such a bug is not
     /// rare, and running all remaining seeds could take long.
     pub(super) fn award_partial_credit(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
-        let is_asked_for = info
+        let gives_partial_credit = info
             .name
             .split_once("::")
             .is_some_and(|(part, _)| self.course.part(part).is_ok_and(|part| part.share));
-        if !is_asked_for || info.seeds == 0 {
+        if !gives_partial_credit || info.seeds == 0 {
             return Ok(());
         }
         // If the failure came from a saved run, no seed has run yet, so start with seed 0.
@@ -38,10 +38,10 @@ impl Runner<'_> {
             }
         }
         let passed: Vec<u64> = (1..count).filter(|seed| !failed.contains(seed)).collect();
-        let again: Vec<u64> = (1..=2)
+        let seeds_to_verify: Vec<u64> = (1..=2)
             .filter_map(|nth| passed.get(self.pick_seed(info, passed.len() as u64, nth) as usize).copied())
             .collect();
-        if is_rare(&failed) && self.rerun_with_seeds(info, result, &again)? {
+        if is_rare(&failed) && self.rerun_with_seeds(info, result, &seeds_to_verify)? {
             let passed = count - failed.len() as u64;
             result.passed = Some(passed);
             result.points = (u64::from(info.points) * passed / count) as u32;

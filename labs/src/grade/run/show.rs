@@ -29,9 +29,9 @@ impl Runner<'_> {
         }
         if self.options.shrink_events > 0 {
             // An exhaustive search already reports a run with the fewest possible steps.
-            let is_large =
+            let is_shrinkable =
                 |result: &&mut TestResult| result.found.is_some() && result.info.kind != TestKind::Search;
-            self.shrink_all(results.iter_mut().filter(is_large).collect(), watch)?;
+            self.shrink_all(results.iter_mut().filter(is_shrinkable).collect(), watch)?;
         }
         for result in results.iter_mut().filter(|result| self.needs_diagram(result)) {
             result.trace_file = self.write_diagram(result)?;
@@ -43,16 +43,16 @@ impl Runner<'_> {
     /// simulated events. Later runs get less because many failures usually share one cause, and students read
     /// only the first few.
     fn shrink_all(&self, failed: Vec<&mut TestResult>, watch: &dyn Watch) -> Result<()> {
-        let (all, done) = (failed.len(), Mutex::new(0));
-        watch.shrinking(0, all);
+        let (total, done) = (failed.len(), Mutex::new(0));
+        watch.shrinking(0, total);
         let shrink = |(result, nth): (&mut TestResult, u64)| {
             let shrunk = self.shrink(result, self.options.shrink_events / nth);
             let mut done = lock(&done);
             *done += 1;
-            watch.shrinking(*done, all);
+            watch.shrinking(*done, total);
             shrunk
         };
-        parallel::map(failed.into_iter().zip(1..), all, shrink).map(drop)
+        parallel::map(failed.into_iter().zip(1..), total, shrink).map(drop)
     }
 
     /// Replaces the failing run in `result` with a smaller one that violates the same rule, simulating at
@@ -64,14 +64,14 @@ impl Runner<'_> {
         let Some(rule) = findings.first().map(|finding| finding.rule.clone()) else { return Ok(()) };
         let (test, layers) = (result.info.name.clone(), self.options.layers);
         let job = Job::Shrink { test, plan: plan.clone(), rule, events_max, layers };
-        let said = self.run_worker(&self.program, &result.info, 1, &job, &|| false, |_| {})?;
-        result.cut_short = said.is_cut_short || matches!(said.verdict, Some(Verdict::Died(_)));
-        if let Some(Verdict::Failed(smaller)) = said.verdict
-            && let Some(small) = &smaller.plan
+        let report = self.run_worker(&self.program, &result.info, 1, &job, &|| false, |_| {})?;
+        result.cut_short = report.is_cut_short || matches!(report.verdict, Some(Verdict::Died(_)));
+        if let Some(Verdict::Failed(shrunk_failure)) = report.verdict
+            && let Some(shrunk_plan) = &shrunk_failure.plan
         {
-            self.save_plan(result, small)?;
-            result.smaller = *small != plan;
-            result.failure = Some(Failure { passed_before, ..*smaller });
+            self.save_plan(result, shrunk_plan)?;
+            result.smaller = *shrunk_plan != plan;
+            result.failure = Some(Failure { passed_before, ..*shrunk_failure });
         }
         Ok(())
     }
@@ -103,21 +103,21 @@ impl Runner<'_> {
     /// Returns whether to write an HTML diagram of the run in `result`. If diagrams were requested, one is
     /// written for each failed test, and for a single run that the user selected by its seed or saved file.
     fn needs_diagram(&self, result: &TestResult) -> bool {
-        let is_worth_it =
+        let has_run_to_draw =
             result.failure.is_some() || self.options.is_one_run() && result.status == Status::Passed;
-        self.options.trace && is_worth_it && result.info.kind != TestKind::Unit
+        self.options.trace && has_run_to_draw && result.info.kind != TestKind::Unit
     }
 
     fn write_diagram(&self, result: &TestResult) -> Result<Option<PathBuf>> {
         let (info, plan) = (&result.info, plan_of(result).or(self.options.plan.as_ref()).cloned());
-        let said = match (&plan, result.seed) {
+        let report = match (&plan, result.seed) {
             (None, Some(seed)) => {
                 let run = Run { trace: true, ..self.new_job(info, seed, 1) };
                 self.run_process(info, run, &|| false, |_| {})?
             }
             _ => self.run_once(info, plan, true)?,
         };
-        let Some(mut trace) = said.trace else { return Ok(None) };
+        let Some(mut trace) = report.trace else { return Ok(None) };
         trace.replay = result.replay(self.options);
         let file = Path::new("target/trace").join(format!("{}.html", file_stem(&info.name)));
         std::fs::create_dir_all("target/trace").context("cannot create target/trace")?;

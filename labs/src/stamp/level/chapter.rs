@@ -2,16 +2,16 @@
 //! rest.
 
 /// The heading of the section that lists the functions that students write in a part.
-const WRITE: &str = "## What you write";
+const WHAT_YOU_WRITE_HEADING: &str = "## What you write";
 
 /// Returns `page`, a chapter of the book, without its hints. The text of its section *What you write* is
-/// replaced with the argument `write`.
-pub fn open_level_chapter(page: &str, write: &str) -> String {
+/// replaced with the argument `section_text`.
+pub fn open_level_chapter(page: &str, section_text: &str) -> String {
     let mut lines = page.split_inclusive('\n').peekable();
     let mut result = String::with_capacity(page.len());
     while let Some(line) = lines.next() {
         if line.starts_with("<details><summary>Hint") {
-            while lines.next().is_some_and(|inside| inside.trim() != "</details>") {}
+            while lines.next().is_some_and(|skipped| skipped.trim() != "</details>") {}
             // The blank line before the first hint is enough.
             if result.ends_with("\n\n") {
                 lines.next_if(|next| next.trim().is_empty());
@@ -19,9 +19,9 @@ pub fn open_level_chapter(page: &str, write: &str) -> String {
             continue;
         }
         result.push_str(line);
-        if line.trim_end() == WRITE {
-            while lines.next_if(|inside| !inside.starts_with("## ")).is_some() {}
-            result.push_str(&format!("\n{}\n\n", write.trim()));
+        if line.trim_end() == WHAT_YOU_WRITE_HEADING {
+            while lines.next_if(|skipped| !skipped.starts_with("## ")).is_some() {}
+            result.push_str(&format!("\n{}\n\n", section_text.trim()));
         }
     }
     result
@@ -44,8 +44,8 @@ pub fn without_passage(page: &str, start: &str) -> Option<String> {
             .min()
             .map(|end| end + 2),
     };
-    let left = format!("{}{}", &page[..at], &rest[length.unwrap_or(rest.len())..]);
-    Some(format!("{}\n", left.trim_end()))
+    let remaining = format!("{}{}", &page[..at], &rest[length.unwrap_or(rest.len())..]);
+    Some(format!("{}\n", remaining.trim_end()))
 }
 
 /// Removes a paragraph of an item's doc comment, together with the empty comment line before it.
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sections_and_paragraphs_go() {
+    fn a_section_or_paragraph_is_removed_by_its_first_words() {
         let page = "# A\n\nOne.\n\nTwo\ntwo.\n\n## B\n\nB.\n\n### C\n\n## D\n";
         assert_eq!(without_passage(page, "Two").unwrap(), "# A\n\nOne.\n\n## B\n\nB.\n\n### C\n\n## D\n");
         assert_eq!(without_passage(page, "## B").unwrap(), "# A\n\nOne.\n\nTwo\ntwo.\n\n## D\n");
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_go_and_predictions_stay() {
+    fn an_open_level_chapter_loses_its_hints_and_keeps_its_predictions() {
         let page = "# A\n\n## What you write\n\nThis.\n\n## Timers\n\nText.\n\n<details><summary><b>Predict.</b> Q?</summary>\n\nA.\n\
                     </details>\n\n<details><summary>Hint 1: a question</summary>\n\nH.\n</details>\n\
                     <details><summary>Hint 2: a pointer</summary>\n\nH.\n</details>\n\n## Next\n";

@@ -41,7 +41,7 @@ pub struct Passage {
 
 /// The top-level folders that are ignored when deciding which items of the students' crates are in use. The
 /// code in these folders reads those crates only as text, and never calls them.
-const READERS: [&str; 2] = ["labs", "docs"];
+const IGNORED_TOP_FOLDERS: [&str; 2] = ["labs", "docs"];
 
 /// The crates in which students write code, and how much of each file they write.
 pub struct Domain<'a> {
@@ -59,8 +59,8 @@ impl<'a> Domain<'a> {
     /// - `open`: the course parts that are handed out unsolved.
     /// - `wholes`: the groups of files that students write from scratch.
     pub fn new(crates: &'a Crates, open: &[&Part], wholes: &'a [&'a Whole]) -> Result<Domain<'a>> {
-        let of_hole = |path: &str| Ok(crates.locate(path)?.file);
-        let holes = open.iter().flat_map(|part| &part.holes).map(|hole| of_hole(&hole.path));
+        let file_of_hole = |path: &str| Ok(crates.locate(path)?.file);
+        let holes = open.iter().flat_map(|part| &part.holes).map(|hole| file_of_hole(&hole.path));
         Ok(Domain { crates, holes: holes.collect::<Result<_>>()?, wholes })
     }
 
@@ -83,54 +83,60 @@ impl<'a> Domain<'a> {
     /// - The items (functions, types and so on) in the files from which code may be removed.
     /// - For each crate, the identifiers used in the files that are handed out unchanged.
     pub fn read(&self, files: &Files) -> Result<(Vec<Item>, BTreeMap<String, Names>)> {
-        let (mut mine, mut others) = (Vec::new(), BTreeMap::new());
+        let (mut student_items, mut used_names) = (Vec::new(), BTreeMap::new());
         for (file, content) in files.iter().filter(|(file, _)| is_rust(file)) {
             let top = file.iter().next().and_then(|name| name.to_str()).unwrap_or_default();
-            if READERS.contains(&top) {
+            if IGNORED_TOP_FOLDERS.contains(&top) {
                 continue;
             }
             let text = std::str::from_utf8(&content.bytes)?;
             match (self.crates.module_of(file), self.student_share_of(file)) {
-                (Some(module), Some(share)) => mine.extend(items::read(file, &module, text, share)?),
+                (Some(module), Some(share)) => student_items.extend(items::read(file, &module, text, share)?),
                 (module, _) => {
                     // The trailing slash keeps a folder's name from colliding with a crate's name.
                     let module = module.unwrap_or_else(|| format!("{top}/"));
-                    let own = module.split("::").next().unwrap_or_default();
-                    let names: &mut Names = others.entry(own.to_owned()).or_default();
+                    let crate_name = module.split("::").next().unwrap_or_default();
+                    let names: &mut Names = used_names.entry(crate_name.to_owned()).or_default();
                     names.add(&Names::of(text));
                 }
             }
         }
-        Ok((mine, others))
+        Ok((student_items, used_names))
     }
 
     /// Deletes from `files` the items (functions, types and so on) that students do not receive, according to
-    /// `remains`. Files in which no item stays are deleted too.
+    /// `kept_items`. Files in which no item stays are deleted too.
     ///
     /// In a file that the student designs from scratch, the remaining functions lose their bodies. The
     /// callback `body` maps the path of such a function to its placeholder body.
-    pub fn trim(&self, files: &mut Files, remains: &KeptItems, body: &dyn Fn(&str) -> String) -> Result<()> {
-        let mut of_file: BTreeMap<&Path, Vec<(&Item, bool)>> = BTreeMap::new();
-        for (item, stays) in remains.all() {
-            of_file.entry(&item.file).or_default().push((item, stays));
+    pub fn trim(
+        &self,
+        files: &mut Files,
+        kept_items: &KeptItems,
+        body: &dyn Fn(&str) -> String,
+    ) -> Result<()> {
+        let mut items_by_file: BTreeMap<&Path, Vec<(&Item, bool)>> = BTreeMap::new();
+        for (item, is_kept) in kept_items.all() {
+            items_by_file.entry(&item.file).or_default().push((item, is_kept));
         }
-        let mut gone = BTreeSet::new();
-        for (file, items) in &of_file {
-            if items.iter().any(|(_, stays)| *stays) {
+        let mut removed_modules = BTreeSet::new();
+        for (file, items) in &items_by_file {
+            if items.iter().any(|(_, is_kept)| *is_kept) {
                 rewrite_file(files, file, |text| trim::remove_items(text, items, body))?;
             } else {
                 files.remove(*file);
-                gone.insert(file.with_extension(""));
+                removed_modules.insert(file.with_extension(""));
             }
         }
-        let paths = remains.removed_paths();
+        let paths = kept_items.removed_paths();
         let is_source = |file: &&PathBuf| is_rust(file) && self.crates.module_of(file).is_some();
-        let own: Vec<PathBuf> = files.keys().filter(is_source).cloned().collect();
-        for file in own {
+        let sources: Vec<PathBuf> = files.keys().filter(is_source).cloned().collect();
+        for file in sources {
             rewrite_file(files, &file, |text| {
-                let text = self.clean_imports(&file, text, remains, &gone)?;
-                let text = trim::remove_module_declarations(&text, &removed_submodules(&file, &gone))?;
-                Ok(docs::remove_stale_references(&file, &text, &paths, &gone))
+                let text = self.clean_imports(&file, text, kept_items, &removed_modules)?;
+                let text =
+                    trim::remove_module_declarations(&text, &removed_submodules(&file, &removed_modules))?;
+                Ok(docs::remove_stale_references(&file, &text, &paths, &removed_modules))
             })?;
         }
         Ok(())
@@ -143,33 +149,35 @@ impl<'a> Domain<'a> {
         &self,
         file: &Path,
         text: &str,
-        remains: &KeptItems,
-        gone: &BTreeSet<PathBuf>,
+        kept_items: &KeptItems,
+        removed_modules: &BTreeSet<PathBuf>,
     ) -> Result<String> {
         let module = self.crates.module_of(file).unwrap_or_default();
-        let own = module.split("::").next().unwrap_or_default();
-        let is_module = |name: &str| gone.iter().any(|module| module.ends_with(name));
+        let crate_name = module.split("::").next().unwrap_or_default();
+        let is_module = |name: &str| removed_modules.iter().any(|module| module.ends_with(name));
         trim::filter_imports(text, &|import, names| {
-            let is_gone = import.is_same_crate
-                && (remains.is_removed(own, import.parent_segment, import.name) || is_module(import.name));
+            let is_removed = import.is_same_crate
+                && (kept_items.is_removed(crate_name, import.parent_segment, import.name)
+                    || is_module(import.name));
             let is_needed = import.public
                 || self.student_share_of(file) != Some(Share::Whole)
                 || names.uses_word(import.alias);
-            !is_gone && is_needed
+            !is_removed && is_needed
         })
     }
 }
 
-fn rewrite_file(files: &mut Files, file: &Path, how: impl FnOnce(&str) -> Result<String>) -> Result<()> {
+fn rewrite_file(files: &mut Files, file: &Path, rewrite: impl FnOnce(&str) -> Result<String>) -> Result<()> {
     let Some(content) = files.get_mut(file) else { return Ok(()) };
-    let changed = how(std::str::from_utf8(&content.bytes)?).with_context(|| format!("{}", file.display()))?;
+    let changed =
+        rewrite(std::str::from_utf8(&content.bytes)?).with_context(|| format!("{}", file.display()))?;
     content.bytes = changed.into_bytes();
     Ok(())
 }
 
-/// Returns the names of the submodules of `file` whose files are in `gone`.
-fn removed_submodules(file: &Path, gone: &BTreeSet<PathBuf>) -> Vec<String> {
+/// Returns the names of the submodules of `file` whose files are in `removed_modules`.
+fn removed_submodules(file: &Path, removed_modules: &BTreeSet<PathBuf>) -> Vec<String> {
     let folder = submodule_folder(file);
-    let below = gone.iter().filter(|module| module.parent() == Some(&folder));
-    below.filter_map(|module| Some(module.file_name()?.to_str()?.to_owned())).collect()
+    let submodules = removed_modules.iter().filter(|module| module.parent() == Some(&folder));
+    submodules.filter_map(|module| Some(module.file_name()?.to_str()?.to_owned())).collect()
 }

@@ -133,7 +133,9 @@ impl Reader<'_> {
 
     fn add_impl(&mut self, item: &syn::ItemImpl, range: Range<usize>) {
         let owner = match &*item.self_ty {
-            syn::Type::Path(of) => of.path.segments.last().map(|s| s.ident.to_string()).unwrap_or_default(),
+            syn::Type::Path(self_type) => {
+                self_type.path.segments.last().map(|s| s.ident.to_string()).unwrap_or_default()
+            }
             _ => String::new(),
         };
         if item.trait_.is_some() {
@@ -193,14 +195,14 @@ impl Reader<'_> {
         range: Range<usize>,
         names: Names,
     ) {
-        let within = match kind {
+        let owner_prefix = match kind {
             Kind::Free => String::new(),
             Kind::Field => format!("{owner}."),
             Kind::Member | Kind::Implementation => format!("{owner}::"),
         };
         self.items.push(Item {
             file: self.file.into(),
-            path: format!("{}::{within}{name}", self.module),
+            path: format!("{}::{owner_prefix}{name}", self.module),
             name: name.into(),
             owner: owner.into(),
             kind,
@@ -216,8 +218,8 @@ impl Reader<'_> {
 
 fn generic_parameters(generics: &syn::Generics) -> Vec<String> {
     let name = |parameter: &syn::GenericParam| match parameter {
-        syn::GenericParam::Lifetime(of) => Some(of.lifetime.ident.to_string()),
-        syn::GenericParam::Type(of) => Some(of.ident.to_string()),
+        syn::GenericParam::Lifetime(declaration) => Some(declaration.lifetime.ident.to_string()),
+        syn::GenericParam::Type(declaration) => Some(declaration.ident.to_string()),
         syn::GenericParam::Const(_) => None,
     };
     generics.params.iter().filter_map(name).collect()

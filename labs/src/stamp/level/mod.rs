@@ -61,7 +61,7 @@ const FILE: &str = "labs/levels/open.toml";
 /// The folder with extra files for students who design the internals themselves (the open level).
 pub const OVERLAY: &str = "labs/levels/open";
 /// The words with which every release marks the manifest of a part whose helpers it has removed.
-const OPENED: &str = "as the open level has it";
+const OPEN_LEVEL_MARKER: &str = "as the open level has it";
 
 /// The configuration of the harder ("open") difficulty level, at which students design the internals
 /// themselves. It says which files students write from scratch, and which items the starter code must keep.
@@ -98,7 +98,7 @@ struct Stub {
 }
 
 /// The functions that the student writes, in source order, each with the id of its part.
-type Written = Vec<(String, Hole)>;
+type StudentHoles = Vec<(String, Hole)>;
 
 impl OpenLevel {
     /// Reads `labs/levels/open.toml` below `root`. That file configures the starter code of the harder
@@ -124,30 +124,30 @@ impl OpenLevel {
     ) -> Result<Vec<Part>> {
         let is_open = |whole: &&Whole| open.iter().any(|part| part.id == whole.part);
         let wholes: Vec<&Whole> = self.wholes.iter().filter(is_open).collect();
-        let (guided, free): (Vec<&Part>, Vec<&Part>) =
+        let (guided, open_level_parts): (Vec<&Part>, Vec<&Part>) =
             open.iter().partition(|part| self.guided.contains(&part.id));
-        let students = crates.only(&course.student_crates());
-        let domain = Domain::new(&students, &free, &wholes)?;
-        let (mine, mut others) = domain.read(files)?;
-        self.keep_helpers_for(&guided, crates, &mut others)?;
+        let student_crates = crates.only(&course.student_crates());
+        let domain = Domain::new(&student_crates, &open_level_parts, &wholes)?;
+        let (student_items, mut used_names) = domain.read(files)?;
+        self.keep_helpers_for(&guided, crates, &mut used_names)?;
         let holes = guided.iter().flat_map(|part| &part.holes).map(|hole| &hole.path);
         let keep =
             wholes.iter().flat_map(|whole| &whole.keep).chain(&self.keep).chain(holes).cloned().collect();
-        let remains = KeptItems::decide(mine, others, keep);
+        let kept_items = KeptItems::decide(student_items, used_names, keep);
 
-        let written = self.holes_to_write(course, crates, open, &remains)?;
+        let student_holes = self.holes_to_write(course, crates, open, &kept_items)?;
         let mut bodies = BTreeMap::new();
-        for (id, hole) in &written {
+        for (id, hole) in &student_holes {
             bodies.insert(hole.path.as_str(), hole_body(course.part(id)?, hole)?);
         }
-        domain.trim(files, &remains, &|path| bodies.get(path).cloned().unwrap_or_default())?;
+        domain.trim(files, &kept_items, &|path| bodies.get(path).cloned().unwrap_or_default())?;
 
         let mut parts: Vec<Part> = guided.into_iter().cloned().collect();
-        for part in free {
-            let part = student_manifest(part, &domain, &written, files);
+        for part in open_level_parts {
+            let part = student_manifest(part, &domain, &student_holes, files);
             self.rewrite_chapter(&part, files)?;
             let text = toml::to_string(&part).with_context(|| format!("part {}", part.id))?;
-            let text = format!("# Part {}: {}, {OPENED}.\n{text}", part.id, part.title);
+            let text = format!("# Part {}: {}, {OPEN_LEVEL_MARKER}.\n{text}", part.id, part.title);
             files.insert(format!("labs/parts/{}.toml", part.id).into(), Content::new(text));
             parts.push(part);
         }
@@ -169,19 +169,19 @@ impl OpenLevel {
     /// Makes sure that the starter code keeps the helpers that students need in the course parts `guided`. In
     /// those parts, students only fill in function bodies.
     ///
-    /// `said` holds, for each crate, the identifiers that count as used, so that their definitions are not
-    /// removed. This function adds the identifiers in the reference solutions of those parts.
+    /// `used_names` holds, for each crate, the identifiers that count as used, so that their definitions are
+    /// not removed. This function adds the identifiers in the reference solutions of those parts.
     ///
     /// Also checks that all items listed in `labs/levels/open.toml` exist.
     fn keep_helpers_for(
         &self,
         guided: &[&Part],
         crates: &Crates,
-        said: &mut BTreeMap<String, Names>,
+        used_names: &mut BTreeMap<String, Names>,
     ) -> Result<()> {
         for hole in guided.iter().flat_map(|part| &part.holes) {
-            let own = hole.path.split("::").next().unwrap_or_default();
-            said.entry(own.to_owned()).or_default().add(&Names::of(&crates.body(&hole.path)?));
+            let crate_name = hole.path.split("::").next().unwrap_or_default();
+            used_names.entry(crate_name.to_owned()).or_default().add(&Names::of(&crates.body(&hole.path)?));
         }
         let listed = self.wholes.iter().flat_map(|whole| &whole.keep).chain(&self.keep);
         let stubs = self.stubs.iter().map(|stub| &stub.path);
@@ -193,27 +193,27 @@ impl OpenLevel {
 
     /// Returns the functions that the student must write, each with the id of its course part.
     ///
-    /// `open` lists the parts that are handed out unsolved. `remains` says which functions the starter code
-    /// still declares. Functions that were removed entirely are not returned.
+    /// `open` lists the parts that are handed out unsolved. `kept_items` says which functions the starter
+    /// code still declares. Functions that were removed entirely are not returned.
     fn holes_to_write(
         &self,
         course: &Course,
         crates: &Crates,
         open: &[&Part],
-        remains: &KeptItems,
-    ) -> Result<Written> {
+        kept_items: &KeptItems,
+    ) -> Result<StudentHoles> {
         let mut owners = BTreeMap::new();
         for part in open.iter().rev() {
             for hole in &part.holes {
                 owners.insert(crates.locate(&hole.path)?.file, *part);
             }
         }
-        let mut written = Vec::new();
-        for (item, _) in remains.all().filter(|(_, stays)| *stays) {
+        let mut student_holes = Vec::new();
+        for (item, _) in kept_items.all().filter(|(_, is_kept)| *is_kept) {
             for (path, _) in &item.functions {
                 let listed = course.hole(path).filter(|(part, _)| open.iter().any(|open| open.id == part.id));
                 match (listed, item.share) {
-                    (Some((part, hole)), Share::Holes) => written.push((part.id.clone(), hole.clone())),
+                    (Some((part, hole)), Share::Holes) => student_holes.push((part.id.clone(), hole.clone())),
                     (_, Share::Whole) => {
                         // A function that no part lists belongs to the first part that has a hole in its
                         // file.
@@ -224,13 +224,13 @@ impl OpenLevel {
                         let stub =
                             self.stubs.iter().find(|stub| stub.path == *path).map(|stub| stub.body.clone());
                         let handout = format!("{}#what-you-write", part.handout);
-                        written.push((part.id.clone(), Hole { path: path.clone(), handout, stub }));
+                        student_holes.push((part.id.clone(), Hole { path: path.clone(), handout, stub }));
                     }
                     _ => {}
                 }
             }
         }
-        Ok(written)
+        Ok(student_holes)
     }
 
     /// Rewrites the book chapter of `part` for students who design the internals themselves: removes its
@@ -238,9 +238,10 @@ impl OpenLevel {
     fn rewrite_chapter(&self, part: &Part, files: &mut Files) -> Result<()> {
         let page = Path::new("docs/src").join(&part.handout);
         let Some(content) = files.get_mut(&page) else { return Ok(()) };
-        let write = if part.holes.is_empty() { &self.write_all } else { &self.write };
+        let section_text = if part.holes.is_empty() { &self.write_all } else { &self.write };
         let text = std::str::from_utf8(&content.bytes)?;
-        content.bytes = chapter::open_level_chapter(text, &write.replace("{{part}}", &part.id)).into_bytes();
+        content.bytes =
+            chapter::open_level_chapter(text, &section_text.replace("{{part}}", &part.id)).into_bytes();
         Ok(())
     }
 }
@@ -250,7 +251,7 @@ impl OpenLevel {
 pub fn guided_parts(tree: &Path, mark: &Mark) -> Vec<String> {
     let is_guided = |id: &&String| {
         let manifest = std::fs::read_to_string(tree.join(format!("labs/parts/{id}.toml")));
-        manifest.is_ok_and(|text| !text.contains(OPENED))
+        manifest.is_ok_and(|text| !text.contains(OPEN_LEVEL_MARKER))
     };
     mark.open.iter().filter(is_guided).cloned().collect()
 }
@@ -274,12 +275,17 @@ fn negate_constant(crates: &Crates, path: &str, files: &mut Files) -> Result<()>
 /// The manifest's `restore` list names the files that the grader resets to the course's version. Files that
 /// the student designs from scratch are taken off that list, because resetting them would discard the
 /// student's work.
-fn student_manifest(part: &Part, domain: &Domain<'_>, written: &[(String, Hole)], files: &Files) -> Part {
-    let holes = written.iter().filter(|(id, _)| *id == part.id).map(|(_, hole)| hole.clone());
-    let is_ours = |file: &&String| {
+fn student_manifest(
+    part: &Part,
+    domain: &Domain<'_>,
+    student_holes: &[(String, Hole)],
+    files: &Files,
+) -> Part {
+    let holes = student_holes.iter().filter(|(id, _)| *id == part.id).map(|(_, hole)| hole.clone());
+    let is_given = |file: &&String| {
         files.contains_key(Path::new(file.as_str()))
             && domain.student_share_of(Path::new(file.as_str())) != Some(Share::Whole)
     };
-    let restore = part.restore.iter().filter(is_ours).cloned().collect();
+    let restore = part.restore.iter().filter(is_given).cloned().collect();
     Part { holes: holes.collect(), drops: Vec::new(), restore, ..part.clone() }
 }

@@ -53,22 +53,24 @@ impl Names {
 
     fn read(&mut self, tokens: TokenStream) {
         let tokens: Vec<TokenTree> = tokens.into_iter().collect();
-        let mut imports = false;
+        let mut in_import = false;
         for (at, token) in tokens.iter().enumerate() {
             // The `use` in `impl Trait + use<'a>` is not an import.
-            let begins = is_word(token, "use") && !tokens.get(at + 1).is_some_and(|next| is_punct(next, '<'));
-            imports = (imports || begins) && !is_punct(token, ';');
+            let starts_import =
+                is_word(token, "use") && !tokens.get(at + 1).is_some_and(|next| is_punct(next, '<'));
+            in_import = (in_import || starts_import) && !is_punct(token, ';');
             match token {
-                _ if imports => {}
+                _ if in_import => {}
                 TokenTree::Ident(name) => self.read_name(&tokens, at, &name.to_string()),
                 TokenTree::Literal(text) => self.read_format_captures(&text.to_string()),
                 TokenTree::Group(group) => {
-                    let braces = group.delimiter() == Delimiter::Brace && at > 0 && is_type(&tokens[at - 1]);
-                    if braces && at > 1 && is_word(&tokens[at - 2], "enum") {
+                    let is_type_body =
+                        group.delimiter() == Delimiter::Brace && at > 0 && is_type(&tokens[at - 1]);
+                    if is_type_body && at > 1 && is_word(&tokens[at - 2], "enum") {
                         self.read_variants(group.stream());
                         continue;
                     }
-                    if braces {
+                    if is_type_body {
                         self.read_fields(group.stream());
                     }
                     self.read(group.stream());
@@ -79,12 +81,14 @@ impl Names {
     }
 
     fn read_name(&mut self, tokens: &[TokenTree], at: usize, name: &str) {
-        const DEFINES: [&str; 8] = ["fn", "struct", "enum", "trait", "type", "const", "static", "mod"];
-        if at > 0 && DEFINES.iter().any(|word| is_word(&tokens[at - 1], word)) {
+        const DEFINITION_KEYWORDS: [&str; 8] =
+            ["fn", "struct", "enum", "trait", "type", "const", "static", "mod"];
+        if at > 0 && DEFINITION_KEYWORDS.iter().any(|word| is_word(&tokens[at - 1], word)) {
             return;
         }
-        let is = |back: usize, c: char| at >= back && is_punct(&tokens[at - back], c);
-        let is_member = is(1, '.') && !is(2, '.');
+        let is_punct_before =
+            |distance: usize, c: char| at >= distance && is_punct(&tokens[at - distance], c);
+        let is_member = is_punct_before(1, '.') && !is_punct_before(2, '.');
         if is_member {
             let is_called = match tokens.get(at + 1) {
                 Some(TokenTree::Group(group)) => group.delimiter() == Delimiter::Parenthesis,
@@ -95,7 +99,7 @@ impl Names {
             self.members.insert(if is_called { format!(".{name}()") } else { format!(".{name}") });
             return;
         }
-        if is(1, ':') && is(2, ':') {
+        if is_punct_before(1, ':') && is_punct_before(2, ':') {
             let owner = match at.checked_sub(3).map(|before| &tokens[before]) {
                 Some(TokenTree::Ident(owner)) => owner.to_string(),
                 _ => String::new(),
@@ -112,8 +116,9 @@ impl Names {
     fn read_fields(&mut self, tokens: TokenStream) {
         let tokens: Vec<TokenTree> = tokens.into_iter().collect();
         for (at, token) in tokens.iter().enumerate() {
-            let ends = tokens.get(at + 1).is_none_or(|next| is_punct(next, ':') || is_punct(next, ','));
-            if let (TokenTree::Ident(name), true) = (token, ends) {
+            let is_field_name =
+                tokens.get(at + 1).is_none_or(|next| is_punct(next, ':') || is_punct(next, ','));
+            if let (TokenTree::Ident(name), true) = (token, is_field_name) {
                 self.members.insert(format!(".{name}"));
             }
         }
@@ -156,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_told_apart_by_where_they_stand() {
+    fn names_are_classified_as_methods_fields_or_standalone_words() {
         let source = "use x::Y; fn f(a: &A) { a.call(); a.list.push(1..end); B::make(); S { set: 1, short }; log!(\"{LIMIT} x\") }";
         let names = Names::of(source);
         assert!(names.uses_method("A", "call") && !names.uses_field("call") && !names.uses_word("call"));

@@ -26,13 +26,17 @@ impl KeptItems {
     /// Decides which `items` (functions, types and so on) of the reference solution stay in the starter code
     /// that students receive. An item stays if `keep` lists its path, or if code that stays uses it.
     ///
-    /// All code outside `items` stays. `others` holds the identifiers used in that outside code, for each
+    /// All code outside `items` stays. `used_names` holds the identifiers used in that outside code, for each
     /// crate.
-    pub fn decide(items: Vec<Item>, others: BTreeMap<String, Names>, keep: BTreeSet<String>) -> KeptItems {
-        let stays = vec![false; items.len()];
-        let mut remains = KeptItems { items, is_kept: stays, always_kept: keep, used_names: others };
-        while remains.mark_reachable() || remains.keep_type_parameter_users() {}
-        remains
+    pub fn decide(
+        items: Vec<Item>,
+        used_names: BTreeMap<String, Names>,
+        keep: BTreeSet<String>,
+    ) -> KeptItems {
+        let is_kept = vec![false; items.len()];
+        let mut kept_items = KeptItems { items, is_kept, always_kept: keep, used_names };
+        while kept_items.mark_reachable() || kept_items.keep_type_parameter_users() {}
+        kept_items
     }
 
     /// Returns each item (function, type, field and so on), with `true` if it stays in the starter code.
@@ -41,24 +45,25 @@ impl KeptItems {
     }
 
     /// Returns whether the import `use from::name` refers to an item that was removed from the starter code.
-    /// `of` is the name of the crate to search.
+    /// `crate_name` is the name of the crate to search.
     ///
     /// Items are matched by name, so there may be several matches. Returns `true` if there is at least one,
-    /// and all were removed. If `from` is `crate`, `self` or `super`, every module of the crate is searched.
-    pub fn is_removed(&self, of: &str, from: &str, name: &str) -> bool {
-        let is_meant = |item: &Item| {
-            let is_below = ["crate", "self", "super"].contains(&from)
-                || item.path.rsplit("::").skip(1).any(|module| module == from);
-            item.kind == Kind::Free && item.name == name && crate_of(item) == of && is_below
+    /// and all were removed. If `parent_module` is `crate`, `self` or `super`, every module of the crate is
+    /// searched.
+    pub fn is_removed(&self, crate_name: &str, parent_module: &str, name: &str) -> bool {
+        let is_match = |item: &Item| {
+            let is_in_module = ["crate", "self", "super"].contains(&parent_module)
+                || item.path.rsplit("::").skip(1).any(|module| module == parent_module);
+            item.kind == Kind::Free && item.name == name && crate_of(item) == crate_name && is_in_module
         };
-        let mut called_so = self.all().filter(|(item, _)| is_meant(item));
-        called_so.next().is_some_and(|(_, stays)| !stays) && called_so.all(|(_, stays)| !stays)
+        let mut matching = self.all().filter(|(item, _)| is_match(item));
+        matching.next().is_some_and(|(_, is_kept)| !is_kept) && matching.all(|(_, is_kept)| !is_kept)
     }
 
     /// Returns the paths, such as `raft::log::RaftLog::term`, of all items that are removed from the starter
     /// code.
     pub fn removed_paths(&self) -> Vec<&str> {
-        self.all().filter(|(_, stays)| !stays).map(|(item, _)| item.path.as_str()).collect()
+        self.all().filter(|(_, is_kept)| !is_kept).map(|(item, _)| item.path.as_str()).collect()
     }
 
     /// Runs one round of the reachability analysis: marks each item as kept if code that is already kept
@@ -85,7 +90,7 @@ impl KeptItems {
     /// parameter. Returns whether it put back any field.
     fn keep_type_parameter_users(&mut self) -> bool {
         let mut needed = Vec::new();
-        for (owner, _) in self.all().filter(|(_, stays)| *stays) {
+        for (owner, _) in self.all().filter(|(_, is_kept)| *is_kept) {
             for parameter in &owner.parameters {
                 let is_user = |item: &Item| {
                     let is_field =
@@ -104,31 +109,36 @@ impl KeptItems {
     }
 
     fn is_needed(&self, item: &Item) -> bool {
-        let own = self.used_names.get(crate_of(item));
-        let others =
+        let same_crate_names = self.used_names.get(crate_of(item));
+        let other_crate_names =
             || self.used_names.iter().filter(|(name, _)| *name != crate_of(item)).map(|(_, names)| names);
-        let named = |by: &dyn Fn(&Names) -> bool| own.is_some_and(by) || (item.public && others().any(by));
+        let is_used = |uses: &dyn Fn(&Names) -> bool| {
+            same_crate_names.is_some_and(uses) || (item.public && other_crate_names().any(uses))
+        };
         if item.kind != Kind::Free && !self.has_owner(item) {
             return false;
         }
-        let listed = |path: &str| self.always_kept.contains(path);
+        let is_listed = |path: &str| self.always_kept.contains(path);
         match (item.kind, item.share) {
-            _ if listed(&item.path) => true,
+            _ if is_listed(&item.path) => true,
             (Kind::Implementation, _) => true,
             (Kind::Free, Share::Whole) => {
-                let of_it = format!("{}::", item.path);
-                self.always_kept.iter().any(|path| path.starts_with(&of_it))
-                    || (item.functions.is_empty() && own.is_some_and(|names| names.uses_word(&item.name)))
+                let member_prefix = format!("{}::", item.path);
+                self.always_kept.iter().any(|path| path.starts_with(&member_prefix))
+                    || (item.functions.is_empty()
+                        && same_crate_names.is_some_and(|names| names.uses_word(&item.name)))
             }
             (Kind::Member, Share::Whole) => {
-                let of_listed = item.path.rsplit_once("::").is_some_and(|(owner, _)| listed(owner));
-                item.public && of_listed && named(&|names| names.uses_method(&item.owner, &item.name))
+                let has_listed_owner = item.path.rsplit_once("::").is_some_and(|(owner, _)| is_listed(owner));
+                item.public
+                    && has_listed_owner
+                    && is_used(&|names| names.uses_method(&item.owner, &item.name))
             }
             (Kind::Field, Share::Whole) => false,
             (_, Share::Given) if item.public => true,
-            (Kind::Free, _) => named(&|names| names.uses_word(&item.name)),
-            (Kind::Member, _) => named(&|names| names.uses_method(&item.owner, &item.name)),
-            (Kind::Field, _) => item.public || named(&|names| names.uses_field(&item.name)),
+            (Kind::Free, _) => is_used(&|names| names.uses_word(&item.name)),
+            (Kind::Member, _) => is_used(&|names| names.uses_method(&item.owner, &item.name)),
+            (Kind::Field, _) => item.public || is_used(&|names| names.uses_field(&item.name)),
         }
     }
 

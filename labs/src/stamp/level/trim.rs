@@ -11,22 +11,27 @@ use super::names::Names;
 use crate::stamp::edit::{self, Edit};
 
 /// Deletes the items (functions, types, fields and so on) that students do not receive from the source file
-/// `text`, and returns the new source. `of_file` lists the file's items, each with `true` if it stays.
+/// `text`, and returns the new source. `file_items` lists the file's items, each with `true` if it stays.
 ///
 /// If the student designs this file from scratch, the remaining functions lose their bodies. The callback
 /// `body` maps the path of such a function to its placeholder body.
-pub fn remove_items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -> String) -> Result<String> {
+pub fn remove_items(
+    text: &str,
+    file_items: &[(&Item, bool)],
+    body: &dyn Fn(&str) -> String,
+) -> Result<String> {
     let mut changes: Vec<(Range<usize>, Change)> = Vec::new();
     let parsed = syn::parse_file(text)?;
-    let stays = |range: &Range<usize>| of_file.iter().any(|(item, stays)| *stays && item.range == *range);
+    let is_kept =
+        |range: &Range<usize>| file_items.iter().any(|(item, is_kept)| *is_kept && item.range == *range);
     for item in &parsed.items {
         let range = item.span().byte_range();
         match item {
             syn::Item::Impl(block) if block.trait_.is_none() => {
                 let members: Vec<_> = block.items.iter().map(|member| member.span().byte_range()).collect();
-                if members.iter().any(&stays) {
+                if members.iter().any(&is_kept) {
                     changes.extend(
-                        members.into_iter().filter(|member| !stays(member)).map(|m| (m, Change::Remove)),
+                        members.into_iter().filter(|member| !is_kept(member)).map(|m| (m, Change::Remove)),
                     );
                 } else {
                     changes.push((range, Change::Remove));
@@ -34,13 +39,13 @@ pub fn remove_items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -
             }
             syn::Item::Use(_) | syn::Item::ExternCrate(_) => {}
             syn::Item::Mod(module) if module.content.is_none() => {}
-            _ if !stays(&range) => changes.push((range, Change::Remove)),
-            syn::Item::Struct(structure) => changes.extend(remove_fields(text, structure, of_file)),
+            _ if !is_kept(&range) => changes.push((range, Change::Remove)),
+            syn::Item::Struct(structure) => changes.extend(remove_fields(text, structure, file_items)),
             _ => {}
         }
     }
-    let written = of_file.iter().filter(|(item, stays)| *stays && item.share == Share::Whole);
-    for (path, range) in written.flat_map(|(item, _)| &item.functions) {
+    let student_items = file_items.iter().filter(|(item, is_kept)| *is_kept && item.share == Share::Whole);
+    for (path, range) in student_items.flat_map(|(item, _)| &item.functions) {
         changes.push((range.clone(), Change::Replace(edit::block(text, range, &body(path)))));
     }
     // Apply the changes from the end, so that the remaining byte ranges stay valid.
@@ -49,7 +54,7 @@ pub fn remove_items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -
     for (range, change) in changes {
         let edit = match change {
             Change::Remove => Edit::removal(&text, with_comment(&text, range)),
-            Change::Replace(by) => Edit { range, text: by },
+            Change::Replace(replacement) => Edit { range, text: replacement },
         };
         text = edit::apply(&text, &[edit])?;
     }
@@ -67,26 +72,26 @@ enum Change {
 fn remove_fields(
     text: &str,
     item: &syn::ItemStruct,
-    of_file: &[(&Item, bool)],
+    file_items: &[(&Item, bool)],
 ) -> Vec<(Range<usize>, Change)> {
     let syn::Fields::Named(named) = &item.fields else { return Vec::new() };
     let owner = item.ident.to_string();
-    let all = || of_file.iter().filter(|(field, _)| field.kind == Kind::Field && field.owner == owner);
-    if all().all(|(_, stays)| *stays) {
+    let fields = || file_items.iter().filter(|(field, _)| field.kind == Kind::Field && field.owner == owner);
+    if fields().all(|(_, is_kept)| *is_kept) {
         return Vec::new();
     }
-    let kept: Vec<_> = all()
-        .filter(|(_, stays)| *stays)
+    let kept: Vec<_> = fields()
+        .filter(|(_, is_kept)| *is_kept)
         .map(|(field, _)| format!("    {},\n", &text[field.range.clone()]))
         .collect();
-    let inside = if kept.is_empty() { String::new() } else { format!("\n{}", kept.concat()) };
+    let body = if kept.is_empty() { String::new() } else { format!("\n{}", kept.concat()) };
     let mut changes =
-        vec![(named.brace_token.span.join().byte_range(), Change::Replace(format!("{{{inside}}}")))];
+        vec![(named.brace_token.span.join().byte_range(), Change::Replace(format!("{{{body}}}")))];
     let docs: Vec<_> = item.attrs.iter().filter(|attribute| attribute.path().is_ident("doc")).collect();
-    let line = |attribute: &&syn::Attribute| {
+    let is_blank = |attribute: &&syn::Attribute| {
         text[attribute.span().byte_range()].trim_start_matches('/').trim().is_empty()
     };
-    if let Some(end) = docs.iter().position(line) {
+    if let Some(end) = docs.iter().position(is_blank) {
         let (first, last) = (docs[end].span().byte_range(), docs[docs.len() - 1].span().byte_range());
         changes.push((first.start..last.end + 1, Change::Replace(String::new())));
     }
@@ -98,15 +103,16 @@ fn with_comment(text: &str, range: Range<usize>) -> Range<usize> {
     let mut start = range.start;
     loop {
         let line = text[..start].rfind('\n').map_or(0, |at| at + 1);
-        let Some(above) = line.checked_sub(1).map(|end| text[..end].rfind('\n').map_or(0, |at| at + 1))
+        let Some(previous_line) =
+            line.checked_sub(1).map(|end| text[..end].rfind('\n').map_or(0, |at| at + 1))
         else {
             break;
         };
-        let comment = text[above..line].trim();
+        let comment = text[previous_line..line].trim();
         if !comment.starts_with("//") || comment.starts_with("///") || comment.starts_with("//!") {
             break;
         }
-        start = above + (text[above..].len() - text[above..].trim_start().len());
+        start = previous_line + (text[previous_line..].len() - text[previous_line..].trim_start().len());
     }
     start..range.end
 }
@@ -133,7 +139,7 @@ pub fn filter_imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) ->
     let mut text = text.to_owned();
     for item in parsed.items.iter().rev() {
         let syn::Item::Use(import) = item else { continue };
-        let own = match &import.tree {
+        let is_same_crate = match &import.tree {
             syn::UseTree::Path(path) => {
                 let declares =
                     |item: &syn::Item| matches!(item, syn::Item::Mod(module) if module.ident == path.ident);
@@ -144,16 +150,18 @@ pub fn filter_imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) ->
         };
         let public = !matches!(import.vis, syn::Visibility::Inherited);
         let keep = |alias: &str, name: &str, from: &str| {
-            keep(&Import { alias, name, parent_segment: from, is_same_crate: own, public }, &names)
+            keep(&Import { alias, name, parent_segment: from, is_same_crate, public }, &names)
         };
         let range = item.span().byte_range();
         let tree = import.tree.span().byte_range();
         let edit = match filter_use_tree(&import.tree, "", &keep) {
             None => Edit::removal(&text, range),
-            Some(left) if without_whitespace(&left) == without_whitespace(&text[tree.clone()]) => continue,
-            Some(left) => {
+            Some(remaining) if without_whitespace(&remaining) == without_whitespace(&text[tree.clone()]) => {
+                continue;
+            }
+            Some(remaining) => {
                 let head = text[range.start..tree.start].to_owned();
-                Edit { range, text: wrap_import(&format!("{head}{left};")) }
+                Edit { range, text: wrap_import(&format!("{head}{remaining};")) }
             }
         };
         text = edit::apply(&text, &[edit])?;
@@ -162,37 +170,37 @@ pub fn filter_imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) ->
 }
 
 /// Filters the imports in `tree`, a part of a `use` declaration. Returns the source text of those that
-/// remain, or `None` if none does. `above` is the path segment before `tree`.
+/// remain, or `None` if none does. `parent` is the path segment before `tree`.
 ///
 /// An import remains if `keep` returns `true` for its local name, its original name and the path segment
 /// before it.
 fn filter_use_tree(
     tree: &syn::UseTree,
-    above: &str,
+    parent: &str,
     keep: &dyn Fn(&str, &str, &str) -> bool,
 ) -> Option<String> {
     match tree {
         syn::UseTree::Path(path) => {
             let name = path.ident.to_string();
-            let inside = filter_use_tree(&path.tree, &name, keep)?;
-            Some(if inside == "self" { name } else { format!("{name}::{inside}") })
+            let filtered = filter_use_tree(&path.tree, &name, keep)?;
+            Some(if filtered == "self" { name } else { format!("{name}::{filtered}") })
         }
         syn::UseTree::Name(name) => {
             let name = name.ident.to_string();
-            let meant = if name == "self" { above } else { &name };
-            keep(meant, meant, above).then_some(name)
+            let imported = if name == "self" { parent } else { &name };
+            keep(imported, imported, parent).then_some(name)
         }
         syn::UseTree::Rename(renamed) => {
             let (name, alias) = (renamed.ident.to_string(), renamed.rename.to_string());
-            keep(&alias, &name, above).then(|| format!("{name} as {alias}"))
+            keep(&alias, &name, parent).then(|| format!("{name} as {alias}"))
         }
         syn::UseTree::Glob(_) => Some("*".into()),
         syn::UseTree::Group(group) => {
-            let mut inside: Vec<String> =
-                group.items.iter().filter_map(|tree| filter_use_tree(tree, above, keep)).collect();
-            match inside.len() {
-                0 | 1 => inside.pop(),
-                _ => Some(format!("{{{}}}", inside.join(", "))),
+            let mut filtered: Vec<String> =
+                group.items.iter().filter_map(|tree| filter_use_tree(tree, parent, keep)).collect();
+            match filtered.len() {
+                0 | 1 => filtered.pop(),
+                _ => Some(format!("{{{}}}", filtered.join(", "))),
             }
         }
     }
@@ -221,14 +229,14 @@ fn wrap_import(import: &str) -> String {
     format!("{head}{{\n{}\n}};", lines.join("\n"))
 }
 
-/// Returns `text` without the declarations of the modules in `gone`.
-pub fn remove_module_declarations(text: &str, gone: &[String]) -> Result<String> {
+/// Returns `text` without the declarations of the modules in `removed`.
+pub fn remove_module_declarations(text: &str, removed: &[String]) -> Result<String> {
     let parsed = syn::parse_file(text)?;
     let mut text = text.to_owned();
     for item in parsed.items.iter().rev() {
         if let syn::Item::Mod(module) = item
             && module.content.is_none()
-            && gone.contains(&module.ident.to_string())
+            && removed.contains(&module.ident.to_string())
         {
             text = edit::apply(&text, &[Edit::removal(&text, item.span().byte_range())])?;
         }

@@ -51,7 +51,9 @@ impl AddedArmFinder<'_> {
                 binding.subpat.as_ref().is_some_and(|(_, inner)| self.needs_added_variant(inner))
             }
             syn::Pat::Path(_) | syn::Pat::Struct(_) | syn::Pat::TupleStruct(_) => {
-                variants_in_pattern(pattern).first().is_some_and(|(of, variant)| (self.is_added)(of, variant))
+                variants_in_pattern(pattern)
+                    .first()
+                    .is_some_and(|(enum_name, variant)| (self.is_added)(enum_name, variant))
             }
             _ => false,
         }
@@ -59,10 +61,10 @@ impl AddedArmFinder<'_> {
 }
 
 impl<'ast> Visit<'ast> for AddedArmFinder<'_> {
-    fn visit_expr_match(&mut self, choice: &'ast syn::ExprMatch) {
-        let wildcard = choice.arms.last().filter(|arm| matches!(arm.pat, syn::Pat::Wild(_)));
+    fn visit_expr_match(&mut self, match_expr: &'ast syn::ExprMatch) {
+        let wildcard = match_expr.arms.last().filter(|arm| matches!(arm.pat, syn::Pat::Wild(_)));
         self.wildcards.extend(wildcard.map(|arm| arm.span().byte_range()));
-        visit::visit_expr_match(self, choice);
+        visit::visit_expr_match(self, match_expr);
     }
 
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
@@ -72,14 +74,15 @@ impl<'ast> Visit<'ast> for AddedArmFinder<'_> {
         }
     }
 
-    fn visit_pat_or(&mut self, or: &'ast syn::PatOr) {
-        let ranges: Vec<_> = or.cases.iter().map(|case| case.span().byte_range()).collect();
-        let Some(first_old) = or.cases.iter().position(|case| !self.needs_added_variant(case)) else {
+    fn visit_pat_or(&mut self, alternatives: &'ast syn::PatOr) {
+        let ranges: Vec<_> = alternatives.cases.iter().map(|case| case.span().byte_range()).collect();
+        let Some(first_old) = alternatives.cases.iter().position(|case| !self.needs_added_variant(case))
+        else {
             return;
         };
         // Each alternative is removed together with one `|`.
         self.additions.push(ranges[0].start..ranges[first_old].start);
-        for (n, case) in or.cases.iter().enumerate().skip(first_old + 1) {
+        for (n, case) in alternatives.cases.iter().enumerate().skip(first_old + 1) {
             self.additions.extend(self.needs_added_variant(case).then(|| ranges[n - 1].end..ranges[n].end));
         }
     }

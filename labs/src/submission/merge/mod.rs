@@ -104,10 +104,10 @@ impl<'a> Versions<'a> {
     }
 }
 
-/// Returns those of `nodes` that have the same kind and name as `like`, such as `fn tick`. There can be
+/// Returns those of `nodes` that have the same kind and name as `reference`, such as `fn tick`. There can be
 /// several, for example if a type has more than one `impl` block.
-fn nodes_like<'a>(nodes: impl IntoIterator<Item = &'a Node>, like: &Node) -> Vec<&'a Node> {
-    nodes.into_iter().filter(|node| node.key == like.key).collect()
+fn nodes_like<'a>(nodes: impl IntoIterator<Item = &'a Node>, reference: &Node) -> Vec<&'a Node> {
+    nodes.into_iter().filter(|node| node.key == reference.key).collect()
 }
 
 fn children<'a>(parents: &[&'a Node]) -> Vec<&'a Node> {
@@ -139,33 +139,37 @@ impl Merger<'_> {
     /// - `untrimmed`: like `current`, but including the unused items that the harder difficulty level strips.
     ///   This slice is empty at the easier level.
     fn merge_node(&mut self, base: &[&Node], student: &[&Node], current: &[&Node], untrimmed: &[&Node]) {
-        let (ours, theirs) = (current[0], student[0]);
-        let original = base.first().copied().unwrap_or(ours);
+        let (current_node, student_node) = (current[0], student[0]);
+        let original = base.first().copied().unwrap_or(current_node);
         let is_changed =
-            !base.iter().chain(current).any(|known| known.normalized_code == theirs.normalized_code);
-        if theirs.kind == Kind::Import {
+            !base.iter().chain(current).any(|known| known.normalized_code == student_node.normalized_code);
+        if student_node.kind == Kind::Import {
             // All names of a declaration share one visibility, so a change cannot be applied to one of them.
-            if is_changed || !base.is_empty() && self.visibility(1, theirs) != self.visibility(0, original) {
-                self.drop_change(theirs);
+            if is_changed
+                || !base.is_empty() && self.visibility(1, student_node) != self.visibility(0, original)
+            {
+                self.drop_change(student_node);
             }
             return;
         }
         let original_visibility = self.visibility(if base.is_empty() { 2 } else { 0 }, original).to_owned();
-        self.merge_attributes(original, theirs, ours);
+        self.merge_attributes(original, student_node, current_node);
         if is_changed {
-            if self.merge_arms(original, theirs, ours) || self.merge_constructor(original, theirs, ours) {
+            if self.merge_arms(original, student_node, current_node)
+                || self.merge_constructor(original, student_node, current_node)
+            {
                 return;
             }
-            self.drop_change(theirs);
+            self.drop_change(student_node);
         }
-        if self.visibility(1, theirs) != original_visibility {
-            let text = format!("{} ", self.visibility(1, theirs));
-            self.edits.push(Edit { range: ours.visibility.clone(), text });
+        if self.visibility(1, student_node) != original_visibility {
+            let text = format!("{} ", self.visibility(1, student_node));
+            self.edits.push(Edit { range: current_node.visibility.clone(), text });
         }
-        match (&theirs.children, &ours.children) {
+        match (&student_node.children, &current_node.children) {
             (Some(_), Some((start, _))) => self.merge_children(base, student, current, untrimmed, *start),
             (None, None) => {}
-            _ => self.drop_change(theirs),
+            _ => self.drop_change(student_node),
         }
     }
 
@@ -187,12 +191,13 @@ impl Merger<'_> {
         untrimmed: &[&Node],
         start: usize,
     ) {
-        let (base, theirs, ours) = (children(base), children(student), children(current));
+        let (base, student_nodes, current_nodes) = (children(base), children(student), children(current));
         let untrimmed = children(untrimmed);
         let (mut previous_end, mut merged) = (None, BTreeSet::new());
-        for node in &theirs {
+        for node in &student_nodes {
             let [in_base, in_student, in_current, in_untrimmed] =
-                [&base, &theirs, &ours, &untrimmed].map(|nodes| nodes_like(nodes.clone(), node));
+                [&base, &student_nodes, &current_nodes, &untrimmed]
+                    .map(|nodes| nodes_like(nodes.clone(), node));
             if let Some(same) = in_current.first() {
                 previous_end = Some(same.range.end);
                 if merged.insert(&node.key) {
@@ -211,32 +216,35 @@ impl Merger<'_> {
             }
         }
         let line = self.line_of_offset(student[0].range.start);
-        for node in ours.iter().filter(|node| node.kind != Kind::Import) {
-            if nodes_like(theirs.clone(), node).is_empty() && !nodes_like(base.clone(), node).is_empty() {
+        for node in current_nodes.iter().filter(|node| node.kind != Kind::Import) {
+            if nodes_like(student_nodes.clone(), node).is_empty()
+                && !nodes_like(base.clone(), node).is_empty()
+            {
                 self.merged.dropped_changes.push((line, format!("`{}`", node.key)));
             }
         }
     }
 
-    fn merge_attributes(&mut self, original: &Node, theirs: &Node, ours: &Node) {
-        for attribute in &theirs.attributes {
+    fn merge_attributes(&mut self, original: &Node, student_node: &Node, current_node: &Node) {
+        for attribute in &student_node.attributes {
             let name = compact_tokens(attribute.path());
             let is_known = |node: &Node| {
                 node.attributes.iter().any(|known| compact_tokens(known) == compact_tokens(attribute))
             };
-            if ["doc", "derive"].contains(&name.as_str()) || is_known(original) || is_known(ours) {
+            if ["doc", "derive"].contains(&name.as_str()) || is_known(original) || is_known(current_node) {
                 continue;
             }
             let range = attribute.span().byte_range();
             if HARMLESS_ATTRIBUTES.contains(&name.as_str()) {
-                self.insert(ours.range.start, format!("{}\n", &self.texts[1][range.clone()]), &range);
+                self.insert(current_node.range.start, format!("{}\n", &self.texts[1][range.clone()]), &range);
             } else if !name.starts_with("rustfmt") && !["deny", "forbid"].contains(&name.as_str()) {
                 self.merged
                     .dropped_changes
                     .push((self.line_of_offset(range.start), format!("the attribute `{name}`")));
             }
         }
-        let (before, after, mut derives) = (original.derives(), theirs.derives(), ours.derives());
+        let (before, after, mut derives) =
+            (original.derives(), student_node.derives(), current_node.derives());
         if before == after {
             return;
         }
@@ -247,41 +255,42 @@ impl Merger<'_> {
             } else {
                 self.merged
                     .dropped_changes
-                    .push((self.line_of_offset(theirs.range.start), format!("`derive({removed})`")));
+                    .push((self.line_of_offset(student_node.range.start), format!("`derive({removed})`")));
             }
         }
         let text = format!("#[derive({})]\n", Vec::from_iter(derives).join(", "));
-        self.edits.push(Edit { range: ours.range.start..ours.range.start, text });
-        let lists = ours.attributes.iter().filter(|attribute| attribute.path().is_ident("derive"));
+        self.edits.push(Edit { range: current_node.range.start..current_node.range.start, text });
+        let lists = current_node.attributes.iter().filter(|attribute| attribute.path().is_ident("derive"));
         self.edits.extend(lists.map(|list| Edit { range: list.span().byte_range(), text: String::new() }));
     }
 
     /// Keeps the student's version of a function if it only adds `match` arms for added variants, and the
     /// course has not changed the function. Returns whether it was kept.
-    fn merge_arms(&mut self, original: &Node, theirs: &Node, ours: &Node) -> bool {
-        let is_added = |of: &str, variant: &str| match of {
+    fn merge_arms(&mut self, original: &Node, student_node: &Node, current_node: &Node) -> bool {
+        let is_added = |enum_name: &str, variant: &str| match enum_name {
             // The type that `Self` stands for is not known here, so the name must be new to the whole file.
             "Self" => {
                 self.added_fields.values().any(|added| added.contains(variant))
                     && !self.texts[2].split(|c: char| !c.is_alphanumeric()).any(|word| word == variant)
             }
-            _ => self.added_fields.get(of).is_some_and(|added| added.contains(variant)),
+            _ => self.added_fields.get(enum_name).is_some_and(|added| added.contains(variant)),
         };
-        let function = &self.texts[1][theirs.visibility.end..theirs.range.end];
+        let function = &self.texts[1][student_node.visibility.end..student_node.range.end];
         let is_kept = !self.added_fields.is_empty()
-            && original.normalized_code == ours.normalized_code
+            && original.normalized_code == current_node.normalized_code
             && arms::only_adds_arms(function, &original.normalized_code, &is_added);
         if is_kept {
-            self.replace(theirs, ours);
+            self.replace(student_node, current_node);
         }
         is_kept
     }
 
-    /// Replaces the course's item `ours` with the student's version `theirs`, apart from its attributes.
-    fn replace(&mut self, theirs: &Node, ours: &Node) {
-        let range = theirs.visibility.start..theirs.range.end;
+    /// Replaces the course's item `current_node` with the student's version `student_node`, apart from its
+    /// attributes.
+    fn replace(&mut self, student_node: &Node, current_node: &Node) {
+        let range = student_node.visibility.start..student_node.range.end;
         let text = self.texts[1][range.clone()].to_owned();
-        self.edits.push(Edit { range: ours.visibility.start..ours.range.end, text });
+        self.edits.push(Edit { range: current_node.visibility.start..current_node.range.end, text });
         self.record_kept_lines(&range);
     }
 
@@ -289,38 +298,44 @@ impl Merger<'_> {
     /// fields to that struct. Edits to provided functions are normally discarded, but this one must
     /// initialize the new fields.
     ///
-    /// `original` is the function as the student received it, `theirs` is the student's version, and `ours`
-    /// is the course's current version. Returns `false`, and does nothing, if the function constructs no such
-    /// struct.
-    fn merge_constructor(&mut self, original: &Node, theirs: &Node, ours: &Node) -> bool {
+    /// `original` is the function as the student received it, `student_node` is the student's version, and
+    /// `current_node` is the course's current version. Returns `false`, and does nothing, if the function
+    /// constructs no such struct.
+    fn merge_constructor(&mut self, original: &Node, student_node: &Node, current_node: &Node) -> bool {
         let added_fields = self.added_fields;
         let is_field = |name: &String| !name.starts_with(char::is_uppercase);
         let is_extended = |literal: &&outline::Literal| {
             added_fields.get(&literal.struct_name).is_some_and(|added| added.iter().any(is_field))
         };
-        if !ours.literals.iter().any(|literal| is_extended(&literal)) {
+        if !current_node.literals.iter().any(|literal| is_extended(&literal)) {
             return false;
         }
-        if original.normalized_code == ours.normalized_code {
-            self.replace(theirs, ours);
+        if original.normalized_code == current_node.normalized_code {
+            self.replace(student_node, current_node);
             return true;
         }
         // The course has changed the function as well, so only the new initializers are carried over.
-        let pairs = ours.literals.iter().filter(is_extended).zip(theirs.literals.iter().filter(is_extended));
+        let pairs = current_node
+            .literals
+            .iter()
+            .filter(is_extended)
+            .zip(student_node.literals.iter().filter(is_extended));
         let mut initializers = Vec::new();
-        for (ours, theirs) in pairs {
-            for (_, range) in
-                theirs.fields.iter().filter(|(name, _)| added_fields[&theirs.struct_name].contains(name))
+        for (current_node, student_node) in pairs {
+            for (_, range) in student_node
+                .fields
+                .iter()
+                .filter(|(name, _)| added_fields[&student_node.struct_name].contains(name))
             {
-                self.insert(ours.start, format!(" {},", &self.texts[1][range.clone()]), range);
+                self.insert(current_node.start, format!(" {},", &self.texts[1][range.clone()]), range);
                 initializers.push(Edit { range: range.clone(), text: String::new() });
             }
         }
-        let outside = [0..theirs.visibility.end, theirs.range.end..self.texts[1].len()];
+        let outside = [0..student_node.visibility.end, student_node.range.end..self.texts[1].len()];
         initializers.extend(outside.map(|range| Edit { range, text: String::new() }));
         let rest = edit::apply(self.texts[1], &initializers).ok().and_then(|rest| rest.parse().ok());
         if rest.is_none_or(|rest| outline::without_layout(rest) != original.normalized_code) {
-            self.drop_change(theirs);
+            self.drop_change(student_node);
         }
         true
     }
@@ -388,7 +403,7 @@ impl Peer {
     }
 
     #[test]
-    fn additions_are_kept_where_they_are() {
+    fn student_additions_are_merged_in_place() {
         for (old, new) in [
             ("mod one;", "macro_rules! say { () => {} }\nmod one;\npub mod two;"),
             ("mod one;", "#[macro_use] pub(crate) mod one;"),
@@ -421,7 +436,7 @@ impl Peer {
     }
 
     #[test]
-    fn a_field_survives_a_correction_of_its_constructor() {
+    fn an_added_field_survives_a_course_update_of_its_constructor() {
         let student = BASE.replace("id: u64 }", "id: u64, own: u8 }").replace("{ id }", "{ id, own: 7 }");
         assert_eq!(merge(&student, BASE), (tokens(&student), vec![]));
         let current = BASE.replace("id: u64 }", "id: u64, new: u8 }").replace("{ id }", "{ id, new: 0 }");
@@ -452,7 +467,7 @@ impl Peer {
     }
 
     #[test]
-    fn trimmed_items_are_kept_and_removed_ones_are_not() {
+    fn a_merge_keeps_items_trimmed_by_the_open_level_but_not_items_removed_from_the_course() {
         let untrimmed = BASE.replace("mod one;", "");
         let current = untrimmed.replace("fn check(&self) { assert!(self.id > 0); }", "");
         let versions = Versions::parse(BASE, BASE, &current).unwrap();

@@ -136,18 +136,18 @@ impl Outline<'_> {
                 parent(format!("trait {ident}"), brace_token, members.collect())
             }
             syn::Item::Impl(block) => {
-                let own_type = compact_tokens(&block.self_ty);
+                let self_type = compact_tokens(&block.self_ty);
                 let members = block.items.iter().map(|member| Node {
-                    literals: Literals::find(&own_type, |finder| finder.visit_impl_item(member)),
+                    literals: Literals::find(&self_type, |finder| finder.visit_impl_item(member)),
                     ..self.node(Kind::Item, None, member)
                 });
-                let of = block
+                let trait_name = block
                     .trait_
                     .as_ref()
-                    .map_or(String::new(), |(of, _)| format!("{} for ", compact_tokens(of)));
+                    .map_or(String::new(), |(trait_name, _)| format!("{} for ", compact_tokens(trait_name)));
                 let (generics, bounds) =
                     (compact_tokens(&block.generics), compact_tokens(&block.generics.where_clause));
-                let key = format!("impl{generics} {of}{own_type} {bounds}");
+                let key = format!("impl{generics} {trait_name}{self_type} {bounds}");
                 parent(key.trim_end().to_owned(), &block.brace_token, members.collect())
             }
             _ => Node {
@@ -264,23 +264,23 @@ pub fn without_layout(tokens: TokenStream) -> String {
 /// Collects the struct literals and exhaustive struct patterns of a function.
 struct Literals<'a> {
     /// The type that `Self` refers to.
-    own_type: &'a str,
+    self_type: &'a str,
     found: Vec<Literal>,
 }
 
 impl Literals<'_> {
-    fn find(own_type: &str, visit: impl FnOnce(&mut Literals<'_>)) -> Vec<Literal> {
-        let own_type =
-            own_type.split('<').next().and_then(|path| path.rsplit("::").next()).unwrap_or_default();
-        let mut finder = Literals { own_type, found: Vec::new() };
+    fn find(self_type: &str, visit: impl FnOnce(&mut Literals<'_>)) -> Vec<Literal> {
+        let self_type =
+            self_type.split('<').next().and_then(|path| path.rsplit("::").next()).unwrap_or_default();
+        let mut finder = Literals { self_type, found: Vec::new() };
         visit(&mut finder);
         finder.found
     }
 
     fn add(&mut self, path: &syn::Path, brace: &syn::token::Brace, fields: Vec<(String, Range<usize>)>) {
         let name = path.segments.last().map(|last| last.ident.to_string()).unwrap_or_default();
-        let of = if name == "Self" { self.own_type.to_owned() } else { name };
-        self.found.push(Literal { struct_name: of, start: brace.span.open().byte_range().end, fields });
+        let struct_name = if name == "Self" { self.self_type.to_owned() } else { name };
+        self.found.push(Literal { struct_name, start: brace.span.open().byte_range().end, fields });
     }
 }
 

@@ -52,8 +52,8 @@ fn is_too_deep(tokens: TokenStream, depth: usize) -> bool {
                 if depth == DEPTH_MAX || is_too_deep(group.stream(), depth + 1) {
                     return true;
                 }
-                let continues = matches!(tokens.peek(), Some(TokenTree::Ident(word)) if word == "else");
-                if group.delimiter() == Delimiter::Brace && !continues {
+                let has_else = matches!(tokens.peek(), Some(TokenTree::Ident(word)) if word == "else");
+                if group.delimiter() == Delimiter::Brace && !has_else {
                     (length, generics, bars) = (0, 0, 0);
                 }
             }

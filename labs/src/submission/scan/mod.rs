@@ -18,7 +18,7 @@ pub use statics::MutableTypes;
 use tokens::Tokens;
 
 /// Identifiers that are forbidden wherever they appear.
-const NAMES: &[(&[&str], Forbidden)] = &[
+const FORBIDDEN_NAMES: &[(&[&str], Forbidden)] = &[
     (&["global_asm", "naked_asm"], Forbidden::Unsafe),
     (&["thread_local"], Forbidden::GlobalState),
     (&["set_logger", "set_boxed_logger", "set_max_level"], Forbidden::Logger),
@@ -87,9 +87,9 @@ impl Scanner<'_> {
                         self.found.push((tokens.line(n), Forbidden::GlobalState));
                     }
                 }
-                TokenTree::Ident(_) => {
-                    self.found.extend(forbidden_by_name(&tokens, n).map(|what| (tokens.line(n), what)))
-                }
+                TokenTree::Ident(_) => self
+                    .found
+                    .extend(forbidden_by_name(&tokens, n).map(|construct| (tokens.line(n), construct))),
                 TokenTree::Punct(_) | TokenTree::Literal(_) => {}
             }
         }
@@ -117,7 +117,9 @@ impl Scanner<'_> {
                     let code = text.ok().filter(|text| check_text(text.as_bytes()).is_ok());
                     let found =
                         code.and_then(|code| code.parse().ok()).map(|code| scan(code, self.mutable_types));
-                    self.found.extend(found.into_iter().flatten().map(|(_, what)| (tokens.line(n), what)));
+                    self.found.extend(
+                        found.into_iter().flatten().map(|(_, construct)| (tokens.line(n), construct)),
+                    );
                 }
                 _ => {}
             }
@@ -139,12 +141,15 @@ fn forbidden_by_name(tokens: &Tokens, n: usize) -> Option<Forbidden> {
         ("env", Some(arguments)) => {
             // Cargo sets these variables in the grader, too.
             let variable = arguments.stream().to_string();
-            let is_set =
-                ["\"CARGO_PKG_", "\"CARGO_MANIFEST_", "\"CARGO_CRATE_"].map(|set| variable.starts_with(set));
+            let is_set = ["\"CARGO_PKG_", "\"CARGO_MANIFEST_", "\"CARGO_CRATE_"]
+                .map(|prefix| variable.starts_with(prefix));
             (!is_set.contains(&true)).then_some(Forbidden::CompileTimeInput)
         }
         ("macro_rules", _) if is_assertion(n + 2) => Some(Forbidden::Assertions),
         ("as", _) if is_assertion(n + 1) => Some(Forbidden::Assertions),
-        _ => NAMES.iter().find(|(names, _)| names.contains(&name.as_str())).map(|(_, what)| *what),
+        _ => FORBIDDEN_NAMES
+            .iter()
+            .find(|(names, _)| names.contains(&name.as_str()))
+            .map(|(_, construct)| *construct),
     }
 }

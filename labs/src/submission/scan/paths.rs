@@ -8,7 +8,7 @@ use super::{Forbidden, Found, Tokens};
 /// The Rust paths that student code must not use. Each entry is a parent name, the names that must not follow
 /// `parent::`, and the kind of violation. For example, `std` followed by `fs` is forbidden. An empty string
 /// in the list forbids every name after that parent.
-const PAIRS: &[(&str, &[&str], Forbidden)] = &[
+const FORBIDDEN_PATHS: &[(&str, &[&str], Forbidden)] = &[
     ("std", &["fs"], Forbidden::Files),
     ("fs", &[""], Forbidden::Files),
     ("fjall", &[""], Forbidden::Files),
@@ -23,7 +23,7 @@ const PAIRS: &[(&str, &[&str], Forbidden)] = &[
 ];
 
 /// Standard modules that contain both items that student code may use and items that it must not use.
-const MIXED: [&str; 3] = ["std", "thread", "process"];
+const PARTLY_FORBIDDEN_MODULES: [&str; 3] = ["std", "thread", "process"];
 
 /// Returns the uses in `tokens` of Rust paths that student code must not use, such as `std::fs`. A path that
 /// starts inside a nested pair of brackets is not found, so the caller must scan nested groups itself.
@@ -44,7 +44,7 @@ pub(super) fn scan(tokens: &Tokens) -> Found {
 }
 
 fn is_renamed(module: &str, tokens: &Tokens, n: usize) -> bool {
-    MIXED.contains(&module) && tokens.name(n + 1) == "as"
+    PARTLY_FORBIDDEN_MODULES.contains(&module) && tokens.name(n + 1) == "as"
 }
 
 /// Adds a violation to `found` if student code must not use the Rust path `parent::name`, where `name` is the
@@ -65,11 +65,11 @@ fn check_segment(parent: &str, tokens: &Tokens, n: usize, found: &mut Found) {
         return;
     }
     // `$` introduces a macro argument, which may be any name.
-    if MIXED.contains(&parent) && (tokens.is(n, "*") || tokens.is(n, "$")) {
+    if PARTLY_FORBIDDEN_MODULES.contains(&parent) && (tokens.is(n, "*") || tokens.is(n, "$")) {
         found.push((tokens.line(n), Forbidden::HiddenImport));
     }
     let name = tokens.name(n);
     let is_match = |children: &[&str]| children.iter().any(|child| child.is_empty() || *child == name);
-    let pair = PAIRS.iter().find(|(first, children, _)| *first == parent && is_match(children));
-    found.extend(pair.map(|(.., what)| (tokens.line(n), *what)));
+    let pair = FORBIDDEN_PATHS.iter().find(|(first, children, _)| *first == parent && is_match(children));
+    found.extend(pair.map(|(.., construct)| (tokens.line(n), *construct)));
 }

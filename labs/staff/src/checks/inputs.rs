@@ -92,6 +92,6 @@ pub(super) fn is_input(name: &str, file: &Path) -> bool {
     };
     match AREAS.iter().find(|area| area.paths.iter().any(|path| file.starts_with(path))) {
         Some(area) => area.dependent_steps.iter().any(is_reader),
-        None => file.extension().is_none_or(|end| end != "md"),
+        None => file.extension().is_none_or(|extension| extension != "md"),
     }
 }

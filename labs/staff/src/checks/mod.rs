@@ -123,7 +123,7 @@ fn select_steps(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
 /// Runs each step that has not passed yet. A failed step does not stop the others. A step that has
 /// skipped a test is not recorded.
 fn run_pending_steps(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
-    let (done, left): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
+    let (done, pending): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
     println!(
         "skipping {} of {} test steps, which have passed and whose inputs have not changed",
         done.len(),
@@ -136,7 +136,7 @@ fn run_pending_steps(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result
         }
         Ok(outcome)
     };
-    left.into_iter().map(run).collect()
+    pending.into_iter().map(run).collect()
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ const LINES_SHOWN: usize = 60;
 const PANIC_LINES_SHOWN: usize = 8;
 /// A script that runs the command `$1`, and writes its CPU time to the file `$2`. It ends its process group when
 /// its standard input is closed, so no step outlives the runner, even after Ctrl-C.
-const SUPERVISED: &str = r#"exec 3<&0 </dev/null
+const SUPERVISOR_SCRIPT: &str = r#"exec 3<&0 </dev/null
 { trap '' TERM HUP TTIN TTOU; cat <&3; kill -TERM 0; kill -CONT 0; sleep 5; kill -KILL 0; } >/dev/null 2>&1 &
 sh -c "$1" 3<&-; status=$?; times >"$2"; exit $status"#;
 
@@ -97,12 +97,12 @@ impl Runner {
         let mut log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
         let mut shell = Command::new("sh");
         let times = self.log_path(step).with_extension("times");
-        shell.args(["-c", SUPERVISED, "sh", &step.command]).arg(&times).current_dir(&self.root);
+        shell.args(["-c", SUPERVISOR_SCRIPT, "sh", &step.command]).arg(&times).current_dir(&self.root);
         shell.process_group(0).stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log.try_clone()?);
         let mut child =
             shell.spawn().with_context(|| format!("cannot start `sh` to run the test step {}", step.name))?;
         println!("  … {}: {}", step.name, step.command);
-        let began = Instant::now();
+        let started_at = Instant::now();
         let hang = self.watch(step, &mut child)?;
         // This closes the script's standard input.
         let status = child.wait()?;
@@ -120,7 +120,7 @@ impl Runner {
         let times = fs::read_to_string(self.root.join(times)).ok().filter(|_| hang.is_none());
         let cpu =
             times.map(|times| format!(", {:.0} s of CPU time", cpu_seconds(&times))).unwrap_or_default();
-        println!("  {mark} {}, {}{cpu}", step.name, format_duration(began.elapsed()));
+        println!("  {mark} {}, {}{cpu}", step.name, format_duration(started_at.elapsed()));
         Ok(Outcome { step: step.clone(), passed })
     }
 
@@ -128,11 +128,11 @@ impl Runner {
     /// the hang, if the step reaches a time limit.
     fn watch(&self, step: &Step, child: &mut Child) -> Result<Option<String>> {
         let progress = Progress::new(&format!("    {}", step.name), 0);
-        let (began, mut next_report) = (Instant::now(), PROGRESS_INTERVAL);
+        let (started_at, mut next_report) = (Instant::now(), PROGRESS_INTERVAL);
         let mut running_since = BTreeMap::new();
         while child.try_wait()?.is_none() {
             std::thread::sleep(Duration::from_millis(50));
-            if began.elapsed() < next_report {
+            if started_at.elapsed() < next_report {
                 continue;
             }
             next_report += PROGRESS_INTERVAL;
@@ -150,7 +150,7 @@ impl Runner {
                     )));
                 }
             }
-            if began.elapsed() >= self.limits.step {
+            if started_at.elapsed() >= self.limits.step {
                 let limit = format_duration(self.limits.step);
                 return Ok(Some(format!(
                     "The step {} was stopped at its limit of {limit}. {position}",
@@ -175,7 +175,9 @@ impl Runner {
             }
         }
         let time = format_duration(self.started_at.elapsed());
-        let tally = Tally::of(&Vec::from_iter(outcomes.iter().map(|of| self.read_log(&of.step))).join("\n"));
+        let tally = Tally::of(
+            &Vec::from_iter(outcomes.iter().map(|outcome| self.read_log(&outcome.step))).join("\n"),
+        );
         if failed.is_empty() && tally.skipped.is_empty() {
             println!("make {}: all steps passed in {time}", self.target);
         } else if failed.is_empty() {

@@ -14,62 +14,66 @@ const STAFF: &str = "sh labs/run --profile=quick staff lab-staff";
 
 /// The folder of the programs that the step `build` of `make ci` writes. `labs/run` would build them again, because
 /// a single package has fewer features enabled.
-const BUILT: &str = "\"$(sh labs/cargo-dirs target)\"/debug";
+const DEBUG_DIR: &str = "\"$(sh labs/cargo-dirs target)\"/debug";
 /// The folder of the unoptimised programs.
-const BUILT_QUICKLY: &str = "\"$(sh labs/cargo-dirs target)\"/quick";
+const QUICK_DIR: &str = "\"$(sh labs/cargo-dirs target)\"/quick";
 
 /// Cargo's options for the tests of the core packages. Optimising these tests would take longer than running them.
 /// With `harness` and `testkit`, the libraries have the same features as in the suites, and are built only once.
-const CORE: &str = "--profile quick -p tinykv-raft -p tinykv-kv -p tinykv-scheduler -p tinykv-percolator \
+const CORE_PACKAGES: &str = "--profile quick -p tinykv-raft -p tinykv-kv -p tinykv-scheduler -p tinykv-percolator \
                     -p harness --features tinykv-kv/testkit";
 /// Cargo's options that exclude the core packages, except the scheduler.
-const OTHERS: &str = "--workspace --exclude tinykv-raft --exclude tinykv-kv --exclude tinykv-percolator";
+const OTHER_PACKAGES: &str =
+    "--workspace --exclude tinykv-raft --exclude tinykv-kv --exclude tinykv-percolator";
 
 /// Returns the first steps of `make test`. They run in order, and the first failure ends the run.
 pub fn builds() -> Vec<Step> {
     // Cargo enables the features of dev-dependencies only if it also builds a test.
     let suites = "-p raft-tests -p cluster-tests -p client-tests --bins --test placement";
     vec![
-        Step::new("build", format!("sh labs/cargo test --no-run {CORE} --lib --test integration")),
-        Step::new("build-suites", format!("sh labs/cargo build {CORE} {suites}")),
+        Step::new("build", format!("sh labs/cargo test --no-run {CORE_PACKAGES} --lib --test integration")),
+        Step::new("build-suites", format!("sh labs/cargo build {CORE_PACKAGES} {suites}")),
     ]
 }
 
 /// Returns the step of `make test` that runs the tests of the core packages.
 pub fn workspace_tests() -> Vec<Step> {
     let command =
-        format!("cargo test --no-fail-fast {CORE} --lib --test integration -- --skip sick_stores::");
+        format!("cargo test --no-fail-fast {CORE_PACKAGES} --lib --test integration -- --skip sick_stores::");
     vec![Step::new("tests", command)]
 }
 
 /// Returns the steps of `make test` that run concurrently with the workspace's tests.
 pub fn course_checks() -> Vec<Step> {
     vec![
-        at_low_priority("pages", &format!("{BUILT_QUICKLY}/lab-staff pages --check")),
-        Step::new("course-sample", format!("{BUILT_QUICKLY}/lab-staff sample few-seeds {BUILT_QUICKLY}")),
+        at_low_priority("pages", &format!("{QUICK_DIR}/lab-staff pages --check")),
+        Step::new("course-sample", format!("{QUICK_DIR}/lab-staff sample few-seeds {QUICK_DIR}")),
     ]
 }
 
 /// Returns the first step of `make ci`, which the others need.
 pub(super) fn ci_builds() -> Vec<Step> {
     let targets = "--exclude tinykv-scheduler --bins --tests --examples";
-    vec![Step::new("build", format!("sh labs/cargo build --profile test {OTHERS} {targets}"))]
+    vec![Step::new("build", format!("sh labs/cargo build --profile test {OTHER_PACKAGES} {targets}"))]
 }
 
 /// Returns the steps of `make ci` that run the optimised tests.
 pub(super) fn ci_workspace_checks() -> Vec<Step> {
     vec![
         Step::new("format", "cargo fmt --all --check"),
-        Step::new("slow-tests", format!("cargo test --no-fail-fast {OTHERS} --exclude tinykv-scheduler")),
-        Step::new("placement", format!("cargo test {OTHERS} --test placement")),
-        Step::new("course", format!("{BUILT}/lab-staff sample course {BUILT}")),
+        Step::new(
+            "slow-tests",
+            format!("cargo test --no-fail-fast {OTHER_PACKAGES} --exclude tinykv-scheduler"),
+        ),
+        Step::new("placement", format!("cargo test {OTHER_PACKAGES} --test placement")),
+        Step::new("course", format!("{DEBUG_DIR}/lab-staff sample course {DEBUG_DIR}")),
     ]
 }
 
 /// Returns the other steps of `make ci`.
 pub(super) fn ci_course_checks() -> Vec<Step> {
     // This reuses the build of `make test`, which is incremental. `student-tree` replaces that build, so it is last.
-    let test_core = format!("env -u CARGO_INCREMENTAL cargo test {CORE}");
+    let test_core = format!("env -u CARGO_INCREMENTAL cargo test {CORE_PACKAGES}");
     let clippy = "sh labs/cargo clippy --profile test --workspace --all-targets -- -D warnings";
     // With an example, the libraries have the same features as for clippy, and are checked only once. `--bins` would
     // also select the programs that have `doc = false`.
@@ -78,14 +82,14 @@ pub(super) fn ci_course_checks() -> Vec<Step> {
     vec![
         at_low_priority("sick-stores", &format!("{test_core} --test integration sick_stores::")),
         at_low_priority("doc-tests", &format!("{test_core} --doc")),
-        at_low_priority("book", &format!("{BUILT}/book --phone")),
-        at_low_priority("guide", &format!("{BUILT}/examples/guide --dry-run")),
-        at_low_priority("manifests", &format!("{BUILT}/lab-staff check")),
+        at_low_priority("book", &format!("{DEBUG_DIR}/book --phone")),
+        at_low_priority("guide", &format!("{DEBUG_DIR}/examples/guide --dry-run")),
+        at_low_priority("manifests", &format!("{DEBUG_DIR}/lab-staff check")),
         at_low_priority("clippy", clippy),
         at_low_priority("doc", doc),
-        at_low_priority("features", &format!("{BUILT}/lab-staff sample features")),
+        at_low_priority("features", &format!("{DEBUG_DIR}/lab-staff sample features")),
         // This tree has solved, obfuscated and open parts in the Raft and the cluster suite.
-        Step::new("student-tree", format!("{BUILT}/lab-staff sample tree 3a --sealed")),
+        Step::new("student-tree", format!("{DEBUG_DIR}/lab-staff sample tree 3a --sealed")),
     ]
 }
 
@@ -117,7 +121,7 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
     };
     let staff = |name: &str, arguments: &str| Step::new(name, format!("{STAFF} {arguments}"));
     let open = |name: &str| staff(&format!("open-{name}"), &format!("selftest open {name}"));
-    let of_part = |check: &str, part: &str| {
+    let part_step = |check: &str, part: &str| {
         let command = if exhaustive { format!("selftest {check} --part") } else { format!("sample {check}") };
         staff(&format!("{check}-{part}"), &format!("{command} {part}"))
     };
@@ -126,8 +130,14 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
         staff("feedback", "feedback"),
-        Step::new("scenarios", format!("cargo test {OTHERS} --test integration planted:: -- --ignored")),
-        Step::new("git-histories", format!("cargo test {OTHERS} --test integration classes:: -- --ignored")),
+        Step::new(
+            "scenarios",
+            format!("cargo test {OTHER_PACKAGES} --test integration planted:: -- --ignored"),
+        ),
+        Step::new(
+            "git-histories",
+            format!("cargo test {OTHER_PACKAGES} --test integration classes:: -- --ignored"),
+        ),
         Step::new("check-off", "cargo test --profile quick -p staff --test check_off -- --ignored"),
         staff("checkpoints", "sample checkpoints"),
         raft_rs(),
@@ -177,9 +187,9 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
     for part in &parts {
         // A part without simulations has no plans to shrink.
         if !matrix::caught_by_simulations(root, part)?.is_empty() {
-            steps.push(of_part("shrinking", part));
+            steps.push(part_step("shrinking", part));
         }
-        steps.push(of_part("variants", part));
+        steps.push(part_step("variants", part));
     }
     steps.extend(exhaustive.then(|| staff("kill-matrix", "bugs")));
     steps.push(staff("mutants", if exhaustive { "mutants" } else { "mutants --seeds 1 --legal-shard 1/8" }));

@@ -75,8 +75,8 @@ fn the_panic_of_a_failed_test_is_found_among_later_output() {
 #[test]
 fn a_hanging_step_is_stopped_with_its_processes_and_names_its_test() {
     let root = tree();
-    let (mut runner, long) = (Runner::new(root.path(), "test").unwrap(), Duration::from_hours(1));
-    let hangs = "(trap '' TERM; exec 4>fifo; echo 'test a::b has been running for over 60 seconds'; sleep 3600) & wait";
+    let (mut runner, long_limit) = (Runner::new(root.path(), "test").unwrap(), Duration::from_hours(1));
+    let hanging_command = "(trap '' TERM; exec 4>fifo; echo 'test a::b has been running for over 60 seconds'; sleep 3600) & wait";
     let log_of = |runner: &Runner, command: &str| {
         assert!(!runner.run(&Step::new("hangs", command)).unwrap().passed);
         fs::read_to_string(root.path().join("target/test/hangs.log")).unwrap()
@@ -85,10 +85,10 @@ fn a_hanging_step_is_stopped_with_its_processes_and_names_its_test() {
     let fifo = root.path().join("fifo");
     // The read ends when the step's last process has exited.
     let reader = std::thread::spawn(move || fs::read(fifo).unwrap());
-    runner.limits = TimeLimits { step: long, test: Duration::ZERO };
-    assert!(log_of(&runner, hangs).contains("The test a::b hangs"));
+    runner.limits = TimeLimits { step: long_limit, test: Duration::ZERO };
+    assert!(log_of(&runner, hanging_command).contains("The test a::b hangs"));
     reader.join().unwrap();
-    runner.limits = TimeLimits { step: Duration::ZERO, test: long };
+    runner.limits = TimeLimits { step: Duration::ZERO, test: long_limit };
     assert!(log_of(&runner, "sleep 3600").contains("The step hangs was stopped"));
 }
 
@@ -116,7 +116,7 @@ fn the_progress_of_a_step_counts_its_tests_and_names_the_slow_ones() {
 }
 
 #[test]
-fn the_cpu_time_is_that_of_the_shell_and_its_children() {
+fn cpu_time_sums_the_shell_and_its_children() {
     assert_eq!(super::runner::cpu_seconds("0m0.25s 0m0,250s\n2m1.000000s 0m3.5s\n"), 125.0);
 }
 
@@ -137,7 +137,7 @@ fn the_shards_together_have_every_step_once() {
 }
 
 #[test]
-fn an_exhaustive_run_has_each_step_once_and_lacks_only_samples() {
+fn an_exhaustive_run_has_each_step_once_and_omits_only_sample_steps() {
     let names = |exhaustive| -> Vec<String> {
         let steps = steps::slow_steps(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")), exhaustive);
         steps.unwrap().into_iter().map(|step| step.name).collect()
@@ -151,7 +151,7 @@ fn an_exhaustive_run_has_each_step_once_and_lacks_only_samples() {
 
 /// The steps select the core's test programs by name, so they would miss a new one.
 #[test]
-fn a_step_runs_each_test_program_of_the_core() {
+fn every_test_program_of_the_core_crates_is_run_by_a_step() {
     let steps = [steps::workspace_tests(), steps::ci_workspace_checks(), steps::ci_course_checks()].concat();
     for package in ["raft", "kv", "kv/percolator", "scheduler"] {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(package).join("tests");

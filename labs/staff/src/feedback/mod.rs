@@ -55,7 +55,9 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
     let mut parts = Vec::from_iter(&course.parts);
     parts.retain(|part| options.parts.is_empty() || options.parts.contains(&part.id));
     let build = &SwitchableBuild::open_with(root, &stamper, &Part::suites(&parts), effort)?;
-    let paths = |of: &Injection| Ok((of.number, switchable::bodies(&stamper, of)?.into_keys().collect()));
+    let paths = |injection: &Injection| {
+        Ok((injection.number, switchable::bodies(&stamper, injection)?.into_keys().collect()))
+    };
     let changed = &build.injections.iter().map(paths).collect::<Result<_>>()?;
     let (mut problems, mut reviews) = (0, Vec::new());
     for part in parts {
@@ -64,13 +66,13 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
             Runner::new(build.reference(part), course, &Options::bare(), &|_, _, _| ()).list(&part.id)?;
         tests.retain(|test| test.kind == TestKind::Unit);
         tests.sort_by_key(|test| tasks.of_test(&test.name));
-        let trial = Trial { course, build, changed, part, tasks, tests };
-        problems += trial.follow_chapter()?;
+        let checker = PartChecker { course, build, changed, part, tasks, tests };
+        problems += checker.follow_chapter()?;
         let bugs = build.of(Kind::Bug).filter(|bug| bug.part == part.id);
         reviews.extend(parallel::map(bugs, Options::bare().jobs, |bug| {
-            let began = Instant::now();
-            let first = trial.first_failure(bug)?;
-            let seconds = began.elapsed().as_secs_f64();
+            let started_at = Instant::now();
+            let first = checker.first_failure(bug)?;
+            let seconds = started_at.elapsed().as_secs_f64();
             let mut review = book.review(&bug.id, &changed[&bug.number], first.as_ref());
             review.seconds = seconds;
             Ok(review)
@@ -85,29 +87,29 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
 }
 
 /// Prints the share of useful reports, and returns whether it is large enough.
-fn summarize(all: &[Review]) -> bool {
-    let differing = all.iter().filter(|review| review.shows_difference).count();
-    println!("reports: {} show a difference; {FILE} has them all", share(differing, all.len()));
-    let own = Vec::from_iter(all.iter().filter(|review| !review.planted_in.is_empty()));
-    let useful = own.iter().filter(|review| review.is_useful()).count();
-    let candidates: usize = own.iter().map(|review| review.candidates.len()).sum();
+fn summarize(reviews: &[Review]) -> bool {
+    let differing = reviews.iter().filter(|review| review.shows_difference).count();
+    println!("reports: {} show a difference; {FILE} has them all", share(differing, reviews.len()));
+    let in_student_code = Vec::from_iter(reviews.iter().filter(|review| !review.planted_in.is_empty()));
+    let useful = in_student_code.iter().filter(|review| review.is_useful()).count();
+    let candidates: usize = in_student_code.iter().map(|review| review.candidates.len()).sum();
     println!(
         "reports: for {} bugs in students' functions, they also lead to the function, among {:.1} on average",
-        share(useful, own.len()),
-        candidates as f64 / own.len().max(1) as f64
+        share(useful, in_student_code.len()),
+        candidates as f64 / in_student_code.len().max(1) as f64
     );
-    if let Some(slowest) = own.iter().max_by(|a, b| a.seconds.total_cmp(&b.seconds)) {
+    if let Some(slowest) = in_student_code.iter().max_by(|a, b| a.seconds.total_cmp(&b.seconds)) {
         println!("reports: the slowest took {:.1} s without the build, for {}", slowest.seconds, slowest.bug);
     }
-    100 * useful >= USEFUL_PERCENT_MIN * own.len()
+    100 * useful >= USEFUL_PERCENT_MIN * in_student_code.len()
 }
 
-fn share(some: usize, all: usize) -> String {
-    format!("{some}/{all} ({:.1} %)", 100.0 * some as f64 / all.max(1) as f64)
+fn share(count: usize, total: usize) -> String {
+    format!("{count}/{total} ({:.1} %)", 100.0 * count as f64 / total.max(1) as f64)
 }
 
 /// The unit tests of one part, in the order of its tasks.
-struct Trial<'a> {
+struct PartChecker<'a> {
     course: &'a Course,
     build: &'a SwitchableBuild,
     /// The paths of the functions that each injection changes, by its number.
@@ -117,7 +119,7 @@ struct Trial<'a> {
     tests: Vec<TestInfo>,
 }
 
-impl Trial<'_> {
+impl PartChecker<'_> {
     /// Returns the last task that has a function which `injection` changes.
     fn task_of(&self, injection: &Injection) -> Option<usize> {
         let holes =
@@ -133,12 +135,12 @@ impl Trial<'_> {
         for (number, _) in self.tasks.numbered() {
             let now = self.passing(self.written_after(Some(number)))?;
             let new = now.difference(&before).filter(|test| self.tasks.of_test(test) == Some(number)).count();
-            let mut unmet = Vec::from_iter(self.tests.iter().map(|test| test.name.as_str()));
-            unmet.retain(|test| self.tasks.of_test(test) <= Some(number) && !now.contains(test));
+            let mut not_passed = Vec::from_iter(self.tests.iter().map(|test| test.name.as_str()));
+            not_passed.retain(|test| self.tasks.of_test(test) <= Some(number) && !now.contains(test));
             let name = format!("{} task {number}", self.part.id);
             say(if new > 0 { '✔' } else { '✘' }, &name, &format!("newly passing tests: {new}"));
-            unmet.iter().for_each(|test| say('✘', test, &format!("does not pass after task {number}")));
-            problems += usize::from(new == 0) + unmet.len() + self.false_positives(number)?;
+            not_passed.iter().for_each(|test| say('✘', test, &format!("does not pass after task {number}")));
+            problems += usize::from(new == 0) + not_passed.len() + self.false_positives(number)?;
             before = now;
         }
         Ok(problems)
@@ -151,14 +153,15 @@ impl Trial<'_> {
         while written < self.part.holes.len() && self.passing(written)?.is_subset(initially) {
             written += 1;
         }
-        let how = format!("functions before the first passing test: {written} (at most {FIRST_PASS_MAX})");
-        say(if written <= FIRST_PASS_MAX { '✔' } else { '✘' }, &self.part.id, &how);
+        let message =
+            format!("functions before the first passing test: {written} (at most {FIRST_PASS_MAX})");
+        say(if written <= FIRST_PASS_MAX { '✔' } else { '✘' }, &self.part.id, &message);
         Ok(written <= FIRST_PASS_MAX)
     }
 
     /// Returns the names of the tests that pass with the first `written` functions of the reference solution.
     fn passing(&self, written: usize) -> Result<BTreeSet<&str>> {
-        let program = self.with_only(self.build.reference(self.part), written);
+        let program = self.with_written_functions(self.build.reference(self.part), written);
         let options = Options::bare();
         let runner = Runner::new(program, self.course, &options, &|_, _, _| ());
         let passed = parallel::map(self.tests.iter(), options.jobs, |test| {
@@ -173,7 +176,7 @@ impl Trial<'_> {
     }
 
     /// Returns `program` with all functions after the chapter's first `written` as students receive them.
-    fn with_only(&self, program: Program, written: usize) -> Program {
+    fn with_written_functions(&self, program: Program, written: usize) -> Program {
         let later_parts = self.course.parts.iter().filter(|part| part.order > self.part.order);
         let rest = self.tasks.holes(self.part).into_iter().skip(written);
         let unwritten = later_parts.flat_map(|part| &part.holes).chain(rest);
@@ -182,7 +185,7 @@ impl Trial<'_> {
 
     /// Returns the first failure in a tree that is solved only up to the first task that catches `bug`.
     fn first_failure(&self, bug: &Injection) -> Result<Option<TestResult>> {
-        let run = |task| self.first_unmet(self.build.with(bug, self.part), task);
+        let run = |task| self.first_not_passed(self.build.with(bug, self.part), task);
         let tasks = self.tasks.numbered().map(|(number, _)| Some(number));
         for task in tasks.filter(|task| *task >= self.task_of(bug)) {
             // Reaching an unwritten function does not reveal a bug.
@@ -197,11 +200,14 @@ impl Trial<'_> {
     fn false_positives(&self, number: usize) -> Result<usize> {
         // After the last task, the part is complete, which `selftest variants` covers.
         let is_last = number == self.tasks.numbered().count();
-        let is_relevant = |of: &&Injection| !is_last && of.only == Only::All && self.task_of(of).is_some();
-        let variants = self.build.of(Kind::Variant).filter(is_relevant).filter(|of| of.loses.is_empty());
+        let is_relevant = |injection: &&Injection| {
+            !is_last && injection.only == Only::All && self.task_of(injection).is_some()
+        };
+        let variants =
+            self.build.of(Kind::Variant).filter(is_relevant).filter(|injection| injection.loses.is_empty());
         let variants = variants.map(|variant| (variant.id.as_str(), self.build.with(variant, self.part)));
         let failed = parallel::map(variants, Options::bare().jobs, |(name, program)| {
-            let Some(test) = self.first_unmet(program, Some(number))? else { return Ok(0) };
+            let Some(test) = self.first_not_passed(program, Some(number))? else { return Ok(0) };
             say('✘', &test.info.name, &format!("fails {name} after task {number} ({})", cause(&test)));
             Ok(1)
         })?;
@@ -210,8 +216,8 @@ impl Trial<'_> {
 
     /// Runs the tests of `task`, or of the whole part, with all later functions as students receive them.
     /// Returns the first test that does not pass.
-    fn first_unmet(&self, program: Program, task: Option<usize>) -> Result<Option<TestResult>> {
-        let program = self.with_only(program, self.written_after(task));
+    fn first_not_passed(&self, program: Program, task: Option<usize>) -> Result<Option<TestResult>> {
+        let program = self.with_written_functions(program, self.written_after(task));
         let options = Options { jobs: 1, ..Options::bare() };
         let runner = Runner::new(program, self.course, &options, &|_, _, _| ());
         let tests = self.tests.iter().filter(|test| task.is_none() || self.tasks.of_test(&test.name) == task);

@@ -65,13 +65,13 @@ impl<'a> Book<'a> {
         let finding = first.and_then(|test| test.failure.as_ref()?.findings.first());
         let Some((test, finding)) = first.zip(finding) else { return review };
         let read = reading_list(&finding.section, &test.info.handout);
-        let text_of = |place: &str| {
-            let (page, anchor) = place.split_once('#')?;
+        let text_of = |reference: &str| {
+            let (page, anchor) = reference.split_once('#')?;
             section(self.pages.get(page)?, anchor)
         };
         let text: String = read.split(", ").filter_map(text_of).collect();
         let is_candidate = |hole: &&Hole| {
-            read.split(", ").any(|place| place == hole.handout || place == hole.path)
+            read.split(", ").any(|reference| reference == hole.handout || reference == hole.path)
                 || text.split('`').skip(1).step_by(2).any(|name| self.is_only_name_of(name, hole))
         };
         let candidates = self.holes().filter(is_candidate).map(|hole| hole.path.clone()).collect();
@@ -92,21 +92,22 @@ impl<'a> Book<'a> {
     }
 }
 
-/// Returns false if the observation `seen` is empty or contrasts a value with itself. It is prose, so this
+/// Returns false if `observed` is empty or contrasts a value with itself. It is prose, so this
 /// recognizes only `3 instead of 3` and the like, and a last list or struct that repeats an earlier one.
-fn shows_difference(seen: &str) -> bool {
+fn shows_difference(observed: &str) -> bool {
     let word = |word: Option<&str>| word.unwrap_or_default().trim_matches([',', '.', ';', ':']).to_owned();
     let contrasts_equals =
         [" instead of ", ", not ", " expected ", " but should be "].iter().any(|contrast| {
-            seen.split_once(contrast)
+            observed
+                .split_once(contrast)
                 .is_some_and(|(left, right)| word(left.rsplit(' ').next()) == word(right.split(' ').next()))
         });
-    let names_expectation = ["instead of", "expected", "should"].iter().any(|word| seen.contains(word));
-    let repeats = bracketed(seen).split_last().is_some_and(|(last, earlier)| match names_expectation {
+    let names_expectation = ["instead of", "expected", "should"].iter().any(|word| observed.contains(word));
+    let repeats = bracketed(observed).split_last().is_some_and(|(last, earlier)| match names_expectation {
         true => earlier.last() == Some(last),
         false => earlier.contains(last),
     });
-    !(seen.trim().is_empty() || contrasts_equals || repeats)
+    !(observed.trim().is_empty() || contrasts_equals || repeats)
 }
 
 /// Returns the outermost lists and structs in `text`.
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_that_is_contrasted_with_itself_shows_no_difference() {
+    fn a_report_with_equal_actual_and_expected_values_shows_no_difference() {
         assert!(!shows_difference("the log [1@1 2@1] received [1@1]; now it is [1@1 2@1]"));
         assert!(!shows_difference("the log is [1@1 2@1], but should be [1@1 2@1]"));
         assert!(!shows_difference("the term is 3 instead of 3."));

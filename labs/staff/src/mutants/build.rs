@@ -13,15 +13,15 @@ use labs::grade::build::{Build, CompileErrors, build_copy};
 use labs::stamp::Stamper;
 
 /// Returns the path of the cache file that lists the mutants of `suite` that do not compile.
-fn refused_list_path(root: &Path, suite: &str) -> PathBuf {
+fn uncompilable_list_path(root: &Path, suite: &str) -> PathBuf {
     root.join(format!("target/mutants-{suite}-refused.json"))
 }
 
 /// Returns the mutants of `suite` that failed to compile in earlier runs. Each is identified by its
 /// `Mutant::key`.
 pub fn refused(root: &Path, suite: &str) -> BTreeSet<String> {
-    let known = std::fs::read(refused_list_path(root, suite)).ok();
-    known.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+    let saved = std::fs::read(uncompilable_list_path(root, suite)).ok();
+    saved.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
 /// Builds one test executable for `suite` that contains all `mutants`. Mutants that do not compile are
@@ -59,7 +59,7 @@ pub fn build(
             Build::Broken(errors) => {
                 let numbers = mutants_with_errors(&folder, &errors)?;
                 refused.extend(mutants.iter().filter(|m| numbers.contains(&m.number)).map(Mutant::key));
-                std::fs::write(refused_list_path(root, suite), serde_json::to_vec(&refused)?)
+                std::fs::write(uncompilable_list_path(root, suite), serde_json::to_vec(&refused)?)
                     .context("cannot save the list of mutants that do not compile")?;
             }
         }

@@ -66,9 +66,9 @@ impl Watched {
 }
 
 fn instrument(path: &str, text: &str, places: &mut Vec<Place>) -> Result<String> {
-    let mut watch = Instrumenter { path, text, places, edits: Vec::new() };
-    watch.visit_block(&syn::parse_str(text)?);
-    edit::apply(text, &watch.edits)
+    let mut instrumenter = Instrumenter { path, text, places, edits: Vec::new() };
+    instrumenter.visit_block(&syn::parse_str(text)?);
+    edit::apply(text, &instrumenter.edits)
 }
 
 struct Instrumenter<'a> {
@@ -98,8 +98,8 @@ impl Instrumenter<'_> {
     fn instrument_expr(&mut self, value: &Expr) {
         if !matches!(value, Expr::Block(_)) {
             let range = value.span().byte_range();
-            let note = self.add_coverage_point(range.clone(), range.end);
-            self.insert(range.start, format!("{{ {note} "));
+            let probe = self.add_coverage_point(range.clone(), range.end);
+            self.insert(range.start, format!("{{ {probe} "));
             self.insert(range.end, " }".into());
         }
     }
@@ -109,13 +109,13 @@ impl<'ast> Visit<'ast> for Instrumenter<'_> {
     fn visit_block(&mut self, block: &'ast syn::Block) {
         let range = block.span().byte_range();
         if block.stmts.is_empty() {
-            let note = self.add_coverage_point(range.clone(), range.end);
-            self.insert(range.start + 1, note);
+            let probe = self.add_coverage_point(range.clone(), range.end);
+            self.insert(range.start + 1, probe);
         }
         for statement in block.stmts.iter().filter(|statement| !matches!(statement, syn::Stmt::Item(_))) {
             let code = statement.span().byte_range();
-            let note = self.add_coverage_point(code.clone(), range.end);
-            self.insert(code.start, format!("{note} "));
+            let probe = self.add_coverage_point(code.clone(), range.end);
+            self.insert(code.start, format!("{probe} "));
         }
         visit::visit_block(self, block);
     }
@@ -154,12 +154,12 @@ impl<'a> Entered<'a> {
     /// Measures the code coverage by running the part's tests with `program`, a test executable that records
     /// which code it reaches.
     pub fn run(&self, stamper: &Stamper, mut program: Program) -> Result<()> {
-        let running = self.file.with_file_name(&self.part.id);
+        let partial_file = self.file.with_file_name(&self.part.id);
         std::fs::create_dir_all(
             self.file.parent().context("the path of the coverage file has no parent folder")?,
         )?;
-        let _ = std::fs::remove_file(&running);
-        program.env.push(("TINYKV_ENTERED".into(), running.display().to_string()));
+        let _ = std::fs::remove_file(&partial_file);
+        program.env.push(("TINYKV_ENTERED".into(), partial_file.display().to_string()));
         let (_, results) = run_part(self.part, program, stamper.course(), &Options::bare(), &Silent)?;
         let failed = results.iter().find(|result| result.status != Status::Passed);
         ensure!(
@@ -167,7 +167,7 @@ impl<'a> Entered<'a> {
             "the reference solution fails the test {}",
             failed.map_or("", |result| &result.info.name)
         );
-        std::fs::rename(&running, &self.file).context("the tests wrote no code coverage file")
+        std::fs::rename(&partial_file, &self.file).context("the tests wrote no code coverage file")
     }
 
     /// Finds the code that this course part's tests never reached. `places` lists the statements, match arms
@@ -180,8 +180,8 @@ impl<'a> Entered<'a> {
         let entered = labs::read_text(&self.file)?;
         let entered: BTreeSet<usize> = entered.lines().filter_map(|number| number.parse().ok()).collect();
         let (mut count, mut missing) = (0, Vec::<&Place>::new());
-        let ours = |place: &Place| self.part.holes.iter().any(|hole| hole.path == place.path);
-        for (number, place) in places.iter().enumerate().filter(|(_, place)| ours(place)) {
+        let is_in_part = |place: &Place| self.part.holes.iter().any(|hole| hole.path == place.path);
+        for (number, place) in places.iter().enumerate().filter(|(_, place)| is_in_part(place)) {
             let follows =
                 |first: &&Place| first.path == place.path && (first.at..first.until).contains(&place.at);
             count += 1;
@@ -197,12 +197,12 @@ impl<'a> Entered<'a> {
 /// `listed` is the code that is documented as unreached. Every match is removed from `missing`. Returns the
 /// stale entries of `listed`, which matched nothing.
 pub fn explain<'a>(missing: &mut Vec<&Place>, listed: &'a [Unreached]) -> Vec<&'a Unreached> {
-    let fits = |entry: &Unreached, place: &Place| {
+    let is_match = |entry: &Unreached, place: &Place| {
         entry.path == place.path
             && super::legal::bare(&place.text).starts_with(&super::legal::bare(&entry.find))
     };
-    let stale = listed.iter().filter(|entry| !missing.iter().any(|place| fits(entry, place))).collect();
-    missing.retain(|place| !listed.iter().any(|entry| fits(entry, place)));
+    let stale = listed.iter().filter(|entry| !missing.iter().any(|place| is_match(entry, place))).collect();
+    missing.retain(|place| !listed.iter().any(|entry| is_match(entry, place)));
     stale
 }
 
@@ -211,14 +211,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statements_arms_and_closures_note_that_they_were_entered() {
+    fn statements_arms_and_closures_are_instrumented_for_coverage() {
         let text = "{ let a = b.map(|x| x + 1); match a { 1 => {} 2 => c(), _ => { return; } } }";
         let mut places = Vec::new();
-        let watched = instrument("f", text, &mut places).unwrap();
+        let instrumented = instrument("f", text, &mut places).unwrap();
         let expected = "{ E0 let a = b.map(|x| { E2 x + 1 }); E1 match a { 1 => {E3} 2 => { E4 c() }, _ => { E5 return; } } }";
-        let notes =
+        let abbreviate =
             |text: &str| text.replace("crate::planted::enter(", "E").replace(");", "").replace(' ', "");
-        assert_eq!(notes(&watched), notes(expected));
+        assert_eq!(abbreviate(&instrumented), abbreviate(expected));
         let texts: Vec<&str> = places.iter().map(|place| place.text.as_str()).collect();
         assert_eq!(texts[2..], ["x + 1", "{}", "c()", "return;"]);
     }

@@ -19,8 +19,8 @@ use labs::stamp::Stamper;
 /// The kinds of test, from the fastest to the slowest.
 const KINDS: [TestKind; 3] = [TestKind::Unit, TestKind::Search, TestKind::Simulation];
 
-fn test_kinds(exact: bool) -> &'static [TestKind] {
-    if exact { &KINDS[..1] } else { &KINDS }
+fn test_kinds(unit_only: bool) -> &'static [TestKind] {
+    if unit_only { &KINDS[..1] } else { &KINDS }
 }
 
 /// The test results of one mutant.
@@ -52,10 +52,10 @@ pub struct Kill {
 
 impl MutantResult {
     /// Returns whether testing of this mutant is finished: a test has caught it, or it has survived every
-    /// required kind of test. The flag `exact` means "unit tests only". Without it, simulations and
+    /// required kind of test. Without `unit_only`, simulations and
     /// exhaustive searches are required too.
-    fn is_final(&self, exact: bool) -> bool {
-        self.killed.is_some() || test_kinds(exact).iter().all(|kind| self.passed.contains(kind))
+    fn is_final(&self, unit_only: bool) -> bool {
+        self.killed.is_some() || test_kinds(unit_only).iter().all(|kind| self.passed.contains(kind))
     }
 }
 
@@ -71,8 +71,8 @@ impl Fates {
     /// Loads the results that earlier runs saved for `suite`.
     pub fn load(root: &Path, suite: &str) -> Fates {
         let file = root.join(format!("target/mutants-{suite}.json"));
-        let known = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
-        Fates { file, by_key: known.unwrap_or_default(), saved_at: Instant::now() }
+        let saved = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        Fates { file, by_key: saved.unwrap_or_default(), saved_at: Instant::now() }
     }
 
     /// Returns the saved test results of `mutant`, if it has been tested. The code or the tests may have
@@ -82,8 +82,8 @@ impl Fates {
     }
 
     /// Records the results of a mutant. Saves the file if the last save was more than two seconds ago.
-    pub fn set(&mut self, mutant: &Mutant, fate: MutantResult) -> Result<()> {
-        self.by_key.insert(mutant.key(), fate);
+    pub fn set(&mut self, mutant: &Mutant, result: MutantResult) -> Result<()> {
+        self.by_key.insert(mutant.key(), result);
         if self.saved_at.elapsed() > Duration::from_secs(2) { self.save() } else { Ok(()) }
     }
 
@@ -117,41 +117,42 @@ pub struct MutantRunner<'a> {
 }
 
 impl MutantRunner<'_> {
-    /// Returns whether a mutant still needs testing. `known` is its saved result from an earlier mutation
+    /// Returns whether a mutant still needs testing. `saved` is its result from an earlier mutation
     /// testing run, if any. That result suffices only if it is complete and comes from the current build.
-    pub fn is_needed(&self, known: Option<&MutantResult>) -> bool {
-        known.is_none_or(|fate| fate.build != self.build || !fate.is_final(self.exact))
+    pub fn is_needed(&self, saved: Option<&MutantResult>) -> bool {
+        saved.is_none_or(|result| result.build != self.build || !result.is_final(self.exact))
     }
 
     /// Tests one mutant, and stops at the first failing test. `program` is the test executable with that
-    /// mutant switched on. If a test caught the mutant in an earlier build (see `known`), that test runs
+    /// mutant switched on. If a test caught the mutant in an earlier build (see `saved`), that test runs
     /// first. The unit tests of later course parts run last.
-    pub fn run(&self, program: &Program, known: Option<&MutantResult>) -> Result<MutantResult> {
-        let mut fate = MutantResult { build: self.build.into(), ..MutantResult::default() };
+    pub fn run(&self, program: &Program, saved: Option<&MutantResult>) -> Result<MutantResult> {
+        let mut result = MutantResult { build: self.build.into(), ..MutantResult::default() };
         if let Some(kill) =
-            known.and_then(|fate| fate.killed.as_ref()).filter(|kill| kill.part == self.part.id)
+            saved.and_then(|result| result.killed.as_ref()).filter(|kill| kill.part == self.part.id)
         {
-            fate.killed = self.first_failure(self.part, program, kill.kind, Some(&kill.test))?;
+            result.killed = self.first_failure(self.part, program, kill.kind, Some(&kill.test))?;
         }
-        if let Some(known) = known.filter(|known| known.build == self.build) {
-            fate.passed = known.passed.clone();
+        if let Some(saved) = saved.filter(|saved| saved.build == self.build) {
+            result.passed = saved.passed.clone();
         }
         for &kind in test_kinds(self.exact) {
-            if fate.killed.is_none() && !fate.passed.contains(&kind) {
-                fate.killed = self.first_failure(self.part, program, kind, None)?;
-                if fate.killed.is_none() && (self.seeds.is_none() || kind != TestKind::Simulation) {
-                    fate.passed.push(kind);
+            if result.killed.is_none() && !result.passed.contains(&kind) {
+                result.killed = self.first_failure(self.part, program, kind, None)?;
+                if result.killed.is_none() && (self.seeds.is_none() || kind != TestKind::Simulation) {
+                    result.passed.push(kind);
                 }
             }
         }
         let parts = &self.stamper.course().parts;
-        let others = parts.iter().filter(|of| of.suite == self.part.suite && of.order > self.part.order);
+        let others =
+            parts.iter().filter(|part| part.suite == self.part.suite && part.order > self.part.order);
         for other in others {
-            if fate.killed.is_none() {
-                fate.killed = self.first_failure(other, program, TestKind::Unit, None)?;
+            if result.killed.is_none() {
+                result.killed = self.first_failure(other, program, TestKind::Unit, None)?;
             }
         }
-        Ok(fate)
+        Ok(result)
     }
 
     fn first_failure(
@@ -171,11 +172,11 @@ impl MutantRunner<'_> {
             ..Options::bare()
         };
         let failed = detections(self.stamper, part, program.clone(), &options)?;
-        let kill = |by: TestResult| Kill {
+        let kill = |result: TestResult| Kill {
             part: part.id.clone(),
-            test: short(&by.info.name).into(),
+            test: short(&result.info.name).into(),
             kind,
-            by: cause(&by),
+            by: cause(&result),
         };
         Ok(failed.into_iter().next().map(kill))
     }

@@ -114,8 +114,8 @@ impl Later {
         if self.find.is_empty() {
             return Ok(true);
         }
-        let around = bare(&replace(body, &self.find, "\0")?);
-        let (before, after) = around.split_once('\0').context(
+        let marked_body = bare(&replace(body, &self.find, "\0")?);
+        let (before, after) = marked_body.split_once('\0').context(
             "internal error in lab-staff: cannot locate the lines that a [[later]] entry in labs/mutants \
              quotes from a function",
         )?;
@@ -134,10 +134,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_later_part_answers_for_its_lines_and_no_others() {
+    fn a_deferral_to_a_later_part_covers_only_mutations_of_its_quoted_lines() {
         let later = |find: &str| Later { path: String::new(), find: find.into(), part: String::new() };
         let body = "{ a(); if b && c() { d(); } }";
-        let of_c = later("&& c()");
+        let deferral = later("&& c()");
         for (changed, is_covered) in [
             ("{ a(); if b { d(); } }", true),
             ("{ a(); if b || c() { d(); } }", true),
@@ -145,7 +145,7 @@ mod tests {
             ("{ if b && c() { d(); } }", false),
             ("{ a(); if b && c() { } }", false),
         ] {
-            assert_eq!(of_c.covers(body, changed).unwrap(), is_covered, "{changed}");
+            assert_eq!(deferral.covers(body, changed).unwrap(), is_covered, "{changed}");
             assert!(later("").covers(body, changed).unwrap());
         }
         assert!(later("e()").covers(body, body).is_err());

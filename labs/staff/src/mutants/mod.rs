@@ -92,7 +92,7 @@ impl Wanted {
     }
 }
 
-/// Runs mutation testing on the mutants that `wanted` selects, and prints those that no test catches.
+/// Runs mutation testing on the mutants that `options` selects, and prints those that no test catches.
 /// Rewrites the table's row of each part whose mutants were all selected.
 ///
 /// The files in `labs/mutants` list the exceptions, such as mutants whose change is harmless. Returns exit
@@ -101,48 +101,48 @@ impl Wanted {
 /// - No test catches a mutant, and it is not listed as harmless.
 /// - A function that students write has code that no test reaches.
 /// - An exception is invalid, for example because it no longer matches the code.
-pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
+pub fn run(root: &Path, options: &Wanted) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let all = mutant::all(root, &stamper)?;
-    let (legal, mut complaints) = read_legal_mutants(root, &stamper, &all)?;
-    let parts = wanted.parts(&stamper)?;
+    let (legal, mut problems) = read_legal_mutants(root, &stamper, &all)?;
+    let parts = options.parts(&stamper)?;
     let mut rows = Vec::new();
     for suite in stamper.course().suites() {
-        let (mut fates, refused) = (Fates::load(root, suite), build::refused(root, suite));
-        let survived = |mutant: &Mutant| fates.get(mutant).is_none_or(|fate| fate.killed.is_none());
+        let (mut results, uncompilable) = (Fates::load(root, suite), build::refused(root, suite));
+        let survived = |mutant: &Mutant| results.get(mutant).is_none_or(|result| result.killed.is_none());
         let is_wanted = |(n, mutant): &(usize, &Mutant)| {
-            wanted.shard.contains(*n)
+            options.shard.contains(*n)
                 && parts.iter().any(|part| mutant.part == part.id && part.suite == suite)
-                && mutant.path.contains(&wanted.only)
-                && !refused.contains(&mutant.key())
-                && (!wanted.survivors || survived(mutant))
-                && (!wanted.known || fates.get(mutant).is_some())
-                && !wanted.coverage
+                && mutant.path.contains(&options.only)
+                && !uncompilable.contains(&mutant.key())
+                && (!options.survivors || survived(mutant))
+                && (!options.known || results.get(mutant).is_some())
+                && !options.coverage
         };
         let mutants: Vec<Mutant> =
             all.iter().enumerate().filter(is_wanted).map(|(_, mutant)| mutant.clone()).collect();
-        if !mutants.is_empty() || wanted.coverage {
-            let trial = MutationRun::new(root, &stamper, suite, &legal, wanted)?;
-            rows.extend(trial.run(mutants, &mut fates, &mut complaints)?);
+        if !mutants.is_empty() || options.coverage {
+            let mutation_run = MutationRun::new(root, &stamper, suite, &legal, options)?;
+            rows.extend(mutation_run.run(mutants, &mut results, &mut problems)?);
         }
     }
-    ensure!(!rows.is_empty() || wanted.survivors, "no mutant is selected: correct PART, ONLY or SHARD");
-    complaints.iter().for_each(|complaint| println!("  ✘ {complaint}"));
-    let open: usize = rows.iter().map(|row| row.open).sum();
+    ensure!(!rows.is_empty() || options.survivors, "no mutant is selected: correct PART, ONLY or SHARD");
+    problems.iter().for_each(|problem| println!("  ✘ {problem}"));
+    let unexplained: usize = rows.iter().map(|row| row.open).sum();
     // With `--seeds 0`, a simulation might still kill the survivors, so the table would be wrong.
-    let is_final = wanted.seeds != Some(0) || open == 0;
-    if wanted.covers_selected_parts() && wanted.shard.is_all() && is_final {
+    let is_final = options.seeds != Some(0) || unexplained == 0;
+    if options.covers_selected_parts() && options.shard.is_all() && is_final {
         table::write(root, &rows)?;
     }
     print!("{}", table::render(&rows));
-    Ok(u8::from(open > 0 || !complaints.is_empty()))
+    Ok(u8::from(unexplained > 0 || !problems.is_empty()))
 }
 
 /// Reports entries in `labs/mutants` that match no mutant of the reference, and a table that is not current.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    let (_, mut complaints) = read_legal_mutants(root, stamper, &mutant::all(root, stamper)?)?;
-    complaints.extend(table::complaint(root)?);
-    Ok(complaints)
+    let (_, mut problems) = read_legal_mutants(root, stamper, &mutant::all(root, stamper)?)?;
+    problems.extend(table::staleness_error(root)?);
+    Ok(problems)
 }
 
 /// Reads `labs/mutants`, which lists the mutants whose change is harmless, so that no test should catch them.
@@ -153,13 +153,13 @@ fn read_legal_mutants(
     stamper: &Stamper,
     all: &[Mutant],
 ) -> Result<(BTreeMap<String, String>, Vec<String>)> {
-    let (mut legal, mut complaints) = (BTreeMap::new(), Vec::new());
+    let (mut legal, mut problems) = (BTreeMap::new(), Vec::new());
     for part in &stamper.course().parts {
         for entry in List::read(root, &part.id)?.mutants {
             match mutant::listed(&entry, stamper, all) {
                 Ok(mutants) => {
-                    let strangers = mutants.iter().filter(|mutant| mutant.part != part.id);
-                    complaints.extend(strangers.map(|m| {
+                    let misplaced = mutants.iter().filter(|mutant| mutant.part != part.id);
+                    problems.extend(misplaced.map(|m| {
                         format!(
                             "{}: its mutants belong to part {}, but are listed in another part's file in \
                              labs/mutants",
@@ -169,12 +169,12 @@ fn read_legal_mutants(
                     legal.extend(mutants.iter().map(|mutant| (mutant.key(), entry.why.clone())));
                 }
                 Err(stale) => {
-                    complaints.push(format!("labs/mutants/{}.toml: {}: {stale:#}", part.id, entry.path))
+                    problems.push(format!("labs/mutants/{}.toml: {}: {stale:#}", part.id, entry.path))
                 }
             }
         }
     }
-    Ok((legal, complaints))
+    Ok((legal, problems))
 }
 
 /// One mutation testing run over the mutants of one test suite.
@@ -198,62 +198,55 @@ impl<'a> MutationRun<'a> {
         stamper: &'a Stamper,
         suite: &'a str,
         legal: &'a BTreeMap<String, String>,
-        wanted: &'a Wanted,
+        options: &'a Wanted,
     ) -> Result<MutationRun<'a>> {
-        let build = match wanted.known {
+        let build = match options.known {
             true => String::new(),
             false => baseline_build_hash(root, suite)?,
         };
-        let parts = wanted.parts(stamper)?.into_iter().enumerate();
-        let parts = parts.filter(|(n, part)| part.suite == suite && wanted.shard.contains(*n));
-        let asked = wanted.coverage || wanted.covers_selected_parts();
-        let entered = parts.filter(|_| asked).map(|(_, part)| Entered::new(root, part, &build)).collect();
-        Ok(MutationRun {
-            root,
-            stamper,
-            suite,
-            legal_mutants: legal,
-            coverage: entered,
-            build_hash: build,
-            options: wanted,
-        })
+        let parts = options.parts(stamper)?.into_iter().enumerate();
+        let parts = parts.filter(|(n, part)| part.suite == suite && options.shard.contains(*n));
+        let measures_coverage = options.coverage || options.covers_selected_parts();
+        let coverage =
+            parts.filter(|_| measures_coverage).map(|(_, part)| Entered::new(root, part, &build)).collect();
+        Ok(MutationRun { root, stamper, suite, legal_mutants: legal, coverage, build_hash: build, options })
     }
 
     fn run(
         &self,
         mut mutants: Vec<Mutant>,
-        fates: &mut Fates,
-        complaints: &mut Vec<String>,
+        results: &mut Fates,
+        problems: &mut Vec<String>,
     ) -> Result<Vec<Row>> {
-        let watched = Watched::new(self.stamper, self.suite)?;
-        let is_done = self.options.known || !mutants.iter().any(|mutant| self.needs_testing(fates, mutant));
+        let instrumented = Watched::new(self.stamper, self.suite)?;
+        let is_done = self.options.known || !mutants.iter().any(|mutant| self.needs_testing(results, mutant));
         if !is_done || self.coverage.iter().any(|entered| !entered.is_known()) {
-            let worker = build::build(self.root, self.stamper, self.suite, &watched, &mut mutants)?;
+            let worker = build::build(self.root, self.stamper, self.suite, &instrumented, &mut mutants)?;
             for entered in self.coverage.iter().filter(|entered| !entered.is_known()) {
                 eprintln!("  {}: measuring code coverage", entered.part.id);
                 entered.run(self.stamper, program(worker.clone()))?;
             }
-            self.test_pending_mutants(&worker, &mutants, fates)?;
+            self.test_pending_mutants(&worker, &mutants, results)?;
         }
-        complaints.extend(mutants.iter().filter_map(|mutant| self.unexpected_result(fates, mutant)));
-        let mut rows = table::rows(self.stamper, &mutants, fates, self.legal_mutants);
+        problems.extend(mutants.iter().filter_map(|mutant| self.unexpected_result(results, mutant)));
+        let mut rows = table::rows(self.stamper, &mutants, results, self.legal_mutants);
         for entered in &self.coverage {
-            let (count, mut missing) = entered.missing(&watched.places)?;
+            let (count, mut missing) = entered.missing(&instrumented.places)?;
             let id = &entered.part.id;
-            let known = missing.len();
+            let unreached = missing.len();
             let list = List::read(self.root, id)?.unreached;
             let stale = coverage::explain(&mut missing, &list);
-            complaints.extend(stale.iter().map(|entry| {
+            problems.extend(stale.iter().map(|entry| {
                 format!(
                     "{id}: the code `{}` is listed as unreached in labs/mutants, but a test reaches it or \
                      it no longer exists",
                     entry.find
                 )
             }));
-            complaints.extend(missing.iter().map(|place| {
+            problems.extend(missing.iter().map(|place| {
                 format!("{id}: no test reaches the code `{}` in the function {}", place.text, place.path)
             }));
-            let entered = Some((count - known, count));
+            let entered = Some((count - unreached, count));
             match rows.iter_mut().find(|row| row.part == *id) {
                 Some(row) => row.entered = entered,
                 None => rows.push(Row { part: id.clone(), entered, ..Row::default() }),
@@ -278,8 +271,8 @@ impl<'a> MutationRun<'a> {
         })
     }
 
-    fn needs_testing(&self, fates: &Fates, mutant: &Mutant) -> bool {
-        self.runner_for(mutant).is_ok_and(|judge| judge.is_needed(fates.get(mutant)))
+    fn needs_testing(&self, results: &Fates, mutant: &Mutant) -> bool {
+        self.runner_for(mutant).is_ok_and(|runner| runner.is_needed(results.get(mutant)))
     }
 
     /// Returns a message if the result of `mutant` is unexpected. There are two such cases:
@@ -287,8 +280,8 @@ impl<'a> MutationRun<'a> {
     /// - A test caught the mutant, although `labs/mutants` lists it as correct code.
     /// - The mutant passed all tests, but is not listed there. The message then contains an entry to add to
     ///   the list.
-    fn unexpected_result(&self, fates: &Fates, mutant: &Mutant) -> Option<String> {
-        let killed = fates.get(mutant).and_then(|fate| fate.killed.as_ref());
+    fn unexpected_result(&self, results: &Fates, mutant: &Mutant) -> Option<String> {
+        let killed = results.get(mutant).and_then(|result| result.killed.as_ref());
         match (self.legal_mutants.get(&mutant.key()), killed) {
             (Some(_), Some(kill)) => Some(format!(
                 "{}: the mutant `{}` is listed as a correct implementation in labs/mutants, but fails the \
@@ -304,20 +297,22 @@ impl<'a> MutationRun<'a> {
     }
 
     /// Tests every mutant that has no final result yet, on two threads.
-    fn test_pending_mutants(&self, worker: &Path, mutants: &[Mutant], fates: &mut Fates) -> Result<()> {
-        let open: Vec<&Mutant> = mutants.iter().filter(|mutant| self.needs_testing(fates, mutant)).collect();
-        let (all, began) = (open.len() as u64, Instant::now());
-        let progress = Progress::new(self.suite, all);
-        let shared = Mutex::new((fates, 0, 0));
-        parallel::map(open.into_iter(), 2, |mutant| {
-            let known = lock(&shared).0.get(mutant).cloned();
-            let alive = planted::alive(program(worker.into()), mutant.number);
-            let fate = self.runner_for(mutant)?.run(&alive, known.as_ref())?;
-            let (fates, done, survivors) = &mut *lock(&shared);
-            (*done, *survivors) = (*done + 1, *survivors + u64::from(fate.killed.is_none()));
-            let left = time_left(began.elapsed(), *done, all - *done);
-            progress.update(*done, format!("{done} of {all} mutants tested, {survivors} survived{left}"));
-            fates.set(mutant, fate)
+    fn test_pending_mutants(&self, worker: &Path, mutants: &[Mutant], results: &mut Fates) -> Result<()> {
+        let pending: Vec<&Mutant> =
+            mutants.iter().filter(|mutant| self.needs_testing(results, mutant)).collect();
+        let (total, started_at) = (pending.len() as u64, Instant::now());
+        let progress = Progress::new(self.suite, total);
+        let shared = Mutex::new((results, 0, 0));
+        parallel::map(pending.into_iter(), 2, |mutant| {
+            let saved = lock(&shared).0.get(mutant).cloned();
+            let mutant_program = planted::alive(program(worker.into()), mutant.number);
+            let result = self.runner_for(mutant)?.run(&mutant_program, saved.as_ref())?;
+            let (results, done, survivors) = &mut *lock(&shared);
+            (*done, *survivors) = (*done + 1, *survivors + u64::from(result.killed.is_none()));
+            let estimate = time_left(started_at.elapsed(), *done, total - *done);
+            progress
+                .update(*done, format!("{done} of {total} mutants tested, {survivors} survived{estimate}"));
+            results.set(mutant, result)
         })?;
         lock(&shared).0.save()
     }

@@ -38,7 +38,7 @@ impl Mutant {
         let edit = &change.edit;
         let line_of = |at: usize| text[..at].rfind('\n').map_or(0, |end| end + 1);
         let mut start = line_of(edit.range.start);
-        let end = text[edit.range.end..].find('\n').map_or(text.len(), |more| edit.range.end + more);
+        let end = text[edit.range.end..].find('\n').map_or(text.len(), |length| edit.range.end + length);
         while start > 0 && replace(text, &text[start..end], "").is_err() {
             start = line_of(start - 1);
         }
@@ -67,7 +67,7 @@ pub fn all(root: &Path, stamper: &Stamper) -> Result<Vec<Mutant>> {
     let mut all = Vec::new();
     for part in &stamper.course().parts {
         let later = List::read(root, &part.id)?.later;
-        for path in owned.iter().filter(|(_, of)| **of == part.id).map(|(path, _)| path) {
+        for path in owned.iter().filter(|(_, owner)| **owner == part.id).map(|(path, _)| path) {
             let place = stamper.crates().locate(path)?;
             let text = stamper.read(&place.file)?;
             let item: syn::ImplItemFn = syn::parse_str(&text[place.item]).with_context(|| {
@@ -100,12 +100,12 @@ pub fn all(root: &Path, stamper: &Stamper) -> Result<Vec<Mutant>> {
 /// listed changes.
 pub fn listed<'a>(entry: &Legal, stamper: &Stamper, mutants: &'a [Mutant]) -> Result<Vec<&'a Mutant>> {
     let body = planted::body(stamper, &entry.path)?;
-    let find = |with: &String| {
-        let meant = bare(&replace(&body, &entry.find, with)?);
-        let same = |mutant: &&Mutant| mutant.path == entry.path && bare(&mutant.body) == meant;
+    let find = |replacement: &String| {
+        let mutated_body = bare(&replace(&body, &entry.find, replacement)?);
+        let same = |mutant: &&Mutant| mutant.path == entry.path && bare(&mutant.body) == mutated_body;
         mutants.iter().find(same).with_context(|| {
             format!(
-                "no generated mutant puts `{with}` in place of `{}`: correct or remove this entry in \
+                "no generated mutant puts `{replacement}` in place of `{}`: correct or remove this entry in \
                  labs/mutants",
                 entry.find
             )

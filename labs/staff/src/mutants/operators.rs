@@ -63,27 +63,27 @@ const ON_BLOCK: [(&str, OnBlock); 2] =
 /// Returns all distinct mutations of `text`, the body of a function with this `signature`.
 pub fn changes(text: &str, signature: &syn::Signature) -> syn::Result<Vec<Change>> {
     let block: syn::Block = syn::parse_str(text)?;
-    let mut places = VariableCollector { text, found: Vec::new(), statements: BTreeSet::new() };
-    places.visit_block(&block);
-    let nothing = match &signature.output {
+    let mut variables = VariableCollector { text, found: Vec::new(), statements: BTreeSet::new() };
+    variables.visit_block(&block);
+    let early_return = match &signature.output {
         syn::ReturnType::Default => "return;",
-        syn::ReturnType::Type(_, of) if is_result(of) => "return Ok(Default::default());",
+        syn::ReturnType::Type(_, return_type) if is_result(return_type) => "return Ok(Default::default());",
         syn::ReturnType::Type(..) => "return Default::default();",
     };
-    let body = Body { text, early_return: nothing, variables: places.found, statements: places.statements };
-    let mut walk = MutationCollector { body: &body, found: Vec::new(), in_closure: false };
-    walk.visit_block(&block);
+    let body = Body { text, early_return, variables: variables.found, statements: variables.statements };
+    let mut collector = MutationCollector { body: &body, found: Vec::new(), in_closure: false };
+    collector.visit_block(&block);
     let mut seen = BTreeSet::from([text.to_owned()]);
-    walk.found.retain(|change| {
+    collector.found.retain(|change| {
         let range = &change.edit.range;
         let changed = format!("{}{}{}", &text[..range.start], change.edit.text, &text[range.end..]);
         syn::parse_str::<syn::Block>(&changed).is_ok() && seen.insert(changed)
     });
-    Ok(walk.found)
+    Ok(collector.found)
 }
 
-fn is_result(of: &syn::Type) -> bool {
-    matches!(of, syn::Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == "Result"))
+fn is_result(ty: &syn::Type) -> bool {
+    matches!(ty, syn::Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == "Result"))
 }
 
 struct MutationCollector<'a> {
@@ -113,10 +113,10 @@ impl<'ast> Visit<'ast> for MutationCollector<'_> {
         for (name, operator) in ON_EXPR {
             self.add(name, operator(self.body, expr));
         }
-        let outside = self.in_closure;
+        let was_in_closure = self.in_closure;
         self.in_closure |= matches!(expr, Expr::Closure(_));
         visit::visit_expr(self, expr);
-        self.in_closure = outside;
+        self.in_closure = was_in_closure;
     }
 
     fn visit_macro(&mut self, _: &'ast syn::Macro) {}
@@ -187,7 +187,7 @@ fn is_default_value(text: &str) -> bool {
 
 /// Methods that change the representation of a value but not its meaning, such as `clone`. The mutation that
 /// removes a method call skips these.
-const FORMS: [&str; 16] = [
+const CONVERSION_METHODS: [&str; 16] = [
     "clone",
     "cloned",
     "copied",
@@ -210,7 +210,7 @@ fn omit_call(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
         Expr::MethodCall(call)
             if !body.statements.contains(&range(expr).start)
-                && !FORMS.iter().any(|form| call.method == form) =>
+                && !CONVERSION_METHODS.iter().any(|method| call.method == method) =>
         {
             vec![body.replace_node(expr, body.text_of(&call.receiver))]
         }
@@ -219,12 +219,12 @@ fn omit_call(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 }
 
 fn omit_statement(body: &Body<'_>, block: &syn::Block) -> Vec<Edit> {
-    let omits = |statement: &&Stmt| match statement {
+    let can_omit = |statement: &&Stmt| match statement {
         Stmt::Expr(Expr::Return(_) | Expr::Break(_) | Expr::Continue(_), _) => block.stmts.len() > 1,
         Stmt::Expr(..) => true,
         Stmt::Local(_) | Stmt::Item(_) | Stmt::Macro(_) => false,
     };
-    block.stmts.iter().filter(omits).map(|statement| body.replace_node(statement, "")).collect()
+    block.stmts.iter().filter(can_omit).map(|statement| body.replace_node(statement, "")).collect()
 }
 
 fn return_early(body: &Body<'_>, block: &syn::Block) -> Vec<Edit> {
@@ -233,17 +233,17 @@ fn return_early(body: &Body<'_>, block: &syn::Block) -> Vec<Edit> {
     let mut edits = Vec::new();
     for (n, statement) in block.stmts.iter().enumerate() {
         let Stmt::Expr(expr, end) = statement else { continue };
-        let same = match expr {
+        let is_redundant = match expr {
             // Another operator already changes literals.
             Expr::Lit(_) => true,
-            Expr::Return(given) => {
-                is_default_value(given.expr.as_ref().map_or("", |value| body.text_of(value)))
+            Expr::Return(return_expr) => {
+                is_default_value(return_expr.expr.as_ref().map_or("", |value| body.text_of(value)))
             }
             _ if end.is_none() && is_default_value(body.text_of(expr)) => true,
             // Without a value, returning before the last statement is the same as deleting it.
             _ => n == last && is_body && body.early_return == "return;",
         };
-        if !same {
+        if !is_redundant {
             let at = range(statement).start;
             edits.push(Edit { range: at..at, text: format!("{} ", body.early_return) });
         }
@@ -251,10 +251,10 @@ fn return_early(body: &Body<'_>, block: &syn::Block) -> Vec<Edit> {
     edits
 }
 
-fn is_chain(expr: &Expr) -> bool {
+fn is_let_chain(expr: &Expr) -> bool {
     match expr {
         Expr::Let(_) => true,
-        Expr::Binary(pair) => is_chain(&pair.left) || is_chain(&pair.right),
+        Expr::Binary(binary) => is_let_chain(&binary.left) || is_let_chain(&binary.right),
         _ => false,
     }
 }
@@ -269,12 +269,12 @@ fn arm_guard(arm: &syn::Arm) -> Option<&Expr> {
 
 /// Returns the edit that negates `condition`.
 fn negation_edit(body: &Body<'_>, condition: &Expr) -> Option<Edit> {
-    if is_chain(condition) {
+    if is_let_chain(condition) {
         return None;
     }
     Some(match condition {
-        Expr::Unary(not) if matches!(not.op, syn::UnOp::Not(_)) => {
-            body.replace_node(condition, body.text_of(&not.expr))
+        Expr::Unary(unary) if matches!(unary.op, syn::UnOp::Not(_)) => {
+            body.replace_node(condition, body.text_of(&unary.expr))
         }
         Expr::Binary(pair) if matches!(pair.op, BinOp::Eq(_)) => body.replace_node(&pair.op, "!="),
         Expr::Binary(pair) if matches!(pair.op, BinOp::Ne(_)) => body.replace_node(&pair.op, "=="),
@@ -285,9 +285,9 @@ fn negation_edit(body: &Body<'_>, condition: &Expr) -> Option<Edit> {
 fn negate(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let found: Vec<Option<Edit>> = match expr {
         Expr::If(branch) => vec![negation_edit(body, &branch.cond)],
-        Expr::While(turn) => vec![negation_edit(body, &turn.cond)],
-        Expr::Match(choice) => {
-            choice.arms.iter().filter_map(arm_guard).map(|guard| negation_edit(body, guard)).collect()
+        Expr::While(while_loop) => vec![negation_edit(body, &while_loop.cond)],
+        Expr::Match(match_expr) => {
+            match_expr.arms.iter().filter_map(arm_guard).map(|guard| negation_edit(body, guard)).collect()
         }
         Expr::Binary(pair) => match pair.op {
             BinOp::And(_) | BinOp::Or(_) => {
@@ -308,9 +308,9 @@ fn negate(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 
 fn make_condition_true(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
-        Expr::If(branch) if !is_chain(&branch.cond) => vec![body.replace_node(&branch.cond, "true")],
-        Expr::Match(choice) => {
-            let guards = choice.arms.iter().filter_map(arm_guard).filter(|guard| !is_chain(guard));
+        Expr::If(branch) if !is_let_chain(&branch.cond) => vec![body.replace_node(&branch.cond, "true")],
+        Expr::Match(match_expr) => {
+            let guards = match_expr.arms.iter().filter_map(arm_guard).filter(|guard| !is_let_chain(guard));
             guards.map(|guard| body.replace_node(guard, "true")).collect()
         }
         _ => vec![],
@@ -360,22 +360,23 @@ fn shift_bound(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 /// Returns off-by-one mutations: edits that add 1 to, or subtract 1 from, numeric literals, arguments,
 /// assigned values and range bounds.
 fn off_by_one(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
-    let more = |value: &Expr| {
+    let plus_one = |value: &Expr| {
         is_variable_or_field(value).then(|| body.replace_node(value, format!("{} + 1", body.text_of(value))))
     };
     match expr {
         Expr::Lit(literal) => {
             let syn::Lit::Int(number) = &literal.lit else { return vec![] };
             let Ok(value) = number.base10_parse::<u64>() else { return vec![] };
-            let around = [value.checked_add(1), value.checked_sub(1)];
-            let put = |near: u64| body.replace_node(expr, format!("{near}{}", number.suffix()));
-            around.into_iter().flatten().map(put).collect()
+            let adjacent_values = [value.checked_add(1), value.checked_sub(1)];
+            let replace_with =
+                |adjacent: u64| body.replace_node(expr, format!("{adjacent}{}", number.suffix()));
+            adjacent_values.into_iter().flatten().map(replace_with).collect()
         }
-        Expr::Call(call) => call.args.iter().filter_map(more).collect(),
-        Expr::MethodCall(call) => call.args.iter().filter_map(more).collect(),
-        Expr::Assign(set) => more(&set.right).into_iter().collect(),
+        Expr::Call(call) => call.args.iter().filter_map(plus_one).collect(),
+        Expr::MethodCall(call) => call.args.iter().filter_map(plus_one).collect(),
+        Expr::Assign(assignment) => plus_one(&assignment.right).into_iter().collect(),
         Expr::Range(span) => {
-            [&span.start, &span.end].into_iter().flatten().filter_map(|end| more(end)).collect()
+            [&span.start, &span.end].into_iter().flatten().filter_map(|end| plus_one(end)).collect()
         }
         _ => vec![],
     }
@@ -384,17 +385,17 @@ fn off_by_one(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 /// Swaps adjacent arguments, or the operands of an operator that is not commutative.
 fn swap_operands(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let swap = |a: &Expr, b: &Expr| {
-        let between = &body.text[range(a).end..range(b).start];
-        let text = format!("{}{between}{}", body.text_of(b), body.text_of(a));
+        let separator = &body.text[range(a).end..range(b).start];
+        let text = format!("{}{separator}{}", body.text_of(b), body.text_of(a));
         Edit { range: range(a).start..range(b).end, text }
     };
-    let neighbours = |arguments: &syn::punctuated::Punctuated<Expr, syn::Token![,]>| {
+    let swap_adjacent = |arguments: &syn::punctuated::Punctuated<Expr, syn::Token![,]>| {
         let all: Vec<&Expr> = arguments.iter().collect();
         all.windows(2).map(|pair| swap(pair[0], pair[1])).collect()
     };
     match expr {
-        Expr::Call(call) => neighbours(&call.args),
-        Expr::MethodCall(call) => neighbours(&call.args),
+        Expr::Call(call) => swap_adjacent(&call.args),
+        Expr::MethodCall(call) => swap_adjacent(&call.args),
         Expr::Binary(pair) => match pair.op {
             BinOp::Sub(_) | BinOp::Div(_) | BinOp::Lt(_) | BinOp::Le(_) | BinOp::Gt(_) | BinOp::Ge(_) => {
                 vec![swap(&pair.left, &pair.right)]
@@ -413,7 +414,7 @@ fn swap_variable(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
         Expr::Call(call) => call.args.iter().collect(),
         Expr::MethodCall(call) => call.args.iter().collect(),
         Expr::Binary(pair) => vec![&pair.left, &pair.right],
-        Expr::Assign(set) => vec![&set.right],
+        Expr::Assign(assignment) => vec![&assignment.right],
         Expr::Struct(literal) => {
             literal.fields.iter().filter(|f| f.colon_token.is_some()).map(|f| &f.expr).collect()
         }
@@ -421,35 +422,38 @@ fn swap_variable(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     };
     let mut edits = Vec::new();
     for site in sites.into_iter().filter(|site| is_variable_or_field(site)) {
-        let own = body.text_of(site);
-        let offset = |place: &&str| place.as_ptr() as usize - body.text.as_ptr() as usize;
-        let at = body.variables.partition_point(|place| offset(place) < range(site).start);
+        let original = body.text_of(site);
+        let offset = |variable: &&str| variable.as_ptr() as usize - body.text.as_ptr() as usize;
+        let at = body.variables.partition_point(|variable| offset(variable) < range(site).start);
         let (before, after) = body.variables.split_at(at);
-        let mut near: Vec<&str> = Vec::new();
+        let mut nearby: Vec<&str> = Vec::new();
         for side in [before.iter().rev().collect::<Vec<_>>(), after.iter().collect()] {
-            let others: Vec<&str> =
-                side.into_iter().copied().filter(|place| *place != own && !near.contains(place)).collect();
-            near.extend(
+            let others: Vec<&str> = side
+                .into_iter()
+                .copied()
+                .filter(|variable| *variable != original && !nearby.contains(variable))
+                .collect();
+            nearby.extend(
                 others
                     .iter()
                     .enumerate()
-                    .filter(|(n, place)| !others[..*n].contains(place))
+                    .filter(|(n, variable)| !others[..*n].contains(variable))
                     .map(|(_, p)| *p)
                     .take(2),
             );
         }
-        edits.extend(near.into_iter().map(|place| body.replace_node(site, place)));
+        edits.extend(nearby.into_iter().map(|variable| body.replace_node(site, variable)));
     }
     edits
 }
 
 fn default_field(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let Expr::Struct(literal) = expr else { return vec![] };
-    let says = |field: &&syn::FieldValue| !is_default_value(body.text_of(&field.expr));
-    let put = |field: &syn::FieldValue| {
+    let is_non_default = |field: &&syn::FieldValue| !is_default_value(body.text_of(&field.expr));
+    let make_default = |field: &syn::FieldValue| {
         body.replace_node(field, format!("{}: Default::default()", body.text_of(&field.member)))
     };
-    literal.fields.iter().filter(says).map(put).collect()
+    literal.fields.iter().filter(is_non_default).map(make_default).collect()
 }
 
 /// Generates mutations of the call `expr`, each of which replaces one argument with `Default::default()`.
@@ -460,39 +464,43 @@ fn default_argument(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
         Expr::MethodCall(call) => &call.args,
         _ => return vec![],
     };
-    let says = |argument: &&Expr| {
+    let is_non_default = |argument: &&Expr| {
         !matches!(argument, Expr::Lit(_) | Expr::Closure(_) | Expr::Reference(_) | Expr::Macro(_))
             && !is_default_value(body.text_of(*argument))
     };
-    arguments.iter().filter(says).map(|argument| body.replace_node(argument, "Default::default()")).collect()
+    arguments
+        .iter()
+        .filter(is_non_default)
+        .map(|argument| body.replace_node(argument, "Default::default()"))
+        .collect()
 }
 
 /// Returns mutations of the `match` expression `expr`. Each replaces the body of one arm with a different
 /// body from another arm.
 fn repeat_arm(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
-        Expr::Match(choice) => {
+        Expr::Match(match_expr) => {
             let other = |n: usize, arm: &syn::Arm| {
-                let others = choice.arms.iter().cycle().skip(n + 1).take(choice.arms.len() - 1);
-                let own = body.text_of(&arm.body);
+                let others = match_expr.arms.iter().cycle().skip(n + 1).take(match_expr.arms.len() - 1);
+                let original = body.text_of(&arm.body);
                 let others: BTreeSet<&str> =
-                    others.map(|other| body.text_of(&other.body)).filter(|text| *text != own).collect();
+                    others.map(|other| body.text_of(&other.body)).filter(|text| *text != original).collect();
                 others.into_iter().map(|text| body.replace_node(&arm.body, text)).collect::<Vec<_>>()
             };
-            choice.arms.iter().enumerate().flat_map(|(n, arm)| other(n, arm)).collect()
+            match_expr.arms.iter().enumerate().flat_map(|(n, arm)| other(n, arm)).collect()
         }
         _ => vec![],
     }
 }
 
 fn run_loop_once(_: &Body<'_>, expr: &Expr) -> Vec<Edit> {
-    let turn = match expr {
-        Expr::ForLoop(turn) => &turn.body,
-        Expr::While(turn) => &turn.body,
-        Expr::Loop(turn) => &turn.body,
+    let loop_expr = match expr {
+        Expr::ForLoop(loop_expr) => &loop_expr.body,
+        Expr::While(loop_expr) => &loop_expr.body,
+        Expr::Loop(loop_expr) => &loop_expr.body,
         _ => return vec![],
     };
-    let end = range(turn).end - 1;
+    let end = range(loop_expr).end - 1;
     vec![Edit { range: end..end, text: "; break; ".into() }]
 }
 

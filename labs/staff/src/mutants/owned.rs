@@ -28,13 +28,13 @@ struct Function {
 pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>> {
     let functions = functions(root, stamper)?;
     let parts = &stamper.course().parts;
-    let order = |part: &String| parts.iter().position(|of| of.id == *part);
+    let order = |part: &String| parts.iter().position(|candidate| candidate.id == *part);
     let holes =
         parts.iter().flat_map(|part| part.holes.iter().map(|hole| (hole.path.clone(), part.id.clone())));
     let mut owned: BTreeMap<String, String> = holes.collect();
-    let written: BTreeSet<&String> =
+    let files_with_holes: BTreeSet<&String> =
         functions.iter().filter(|f| owned.contains_key(&f.path)).map(|f| &f.file).collect();
-    let restored = |file: &String| parts.iter().any(|part| part.restore.contains(file));
+    let is_given = |file: &String| parts.iter().any(|part| part.restore.contains(file));
     // Calls are matched by name alone, so a helper counts only if its name is unique.
     let is_unique = |name: &str| functions.iter().filter(|f| f.name == name).count() == 1;
     let mut callers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -43,50 +43,50 @@ pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>>
             callers.entry(name).or_default().push(&function.path);
         }
     }
-    let is_ours = |f: &&Function| {
+    let is_student_helper = |f: &&Function| {
         !f.is_trait_method
-            && written.contains(&f.file)
-            && !restored(&f.file)
+            && files_with_holes.contains(&f.file)
+            && !is_given(&f.file)
             && callers.contains_key(&*f.name)
     };
     let candidates: Vec<&Function> =
-        functions.iter().filter(is_ours).filter(|f| is_unique(&f.name)).collect();
+        functions.iter().filter(is_student_helper).filter(|f| is_unique(&f.name)).collect();
     loop {
-        let mut more = BTreeMap::new();
+        let mut newly_owned = BTreeMap::new();
         for function in candidates.iter().filter(|f| !owned.contains_key(&f.path)) {
             let parts: Option<Vec<&String>> =
                 callers[&*function.name].iter().map(|path| owned.get(*path)).collect();
             if let Some(first) = parts.and_then(|parts| parts.into_iter().min_by_key(|part| order(part))) {
-                more.insert(function.path.clone(), first.clone());
+                newly_owned.insert(function.path.clone(), first.clone());
             }
         }
-        if more.is_empty() {
+        if newly_owned.is_empty() {
             return Ok(owned);
         }
-        owned.extend(more);
+        owned.extend(newly_owned);
     }
 }
 
 /// Returns every function in the `src` folders of the repository, except for unit tests and the code in
 /// `tests`, `labs` and `docs`.
 fn functions(root: &Path, stamper: &Stamper) -> Result<Vec<Function>> {
-    let (mut found, students) = (Vec::new(), stamper.student_crates());
+    let (mut found, student_crates) = (Vec::new(), stamper.student_crates());
     for file in tree::names(root, &["tests/".into(), "labs/".into(), "docs/".into()])? {
-        let source = file.components().any(|part| part.as_os_str() == "src");
-        if !source || !is_rust(&file) {
+        let is_source = file.components().any(|part| part.as_os_str() == "src");
+        if !is_source || !is_rust(&file) {
             continue;
         }
         let text = edit::without_tests(&stamper.read(&file)?)?.0;
         let items = syn::parse_file(&text).with_context(|| file.display().to_string())?.items;
         let name = file.display().to_string();
         // In a crate in which students write nothing, the file's path takes the place of the module path.
-        collect(&items, &name, students.module_of(&file).as_ref().unwrap_or(&name), &mut found);
+        collect(&items, &name, student_crates.module_of(&file).as_ref().unwrap_or(&name), &mut found);
     }
     Ok(found)
 }
 
 fn collect(items: &[syn::Item], file: &str, module: &str, found: &mut Vec<Function>) {
-    let mut add = |owner: &str, of_trait, name: &syn::Ident, body: &syn::Block| {
+    let mut add = |owner: &str, is_trait_method, name: &syn::Ident, body: &syn::Block| {
         let mut mentions = Names::default();
         mentions.visit_block(body);
         let path = format!("{module}::{owner}{name}");
@@ -94,7 +94,7 @@ fn collect(items: &[syn::Item], file: &str, module: &str, found: &mut Vec<Functi
             file: file.into(),
             path,
             name: name.to_string(),
-            is_trait_method: of_trait,
+            is_trait_method,
             mentioned_names: mentions.0,
         });
     };
@@ -103,7 +103,9 @@ fn collect(items: &[syn::Item], file: &str, module: &str, found: &mut Vec<Functi
             syn::Item::Fn(function) => add("", false, &function.sig.ident, &function.block),
             syn::Item::Impl(block) => {
                 let owner = match &*block.self_ty {
-                    syn::Type::Path(of) => of.path.segments.last().map(|last| format!("{}::", last.ident)),
+                    syn::Type::Path(self_type) => {
+                        self_type.path.segments.last().map(|last| format!("{}::", last.ident))
+                    }
                     _ => None,
                 };
                 for member in &block.items {

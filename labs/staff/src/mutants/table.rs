@@ -49,7 +49,7 @@ pub struct Row {
 pub fn rows(
     stamper: &Stamper,
     mutants: &[Mutant],
-    fates: &Fates,
+    results: &Fates,
     legal: &BTreeMap<String, String>,
 ) -> Vec<Row> {
     let mut rows = Vec::new();
@@ -57,7 +57,7 @@ pub fn rows(
         let mut row = Row { part: part.id.clone(), ..Row::default() };
         for mutant in mutants.iter().filter(|mutant| mutant.part == part.id) {
             row.mutants += 1;
-            let kill = fates.get(mutant).and_then(|fate| fate.killed.as_ref());
+            let kill = results.get(mutant).and_then(|result| result.killed.as_ref());
             match kill.map(|kill| kill.kind) {
                 _ if legal.contains_key(&mutant.key()) => row.legal += 1,
                 _ if kill.is_some_and(|kill| kill.part != part.id) => row.elsewhere += 1,
@@ -81,18 +81,18 @@ pub fn render(rows: &[Row]) -> String {
          |---|---|---|---|---|---|---|---|---|---|\n",
     );
     let mut line = |name: &str, row: &Row| {
-        let [exact, search, simulation] = row.killed;
-        let killed = exact + search + simulation;
+        let [unit, search, simulation] = row.killed;
+        let killed = unit + search + simulation;
         let Row { mutants, elsewhere, legal, open, .. } = row;
-        let entered = row.entered.map_or(String::new(), |(entered, of)| format!("{entered} of {of}"));
+        let entered = row.entered.map_or(String::new(), |(entered, total)| format!("{entered} of {total}"));
         let _ = writeln!(
             text,
-            "| {name} | {mutants} | {killed} | {exact} | {search} | {simulation} | {elsewhere} | {legal} | {open} | {entered} |"
+            "| {name} | {mutants} | {killed} | {unit} | {search} | {simulation} | {elsewhere} | {legal} | {open} | {entered} |"
         );
     };
     rows.iter().for_each(|row| line(&row.part, row));
-    let sum = |of: fn(&Row) -> usize| rows.iter().map(of).sum();
-    let all = Row {
+    let sum = |column: fn(&Row) -> usize| rows.iter().map(column).sum();
+    let totals = Row {
         part: String::new(),
         mutants: sum(|row| row.mutants),
         killed: [sum(|row| row.killed[0]), sum(|row| row.killed[1]), sum(|row| row.killed[2])],
@@ -101,7 +101,7 @@ pub fn render(rows: &[Row]) -> String {
         open: sum(|row| row.open),
         entered: None,
     };
-    line("all", &all);
+    line("all", &totals);
     text
 }
 
@@ -137,7 +137,7 @@ fn stored_row<'a>(table: &'a str, part: &str) -> Option<(Row, &'a str)> {
 
 /// Returns an error message if [`FILE`] was edited by hand, or has rows that were made from other lists than
 /// the current ones.
-pub(super) fn complaint(root: &Path) -> Result<Option<String>> {
+pub(super) fn staleness_error(root: &Path) -> Result<Option<String>> {
     let file = labs::read_text(root.join(FILE))?;
     let Some(table) = checksum::verify(&file) else {
         return Ok(Some(format!(
@@ -198,47 +198,47 @@ mod tests {
         Row { part: part.into(), mutants: 7777, ..Row::default() }
     }
 
-    fn complaint_after(root: &Path, file: &str, old: &str, new: &str) -> String {
+    fn error_after_edit(root: &Path, file: &str, old: &str, new: &str) -> String {
         let text = labs::read_text(root.join(file)).unwrap();
         assert!(text.contains(old), "{file}");
         std::fs::write(root.join(file), text.replacen(old, new, 1)).unwrap();
-        complaint(root).unwrap().unwrap_or_default()
+        staleness_error(root).unwrap().unwrap_or_default()
     }
 
     #[test]
-    fn an_edited_cell_or_list_is_reported_but_a_reworded_reason_is_not() {
+    fn the_mutant_table_is_stale_after_an_edited_cell_or_list_but_not_a_reworded_reason() {
         let folder = copy_of_course();
         let root = &folder.path().join("course");
-        assert_eq!(complaint_after(root, "labs/mutants/2b.toml", "why = \"", "why = \"Reworded: "), "");
+        assert_eq!(error_after_edit(root, "labs/mutants/2b.toml", "why = \"", "why = \"Reworded: "), "");
         for list in ["labs/mutants/2b.toml", "labs/parts/2b.toml"] {
             assert!(
-                complaint_after(root, list, "path = \"kv::", "path = \"kv::other::").contains("PART=2b ")
+                error_after_edit(root, list, "path = \"kv::", "path = \"kv::other::").contains("PART=2b ")
             );
             write(root, &[row("2b")]).unwrap();
-            assert_eq!(complaint(root).unwrap(), None);
+            assert_eq!(staleness_error(root).unwrap(), None);
         }
-        assert!(complaint_after(root, FILE, "| 7777 |", "| 8 |").contains("edited by hand"));
+        assert!(error_after_edit(root, FILE, "| 7777 |", "| 8 |").contains("edited by hand"));
     }
 
     #[test]
-    fn a_run_of_one_part_leaves_the_other_rows_and_their_hashes() {
+    fn a_mutation_run_of_one_part_keeps_the_rows_and_hashes_of_other_parts() {
         let folder = copy_of_course();
         let root = &folder.path().join("course");
         let before = labs::read_text(root.join(FILE)).unwrap();
-        complaint_after(root, "labs/mutants/3c.toml", "find = ", "find  = ");
+        error_after_edit(root, "labs/mutants/3c.toml", "find = ", "find  = ");
         write(root, &[row("2b")]).unwrap();
-        assert!(complaint(root).unwrap().unwrap().contains("PART=3c "));
+        assert!(staleness_error(root).unwrap().unwrap().contains("PART=3c "));
         let after = labs::read_text(root.join(FILE)).unwrap();
         let changed = after.lines().skip(1).filter(|line| !before.contains(line));
         assert_eq!(Vec::from_iter(changed.flat_map(|line| line.split(' ').nth(1))), ["2b", "all"]);
     }
 
     #[test]
-    fn a_deferred_line_outdates_the_rows_of_both_parts() {
+    fn deferring_a_mutant_to_a_later_part_makes_the_rows_of_both_parts_stale() {
         let folder = copy_of_course();
         let later = "[[later]]\npath = \"kv::a\"\npart = \"3b\"\n\n[[mutant]]";
-        let said =
-            complaint_after(&folder.path().join("course"), "labs/mutants/2b.toml", "[[mutant]]", later);
-        assert!(said.contains("PART=2b,3b "), "{said}");
+        let error =
+            error_after_edit(&folder.path().join("course"), "labs/mutants/2b.toml", "[[mutant]]", later);
+        assert!(error.contains("PART=2b,3b "), "{error}");
     }
 }

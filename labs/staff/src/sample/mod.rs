@@ -96,9 +96,9 @@ pub struct TreeKind {
     sealed: bool,
 }
 
-/// Runs the short self-test `what` in the tree at `root`, and returns the exit status.
-pub fn run(root: &Path, what: Sample) -> Result<u8> {
-    let problems = match what {
+/// Runs the short self-test `sample` in the tree at `root`, and returns the exit status.
+pub fn run(root: &Path, sample: Sample) -> Result<u8> {
+    let problems = match sample {
         Sample::Course { workers } => return grade_course(root, &workers, Options::bare()),
         Sample::FewSeeds { workers } => return grade_course(root, &workers, trees::options_with_seeds(2)),
         Sample::Shrinking { part } => {

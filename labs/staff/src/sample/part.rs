@@ -19,7 +19,7 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
     // Nothing can be built until all edits apply, so list everything that is out of date.
     if !switchable::complaints(root, &stamper)?.is_empty() {
         let stale = check::stale_entries(root, &stamper)?;
-        stale.iter().for_each(|complaint| println!("  ✘ {complaint}"));
+        stale.iter().for_each(|problem| println!("  ✘ {problem}"));
         return Ok(stale.len());
     }
     let build = SwitchableBuild::open_for(root, &stamper, part)?;

@@ -83,8 +83,11 @@ pub(super) fn check(root: &Path, ids: &[String]) -> Result<usize> {
         }
         problems += unmatched.len();
         let points: u32 = results.iter().map(|result| result.points).sum();
-        let advised = results.iter().filter(|result| !result.advice().is_empty()).count();
-        println!("raft-rs, part {}: {points}/{} points; tests with advice: {advised}", part.id, part.points);
+        let with_advice = results.iter().filter(|result| !result.advice().is_empty()).count();
+        println!(
+            "raft-rs, part {}: {points}/{} points; tests with advice: {with_advice}",
+            part.id, part.points
+        );
     }
     Ok(problems)
 }
@@ -126,10 +129,13 @@ fn edit(files: &mut Files, name: &Path, change: impl FnOnce(&str) -> Result<Stri
 
 /// Makes the adapter the dependency `raft` in the workspace's `manifest`, and optimises it like other graded code.
 fn use_adapter(manifest: &str) -> Result<String> {
-    let ours = "raft = { path = \"raft\", package = \"tinykv-raft\"";
-    ensure!(manifest.contains(ours), "Cargo.toml has no line that starts with `{ours}`");
+    let raft_dependency = "raft = { path = \"raft\", package = \"tinykv-raft\"";
+    ensure!(
+        manifest.contains(raft_dependency),
+        "Cargo.toml has no line that starts with `{raft_dependency}`"
+    );
     let mut manifest =
-        manifest.replace(ours, "raft = { path = \"tests/raft-rs\", package = \"raft-rs-adapter\"");
+        manifest.replace(raft_dependency, "raft = { path = \"tests/raft-rs\", package = \"raft-rs-adapter\"");
     for package in ["raft", "raft-proto", "raft-rs-adapter"] {
         manifest += &format!("\n[profile.dev.package.{package}]\nopt-level = 1\n");
     }

@@ -41,7 +41,7 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
         let options =
             Options { jobs: 1, base_seed: base, ..variant_options(&stamper, &switchable, variant)? };
         let program = switchable.with(variant, part);
-        let (runs, what) = match tests {
+        let (runs, description) = match tests {
             Tests::All => {
                 (sample_runs(&stamper, part, &program, &options)?, "passes with a tenth of the seeds")
             }
@@ -51,8 +51,8 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
             ),
         };
         for options in runs {
-            let complaints = unfair_results(&stamper, part, variant, program.clone(), &options)?;
-            if let Some(first) = complaints.first() {
+            let problems = unfair_results(&stamper, part, variant, program.clone(), &options)?;
+            if let Some(first) = problems.first() {
                 say(
                     '✘',
                     &variant.id,
@@ -61,29 +61,34 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
                 return Ok(1);
             }
         }
-        say('✔', &variant.id, what);
+        say('✔', &variant.id, description);
         Ok(0)
     };
     let variants: Vec<&Injection> = switchable.of(Kind::Variant).collect();
-    let gets_all = |of: &&Injection| matches!(sampled_tests(root, &stamper, of, part), Ok(Some(Tests::All)));
-    ensure!(variants.iter().any(gets_all), "no variant gets the tests of {id}: add one to labs/variants");
+    let gets_all_tests = |injection: &&Injection| {
+        matches!(sampled_tests(root, &stamper, injection, part), Ok(Some(Tests::All)))
+    };
+    ensure!(
+        variants.iter().any(gets_all_tests),
+        "no variant gets the tests of {id}: add one to labs/variants"
+    );
     Ok(parallel::map(variants.into_iter(), Options::bare().jobs, check)?.iter().sum())
 }
 
 /// Returns the tests of `part` that `variant` gets, if any.
 fn sampled_tests(root: &Path, stamper: &Stamper, variant: &Injection, part: &Part) -> Result<Option<Tests>> {
-    let own = own_part(root, stamper, variant)?;
-    if part.order < own.order || !can_affect(root, stamper, variant, part)? {
+    let primary = primary_part(root, stamper, variant)?;
+    if part.order < primary.order || !can_affect(root, stamper, variant, part)? {
         return Ok(None);
     }
     let position = stamper.course().parts.iter().filter(|earlier| earlier.order < part.order).count();
-    if own.id == part.id || (usize::from(variant.number) + position).is_multiple_of(VARIANTS_ONE_IN) {
+    if primary.id == part.id || (usize::from(variant.number) + position).is_multiple_of(VARIANTS_ONE_IN) {
         return Ok(Some(Tests::All));
     }
-    Ok((own.suite == part.suite && variant.only == Only::All).then_some(Tests::Unit))
+    Ok((primary.suite == part.suite && variant.only == Only::All).then_some(Tests::Unit))
 }
 
-fn own_part<'a>(root: &Path, stamper: &'a Stamper, variant: &Injection) -> Result<&'a Part> {
+fn primary_part<'a>(root: &Path, stamper: &'a Stamper, variant: &Injection) -> Result<&'a Part> {
     for part in
         stamper.course().parts.iter().filter(|part| variant.part.is_empty() || variant.part == part.id)
     {
@@ -115,10 +120,12 @@ mod tests {
     fn every_variant_gets_all_tests_of_a_part_that_runs_its_code() {
         let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
         let stamper = Stamper::new(root).unwrap();
-        for variant in injections(root, &stamper).unwrap().iter().filter(|of| of.kind == Kind::Variant) {
-            let own = own_part(root, &stamper, variant).unwrap();
-            assert_eq!(own.id == "1", variant.id.starts_with("1-"), "{} needs a `part`", variant.id);
-            assert_eq!(sampled_tests(root, &stamper, variant, own).unwrap(), Some(Tests::All));
+        for variant in
+            injections(root, &stamper).unwrap().iter().filter(|injection| injection.kind == Kind::Variant)
+        {
+            let primary = primary_part(root, &stamper, variant).unwrap();
+            assert_eq!(primary.id == "1", variant.id.starts_with("1-"), "{} needs a `part`", variant.id);
+            assert_eq!(sampled_tests(root, &stamper, variant, primary).unwrap(), Some(Tests::All));
         }
     }
 }

@@ -17,10 +17,10 @@ use stamped::Stamped;
 /// # Errors
 /// A student tree cannot be generated.
 pub fn check(root: &Path) -> Result<u8> {
-    let complaints = complaints(root)?;
-    complaints.iter().for_each(|complaint| println!("  ✘ {complaint}"));
-    println!("check-text: {} problems found", complaints.len());
-    Ok(u8::from(!complaints.is_empty()))
+    let problems = complaints(root)?;
+    problems.iter().for_each(|problem| println!("  ✘ {problem}"));
+    println!("check-text: {} problems found", problems.len());
+    Ok(u8::from(!problems.is_empty()))
 }
 
 pub(crate) fn complaints(root: &Path) -> Result<Vec<String>> {
@@ -29,14 +29,14 @@ pub(crate) fn complaints(root: &Path) -> Result<Vec<String>> {
         trees.push(Stamped::new(root, level, name, &Open::AllBut(Vec::new()))?);
     }
     let stamper = Stamper::new(root)?;
-    let mut complaints = promises::complaints(stamper.course(), &trees)?;
+    let mut problems = promises::complaints(stamper.course(), &trees)?;
     let solved = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     let (reference, _) = stamper.files(&Open::AllBut(solved))?;
     for tree in &trees {
-        complaints.extend(names::complaints(stamper.course(), &reference, tree));
+        problems.extend(names::complaints(stamper.course(), &reference, tree));
     }
     // Once the first Raft part is solved, the open level keeps contracts that the trees above lack.
     let later = Stamped::new(root, Level::Open, "open", &Open::From("2ab".into()))?;
-    complaints.extend(names::complaints(stamper.course(), &reference, &later));
-    Ok(complaints)
+    problems.extend(names::complaints(stamper.course(), &reference, &later));
+    Ok(problems)
 }

@@ -11,34 +11,36 @@ use labs::syntax::is_rust;
 /// Checks the code spans and source links of the Markdown pages, and the code spans of the comments in the
 /// crates that students edit. `reference` has the files of a tree in which all parts are solved.
 pub fn complaints(course: &Course, reference: &Files, tree: &Stamped) -> Vec<String> {
-    let present = |folder| names(&tree.files, folder, &|line| words(line).collect());
-    let mut lacking: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    let names_in = |folder| names(&tree.files, folder, &|line| words(line).collect());
+    let mut missing_by_crate: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     // Every crate uses the messages, so a text may always name their fields.
-    let of_messages = present(Path::new("proto/src"));
-    let mut anywhere = of_messages.clone();
+    let proto_names = names_in(Path::new("proto/src"));
+    let mut all_names = proto_names.clone();
     for name in course.student_crates() {
         let Some(folder) = tree.crates.folder(name) else { continue };
-        let here = present(folder);
-        lacking.insert(name, &(&names(reference, folder, &defined_names) - &here) - &of_messages);
-        anywhere.extend(here);
+        let crate_names = names_in(folder);
+        missing_by_crate
+            .insert(name, &(&names(reference, folder, &defined_names) - &crate_names) - &proto_names);
+        all_names.extend(crate_names);
     }
-    let mut complaints = Vec::new();
+    let mut problems = Vec::new();
     for file in tree.files.keys() {
-        let own = subject_crate(course, tree, file).and_then(|name| lacking.get(name.as_str()));
+        let missing_in_crate =
+            subject_crate(course, tree, file).and_then(|name| missing_by_crate.get(name.as_str()));
         let is_page = file.extension().is_some_and(|extension| extension == "md");
-        if !is_page && own.is_none() {
+        if !is_page && missing_in_crate.is_none() {
             continue;
         }
         // In a text about one crate, it is no excuse that another crate has the same name.
-        let is_lacking = |name: &&str| match own {
-            Some(own) if own.contains(*name) => true,
-            _ => !anywhere.contains(*name) && lacking.values().any(|names| names.contains(*name)),
+        let is_missing = |name: &&str| match missing_in_crate {
+            Some(missing_in_crate) if missing_in_crate.contains(*name) => true,
+            _ => !all_names.contains(*name) && missing_by_crate.values().any(|names| names.contains(*name)),
         };
         let lines = tree.text(file).unwrap_or_default().lines().zip(1..);
         for (line, number) in lines.filter(|(line, _)| is_page || is_comment(line)) {
             let found: BTreeSet<&str> =
-                mentioned_names(line).filter(is_lacking).chain(dead_links(line, tree)).collect();
-            complaints.extend(found.into_iter().map(|name| {
+                mentioned_names(line).filter(is_missing).chain(dead_links(line, tree)).collect();
+            problems.extend(found.into_iter().map(|name| {
                 format!(
                     "{} (line {number} at the {} level) names `{name}`, which that tree lacks: reword the passage, \
                      or mark it as guided",
@@ -48,7 +50,7 @@ pub fn complaints(course: &Course, reference: &Files, tree: &Stamped) -> Vec<Str
             }));
         }
     }
-    complaints
+    problems
 }
 
 /// Returns the crate that `file` is about, if students edit it: the crate of a source file, or the one that
@@ -141,7 +143,7 @@ mod tests {
             ),
         ]);
         let found = complaints(&course, &reference, &Stamped { level: "open", files: stamped, crates });
-        let names: Vec<_> = found.iter().filter_map(|complaint| complaint.split('`').nth(1)).collect();
+        let names: Vec<_> = found.iter().filter_map(|problem| problem.split('`').nth(1)).collect();
         assert_eq!(names, ["elapsed", "election.rs", "gone", "admit"]);
     }
 }

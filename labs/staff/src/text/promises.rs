@@ -29,7 +29,7 @@ struct Promise {
 }
 
 pub fn complaints(course: &Course, trees: &[Stamped]) -> Result<Vec<String>> {
-    let (mut complaints, mut count) = (Vec::new(), 0);
+    let (mut problems, mut count) = (Vec::new(), 0);
     let is_test = |file: &&std::path::PathBuf| is_rust(file) && file.starts_with("tests");
     for file in trees[0].files.keys().filter(is_test) {
         let source = trees[0].text(file).unwrap_or_default();
@@ -41,14 +41,13 @@ pub fn complaints(course: &Course, trees: &[Stamped]) -> Result<Vec<String>> {
             let problem = check_is_no_convention(&promise)
                 .or_else(|| check_cites_no_later_chapter(course, file, &promise))
                 .or_else(|| trees.iter().find_map(|tree| why_unsupported(&promise, tree)));
-            complaints
-                .extend(problem.map(|problem| format!("{}:{}: {problem}", file.display(), promise.line)));
+            problems.extend(problem.map(|problem| format!("{}:{}: {problem}", file.display(), promise.line)));
         }
     }
     if count == 0 {
-        complaints.push("found no `Promise::new` below tests/, so no requirement was checked".to_owned());
+        problems.push("found no `Promise::new` below tests/, so no requirement was checked".to_owned());
     }
-    Ok(complaints)
+    Ok(problems)
 }
 
 /// Reports a promise that can fail a test, although its text or a quotation calls it a convention.
@@ -60,8 +59,8 @@ fn check_is_no_convention(promise: &Promise) -> Option<String> {
 
 /// Reports a promise that cites the chapter of a part after the last one whose tests are in `file`.
 fn check_cites_no_later_chapter(course: &Course, file: &Path, promise: &Promise) -> Option<String> {
-    let (_, below) = file.to_str()?.split_once("/unit/p")?;
-    let id = below.split(['/', '.']).next()?;
+    let (_, relative) = file.to_str()?.split_once("/unit/p")?;
+    let id = relative.split(['/', '.']).next()?;
     let parts = course.parts.iter().filter(|part| part.id.starts_with(id));
     let last = parts
         .filter(|part| file.starts_with(format!("tests/{}", part.suite)))
@@ -116,13 +115,13 @@ pub(crate) fn section(page: &str, anchor: &str) -> Option<String> {
     };
     let mut lines = page.lines().skip_while(|line| depth(line).is_none() || slug(line) != anchor);
     // The page's title stands for the text before the first section.
-    let own = depth(lines.next()?)?.max(2);
+    let section_depth = depth(lines.next()?)?.max(2);
     let mut is_hint = false;
     let is_visible = |line: &&str| {
         is_hint = line.starts_with("<details><summary>Hint") || (is_hint && *line != "</details>");
         !is_hint
     };
-    let lines = lines.take_while(|line| depth(line).is_none_or(|depth| depth > own));
+    let lines = lines.take_while(|line| depth(line).is_none_or(|depth| depth > section_depth));
     Some(lines.filter(is_visible).collect::<Vec<_>>().join("\n"))
 }
 
@@ -133,10 +132,10 @@ fn slug(heading: &str) -> String {
 
 /// Removes line breaks, emphasis and link targets, which a quotation need not repeat.
 fn strip_markup(text: &str) -> String {
-    let mut pieces = text.split("](");
-    let first = pieces.next().into_iter();
+    let mut segments = text.split("](");
+    let first = segments.next().into_iter();
     let text: String =
-        first.chain(pieces.map(|rest| rest.split_once(')').map_or(rest, |(_, after)| after))).collect();
+        first.chain(segments.map(|rest| rest.split_once(')').map_or(rest, |(_, after)| after))).collect();
     text.replace(['*', '`', '[', ']'], "").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -211,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_needs_its_sentences_in_the_places_that_it_names() {
+    fn a_requirement_must_quote_the_sections_that_it_cites() {
         let files = [("docs/src/a.md".into(), Content::new(PAGE))].into();
         let tree = Stamped { level: "open", files, crates: Crates::find(root()).unwrap() };
         let problem = |doc, places| why_unsupported(&promise(doc, places), &tree).unwrap_or_default();
@@ -229,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_convention_may_call_itself_one() {
+    fn a_requirement_that_is_worded_as_a_convention_is_reported() {
         let is_reported = |kind: &str, doc: &str, text: &str| {
             let source = format!("/// > {doc}\nconst A: {kind} = {kind}::new(\"\", {text:?}, \"\");");
             check_is_no_convention(&parse(&source).unwrap()[0]).is_some()
@@ -241,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_cannot_cite_a_later_part() {
+    fn a_requirement_cannot_cite_the_chapter_of_a_later_part() {
         let course = Course::load(root()).unwrap();
         let is_later = |file, place| {
             check_cites_no_later_chapter(&course, Path::new(file), &promise("", place)).is_some()

@@ -15,23 +15,23 @@ const FAILED_TEST: &str = "2aa::elections_of_three";
 
 /// Panics unless the JSON value `new` contains every field and value of `old`. This detects fields that serde
 /// ignores or renames when it reads `old` and writes it back.
-fn expect_within(old: &Value, new: &Value, at: &str) {
+fn expect_subset(old: &Value, new: &Value, at: &str) {
     match old {
         Value::Object(old) => {
-            old.iter().for_each(|(key, old)| expect_within(old, &new[key], &format!("{at}.{key}")))
+            old.iter().for_each(|(key, old)| expect_subset(old, &new[key], &format!("{at}.{key}")))
         }
-        Value::Array(old) => old.iter().enumerate().for_each(|(n, old)| expect_within(old, &new[n], at)),
+        Value::Array(old) => old.iter().enumerate().for_each(|(n, old)| expect_subset(old, &new[n], at)),
         _ => assert_eq!(old, new, "{at}"),
     }
 }
 
 #[test]
-fn saved_plans_open_and_replay() {
+fn saved_plans_of_all_releases_can_be_read_and_replayed() {
     let course = Course::load(root()).unwrap();
     for release in releases() {
         let text = read(&fixture(release, "plan.json"));
         let plan = json::plan(text.as_bytes(), None).unwrap_or_else(|error| panic!("{release}: {error:#}"));
-        expect_within(&serde_json::from_str(&text).unwrap(), &serde_json::to_value(&plan).unwrap(), release);
+        expect_subset(&serde_json::from_str(&text).unwrap(), &serde_json::to_value(&plan).unwrap(), release);
         assert_eq!(plan.test, FAILED_TEST);
         // The plan made a faulty solution fail, and the reference solution passes it.
         let (worker, part) = (grade::program(program("raft-worker")), course.part("2aa").unwrap());
@@ -41,7 +41,7 @@ fn saved_plans_open_and_replay() {
 }
 
 #[test]
-fn results_open() {
+fn results_of_all_releases_can_be_read() {
     for release in releases() {
         let text = read(&fixture(release, "result.json"));
         let report = Report::read(&text).unwrap_or_else(|error| panic!("{release}: {error:#}"));

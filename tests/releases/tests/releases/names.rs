@@ -34,11 +34,12 @@ fn help(command: &str) -> String {
 }
 
 #[test]
-fn command_lines() {
+fn released_commands_flags_and_environment_variables_still_exist() {
     expect_all("command", |command| {
         // A command with a positional argument takes an unknown subcommand for that, and prints its own help.
-        let (own, parent) = (help(command), command.rsplit_once(' ').map(|(parent, _)| help(parent)));
-        !own.starts_with("error") && parent != Some(own)
+        let (command_help, parent) =
+            (help(command), command.rsplit_once(' ').map(|(parent, _)| help(parent)));
+        !command_help.starts_with("error") && parent != Some(command_help)
     });
     expect_all("flag", |command| !help(command).contains("unexpected argument"));
     expect_all("environment", |name| {
@@ -48,14 +49,14 @@ fn command_lines() {
 }
 
 #[test]
-fn make_targets_and_variables() {
+fn released_make_targets_and_variables_still_exist() {
     let database = Command::new("make").args(["-pq", "help"]).current_dir(root()).output().unwrap().stdout;
     let database = String::from_utf8_lossy(&database);
     expect_all("make-target", |target| {
         // A target that is only listed under `.PHONY` has neither prerequisites nor a recipe.
         database.split("\n\n").any(|rule| {
-            let needs = rule.lines().find_map(|line| line.strip_prefix(target)?.strip_prefix(':'));
-            needs.is_some_and(|needs| !needs.is_empty() || rule.contains("\n\t"))
+            let prerequisites = rule.lines().find_map(|line| line.strip_prefix(target)?.strip_prefix(':'));
+            prerequisites.is_some_and(|prerequisites| !prerequisites.is_empty() || rule.contains("\n\t"))
         })
     });
     let list = |start: &str| database.lines().find_map(|line| line.strip_prefix(start)).unwrap().split(' ');
@@ -64,7 +65,7 @@ fn make_targets_and_variables() {
 }
 
 #[test]
-fn rpc_methods() {
+fn released_rpc_methods_still_exist() {
     let files = std::fs::read_dir(root().join("proto/proto")).unwrap();
     let files = files.flatten().filter(|file| !file.file_name().as_encoded_bytes().starts_with(b"."));
     let files: Vec<String> = files.map(|file| read(&file.path())).collect();
@@ -87,7 +88,7 @@ fn has_path(value: &Value, path: &[&str]) -> bool {
 }
 
 #[test]
-fn routes_metrics_and_json_fields() {
+fn released_routes_metrics_and_json_fields_still_exist() {
     let site = Site::start(1, "");
     site.put_letters("1");
     let page =
@@ -116,7 +117,7 @@ fn routes_metrics_and_json_fields() {
 /// the schema is enough, because a test in `labs` checks that it describes exactly the fields that results
 /// have.
 #[test]
-fn result_fields() {
+fn released_result_fields_are_still_in_the_schema() {
     let schema: Value = serde_json::from_str(&read(&root().join("docs/src/result.schema.json"))).unwrap();
     let test = &schema["properties"]["tests"]["items"];
     let test = test["$ref"].as_str().map_or(test, |name| schema.pointer(&name[1..]).unwrap());

@@ -20,7 +20,7 @@ const STORE: &str =
     "tinykv-server --addr 127.0.0.1:20161 --status-addr= --scheduler 127.0.0.1:2379 --path data/store1";
 const STANDALONE: &str =
     "tinykv-server --addr 127.0.0.1:20161 --status-addr= --standalone --path data/standalone";
-const NEWER: &str = "format 9, and this program knows formats up to";
+const NEWER_FORMAT_ERROR: &str = "format 9, and this program knows formats up to";
 
 fn latest() -> &'static str {
     releases().last().unwrap()
@@ -38,29 +38,29 @@ fn expect_rejected(site: &mut Site, commands: &[&str], reason: &str) {
 }
 
 #[test]
-fn store_directories() {
+fn store_directories_of_a_newer_format_are_rejected() {
     let mut site = site_of(latest());
     fs::write(site.path("data/store1/purpose"), "tinykv store of a cluster, directory format 9\n").unwrap();
     fs::write(site.path("data/standalone/purpose"), "tinykv standalone store, directory format 9\n").unwrap();
     let commands = [STORE, STANDALONE, "tinykv-ctl inspect data/store1", "tinykv-ctl unhalt data/store1 2"];
-    expect_rejected(&mut site, &commands, NEWER);
+    expect_rejected(&mut site, &commands, NEWER_FORMAT_ERROR);
 }
 
 #[test]
-fn engine_directories() {
+fn engine_directories_of_a_newer_format_are_rejected() {
     let mut site = site_of(latest());
     for engine in ["store1/raft", "store1/kv", "standalone/kv"] {
         let file = site.path(&format!("data/{engine}/data/format"));
         fs::write(&file, read(&file).replace("format 1", "format 9")).unwrap();
     }
-    expect_rejected(&mut site, &[STORE, STANDALONE, "tinykv-ctl inspect data/store1"], NEWER);
+    expect_rejected(&mut site, &[STORE, STANDALONE, "tinykv-ctl inspect data/store1"], NEWER_FORMAT_ERROR);
 }
 
 /// Tests that a store rejects databases with a newer format version, by reading the version in the databases
 /// themselves. The test deletes the data directory's marker file, `purpose`, which also records the version.
 /// Opening a database may reorganize its files, so the test compares the stored data and not the files.
 #[test]
-fn raftstore_data() {
+fn raftstore_data_of_a_newer_format_is_rejected() {
     let mut site = site_of(latest());
     for (name, cfs) in [("raft", &[Cf::Raft][..]), ("kv", &Cf::ALL)] {
         let mut batch = WriteBatch::new();
@@ -71,21 +71,21 @@ fn raftstore_data() {
     fs::remove_file(site.path("data/store1/purpose")).unwrap();
     let before = site.ctl("inspect data/store1");
     site.spawn("store", STORE);
-    site.expect_failure("store", NEWER);
+    site.expect_failure("store", NEWER_FORMAT_ERROR);
     assert_eq!(site.ctl("inspect data/store1"), before);
     assert!(!site.path("data/store1/purpose").exists());
 }
 
 #[test]
-fn scheduler_directories() {
+fn scheduler_directories_of_a_newer_format_are_rejected() {
     let mut site = site_of(latest());
     fs::write(site.path("data/scheduler/format"), "9\n").unwrap();
     let scheduler = "tinyscheduler-server --addr 127.0.0.1:2379 --path data/scheduler";
-    expect_rejected(&mut site, &[scheduler, &format!("{scheduler} --rebuild 700000")], NEWER);
+    expect_rejected(&mut site, &[scheduler, &format!("{scheduler} --rebuild 700000")], NEWER_FORMAT_ERROR);
 }
 
 #[test]
-fn scheduler_state_in_etcd() {
+fn scheduler_state_in_etcd_of_a_newer_format_is_rejected() {
     if !Etcd::is_installed_or_skip() {
         return;
     }
@@ -105,12 +105,12 @@ fn scheduler_state_in_etcd() {
     let format = PutRequest { key: "tinykv/state/format".into(), value: 9u64.to_be_bytes().into(), lease: 0 };
     let before = run(&[RequestOp { request: Some(Request::RequestPut(format)) }]);
     site.spawn("scheduler", &format!("tinyscheduler-server --addr 127.0.0.1:2379 --etcd {}", etcd.url));
-    site.expect_failure("scheduler", NEWER);
+    site.expect_failure("scheduler", NEWER_FORMAT_ERROR);
     assert_eq!(run(&[]), before);
 }
 
 #[test]
-fn snapshot_files() {
+fn snapshot_files_of_a_newer_format_are_rejected() {
     let (key, mut bytes) = snapshot_of(latest());
     bytes[7] = b'9';
     assert!(
@@ -120,11 +120,11 @@ fn snapshot_files() {
     let checksum = crc32fast::hash(&bytes[..32]);
     bytes[32..36].copy_from_slice(&checksum.to_be_bytes());
     let error = install(key, bytes).unwrap_err().to_string();
-    assert!(error.contains(NEWER), "{error}");
+    assert!(error.contains(NEWER_FORMAT_ERROR), "{error}");
 }
 
 #[test]
-fn plans_and_results() {
+fn plans_and_results_of_a_newer_format_are_rejected() {
     let result = read(&fixture(latest(), "result.json"));
     let newer_result = result.replace("tinykv/result/2", "tinykv/result/9");
     let errors = [
@@ -134,12 +134,12 @@ fn plans_and_results() {
         Report::read(&newer_result).unwrap_err(),
     ];
     for error in errors {
-        assert!(error.to_string().contains(NEWER), "{error}");
+        assert!(error.to_string().contains(NEWER_FORMAT_ERROR), "{error}");
     }
 }
 
 #[test]
-fn signed_results() {
+fn signed_results_of_a_newer_format_are_rejected() {
     let mut site = Site::new();
     site.run(&format!("cp -R '{}' data; mkdir class", fixture(latest(), "grades").display())).unwrap();
     fs::write(site.path("data/class.toml"), "version = 9\n").unwrap();

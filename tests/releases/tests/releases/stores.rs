@@ -39,7 +39,7 @@ fn expect_contents(site: &mut Site, release: &str) {
 }
 
 #[test]
-fn clusters_open() {
+fn cluster_data_of_all_releases_opens() {
     for release in releases() {
         let mut site = site_of(release);
         // The first start upgrades the directories, and the second one reads the result.
@@ -57,7 +57,7 @@ fn clusters_open() {
 }
 
 #[test]
-fn standalone_stores_open() {
+fn standalone_store_data_of_all_releases_opens() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for release in releases() {
         let mut site = site_of(release);
@@ -109,7 +109,7 @@ pub fn install(key: SnapKey, bytes: Vec<u8>) -> kv::snap::Result<String> {
 }
 
 #[test]
-fn snapshot_files_open() {
+fn snapshot_files_of_all_releases_open() {
     for release in releases() {
         let (key, bytes) = snapshot_of(release);
         assert_eq!(install(key, bytes).unwrap(), letters('z'), "{release}");
@@ -119,7 +119,7 @@ fn snapshot_files_open() {
 /// Tests that the configuration file of each release still parses. Each file sets every option of its
 /// release, and an unknown key is an error, so the test fails if an option was removed.
 #[test]
-fn configuration_files_open() {
+fn configuration_files_of_all_releases_parse() {
     for release in releases() {
         let text =
             read(&fixture(release, "store.toml")).replace("[server]", "[server]\nadvertise_addr = 'a:1'");

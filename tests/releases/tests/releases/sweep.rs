@@ -31,7 +31,7 @@ const STORE: &str = "tinykv-server --config store.toml --addr 127.0.0.1:20161 --
 fn sweep(site: &mut Site, sample: &[&str], expected: &str, run: impl Fn(&mut Site, &str) -> Outcome) {
     let preload = match Preload::compile(&site.path("preload"), include_str!("failing_call.c")) {
         Ok(preload) => preload,
-        Err(why) => return launcher::skip(&why),
+        Err(reason) => return launcher::skip(&reason),
     };
     // A new journal ends in 64 MiB of zeros, which would add a thousand equal reads.
     site.run("find data -name '*.jnl' -exec truncate -s '<128K' {} +; cp -a data original").unwrap();
@@ -105,7 +105,7 @@ fn cluster_after(script: &str) -> Site {
 }
 
 #[test]
-fn a_standalone_store_keeps_its_data() {
+fn a_standalone_store_keeps_its_data_after_an_io_error() {
     let mut site = Site::new();
     // With these small memtables, the first keys end up in tables, and the last only in the journal.
     let options = FjallOptions { memtable_bytes: 16 << 10, ..FjallOptions::default() };
@@ -123,7 +123,7 @@ fn a_standalone_store_keeps_its_data() {
 }
 
 #[test]
-fn a_store_of_a_cluster_keeps_its_data() {
+fn a_store_of_a_cluster_keeps_its_data_after_an_io_error() {
     let mut site = cluster_after("tinykv-ctl put a 1; tinykv-ctl region split --raw m; tinykv-ctl put z 2");
     fs::write(site.path("data/store1/snap/gen_2_6_9.snap"), "left by the previous run").unwrap();
     sweep(&mut site, &["statx /store1/kv/data"], "a\t1\nz\t2\n", |site, variables| {
@@ -132,7 +132,7 @@ fn a_store_of_a_cluster_keeps_its_data() {
 }
 
 #[test]
-fn a_scheduler_keeps_its_state() {
+fn a_scheduler_keeps_its_state_after_an_io_error() {
     let mut site = cluster_after("tinykv-ctl config moves-max 9");
     sweep(&mut site, &["statx /scheduler/making"], "9", |site, variables| {
         let query = "tinykv-ctl region list; tinykv-ctl config moves-max";

@@ -15,14 +15,14 @@ fn assert_fails(expected: &str, test: fn()) {
 
 #[test]
 fn a_failed_step_is_reported_with_its_line() {
-    assert_fails("left: None", || cluster(1, |it| assert_eq!(it.get("k"), Some("v".into()))));
-    assert_fails("timed out after 10000", || group(1, |it| it.run_until(|_| false)));
-    assert_fails("no node 4: use an id from 1 to 3", || group(3, |it| it.partition(&[4])));
-    assert_fails("no node 0", || cluster(3, |it| it.crash(0)));
-    assert_fails("needs `raw_node_group`", || group(3, |it| it.transfer_leader(1)));
-    assert_fails("must not be empty", || cluster(1, |it| it.put("", "v")));
-    assert_fails("already has a peer on n1", || cluster(1, |it| it.add_peer("k", 1)));
-    assert_fails("has no peer on n2", || cluster_with_spares(1, 1, |it| it.remove_peer("k", 2)));
+    assert_fails("left: None", || cluster(1, |cluster| assert_eq!(cluster.get("k"), Some("v".into()))));
+    assert_fails("timed out after 10000", || group(1, |group| group.run_until(|_| false)));
+    assert_fails("no node 4: use an id from 1 to 3", || group(3, |group| group.partition(&[4])));
+    assert_fails("no node 0", || cluster(3, |cluster| cluster.crash(0)));
+    assert_fails("needs `raw_node_group`", || group(3, |group| group.transfer_leader(1)));
+    assert_fails("must not be empty", || cluster(1, |cluster| cluster.put("", "v")));
+    assert_fails("already has a peer on n1", || cluster(1, |cluster| cluster.add_peer("k", 1)));
+    assert_fails("has no peer on n2", || cluster_with_spares(1, 1, |cluster| cluster.remove_peer("k", 2)));
 }
 
 #[test]

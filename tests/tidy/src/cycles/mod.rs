@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use modules::Crate;
 
 use crate::exceptions::is_excepted;
-use crate::tree::{Tree, complain};
+use crate::tree::{Tree, assert_no_problems};
 
 /// The import graph within one module. Its nodes are the module's own file and each of its child modules,
 /// identified by file path. The map's key is the pair (importing node, imported node).
@@ -46,7 +46,7 @@ fn no_crate_has_an_import_cycle() {
         roots.len() > 20,
         "the repository should have more than 20 crates, but only these were found: {roots:?}"
     );
-    complain(roots.iter().flat_map(|root| cycles(root, &|path| tree.text(path))));
+    assert_no_problems(roots.iter().flat_map(|root| cycles(root, &|path| tree.text(path))));
 }
 
 /// Returns the root files of all libraries, programs, tests, examples and benchmarks.

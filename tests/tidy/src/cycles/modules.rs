@@ -196,15 +196,20 @@ impl Crate {
             if is_test_only(&child.attrs) {
                 continue;
             }
-            let below = format!("{folder}/{}", child.ident);
+            let child_folder = format!("{folder}/{}", child.ident);
             let child_id = if let Some((_, items)) = &child.content {
                 let inline = Module { file: file.clone(), parent: Some(id), ..Module::default() };
-                self.add_module(inline, items, &below, read)
+                self.add_module(inline, items, &child_folder, read)
             } else if let Some(path) = path_attribute(&child.attrs, &file) {
                 self.add_file(Some(id), &path, folder_of(&path), read)
             } else {
-                let flat = Some(format!("{below}.rs")).filter(|flat| read(flat).is_some());
-                self.add_file(Some(id), &flat.unwrap_or(format!("{below}/mod.rs")), &below, read)
+                let flat = Some(format!("{child_folder}.rs")).filter(|flat| read(flat).is_some());
+                self.add_file(
+                    Some(id),
+                    &flat.unwrap_or(format!("{child_folder}/mod.rs")),
+                    &child_folder,
+                    read,
+                )
             };
             self.0[id].children.insert(child.ident.to_string(), child_id);
         }
@@ -216,19 +221,19 @@ impl Module {
     /// Returns each name that the `use` tree `tree` imports, with its full path and its line number. `prefix`
     /// holds the path segments that precede `tree`.
     fn flatten(prefix: &[String], tree: &UseTree) -> Vec<(String, Path, usize)> {
-        let below = |ident: &Ident| match ident == "self" && !prefix.is_empty() {
+        let extend_prefix = |ident: &Ident| match ident == "self" && !prefix.is_empty() {
             true => prefix.to_vec(),
             false => [prefix, &[ident.to_string()]].concat(),
         };
         match tree {
-            UseTree::Path(path) => Module::flatten(&below(&path.ident), &path.tree),
+            UseTree::Path(path) => Module::flatten(&extend_prefix(&path.ident), &path.tree),
             UseTree::Group(group) => {
                 group.items.iter().flat_map(|tree| Module::flatten(prefix, tree)).collect()
             }
             UseTree::Glob(_) => vec![("*".to_owned(), prefix.to_vec(), 0)],
-            UseTree::Rename(to) => vec![(to.rename.to_string(), below(&to.ident), line(&to.ident))],
+            UseTree::Rename(to) => vec![(to.rename.to_string(), extend_prefix(&to.ident), line(&to.ident))],
             UseTree::Name(name) => {
-                let path = below(&name.ident);
+                let path = extend_prefix(&name.ident);
                 vec![(path[path.len() - 1].clone(), path, line(&name.ident))]
             }
         }
@@ -238,28 +243,29 @@ impl Module {
     /// tokens because such arguments need not be valid Rust.
     fn scan(&mut self, tokens: TokenStream) {
         let tokens: Vec<TokenTree> = tokens.into_iter().collect();
-        let is = |token: &TokenTree, sign| matches!(token, TokenTree::Punct(it) if it.as_char() == sign);
-        let is_colon = |token: &TokenTree| matches!(token, TokenTree::Punct(it) if it.as_char() == ':' && it.spacing() == Spacing::Alone);
+        let is_punct =
+            |token: &TokenTree, sign| matches!(token, TokenTree::Punct(punct) if punct.as_char() == sign);
+        let is_colon = |token: &TokenTree| matches!(token, TokenTree::Punct(p) if p.as_char() == ':' && p.spacing() == Spacing::Alone);
         for (n, token) in tokens.iter().enumerate() {
             let mut path = match (&tokens[..n], token) {
                 (_, TokenTree::Group(group)) => {
                     self.scan(group.stream());
                     continue;
                 }
-                ([.., one, other], _) if is(one, ':') && is(other, ':') => continue,
-                ([.., dot], _) if is(dot, '.') && !(n > 1 && is(&tokens[n - 2], '.')) => continue,
+                ([.., first, second], _) if is_punct(first, ':') && is_punct(second, ':') => continue,
+                ([.., dot], _) if is_punct(dot, '.') && !(n > 1 && is_punct(&tokens[n - 2], '.')) => continue,
                 (_, TokenTree::Ident(_)) if !tokens.get(n + 1).is_some_and(is_colon) => {
                     vec![token.to_string()]
                 }
                 _ => continue,
             };
             let mut rest = &tokens[n + 1..];
-            while let [one, other, TokenTree::Ident(name), more @ ..] = rest
-                && is(one, ':')
-                && is(other, ':')
+            while let [first, second, TokenTree::Ident(name), tail @ ..] = rest
+                && is_punct(first, ':')
+                && is_punct(second, ':')
             {
                 path.push(name.to_string());
-                rest = more;
+                rest = tail;
             }
             self.paths.push((path, token.span().start().line, false));
         }
@@ -308,8 +314,8 @@ impl<'ast> Visit<'ast> for Module {
     }
 
     fn visit_item_impl(&mut self, block: &'ast syn::ItemImpl) {
-        if let syn::Type::Path(own) = &*block.self_ty {
-            self.impl_types.push(names(&own.path));
+        if let syn::Type::Path(self_type) = &*block.self_ty {
+            self.impl_types.push(names(&self_type.path));
         }
         visit::visit_item_impl(self, block);
     }
@@ -369,7 +375,9 @@ fn attributes(node: &impl ToTokens) -> Vec<Attribute> {
 
 /// Returns whether one of `attributes` starts with `text`, ignoring spaces.
 fn has_attribute(attributes: &[Attribute], text: &str) -> bool {
-    attributes.iter().any(|it| it.meta.to_token_stream().to_string().replace(' ', "").starts_with(text))
+    attributes
+        .iter()
+        .any(|attribute| attribute.meta.to_token_stream().to_string().replace(' ', "").starts_with(text))
 }
 
 fn is_test_only(attributes: &[Attribute]) -> bool {

@@ -16,7 +16,7 @@ fn closes_cycle(code: &str) -> bool {
 }
 
 #[test]
-fn every_way_to_name_an_item_is_followed() {
+fn a_cycle_is_detected_through_every_form_of_import() {
     for code in [
         "use crate::a::A;",
         "use super::{a::{self, make}};",
@@ -36,7 +36,7 @@ fn every_way_to_name_an_item_is_followed() {
 }
 
 #[test]
-fn tests_comments_and_old_names_are_ignored() {
+fn cycle_detection_ignores_tests_comments_and_compatibility_aliases() {
     for code in [
         "#[cfg(test)] mod tests { use crate::a::A; }",
         "#[cfg(test)] mod in_another_file;",
@@ -54,7 +54,7 @@ fn tests_comments_and_old_names_are_ignored() {
 }
 
 #[test]
-fn parent_and_child_must_not_need_each_others_items() {
+fn mutual_use_between_parent_and_child_modules_is_a_cycle() {
     for (parent, child, is_cycle) in [
         ("pub use child::C;", "use super::{LIMIT, P};", false),
         ("fn f(_: child::C) {}", "", false),

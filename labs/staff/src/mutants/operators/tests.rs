@@ -4,7 +4,7 @@ use super::*;
 
 /// Applies the mutation rule named `operator` to `function`, the source text of a Rust function. Returns the
 /// resulting changes, one per line, as `old → new`.
-fn made(operator: &str, function: &str) -> String {
+fn mutations(operator: &str, function: &str) -> String {
     let item: syn::ImplItemFn = syn::parse_str(function).unwrap();
     let body = &function[item.block.span().byte_range()];
     let changes = changes(body, &item.sig).unwrap();
@@ -14,103 +14,106 @@ fn made(operator: &str, function: &str) -> String {
 }
 
 #[test]
-fn calls_are_left_out_where_their_value_is_used() {
+fn mutants_omit_method_calls_whose_value_is_used() {
     let function = "fn f(&self, x: u64) -> u64 { self.note(x); x.clone().max(self.low).min(9) }";
     assert_eq!(
-        made("call left out", function),
+        mutations("call left out", function),
         "x.clone().max(self.low).min(9) → x.clone().max(self.low)\n\
          x.clone().max(self.low) → x.clone()"
     );
 }
 
 #[test]
-fn each_statement_is_left_out() {
+fn mutants_omit_each_statement() {
     let function = "fn f(&mut self) { let a = 1; self.x = a; if a > 0 { self.y(); } log::info!(\"hi\"); }";
     assert_eq!(
-        made("statement left out", function),
+        mutations("statement left out", function),
         "self.x = a; → \nif a > 0 { self.y(); } → \nself.y(); → "
     );
 }
 
 #[test]
-fn operands_are_left_out() {
-    assert_eq!(made("operand left out", "fn f(a: u64) -> u64 { a + 1 }"), "a + 1 → a\na + 1 → 1");
+fn mutants_omit_each_operand() {
+    assert_eq!(mutations("operand left out", "fn f(a: u64) -> u64 { a + 1 }"), "a + 1 → a\na + 1 → 1");
 }
 
 #[test]
-fn conditions_are_negated_but_not_patterns() {
+fn mutants_negate_conditions_but_not_patterns() {
     let function = "fn f(a: bool, b: u64) -> bool { if a && b == 1 { return !a; } if let 1 = b { true } else { false } }";
     assert_eq!(
-        made("condition negated", function),
+        mutations("condition negated", function),
         "a && b == 1 → !(a && b == 1)\na → !(a)\n== → !=\n!a → a\ntrue → false\nfalse → true"
     );
 }
 
 #[test]
-fn bounds_move_by_one() {
+fn mutants_shift_bounds_and_values_by_one() {
     let function = "fn f(a: u64, b: u64) { for _ in a..b { if a < b || a >= b { break; } } }";
-    assert_eq!(made("bound", function), ".. → ..=\n< → <=\n>= → >");
+    assert_eq!(mutations("bound", function), ".. → ..=\n< → <=\n>= → >");
     let function = "fn f(&mut self, a: u64) { self.x = a; self.g(a); self.y = 3; for _ in 0..a {} }";
-    assert_eq!(made("one off", function), "a → a + 1\na → a + 1\n3 → 4\n3 → 2\na → a + 1\n0 → 1");
+    assert_eq!(mutations("one off", function), "a → a + 1\na → a + 1\n3 → 4\n3 → 2\na → a + 1\n0 → 1");
 }
 
 #[test]
-fn and_becomes_or() {
-    assert_eq!(made("and, or", "fn f(a: bool, b: bool) -> bool { a && b || a }"), "|| → &&\n&& → ||");
+fn mutants_swap_logical_and_with_or() {
+    assert_eq!(mutations("and, or", "fn f(a: bool, b: bool) -> bool { a && b || a }"), "|| → &&\n&& → ||");
 }
 
 #[test]
-fn neighbours_change_places() {
+fn mutants_swap_adjacent_arguments_and_operands() {
     let function = "fn f(a: u64, b: u64) -> u64 { g(a, b) + (a - b) + b * a }";
-    assert_eq!(made("exchanged", function), "a, b → b, a\na - b → b - a");
+    assert_eq!(mutations("exchanged", function), "a, b → b, a\na - b → b - a");
 }
 
 #[test]
-fn places_give_way_to_those_nearby() {
+fn mutants_replace_a_variable_with_a_nearby_one() {
     let function = "fn f(&mut self, a: u64) { self.x = a; g(self.log.last); }";
     assert_eq!(
-        made("another of its type", function),
+        mutations("another of its type", function),
         "a → self.x\na → self.log.last\nself.log.last → a\nself.log.last → self.x"
     );
 }
 
 #[test]
-fn fields_are_defaulted_unless_they_say_nothing() {
+fn mutants_reset_non_default_fields_to_their_default() {
     let function = "fn f(a: u64) -> P { P { a, b: a + 1, c: 0, ..P::default() } }";
     assert_eq!(
-        made("field defaulted", function),
+        mutations("field defaulted", function),
         "a → a: Default::default()\nb: a + 1 → b: Default::default()"
     );
 }
 
 #[test]
-fn arguments_are_defaulted_if_they_may_say_something() {
+fn mutants_reset_non_literal_arguments_to_their_default() {
     let function = "fn f(&mut self, a: u64) { self.g(a, &a, 3, NONE); h(a.max(2), |b| b); }";
-    assert_eq!(made("argument defaulted", function), "a → Default::default()\na.max(2) → Default::default()");
+    assert_eq!(
+        mutations("argument defaulted", function),
+        "a → Default::default()\na.max(2) → Default::default()"
+    );
 }
 
 #[test]
-fn arms_do_what_others_do() {
+fn mutants_replace_a_match_arm_body_with_another() {
     let function = "fn f(a: u64) -> u64 { match a { 0 => 7, 1 => 8, _ => 7 } }";
-    assert_eq!(made("arm like another", function), "7 → 8\n8 → 7\n7 → 8");
+    assert_eq!(mutations("arm like another", function), "7 → 8\n8 → 7\n7 → 8");
 }
 
 #[test]
-fn functions_return_early_with_what_they_may() {
+fn mutants_return_early_with_the_default_of_the_return_type() {
     let function = "fn f(&mut self) { self.a(); self.b(); }";
-    assert_eq!(made("early return", function), " → return; ");
+    assert_eq!(mutations("early return", function), " → return; ");
     let function = "fn f(&mut self) -> Result<u64> { self.a(|| { self.c(); 1 }); Ok(7) }";
     let early = " → return Ok(Default::default()); ";
-    assert_eq!(made("early return", function), format!("{early}\n{early}"));
+    assert_eq!(mutations("early return", function), format!("{early}\n{early}"));
 }
 
 #[test]
-fn loops_run_once() {
-    assert_eq!(made("loop run once", "fn f() { while g() { h(); } }"), " → ; break; ");
+fn mutants_break_out_of_loops_after_one_iteration() {
+    assert_eq!(mutations("loop run once", "fn f() { while g() { h(); } }"), " → ; break; ");
 }
 
 #[test]
-fn branches_are_always_taken() {
+fn mutants_make_branch_conditions_always_true() {
     let function = "fn f(a: u64) { if a == 1 { g(); } match a { 2 if g() => {} _ => {} } }";
-    assert_eq!(made("branch always taken", function), "a == 1 → true\ng() → true");
+    assert_eq!(mutations("branch always taken", function), "a == 1 → true\ng() → true");
 }
