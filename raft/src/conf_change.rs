@@ -24,9 +24,9 @@ impl<S: Storage> Raft<S> {
         let last = self.log.last_index();
         let Some(leader) = self.role.leader_mut() else { return Err(Error::ProposalDropped) };
         let first = entries.iter().position(is_change);
-        let alone = entries.iter().filter(|entry| is_change(entry)).count() == 1;
+        let is_only_change = entries.iter().filter(|entry| is_change(entry)).count() == 1;
         match first {
-            Some(position) if leader.pending_conf_index <= applied && alone => {
+            Some(position) if leader.pending_conf_index <= applied && is_only_change => {
                 leader.pending_conf_index = last + 1 + position as u64;
                 Ok(())
             }

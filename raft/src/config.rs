@@ -110,7 +110,7 @@ impl Config {
     /// # Errors
     /// [`Error::InvalidConfig`], with the first invalid field and the reason.
     pub fn validate(&self) -> Result<()> {
-        let invalid = |why: &str| Err(Error::InvalidConfig(why.to_owned()));
+        let invalid = |reason: &str| Err(Error::InvalidConfig(reason.to_owned()));
         if self.id == NONE {
             return invalid("id must not be 0: 0 means no peer");
         }
@@ -174,7 +174,7 @@ impl Config {
     /// immediately, so only `election_ticks - 1` full ticks are certain. The lease is 90 % of that, in case
     /// the follower's clock runs faster than the leader's.
     pub fn lease_ticks(&self) -> u32 {
-        let safe = u64::from(self.election_ticks.saturating_sub(1)) * 9 / 10;
-        u32::try_from(safe).unwrap_or(u32::MAX)
+        let safe_ticks = u64::from(self.election_ticks.saturating_sub(1)) * 9 / 10;
+        u32::try_from(safe_ticks).unwrap_or(u32::MAX)
     }
 }

@@ -40,7 +40,7 @@ impl<S: Storage> Raft<S> {
         match self.may_campaign() {
             Ok(true) => self.campaign(Bytes::from_static(FORCED)),
             Ok(false) => {}
-            Err(why) => log::error!("peer {} cannot start an election: {why}", self.config.id),
+            Err(error) => log::error!("peer {} cannot start an election: {error}", self.config.id),
         }
     }
 
@@ -137,9 +137,10 @@ impl<S: Storage> Raft<S> {
     /// commit may be unable to win an election themselves. With the commit index in these messages, the
     /// others learn of the change without a leader.
     pub(crate) fn tell_commit(&self, message: &mut Message) {
-        let asks = matches!(message.msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
+        let is_request =
+            matches!(message.msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let commit = self.log.committed;
-        if (asks || message.reject)
+        if (is_request || message.reject)
             && let Ok(term) = self.log.term(commit)
         {
             (message.commit, message.commit_term) = (commit, term);
@@ -153,11 +154,15 @@ impl<S: Storage> Raft<S> {
     /// A candidate that learns of a membership change in this way becomes a follower, because the voters that
     /// it is counting may be two membership changes out of date.
     fn commit_by_vote(&mut self, message: &Message) {
-        let told = LogId { term: message.commit_term, index: message.commit };
-        if told.term == 0 || told.index <= self.log.committed || self.is_leader() || !self.log.matches(told) {
+        let committed = LogId { term: message.commit_term, index: message.commit };
+        if committed.term == 0
+            || committed.index <= self.log.committed
+            || self.is_leader()
+            || !self.log.matches(committed)
+        {
             return;
         }
-        self.log.commit_to(told.index);
+        self.log.commit_to(committed.index);
         // A candidate that cannot read its log gives up too.
         if matches!(self.role, RoleState::Candidate(_)) && self.has_unapplied_conf_change().unwrap_or(true) {
             self.become_follower(self.term, NONE);
@@ -179,43 +184,43 @@ impl<S: Storage> Raft<S> {
     /// candidate gets the same response.
     fn handle_request_vote(&mut self, request: &Message) {
         let candidate = request.from;
-        let free = self.vote == NONE && self.leader_id() == NONE;
+        let can_vote = self.vote == NONE && self.leader_id() == NONE;
         let last = LogId { term: request.log_term, index: request.index };
-        let granted = (self.vote == candidate || free) && self.log.is_up_to_date(last);
+        let granted = (self.vote == candidate || can_vote) && self.log.is_up_to_date(last);
         if granted {
             self.vote = candidate;
             self.election_elapsed.0 = 0;
         }
-        let mut answer = message_to(candidate, MessageType::MsgRequestVoteResponse);
-        answer.reject = !granted;
-        self.send(answer);
+        let mut response = message_to(candidate, MessageType::MsgRequestVoteResponse);
+        response.reject = !granted;
+        self.send(response);
     }
 
     /// Tells the sender whether this peer would vote for it in the requested term. Changes no state.
     fn handle_pre_vote(&mut self, request: &Message) {
         let last = LogId { term: request.log_term, index: request.index };
         let granted = request.term > self.term && self.log.is_up_to_date(last);
-        let mut answer = message_to(request.from, MessageType::MsgRequestPreVoteResponse);
-        answer.reject = !granted;
-        answer.from = self.config.id;
+        let mut response = message_to(request.from, MessageType::MsgRequestPreVoteResponse);
+        response.reject = !granted;
+        response.from = self.config.id;
         // A granted pre-vote carries the requested term, and a rejection carries the current one.
-        answer.term = if granted { request.term } else { self.term };
-        self.tell_commit(&mut answer);
-        self.outbox.push(answer);
+        response.term = if granted { request.term } else { self.term };
+        self.tell_commit(&mut response);
+        self.outbox.push(response);
     }
 
     /// Dispatches a response to a vote request or a pre-vote request.
-    pub(crate) fn handle_vote_response(&mut self, answer: &Message) {
-        self.commit_by_vote(answer);
+    pub(crate) fn handle_vote_response(&mut self, response: &Message) {
+        self.commit_by_vote(response);
         let RoleState::Candidate(candidate) = &self.role else { return };
-        let pre_vote = answer.msg_type() == MessageType::MsgRequestPreVoteResponse;
+        let pre_vote = response.msg_type() == MessageType::MsgRequestPreVoteResponse;
         if candidate.pre_vote != pre_vote {
             return;
         }
         if pre_vote {
-            self.count_pre_vote(answer);
+            self.count_pre_vote(response);
         } else {
-            self.handle_request_vote_response(answer);
+            self.handle_request_vote_response(response);
         }
     }
 
@@ -229,12 +234,12 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    fn count_pre_vote(&mut self, answer: &Message) {
+    fn count_pre_vote(&mut self, response: &Message) {
         // A granted pre-vote for any term but the next one belongs to an earlier attempt.
-        if !answer.reject && answer.term != self.term + 1 {
+        if !response.reject && response.term != self.term + 1 {
             return;
         }
-        match self.record_vote(answer.from, !answer.reject) {
+        match self.record_vote(response.from, !response.reject) {
             VoteResult::Won => self.campaign(Bytes::new()),
             VoteResult::Lost => self.become_follower(self.term, NONE),
             VoteResult::Pending => {}

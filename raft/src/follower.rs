@@ -33,9 +33,9 @@ impl<S: Storage> Raft<S> {
     /// response shows the leader that this peer is alive. The commit index matters from part 2ab on.
     pub(crate) fn handle_heartbeat(&mut self, heartbeat: &Message) {
         self.log.commit_to(heartbeat.commit);
-        let mut answer = message_to(heartbeat.from, MessageType::MsgHeartbeatResponse);
-        answer.context = heartbeat.context.clone();
-        self.send(answer);
+        let mut response = message_to(heartbeat.from, MessageType::MsgHeartbeatResponse);
+        response.context = heartbeat.context.clone();
+        self.send(response);
     }
 
     /// Handles an append from the leader. Accepts the entries if the logs match at the entry before them.
@@ -45,21 +45,21 @@ impl<S: Storage> Raft<S> {
     /// Responds with the last index that is known to match. A rejection carries a hint instead: an index at
     /// or below which the logs may match, and this log's term at that index.
     pub(crate) fn handle_append(&mut self, append: Message) {
-        let mut answer = message_to(append.from, MessageType::MsgAppendResponse);
+        let mut response = message_to(append.from, MessageType::MsgAppendResponse);
         let prev = LogId { term: append.log_term, index: append.index };
         if prev.index < self.log.committed {
             // The append is stale. Committed entries match every leader's log, and may already be compacted.
-            answer.index = self.log.committed;
+            response.index = self.log.committed;
         } else if let Some(last_new) = self.log.try_append(prev, append.entries) {
             self.log.commit_to(append.commit.min(last_new));
-            answer.index = last_new;
+            response.index = last_new;
         } else {
             let hint = self.log.last_agreeable(prev.index, prev.term);
-            answer.reject = true;
-            answer.index = prev.index;
-            answer.reject_hint = hint.index;
-            answer.log_term = hint.term;
+            response.reject = true;
+            response.index = prev.index;
+            response.reject_hint = hint.index;
+            response.log_term = hint.term;
         }
-        self.send(answer);
+        self.send(response);
     }
 }

@@ -86,11 +86,11 @@ impl Lease {
     /// `None` if there are no such heartbeats, or if the lease was given up.
     pub fn age(&self, id: PeerId, voters: &BTreeSet<PeerId>) -> Option<Ticks> {
         // Add 1 to each timestamp, so that 0 can mean no response.
-        let answered = |&voter: &PeerId| {
+        let confirmed_at = |&voter: &PeerId| {
             let stamp = if voter == id { Some(&self.now) } else { self.confirmed.get(&voter) };
             stamp.map_or(0, |stamp| u64::from(stamp.0) + 1)
         };
-        let stamps = || voters.iter().map(answered);
+        let stamps = || voters.iter().map(confirmed_at);
         let has_majority = |stamp: &u64| stamps().filter(|other| other >= stamp).count() > voters.len() / 2;
         let newest = stamps().filter(has_majority).max()?;
         let age = (u64::from(self.now.0) + 1).checked_sub(newest)?;

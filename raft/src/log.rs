@@ -131,7 +131,7 @@ impl<S: Storage> RaftLog<S> {
         match self.term(id.index) {
             Ok(term) => term == id.term,
             Err(Error::Storage(StorageError::Compacted | StorageError::Unavailable)) => false,
-            Err(why) => panic!("cannot read the log at index {}: {why}", id.index),
+            Err(error) => panic!("cannot read the log at index {}: {error}", id.index),
         }
     }
 
@@ -198,8 +198,8 @@ impl<S: Storage> RaftLog<S> {
             return None;
         }
         let last_new = prev.index + entries.len() as u64;
-        let held = |entry: &Entry| self.matches(LogId { term: entry.term, index: entry.index });
-        let known = entries.iter().take_while(|entry| held(entry)).count();
+        let is_in_log = |entry: &Entry| self.matches(LogId { term: entry.term, index: entry.index });
+        let known = entries.iter().take_while(|entry| is_in_log(entry)).count();
         let new = if known == 0 { entries } else { entries[known..].to_vec() };
         self.append(new);
         Some(last_new)
@@ -212,8 +212,8 @@ impl<S: Storage> RaftLog<S> {
         let mut index = index.min(self.last_index());
         loop {
             match self.term(index) {
-                Ok(ours) if ours > term => index -= 1,
-                Ok(ours) => return LogId { term: ours, index },
+                Ok(local_term) if local_term > term => index -= 1,
+                Ok(local_term) => return LogId { term: local_term, index },
                 Err(_) => return LogId { term: 0, index },
             }
         }
@@ -237,8 +237,8 @@ impl<S: Storage> RaftLog<S> {
     pub fn maybe_commit(&mut self, index: Index, term: Term) -> bool {
         // An entry of an older term can be stored on a majority and still be overwritten (figure 8). It is
         // committed only together with a later entry of the current term.
-        let own = self.matches(LogId { term, index });
-        if index <= self.committed || !own {
+        let is_from_term = self.matches(LogId { term, index });
+        if index <= self.committed || !is_from_term {
             return false;
         }
         self.commit_to(index);

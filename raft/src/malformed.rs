@@ -21,20 +21,20 @@ impl<S: Storage> Raft<S> {
     /// # Errors
     /// `Malformed`, with the type of the message and the problem.
     pub(crate) fn check_message(&self, message: &Message) -> Result<()> {
-        let wrong = self.envelope_problem(message).or_else(|| self.content_problem(message));
-        wrong.map_or(Ok(()), |what| Err(Error::Malformed(message.msg_type().as_str_name(), what)))
+        let problem = self.envelope_problem(message).or_else(|| self.content_problem(message));
+        problem.map_or(Ok(()), |reason| Err(Error::Malformed(message.msg_type().as_str_name(), reason)))
     }
 
     /// Returns the problem with the message's sender, receiver or numeric fields, if any.
     fn envelope_problem(&self, message: &Message) -> Option<&'static str> {
         // A leader transfer request has the transferee in `from`, which may be this peer.
-        let wish = message.msg_type() == MessageType::MsgTransferLeader;
+        let is_transfer = message.msg_type() == MessageType::MsgTransferLeader;
         let Message { term, index, log_term, commit, commit_term, reject_hint, .. } = *message;
         let counts = [term, index, log_term, commit, commit_term, reject_hint];
         first_problem(&[
             (message.from == NONE, "the sender's id is 0"),
             (message.to != self.id(), "the message is addressed to another peer"),
-            (message.from == self.id() && !wish, "the sender's id is this peer's own id"),
+            (message.from == self.id() && !is_transfer, "the sender's id is this peer's own id"),
             (counts.into_iter().any(|count| count > COUNT_MAX), "a term or an index is too large to be real"),
         ])
     }
@@ -66,9 +66,9 @@ impl<S: Storage> Raft<S> {
                 "the term of the sender's last committed entry is higher than the message's term",
             )]),
             MsgAppendResponse => {
-                let to_us = self.is_leader() && message.term == self.term;
+                let is_for_this_leader = self.is_leader() && message.term == self.term;
                 first_problem(&[(
-                    to_us && message.index > self.log.last_index(),
+                    is_for_this_leader && message.index > self.log.last_index(),
                     "the response refers to an index beyond the end of the leader's log",
                 )])
             }
@@ -122,6 +122,6 @@ fn snapshot_problem(term: Term, snapshot: Option<&Snapshot>) -> Option<&'static 
 
 /// Takes pairs of a condition and an error message, and returns the message of the first condition that is
 /// true.
-fn first_problem(complaints: &[(bool, &'static str)]) -> Option<&'static str> {
-    complaints.iter().find(|(wrong, _)| *wrong).map(|(_, what)| *what)
+fn first_problem(checks: &[(bool, &'static str)]) -> Option<&'static str> {
+    checks.iter().find(|(is_violated, _)| *is_violated).map(|(_, reason)| *reason)
 }

@@ -24,7 +24,7 @@ pub fn majority(voters: usize) -> usize {
 /// Returns the state of an election among `voters`. `votes` maps each peer that has responded to whether it
 /// granted its vote. Responses from non-voters are ignored.
 pub fn vote_result(voters: &BTreeSet<PeerId>, votes: &BTreeMap<PeerId, bool>) -> VoteResult {
-    let count = |answer| voters.iter().filter(|&voter| votes.get(voter) == Some(&answer)).count();
+    let count = |granted| voters.iter().filter(|&voter| votes.get(voter) == Some(&granted)).count();
     let needed = majority(voters.len());
     if count(true) >= needed {
         VoteResult::Won

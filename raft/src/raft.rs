@@ -75,9 +75,9 @@ impl<S: Storage> Raft<S> {
         log.max_unapplied_bytes = config.max_unapplied_bytes;
         log.commit_to(state.hard_state.commit);
         if config.applied > log.committed {
-            let why =
+            let reason =
                 format!("the applied index {} is beyond the commit index {}", config.applied, log.committed);
-            return Err(Error::InvalidConfig(why));
+            return Err(Error::InvalidConfig(reason));
         }
         log.applied_to(config.applied);
         let mut raft = Raft {
@@ -125,8 +125,8 @@ impl<S: Storage> Raft<S> {
         self.election_elapsed.0 += 1;
         if self.election_elapsed >= self.election_timeout && self.is_promotable() {
             self.election_elapsed = Ticks(0);
-            if let Err(why) = self.hup() {
-                log::error!("peer {} cannot start an election: {why}", self.config.id);
+            if let Err(error) = self.hup() {
+                log::error!("peer {} cannot start an election: {error}", self.config.id);
             }
         }
     }
@@ -238,14 +238,14 @@ impl<S: Storage> Raft<S> {
     fn admit(&mut self, message: &Message) -> bool {
         use MessageType::*;
         let kind = message.msg_type();
-        let asks = matches!(kind, MsgRequestVote | MsgRequestPreVote) && message.term >= self.term;
-        if asks && self.keeps_promise(message) {
+        let is_vote_request = matches!(kind, MsgRequestVote | MsgRequestPreVote) && message.term >= self.term;
+        if is_vote_request && self.keeps_promise(message) {
             return false;
         }
         if message.term > self.term {
-            let only_asked =
+            let keeps_term =
                 kind == MsgRequestPreVote || (kind == MsgRequestPreVoteResponse && !message.reject);
-            if !only_asked {
+            if !keeps_term {
                 self.on_higher_term(message);
             }
             return true;
@@ -265,12 +265,12 @@ impl<S: Storage> Raft<S> {
             self.become_follower(message.term, message.from);
             return;
         }
-        let waited = self.election_elapsed;
+        let elapsed = self.election_elapsed;
         let was_leader = self.is_leader();
         self.become_follower(message.term, NONE);
         if !was_leader {
             // Only a granted vote restarts the timer, so a losing candidate cannot block elections.
-            self.election_elapsed = waited;
+            self.election_elapsed = elapsed;
         }
     }
 
@@ -286,10 +286,10 @@ impl<S: Storage> Raft<S> {
             MsgRequestPreVote => MsgRequestPreVoteResponse,
             _ => return,
         };
-        let mut answer = message_to(message.from, kind);
-        answer.reject = true;
-        answer.index = message.index;
-        self.send(answer);
+        let mut response = message_to(message.from, kind);
+        response.reject = true;
+        response.index = message.index;
+        self.send(response);
     }
 
     /// Becomes a follower of `leader` in `term`, which is the current term or a higher one. `leader` is
@@ -411,11 +411,11 @@ impl<S: Storage> Raft<S> {
     /// Returns the next committed entries to apply, each only once. Their size is limited by
     /// `Config::max_ready_bytes` and by the remainder of `Config::max_unapplied_bytes`.
     pub fn next_committed_entries(&mut self) -> Vec<Entry> {
-        let left = self.config.max_unapplied_bytes.saturating_sub(self.log.unapplied_bytes());
-        if left == 0 {
+        let remaining_bytes = self.config.max_unapplied_bytes.saturating_sub(self.log.unapplied_bytes());
+        if remaining_bytes == 0 {
             return Vec::new();
         }
-        let entries = self.log.next_committed_entries(self.config.max_ready_bytes.min(left));
+        let entries = self.log.next_committed_entries(self.config.max_ready_bytes.min(remaining_bytes));
         self.log.on_handed_out(&entries);
         entries
     }

@@ -73,8 +73,9 @@ impl<S: Storage> Raft<S> {
         // During a membership change, other peers may already hold elections with the new membership. During
         // a leader transfer, the transferee campaigns without waiting.
         let settled = leader.pending_conf_index <= self.log.applied && leader.transferee == NONE;
-        let leases = self.config.read_mode == ReadMode::Lease && settled && self.has_committed_own_entry();
-        leases.then(|| leader.lease.age(self.config.id, self.membership.voters()))?
+        let may_use_lease =
+            self.config.read_mode == ReadMode::Lease && settled && self.has_committed_own_entry();
+        may_use_lease.then(|| leader.lease.age(self.config.id, self.membership.voters()))?
     }
 
     /// Returns the bytes that the leader puts into the `context` field of a heartbeat. A follower copies them
@@ -94,16 +95,16 @@ impl<S: Storage> Raft<S> {
 
     /// Handles the context of a heartbeat response. It extends the lease, and confirms the reads that were
     /// pending when the heartbeat was sent.
-    pub(crate) fn on_heartbeat_context(&mut self, answer: &Message) {
-        let mut read = answer.context.clone();
+    pub(crate) fn on_heartbeat_context(&mut self, response: &Message) {
+        let mut read = response.context.clone();
         let Some(leader) = self.role.leader_mut() else { return };
         if self.config.read_mode == ReadMode::Lease
-            && let Some((stamp, _)) = answer.context.split_first_chunk()
+            && let Some((stamp, _)) = response.context.split_first_chunk()
         {
-            leader.lease.confirm(answer.from, u32::from_be_bytes(*stamp));
+            leader.lease.confirm(response.from, u32::from_be_bytes(*stamp));
             read.advance(stamp.len());
         }
-        leader.reads.ack(answer.from, &read);
+        leader.reads.ack(response.from, &read);
         self.answer_confirmed_reads();
     }
 
@@ -126,16 +127,16 @@ impl<S: Storage> Raft<S> {
             self.read_states.push(ReadState { index, context });
             return;
         }
-        let mut answer = message_to(from, MessageType::MsgReadIndexResp);
-        answer.index = index;
-        answer.entries = vec![Entry { data: context, ..Entry::default() }];
-        self.send(answer);
+        let mut response = message_to(from, MessageType::MsgReadIndexResp);
+        response.index = index;
+        response.entries = vec![Entry { data: context, ..Entry::default() }];
+        self.send(response);
     }
 
     /// Handles the leader's response to a read that this peer forwarded.
-    pub(crate) fn handle_read_index_response(&mut self, mut answer: Message) {
-        if let Some(entry) = answer.entries.pop() {
-            self.read_states.push(ReadState { index: answer.index, context: entry.data });
+    pub(crate) fn handle_read_index_response(&mut self, mut response: Message) {
+        if let Some(entry) = response.entries.pop() {
+            self.read_states.push(ReadState { index: response.index, context: entry.data });
         }
     }
 }

@@ -60,10 +60,10 @@ impl ReadQueue {
         }
     }
 
-    /// Removes and returns the confirmed reads. `enough` decides whether a set of peers forms a quorum
+    /// Removes and returns the confirmed reads. `is_quorum` decides whether a set of peers forms a quorum
     /// together with the leader. Confirming a read also confirms all earlier ones.
-    pub fn take_confirmed(&mut self, enough: impl Fn(&BTreeSet<PeerId>) -> bool) -> Vec<PendingRead> {
-        let confirmed = self.reads.iter().rposition(|read| enough(&read.acks));
+    pub fn take_confirmed(&mut self, is_quorum: impl Fn(&BTreeSet<PeerId>) -> bool) -> Vec<PendingRead> {
+        let confirmed = self.reads.iter().rposition(|read| is_quorum(&read.acks));
         confirmed.map_or(Vec::new(), |last| self.reads.drain(..=last).collect())
     }
 }

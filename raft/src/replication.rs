@@ -67,8 +67,9 @@ impl<S: Storage> Raft<S> {
         }
         self.log.append(entries);
         let id = self.config.id;
-        if let Some(ours) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&id)) {
-            ours.maybe_update(index);
+        if let Some(leader_progress) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&id))
+        {
+            leader_progress.maybe_update(index);
         }
         // No follower has the entries yet, so only a group of one already has a majority.
         if self.membership.quorum() == 1 {
@@ -138,8 +139,8 @@ impl<S: Storage> Raft<S> {
                 self.send_snapshot(to);
                 return false;
             }
-            (Err(why), _) | (_, Err(why)) => {
-                log::error!("cannot send entries to peer {to}: {why}");
+            (Err(error), _) | (_, Err(error)) => {
+                log::error!("cannot send entries to peer {to}: {error}");
                 return false;
             }
         };
@@ -208,7 +209,7 @@ impl<S: Storage> Raft<S> {
         let Some(progress) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&peer)) else {
             return false;
         };
-        let news = progress.maybe_update(index);
+        let has_advanced = progress.maybe_update(index);
         match progress.state {
             // The probe has found where the logs match. A response from before the probe, or from a peer that
             // did not accept its snapshot, does not show that.
@@ -222,7 +223,7 @@ impl<S: Storage> Raft<S> {
             ProgressState::Replicate => progress.free_inflight(index),
             ProgressState::Probe | ProgressState::Snapshot => {}
         }
-        news
+        has_advanced
     }
 
     /// Handles a rejection by `peer` of the append that followed index `rejected`. The logs may match at or

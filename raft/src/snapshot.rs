@@ -22,8 +22,8 @@ impl<S: Storage> Raft<S> {
         }
         let snapshot = match self.log.storage().snapshot() {
             Ok(snapshot) => snapshot,
-            Err(why) => {
-                log::debug!("cannot send a snapshot to peer {to} now: {why}");
+            Err(error) => {
+                log::debug!("cannot send a snapshot to peer {to} now: {error}");
                 return;
             }
         };
@@ -37,10 +37,10 @@ impl<S: Storage> Raft<S> {
     /// Handles a snapshot from the leader. Responds with the last index that is now known to match: the
     /// snapshot's index if it was restored, and the commit index otherwise.
     pub(crate) fn handle_snapshot(&mut self, message: Message) {
-        let mut answer = message_to(message.from, MessageType::MsgAppendResponse);
+        let mut response = message_to(message.from, MessageType::MsgAppendResponse);
         let restored = message.snapshot.is_some_and(|snapshot| self.restore(snapshot));
-        answer.index = if restored { self.log.last_index() } else { self.log.committed };
-        self.send(answer);
+        response.index = if restored { self.log.last_index() } else { self.log.committed };
+        self.send(response);
     }
 
     /// Replaces the log and the membership with those of `snapshot`, and returns true. The next `Ready`

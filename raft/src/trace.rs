@@ -67,10 +67,10 @@ impl Display for Brief<'_, Message> {
 
 fn write_message_fields(f: &mut Formatter<'_>, message: &Message) -> Result {
     use MessageType::*;
-    let at = LogId { term: message.log_term, index: message.index };
+    let log_id = LogId { term: message.log_term, index: message.index };
     match message.msg_type() {
         MsgAppend => {
-            write!(f, " base={at} [")?;
+            write!(f, " base={log_id} [")?;
             for (i, entry) in message.entries.iter().enumerate() {
                 let space = if i == 0 { "" } else { " " };
                 write!(f, "{space}{}", entry_id(entry))?;
@@ -83,7 +83,7 @@ fn write_message_fields(f: &mut Formatter<'_>, message: &Message) -> Result {
         }
         MsgAppendResponse => write!(f, " match={}", message.index),
         MsgRequestVote | MsgRequestPreVote => {
-            write!(f, " last={at}")?;
+            write!(f, " last={log_id}")?;
             write_commit_info(f, message)?;
             if message.context.is_empty() { Ok(()) } else { write!(f, " {}", message.context.escape_ascii()) }
         }
@@ -113,8 +113,8 @@ fn write_message_fields(f: &mut Formatter<'_>, message: &Message) -> Result {
 /// Writes the sender's last committed entry as `commit=index@term`, if the vote request or rejection
 /// `message` carries it.
 fn write_commit_info(f: &mut Formatter<'_>, message: &Message) -> Result {
-    let told = LogId { term: message.commit_term, index: message.commit };
-    if told.term == 0 { Ok(()) } else { write!(f, " commit={told}") }
+    let committed = LogId { term: message.commit_term, index: message.commit };
+    if committed.term == 0 { Ok(()) } else { write!(f, " commit={committed}") }
 }
 
 /// Writes a heartbeat's context, if any: a lease timestamp of four bytes, a pending read's sequence number of

@@ -28,15 +28,17 @@ impl<S: Storage> Raft<S> {
         let bytes = data_bytes(&entries);
         let limited = self.config.max_uncommitted_bytes != u64::MAX && self.is_leader();
         if limited {
-            let held = self.uncommitted_bytes()?;
-            if held > 0 && held.saturating_add(bytes) > self.config.max_uncommitted_bytes {
-                return Err(Error::TooMuchUncommitted(held));
+            let uncommitted = self.uncommitted_bytes()?;
+            if uncommitted > 0 && uncommitted.saturating_add(bytes) > self.config.max_uncommitted_bytes {
+                return Err(Error::TooMuchUncommitted(uncommitted));
             }
         }
         self.handle_propose(entries)?;
         let last = self.log.last_index();
-        if limited && let Some(held) = self.role.leader_mut().and_then(|leader| leader.uncommitted.as_mut()) {
-            held.add(last, bytes);
+        if limited
+            && let Some(uncommitted) = self.role.leader_mut().and_then(|leader| leader.uncommitted.as_mut())
+        {
+            uncommitted.add(last, bytes);
         }
         Ok(())
     }
@@ -45,15 +47,15 @@ impl<S: Storage> Raft<S> {
     fn uncommitted_bytes(&mut self) -> Result<u64> {
         let committed = self.log.committed;
         let Some(leader) = self.role.leader_mut() else { return Ok(0) };
-        let mut held = match leader.uncommitted.take() {
-            Some(held) => held,
+        let mut uncommitted = match leader.uncommitted.take() {
+            Some(uncommitted) => uncommitted,
             // The first proposal of the term.
             None => self.count_inherited_bytes()?,
         };
-        held.free_to(committed);
-        let bytes = held.bytes();
+        uncommitted.free_to(committed);
+        let bytes = uncommitted.bytes();
         if let Some(leader) = self.role.leader_mut() {
-            leader.uncommitted = Some(held);
+            leader.uncommitted = Some(uncommitted);
         }
         Ok(bytes)
     }
@@ -65,14 +67,14 @@ impl<S: Storage> Raft<S> {
     /// one byte. That byte matters: a proposal that is larger than the whole limit is accepted only while the
     /// sum is exactly zero.
     fn count_inherited_bytes(&self) -> Result<Held> {
-        let mut held = Held::default();
+        let mut inherited = Held::default();
         let (mut from, until) = (self.log.committed + 1, self.log.last_index() + 1);
         while from < until {
             let mut page = self.log.slice(from, until, PAGE_BYTES)?;
             from += page.len() as u64;
             page.retain(|entry| !entry.data.is_empty());
-            held.add_each(&page);
+            inherited.add_each(&page);
         }
-        Ok(held)
+        Ok(inherited)
     }
 }

@@ -25,11 +25,11 @@ impl Clock {
     /// clock, by which this clock advances on its own.
     pub fn advance(&mut self, at_least_ms: u64, monotonic_ms: u64) -> u64 {
         let elapsed_ms = monotonic_ms.saturating_sub(self.monotonic_ms);
-        let by_itself_ms = self.reached_ms + elapsed_ms * SLEW_PERCENT / 100;
-        if at_least_ms > by_itself_ms {
+        let extrapolated_ms = self.reached_ms + elapsed_ms * SLEW_PERCENT / 100;
+        if at_least_ms > extrapolated_ms {
             *self = Clock { reached_ms: at_least_ms, monotonic_ms };
         }
-        at_least_ms.max(by_itself_ms)
+        at_least_ms.max(extrapolated_ms)
     }
 }
 
@@ -40,7 +40,7 @@ mod tests {
     const HOUR: u64 = 3_600_000;
 
     #[test]
-    fn time_goes_on_after_the_system_clock_steps_back() {
+    fn time_keeps_advancing_after_the_system_clock_steps_back() {
         let mut clock = Clock::default();
         assert_eq!(clock.advance(10 * HOUR, 0), 10 * HOUR);
         let times: Vec<u64> = (1..=3000).map(|ms| clock.advance(9 * HOUR + ms, ms)).collect();

@@ -207,7 +207,7 @@ impl Cluster {
     }
 
     fn check_store(&self, store: &Store) -> Result<()> {
-        let invalid = |what: String| Err(Error::Invalid(what));
+        let invalid = |reason: String| Err(Error::Invalid(reason));
         if store.id == 0 {
             return invalid("the store id must not be 0: allocate an id with AllocID first".to_owned());
         }
@@ -237,8 +237,8 @@ impl Cluster {
 
     /// Returns the other stores that are registered at the address of `store`.
     fn others_at_address(&self, store: &Store) -> Vec<Store> {
-        let is_there = |other: &&Store| other.id != store.id && other.address == store.address;
-        self.stores(false).filter(is_there).cloned().collect()
+        let shares_address = |other: &&Store| other.id != store.id && other.address == store.address;
+        self.stores(false).filter(shares_address).cloned().collect()
     }
 
     /// Lets the new store `store` register at an address at which older stores are registered. Checks that
@@ -509,7 +509,7 @@ fn is_tombstone(store: &Store) -> bool {
 
 fn check_region(region: &Region, leader: &Peer, term: u64) -> Result<()> {
     let invalid =
-        |what: &str| Err(Error::Invalid(format!("malformed heartbeat of region {}: {what}", region.id)));
+        |reason: &str| Err(Error::Invalid(format!("malformed heartbeat of region {}: {reason}", region.id)));
     if region.id == 0 {
         return invalid("the region id must not be 0");
     }

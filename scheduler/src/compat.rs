@@ -17,8 +17,10 @@ pub fn weight(info: &RegionInfo) -> u64 {
 }
 
 #[doc(hidden)]
-pub fn are_same(one: &RegionInfo, other: &RegionInfo) -> bool {
-    one.leader == other.leader && one.region.peers == other.region.peers && weight(one) == weight(other)
+pub fn are_same(first: &RegionInfo, second: &RegionInfo) -> bool {
+    first.leader == second.leader
+        && first.region.peers == second.region.peers
+        && weight(first) == weight(second)
 }
 
 #[doc(hidden)]

@@ -61,17 +61,17 @@ mod tests {
     fn ids_start_at_one_and_never_repeat() {
         let mut ids = IdAllocator::new(0);
         let mut changes = Vec::new();
-        let given: Vec<u64> = (0..2500).map(|_| ids.allocate(&mut changes)).collect();
-        assert_eq!(given, (1..=2500).collect::<Vec<u64>>());
+        let allocated: Vec<u64> = (0..2500).map(|_| ids.allocate(&mut changes)).collect();
+        assert_eq!(allocated, (1..=2500).collect::<Vec<u64>>());
         assert_eq!(changes.len(), 3, "one write for each block");
     }
 
     #[test]
-    fn a_restart_at_any_point_repeats_none() {
-        for given_before in [1, 2, 999, 1000, 1001] {
+    fn restart_at_any_point_repeats_no_id() {
+        for allocated_before in [1, 2, 999, 1000, 1001] {
             let mut ids = IdAllocator::new(0);
             let mut changes = Vec::new();
-            let highest = (0..given_before).map(|_| ids.allocate(&mut changes)).max().unwrap();
+            let highest = (0..allocated_before).map(|_| ids.allocate(&mut changes)).max().unwrap();
             let last = changes.last().unwrap();
             let saved = change::number(&last.key, last.value.as_ref().unwrap()).unwrap();
             assert!(IdAllocator::new(saved).allocate(&mut changes) > highest);

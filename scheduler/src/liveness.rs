@@ -142,76 +142,76 @@ mod tests {
 
     const DEAD_AFTER: u64 = 100;
 
-    fn ask(liveness: &mut Liveness, address: &str, now: u64) -> Move {
+    fn claim_address(liveness: &mut Liveness, address: &str, now: u64) -> Move {
         liveness.check_address_change(1, address, now, DEAD_AFTER)
     }
 
     #[test]
-    fn silence_grants_a_move_and_not_a_moment_sooner() {
+    fn address_change_is_granted_exactly_at_the_dead_timeout() {
         let mut liveness = Liveness::default();
         liveness.record_heartbeat(1, 1000);
-        assert_eq!(ask(&mut liveness, "b", 1099), Move::Undecided { silent_ms: 99 });
-        assert_eq!(ask(&mut liveness, "b", 1100), Move::Granted);
+        assert_eq!(claim_address(&mut liveness, "b", 1099), Move::Undecided { silent_ms: 99 });
+        assert_eq!(claim_address(&mut liveness, "b", 1100), Move::Granted);
     }
 
     #[test]
-    fn a_scheduler_that_stood_still_takes_nobody_for_dead() {
+    fn scheduler_pause_does_not_count_as_store_downtime() {
         let mut liveness = Liveness::default();
         liveness.record_heartbeat(1, 1000);
-        assert_eq!(ask(&mut liveness, "b", 13_000), Move::Undecided { silent_ms: 0 });
+        assert_eq!(claim_address(&mut liveness, "b", 13_000), Move::Undecided { silent_ms: 0 });
         liveness.record_heartbeat(1, 13_010);
         liveness.record_heartbeat(1, 13_020);
-        assert_eq!(ask(&mut liveness, "b", 13_030), Move::Refused);
+        assert_eq!(claim_address(&mut liveness, "b", 13_030), Move::Refused);
     }
 
     #[test]
-    fn a_copy_is_refused_by_two_heartbeats_and_not_by_one() {
+    fn address_change_is_rejected_after_two_heartbeats_but_not_one() {
         let mut liveness = Liveness::default();
         liveness.record_heartbeat(1, 1000);
-        assert_eq!(ask(&mut liveness, "b", 1010), Move::Undecided { silent_ms: 10 });
+        assert_eq!(claim_address(&mut liveness, "b", 1010), Move::Undecided { silent_ms: 10 });
         liveness.record_heartbeat(1, 1020);
-        assert_eq!(ask(&mut liveness, "b", 1030), Move::Undecided { silent_ms: 10 });
+        assert_eq!(claim_address(&mut liveness, "b", 1030), Move::Undecided { silent_ms: 10 });
         liveness.record_heartbeat(1, 1040);
-        assert_eq!(ask(&mut liveness, "b", 1050), Move::Refused);
+        assert_eq!(claim_address(&mut liveness, "b", 1050), Move::Refused);
     }
 
     #[test]
-    fn a_heartbeat_on_its_way_when_its_sender_died_stops_no_move() {
+    fn one_late_heartbeat_from_a_dead_store_does_not_block_an_address_change() {
         let mut liveness = Liveness::default();
         liveness.record_heartbeat(1, 1000);
-        ask(&mut liveness, "b", 1001);
+        claim_address(&mut liveness, "b", 1001);
         liveness.record_heartbeat(1, 1002);
-        assert_eq!(ask(&mut liveness, "b", 1101), Move::Undecided { silent_ms: 99 });
-        assert_eq!(ask(&mut liveness, "b", 1102), Move::Granted);
+        assert_eq!(claim_address(&mut liveness, "b", 1101), Move::Undecided { silent_ms: 99 });
+        assert_eq!(claim_address(&mut liveness, "b", 1102), Move::Granted);
     }
 
     #[test]
-    fn whoever_was_refused_may_ask_again_later() {
+    fn rejected_address_change_can_be_retried() {
         let mut liveness = Liveness::default();
         liveness.record_heartbeat(1, 0);
-        ask(&mut liveness, "b", 1);
+        claim_address(&mut liveness, "b", 1);
         (2..9).for_each(|now| liveness.record_heartbeat(1, now));
-        assert_eq!(ask(&mut liveness, "b", 9), Move::Refused);
+        assert_eq!(claim_address(&mut liveness, "b", 9), Move::Refused);
         // The registered one is stopped.
-        assert_eq!(ask(&mut liveness, "b", 10), Move::Undecided { silent_ms: 2 });
-        assert_eq!(ask(&mut liveness, "b", 108), Move::Granted);
+        assert_eq!(claim_address(&mut liveness, "b", 10), Move::Undecided { silent_ms: 2 });
+        assert_eq!(claim_address(&mut liveness, "b", 108), Move::Granted);
     }
 
     #[test]
-    fn what_was_heard_before_the_question_proves_nothing() {
+    fn heartbeats_before_an_address_claim_do_not_prove_liveness() {
         let mut liveness = Liveness::default();
         (0..50).for_each(|now| liveness.record_heartbeat(1, now));
-        assert_eq!(ask(&mut liveness, "b", 50), Move::Undecided { silent_ms: 1 });
+        assert_eq!(claim_address(&mut liveness, "b", 50), Move::Undecided { silent_ms: 1 });
         (50..60).for_each(|now| liveness.record_heartbeat(1, now));
         // A request from another address starts its own count.
-        assert_eq!(ask(&mut liveness, "c", 60), Move::Undecided { silent_ms: 1 });
+        assert_eq!(claim_address(&mut liveness, "c", 60), Move::Undecided { silent_ms: 1 });
     }
 
     #[test]
-    fn a_restarted_scheduler_waits_before_it_takes_anybody_for_dead() {
+    fn restarted_scheduler_waits_the_full_timeout_before_granting_an_address_change() {
         let mut liveness = Liveness::default();
-        assert_eq!(ask(&mut liveness, "b", 5000), Move::Undecided { silent_ms: 0 });
-        assert_eq!(ask(&mut liveness, "b", 5099), Move::Undecided { silent_ms: 99 });
-        assert_eq!(ask(&mut liveness, "b", 5100), Move::Granted);
+        assert_eq!(claim_address(&mut liveness, "b", 5000), Move::Undecided { silent_ms: 0 });
+        assert_eq!(claim_address(&mut liveness, "b", 5099), Move::Undecided { silent_ms: 99 });
+        assert_eq!(claim_address(&mut liveness, "b", 5100), Move::Granted);
     }
 }

@@ -235,32 +235,35 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_replaced_in_four_steps_each_repeated_until_it_shows() {
+    fn replacing_a_leader_repeats_each_of_four_steps_until_it_takes_effect() {
         let (a, b, c) = (Peer::voter(10, 1), Peer::voter(20, 2), Peer::voter(30, 3));
         let learner = Peer::learner(30, 3);
-        let begin = info(&[a, b], a, 5, &[]);
-        let mut operator = Operator::new(&begin, Kind::BalanceRegion, replace(a, c), 0);
+        let initial = info(&[a, b], a, 5, &[]);
+        let mut operator = Operator::new(&initial, Kind::BalanceRegion, replace(a, c), 0);
         assert_eq!(operator.moves().collect::<Vec<_>>(), [(3, true), (1, false)]);
         let add = Progress::Next(Instruction::ChangePeer(ConfChangeType::AddLearnerNode, c));
-        assert_eq!(operator.advance(&begin, &|_| true), add);
-        assert_eq!(operator.advance(&begin, &|_| true), add, "the answer may have got lost");
+        assert_eq!(operator.advance(&initial, &|_| true), add);
+        assert_eq!(operator.advance(&initial, &|_| true), add, "the answer may have got lost");
         assert_eq!(operator.advance(&info(&[a, b, learner], a, 6, &[30]), &|_| true), Progress::Waits);
         let promote = Progress::Next(Instruction::ChangePeer(ConfChangeType::AddNode, c));
         assert_eq!(operator.advance(&info(&[a, b, learner], a, 6, &[]), &|_| true), promote);
-        let deaf = RegionInfo { down: vec![b.id], ..info(&[a, b, c], a, 7, &[]) };
-        assert_eq!(operator.advance(&deaf, &|_| true), Progress::Next(Instruction::TransferLeader(c)));
-        let hand_over = Progress::Next(Instruction::TransferLeader(b));
-        assert_eq!(operator.advance(&info(&[a, b, c], a, 7, &[]), &|_| true), hand_over);
+        let with_down_peer = RegionInfo { down: vec![b.id], ..info(&[a, b, c], a, 7, &[]) };
+        assert_eq!(
+            operator.advance(&with_down_peer, &|_| true),
+            Progress::Next(Instruction::TransferLeader(c))
+        );
+        let transfer = Progress::Next(Instruction::TransferLeader(b));
+        assert_eq!(operator.advance(&info(&[a, b, c], a, 7, &[]), &|_| true), transfer);
         let remove = Progress::Next(Instruction::ChangePeer(ConfChangeType::RemoveNode, a));
         assert_eq!(operator.advance(&info(&[a, b, c], b, 7, &[]), &|_| true), remove);
         assert_eq!(operator.advance(&info(&[b, c], b, 8, &[]), &|_| true), Progress::Finished);
     }
 
     #[test]
-    fn whoever_changes_a_region_by_hand_ends_its_operator() {
+    fn external_region_change_cancels_its_operator() {
         let (a, b, c) = (Peer::voter(10, 1), Peer::voter(20, 2), Peer::voter(30, 3));
-        let begin = info(&[a, b], a, 5, &[]);
-        let operator = Operator::new(&begin, Kind::BalanceRegion, replace(b, c), 0);
+        let initial = info(&[a, b], a, 5, &[]);
+        let operator = Operator::new(&initial, Kind::BalanceRegion, replace(b, c), 0);
         for changed in [
             info(&[a], a, 6, &[]),
             info(&[a, b, Peer::voter(40, 4)], a, 6, &[]),
@@ -268,7 +271,7 @@ mod tests {
         ] {
             assert_eq!(operator.clone().advance(&changed, &|_| true), Progress::Overtaken, "{changed:?}");
         }
-        let mut split = begin;
+        let mut split = initial;
         split.region.region_epoch.as_mut().unwrap().version = 2;
         assert_eq!(operator.clone().advance(&split, &|_| true), Progress::Overtaken);
     }

@@ -79,8 +79,8 @@ impl Regions {
     pub fn at(&self, key: &[u8]) -> Option<&RegionInfo> {
         let up_to = (Bound::Unbounded, Bound::Included(key));
         let holds = |info: &&RegionInfo| ends_after(&info.region, key);
-        let now = self.by_start.range::<[u8], _>(up_to).next_back().map(|(_, info)| info).filter(holds);
-        now.or_else(|| self.former.range::<[u8], _>(up_to).rev().map(|(_, old)| &old.info).find(holds))
+        let current = self.by_start.range::<[u8], _>(up_to).next_back().map(|(_, info)| info).filter(holds);
+        current.or_else(|| self.former.range::<[u8], _>(up_to).rev().map(|(_, old)| &old.info).find(holds))
     }
 
     /// Returns the region that precedes the one that holds `key`.
@@ -142,7 +142,7 @@ impl Regions {
     /// [`Error::Stale`], with the id of the heartbeat's region, if the heartbeat is stale.
     pub fn check_newest(&self, info: &RegionInfo) -> Result<()> {
         let region = &info.region;
-        let stale = |what: String| Err(Error::Stale { region_id: region.id, what });
+        let stale = |reason: String| Err(Error::Stale { region_id: region.id, what: reason });
         if let Some(known) = self.get(region.id) {
             let (old, new) = (epoch(&known.region), epoch(region));
             if new.version < old.version || new.conf_ver < old.conf_ver {
@@ -187,8 +187,8 @@ impl Regions {
             return Ok(Vec::new());
         }
         let overlapping = self.scan(&start, &region.end_key, usize::MAX).map(|other| other.region.id);
-        let gone = overlapping.filter(|id| *id != region.id).collect::<Vec<_>>();
-        for id in gone.iter().chain([&region.id]) {
+        let replaced = overlapping.filter(|id| *id != region.id).collect::<Vec<_>>();
+        for id in replaced.iter().chain([&region.id]) {
             if let Some(start) = self.start_of.remove(id)
                 && let Some(old) = self.by_start.remove(&start)
             {
@@ -208,7 +208,7 @@ impl Regions {
             None => false,
         });
         self.former = former;
-        Ok(gone)
+        Ok(replaced)
     }
 
     /// Updates a region whose range is unchanged, so that no other region is affected.
@@ -249,8 +249,8 @@ fn epoch(region: &Region) -> RegionEpoch {
     region.region_epoch.unwrap_or_default()
 }
 
-fn has_same_range(one: &Region, other: &Region) -> bool {
-    one.start_key == other.start_key && one.end_key == other.end_key
+fn has_same_range(first: &Region, second: &Region) -> bool {
+    first.start_key == second.start_key && first.end_key == second.end_key
 }
 
 #[cfg(test)]
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_up_by_key_and_by_id() {
+    fn regions_are_found_by_key_and_by_id() {
         let regions = split_at_m();
         let at = |key: &str| regions.at(key.as_bytes()).unwrap().region.id;
         assert_eq!((at(""), at("a"), at("lzzz"), at("m"), at("z")), (1, 1, 1, 2, 2));
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn scans_a_range_up_to_a_limit() {
+    fn scan_returns_regions_in_a_range_up_to_a_limit() {
         let regions = split_at_m();
         let scan = |start: &str, end: &str, limit| {
             let found = regions.scan(start.as_bytes(), end.as_bytes(), limit);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn scans_among_many_begin_and_end_where_they_should() {
+    fn scan_returns_exactly_the_regions_that_overlap_the_range() {
         let mut regions = Regions::default();
         // Regions 10..20, 20..30, …, but for a gap at 50..60.
         for tens in (1..9u64).filter(|tens| *tens != 5) {
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn between_the_news_of_two_halves_the_old_region_is_found() {
+    fn old_region_is_returned_until_both_split_halves_have_reported() {
         for first_half in [region(1, "", "m", 2, 1), region(2, "m", "", 2, 1)] {
             let mut regions = Regions::default();
             regions.update(region(1, "", "", 1, 1)).unwrap();
@@ -342,14 +342,14 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_not_found() {
+    fn key_in_a_gap_has_no_region() {
         let mut regions = Regions::default();
         regions.update(region(1, "", "m", 2, 1)).unwrap();
         assert_eq!(regions.at(b"z"), None);
     }
 
     #[test]
-    fn stale_epochs_are_refused_and_change_nothing() {
+    fn stale_epochs_are_rejected_and_change_nothing() {
         let mut regions = split_at_m();
         regions.update(region(2, "m", "", 2, 5)).unwrap();
         let before = regions.clone();
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deposed_leader_is_refused() {
+    fn heartbeat_of_a_deposed_leader_is_rejected() {
         let mut regions = split_at_m();
         regions.update(RegionInfo { term: 7, ..region(1, "", "m", 2, 1) }).unwrap();
         assert!(regions.update(RegionInfo { term: 6, ..region(1, "", "m", 2, 1) }).is_err());

@@ -47,8 +47,8 @@ pub fn check(
                 // Remove a learner that may never catch up, so that another store can be chosen.
                 let is_replaceable =
                     !view.is_working(learner.store_id) && repair_target(view, placement, info).is_some();
-                let is_hopeless = !view.has_free_space(learner.store_id) || is_replaceable;
-                return is_hopeless.then(|| vec![Step::RemovePeer(learner)]);
+                let should_remove = !view.has_free_space(learner.store_id) || is_replaceable;
+                return should_remove.then(|| vec![Step::RemovePeer(learner)]);
             }
             Some(learner) => steps.push(Step::Promote(learner)),
             None => {
@@ -105,10 +105,14 @@ fn least_loaded(
     info: &RegionInfo,
     has_space: impl Fn(u64) -> bool,
 ) -> Option<u64> {
-    let may = |id: &u64| {
+    let is_eligible = |id: &u64| {
         !info.has_peer_on(*id) && view.accepts_regions(*id) && plans.repairs(*id) < view.options.repairs_max
     };
-    view.stores.keys().copied().filter(|id| may(id) && has_space(*id)).min_by_key(|id| plans.weight(*id))
+    view.stores
+        .keys()
+        .copied()
+        .filter(|id| is_eligible(id) && has_space(*id))
+        .min_by_key(|id| plans.weight(*id))
 }
 
 /// Returns the best peer to remove, never the leader. A learner comes first, then an unhealthy peer, and then

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_that_fit_no_millisecond_are_refused() {
+    fn timestamp_counts_out_of_range_are_rejected() {
         let mut tso = Tso::new(0);
         for count in [0, LOGICAL_MAX as u32, u32::MAX] {
             assert!(matches!(tso.allocate(count, 1, &mut Vec::new()), Err(Error::Invalid(_))));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn one_write_claims_three_seconds() {
+    fn timestamp_bound_is_persisted_once_per_three_seconds() {
         let (mut tso, mut changes) = (Tso::new(0), Vec::new());
         for now in 1000..4000 {
             tso.allocate(1, now, &mut changes).unwrap();
@@ -116,7 +116,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn never_back_whatever_the_clock_does_and_whenever_it_restarts(
+        fn timestamps_increase_across_clock_changes_and_restarts(
             steps in prop::collection::vec((1u32..LOGICAL_MAX as u32, 0u64..10_000, any::<bool>()), 1..60),
         ) {
             let (mut tso, mut changes, mut last) = (Tso::new(0), Vec::new(), 0);
@@ -124,11 +124,11 @@ mod tests {
                 if restarts {
                     tso = Tso::new(saved(&changes));
                 }
-                let given = tso.allocate(count, now, &mut changes).unwrap();
-                let first = version(given) - u64::from(count) + 1;
+                let timestamp = tso.allocate(count, now, &mut changes).unwrap();
+                let first = version(timestamp) - u64::from(count) + 1;
                 prop_assert!(first > last, "{first} after {last}");
-                prop_assert!((given.logical as u64) < LOGICAL_MAX);
-                last = version(given);
+                prop_assert!((timestamp.logical as u64) < LOGICAL_MAX);
+                last = version(timestamp);
             }
         }
     }

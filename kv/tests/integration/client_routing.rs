@@ -19,7 +19,7 @@ fn target(cache: &RegionCache, key: &str) -> Option<u64> {
 }
 
 #[test]
-fn failures_correct_the_cache() {
+fn request_failures_update_the_region_cache() {
     let split = Failure::RegionChanged(vec![region(2, "", "m", 2), region(1, "m", "", 2)]);
     for (failure, expected) in [
         (Failure::NotLeader(peer(1, 1)), [Some(11), Some(11)]),
@@ -35,18 +35,18 @@ fn failures_correct_the_cache() {
 }
 
 #[test]
-fn policies_differ_on_missing_leaders_and_old_epochs() {
-    for (policy, leaderless, after_old) in
+fn cache_policies_differ_on_missing_leaders_and_old_epochs() {
+    for (policy, peer_without_leader, peer_after_old_epoch) in
         [(CachePolicy::AskScheduler, None, 11), (CachePolicy::ProbePeers, Some(22), 22)]
     {
         let mut cache = RegionCache::new(policy);
         cache.insert(region(2, "g", "m", 2), None);
-        assert_eq!(cache.route(b"g", 1).map(|route| route.peer.id), leaderless);
+        assert_eq!(cache.route(b"g", 1).map(|route| route.peer.id), peer_without_leader);
         cache.insert(region(2, "g", "m", 2), Some(peer(2, 2)));
         assert_eq!(["a", "g", "m"].map(|key| target(&cache, key)), [None, Some(22), None]);
         assert_eq!([b"g", b"m"].map(|key| cache.route_below(key, 0).is_some()), [false, true]);
         cache.insert(region(1, "", "", 1), Some(peer(1, 1)));
-        assert_eq!(target(&cache, "g"), Some(after_old));
+        assert_eq!(target(&cache, "g"), Some(peer_after_old_epoch));
     }
 }
 

@@ -57,7 +57,7 @@ fn engine(pairs: &[(Cf, &[u8], &[u8])]) -> MemEngine {
     engine
 }
 
-fn small() -> MemEngine {
+fn small_engine() -> MemEngine {
     engine(&[(Cf::Default, b"a", b"1"), (Cf::Default, b"b", b""), (Cf::Write, b"a\0", b"3")])
 }
 
@@ -74,7 +74,7 @@ fn build(store: &Store, key: SnapKey, region: &Region, data: &MemEngine) -> Snap
     Snapshot { data: data.encode_to_vec().into(), metadata: Some(metadata) }
 }
 
-fn sent(store: &Store, key: SnapKey) -> Vec<u8> {
+fn bytes_to_send(store: &Store, key: SnapKey) -> Vec<u8> {
     let mut sender = store.snaps.open_for_sending(&key).unwrap();
     let mut bytes = Vec::new();
     while let Some(chunk) = sender.next_chunk(7).unwrap() {
@@ -116,19 +116,19 @@ fn pairs_of(engine: &MemEngine) -> Pairs {
 fn round_trip(region: &Region, data: &MemEngine) -> Pairs {
     let (leader, follower) = (store(), store());
     let snapshot = build(&leader, key(30), region, data);
-    receive(&follower, &snapshot, &sent(&leader, key(30))).unwrap();
+    receive(&follower, &snapshot, &bytes_to_send(&leader, key(30))).unwrap();
     assert_eq!(follower.names(), ["rev_7_2_30.snap"]);
     read(&follower, key(30)).unwrap()
 }
 
 #[test]
-fn an_empty_region_is_a_snapshot_too() {
+fn empty_region_round_trips_as_a_snapshot() {
     assert_eq!(round_trip(&region("", ""), &MemEngine::new()), []);
-    assert_eq!(round_trip(&region("x", "y"), &small()), []);
+    assert_eq!(round_trip(&region("x", "y"), &small_engine()), []);
 }
 
 #[test]
-fn exactly_the_data_of_the_region_is_in_it() {
+fn snapshot_contains_exactly_the_regions_data() {
     let data = engine(&[
         (Cf::Default, b"a", b"before"),
         (Cf::Default, b"b", b"first"),
@@ -147,7 +147,7 @@ proptest! {
 
     /// Arbitrary data survives a transfer, across block boundaries and column families.
     #[test]
-    fn any_data_comes_through(
+    fn arbitrary_data_survives_a_snapshot_round_trip(
         pairs in prop::collection::vec(
             (0..3usize, prop::collection::vec(any::<u8>(), 1..20), 0..40_000usize),
             0..20,
@@ -164,10 +164,10 @@ proptest! {
 }
 
 #[test]
-fn every_flipped_bit_is_found() {
+fn every_flipped_bit_is_detected() {
     let (leader, follower) = (store(), store());
-    let snapshot = build(&leader, key(30), &region("", ""), &small());
-    let bytes = sent(&leader, key(30));
+    let snapshot = build(&leader, key(30), &region("", ""), &small_engine());
+    let bytes = bytes_to_send(&leader, key(30));
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
@@ -182,10 +182,10 @@ fn every_flipped_bit_is_found() {
 }
 
 #[test]
-fn a_file_that_is_cut_or_longer_is_found() {
+fn truncated_or_extended_file_is_detected() {
     let (leader, follower) = (store(), store());
-    let snapshot = build(&leader, key(30), &region("", ""), &small());
-    let bytes = sent(&leader, key(30));
+    let snapshot = build(&leader, key(30), &region("", ""), &small_engine());
+    let bytes = bytes_to_send(&leader, key(30));
     for length in 0..bytes.len() {
         assert!(matches!(receive(&follower, &snapshot, &bytes[..length]), Err(Error::Corrupt { .. })));
         follower.files.set_contents("rev_7_2_30.snap", bytes[..length].to_vec());
@@ -205,10 +205,10 @@ fn a_file_that_is_cut_or_longer_is_found() {
 /// Checks that a snapshot file with a missing or duplicated block is rejected, although each block has a
 /// valid checksum.
 #[test]
-fn a_missing_and_a_repeated_block_are_found() {
+fn missing_or_duplicated_block_is_detected() {
     let (leader, follower) = (store(), store());
-    let snapshot = build(&leader, key(30), &region("", ""), &small());
-    let bytes = sent(&leader, key(30));
+    let snapshot = build(&leader, key(30), &region("", ""), &small_engine());
+    let bytes = bytes_to_send(&leader, key(30));
     let (header, blocks) = bytes.split_at(36);
     let length = u32::from_be_bytes(blocks[1..5].try_into().unwrap()) as usize;
     let (first, others) = blocks.split_at(9 + length);
@@ -222,12 +222,12 @@ fn a_missing_and_a_repeated_block_are_found() {
 }
 
 #[test]
-fn the_file_of_another_snapshot_is_found() {
+fn file_of_another_snapshot_is_rejected() {
     let (leader, follower) = (store(), store());
-    let snapshot = build(&leader, key(30), &region("", ""), &small());
+    let snapshot = build(&leader, key(30), &region("", ""), &small_engine());
     for other in [key(31), SnapKey { term: 3, ..key(30) }, SnapKey { region_id: 8, ..key(30) }] {
-        build(&leader, other, &region("", ""), &small());
-        let error = receive(&follower, &snapshot, &sent(&leader, other)).unwrap_err().to_string();
+        build(&leader, other, &region("", ""), &small_engine());
+        let error = receive(&follower, &snapshot, &bytes_to_send(&leader, other)).unwrap_err().to_string();
         assert!(error.contains("region 7 at term 2, index 30"), "{error}");
     }
     // A valid file for the same log position, but with different data than the message describes.
@@ -238,7 +238,7 @@ fn the_file_of_another_snapshot_is_found() {
         &region("", ""),
         &engine(&[(Cf::Default, b"a", b"1"), (Cf::Write, b"aa", b"33")]),
     );
-    let forged = sent(&forger, key(30));
+    let forged = bytes_to_send(&forger, key(30));
     let mut data = RaftSnapshotData::decode(&snapshot.data[..]).unwrap();
     data.file_size = forged.len() as u64;
     let message = Snapshot { data: data.encode_to_vec().into(), metadata: snapshot.metadata };
@@ -247,72 +247,76 @@ fn the_file_of_another_snapshot_is_found() {
 }
 
 #[test]
-fn malformed_messages_are_refused() {
+fn malformed_snapshot_messages_are_rejected() {
     let follower = store();
     let data = |data: RaftSnapshotData| Bytes::from(data.encode_to_vec());
     let metadata = Some(SnapshotMetadata { conf_state: None, index: 30, term: 2 });
     let no_file = RaftSnapshotData { region: Some(region("", "")), ..RaftSnapshotData::default() };
-    for (snapshot, word) in [
+    for (snapshot, expected_text) in [
         (Snapshot::default(), "no metadata"),
         (Snapshot { data: Bytes::from_static(b"\xff\xff"), metadata: metadata.clone() }, "malformed"),
         (Snapshot { data: data(RaftSnapshotData::default()), metadata: metadata.clone() }, "no region"),
         (Snapshot { data: data(no_file), metadata }, "no metadata for its file"),
     ] {
         let error = follower.snaps.begin_receiving(&snapshot).err().unwrap().to_string();
-        assert!(error.contains(word), "{word}: {error}");
+        assert!(error.contains(expected_text), "{expected_text}: {error}");
     }
 }
 
 #[test]
-fn a_file_that_is_there_is_not_made_again() {
+fn existing_snapshot_file_is_reused() {
     let leader = store();
-    let first = build(&leader, key(30), &region("", ""), &small());
+    let first = build(&leader, key(30), &region("", ""), &small_engine());
     // The engine's data has changed, but the existing snapshot at index 30 is reused.
-    let again = build(&leader, key(30), &region("", ""), &MemEngine::new());
-    assert_eq!(first, again);
+    let rebuilt = build(&leader, key(30), &region("", ""), &MemEngine::new());
+    assert_eq!(first, rebuilt);
     leader.files.set_contents("gen_7_2_30.snap", b"damaged".to_vec());
-    assert_eq!(build(&leader, key(30), &region("", ""), &small()), first, "it is made anew if it is damaged");
-    assert!(sent(&leader, key(30)).len() > 7);
+    assert_eq!(
+        build(&leader, key(30), &region("", ""), &small_engine()),
+        first,
+        "it is made anew if it is damaged"
+    );
+    assert!(bytes_to_send(&leader, key(30)).len() > 7);
 }
 
 #[test]
-fn older_snapshots_go_unless_they_are_being_sent() {
+fn older_snapshots_are_deleted_unless_they_are_being_sent() {
     let leader = store();
     for index in [30, 40, 50] {
-        build(&leader, key(index), &region("", ""), &small());
+        build(&leader, key(index), &region("", ""), &small_engine());
         assert_eq!(leader.names(), [format!("gen_7_2_{index}.snap")]);
     }
     let mut sender = leader.snaps.open_for_sending(&key(50)).unwrap();
     let other = SnapKey { region_id: 8, ..key(50) };
-    build(&leader, other, &region("", ""), &small());
-    build(&leader, key(60), &region("", ""), &small());
+    build(&leader, other, &region("", ""), &small_engine());
+    build(&leader, key(60), &region("", ""), &small_engine());
     assert_eq!(leader.names(), ["gen_7_2_50.snap", "gen_7_2_60.snap", "gen_8_2_50.snap"]);
     assert!(sender.next_chunk(1000).unwrap().is_some());
     drop(sender);
-    build(&leader, key(70), &region("", ""), &small());
+    build(&leader, key(70), &region("", ""), &small_engine());
     assert_eq!(leader.names(), ["gen_7_2_70.snap", "gen_8_2_50.snap"]);
     assert!(matches!(leader.snaps.open_for_sending(&key(60)), Err(Error::NotFound(_))));
 }
 
 #[test]
-fn only_so_many_are_sent_and_received_at_once() {
+fn concurrent_sends_and_receives_are_limited() {
     let (leader, follower) = (store(), store());
     let snapshots: Vec<_> = (0..3)
         .map(|number| {
             let key = SnapKey { region_id: 7 + number, ..key(30) };
             let region = Region { id: 7 + number, ..region("", "") };
-            (key, build(&leader, key, &region, &small()))
+            (key, build(&leader, key, &region, &small_engine()))
         })
         .collect();
     let mut senders: Vec<_> =
-        (0..2).map(|at| leader.snaps.open_for_sending(&snapshots[at].0).unwrap()).collect();
+        (0..2).map(|i| leader.snaps.open_for_sending(&snapshots[i].0).unwrap()).collect();
     assert!(matches!(leader.snaps.open_for_sending(&snapshots[2].0), Err(Error::TooMany(2))));
     assert_eq!(leader.snaps.stats().sending, 2);
     senders.pop();
     leader.snaps.open_for_sending(&snapshots[2].0).unwrap();
 
     let mut receivers: Vec<_> =
-        (0..2).map(|at| follower.snaps.begin_receiving(&snapshots[at].1).unwrap()).collect();
+        (0..2).map(|i| follower.snaps.begin_receiving(&snapshots[i].1).unwrap()).collect();
     assert!(matches!(follower.snaps.begin_receiving(&snapshots[2].1), Err(Error::TooMany(2))));
     assert!(matches!(follower.snaps.begin_receiving(&snapshots[0].1), Err(Error::InUse(_))));
     assert_eq!(follower.snaps.stats().receiving, 2);
@@ -323,21 +327,21 @@ fn only_so_many_are_sent_and_received_at_once() {
 }
 
 #[test]
-fn there_is_no_room_for_more_than_allowed() {
+fn total_size_of_snapshot_files_is_limited() {
     let files = MemFiles::default();
     let limits = SnapLimits { bytes_max: 200, ..LIMITS };
     let snaps = SnapManager::open(Arc::new(files.clone()), limits, &BTreeSet::new()).unwrap();
     let leader = store();
-    let snapshot = build(&leader, key(30), &region("", ""), &small());
+    let snapshot = build(&leader, key(30), &region("", ""), &small_engine());
     let size = snaps.stats().bytes;
     assert_eq!(size, 0);
     let receiver = snaps.begin_receiving(&snapshot).unwrap();
     let other = Region { id: 8, ..region("", "") };
-    let more = build(&leader, SnapKey { region_id: 8, ..key(30) }, &other, &small());
-    assert!(matches!(snaps.begin_receiving(&more), Err(Error::Full { max: 200, .. })));
+    let other_snapshot = build(&leader, SnapKey { region_id: 8, ..key(30) }, &other, &small_engine());
+    assert!(matches!(snaps.begin_receiving(&other_snapshot), Err(Error::Full { max: 200, .. })));
     drop(receiver);
-    let bytes = sent(&leader, key(30));
-    let mut receiver = snaps.begin_receiving(&more).unwrap();
+    let bytes = bytes_to_send(&leader, key(30));
+    let mut receiver = snaps.begin_receiving(&other_snapshot).unwrap();
     receiver.append(&bytes).unwrap();
     assert!(matches!(receiver.append(b"and more"), Err(Error::Corrupt { .. })), "no more than announced");
 }
@@ -345,14 +349,14 @@ fn there_is_no_room_for_more_than_allowed() {
 /// Returns a follower that has received a snapshot file, with the snapshot's message and the file's contents.
 fn follower() -> (Store, Snapshot, Vec<u8>) {
     let (leader, follower) = (store(), store());
-    let snapshot = build(&leader, key(30), &region("", ""), &small());
-    let bytes = sent(&leader, key(30));
+    let snapshot = build(&leader, key(30), &region("", ""), &small_engine());
+    let bytes = bytes_to_send(&leader, key(30));
     receive(&follower, &snapshot, &bytes).unwrap();
     (follower, snapshot, bytes)
 }
 
 #[test]
-fn a_pinned_file_stays() {
+fn pinned_snapshot_file_is_not_deleted() {
     let (follower, snapshot, bytes) = follower();
     assert!(follower.snaps.pin(&key(31)).is_none());
     let pin = follower.snaps.pin(&key(30)).unwrap();
@@ -374,14 +378,14 @@ fn a_pinned_file_stays() {
 }
 
 #[test]
-fn a_second_copy_that_comes_too_late_is_thrown_away() {
+fn duplicate_of_a_pinned_snapshot_is_discarded() {
     let (follower, snapshot, bytes) = follower();
     let mut receiver = follower.snaps.begin_receiving(&snapshot).unwrap();
     receiver.append(&bytes).unwrap();
     let pin = follower.snaps.pin(&key(30)).unwrap();
     assert!(matches!(receiver.finish(), Err(Error::InUse(_))));
     assert_eq!(follower.names(), ["rev_7_2_30.snap"]);
-    assert_eq!(read(&follower, key(30)).unwrap(), pairs_of(&small()));
+    assert_eq!(read(&follower, key(30)).unwrap(), pairs_of(&small_engine()));
     follower.snaps.installed(pin.key());
     assert_eq!(follower.names().len(), 0);
     drop(pin);
@@ -389,29 +393,29 @@ fn a_second_copy_that_comes_too_late_is_thrown_away() {
 }
 
 #[test]
-fn a_start_keeps_what_is_being_installed_and_nothing_else() {
+fn startup_keeps_only_snapshots_that_are_being_installed() {
     let (follower, ..) = follower();
-    build(&follower, key(20), &region("", ""), &small());
+    build(&follower, key(20), &region("", ""), &small_engine());
     follower.files.set_contents("rev_7_2_29.snap", b"of an older attempt".to_vec());
     follower.files.set_contents("rev_7_2_31.snap.tmp", b"half".to_vec());
     follower.files.set_contents("readme", b"not ours".to_vec());
-    let again = store_with(follower.files.clone(), &[key(30), key(99)]);
-    assert_eq!(again.names(), ["readme", "rev_7_2_30.snap"]);
+    let restarted = store_with(follower.files.clone(), &[key(30), key(99)]);
+    assert_eq!(restarted.names(), ["readme", "rev_7_2_30.snap"]);
     for millis in [0, 1_000_000] {
-        again.snaps.delete_stale(Micros::default().plus_millis(millis), 1);
+        restarted.snaps.delete_stale(Micros::default().plus_millis(millis), 1);
     }
-    assert_eq!(read(&again, key(30)).unwrap(), pairs_of(&small()), "kept until it is installed");
-    again.snaps.installed(&key(30));
-    assert_eq!(again.names(), ["readme"]);
-    let again = store_with(follower.files, &[]);
-    assert_eq!(again.names(), ["readme"]);
+    assert_eq!(read(&restarted, key(30)).unwrap(), pairs_of(&small_engine()), "kept until it is installed");
+    restarted.snaps.installed(&key(30));
+    assert_eq!(restarted.names(), ["readme"]);
+    let restarted = store_with(follower.files, &[]);
+    assert_eq!(restarted.names(), ["readme"]);
 }
 
 #[test]
-fn files_of_a_peer_that_is_gone_go() {
+fn snapshot_files_of_a_destroyed_peer_are_deleted() {
     let (follower, ..) = follower();
     for region_id in [7, 8] {
-        build(&follower, SnapKey { region_id, ..key(20) }, &region("", ""), &small());
+        build(&follower, SnapKey { region_id, ..key(20) }, &region("", ""), &small_engine());
     }
     let _pin = follower.snaps.pin(&key(30)).unwrap();
     let _sender = follower.snaps.open_for_sending(&key(20)).unwrap();
@@ -423,14 +427,14 @@ fn files_of_a_peer_that_is_gone_go() {
 /// mutex while it deletes a file. To do so, each deletion calls the manager's `pin` and `stats`, which need
 /// that mutex.
 #[derive(Clone, Default)]
-struct Watched {
+struct WatchedFiles {
     files: MemFiles,
     free: Arc<Mutex<Option<u64>>>,
     snaps: Arc<OnceLock<SnapManager>>,
-    asked: Arc<Mutex<Vec<String>>>,
+    deleted_names: Arc<Mutex<Vec<String>>>,
 }
 
-impl SnapFiles for Watched {
+impl SnapFiles for WatchedFiles {
     fn create(&self, name: &str) -> std::io::Result<Box<dyn kv::snap::SnapFile>> {
         self.files.create(name)
     }
@@ -449,7 +453,7 @@ impl SnapFiles for Watched {
             // held.
             assert!(snaps.pin(&key(30)).is_none(), "{name} can be pinned while it is deleted");
             assert_eq!(snaps.stats().files, 0, "{name} counts while it is deleted");
-            self.asked.lock().unwrap().push(name.to_owned());
+            self.deleted_names.lock().unwrap().push(name.to_owned());
         }
         self.files.delete(name)
     }
@@ -465,11 +469,11 @@ impl SnapFiles for Watched {
 
 /// Sets up a follower that has received a snapshot at log index 30. Returns the follower's files, its
 /// snapshot manager, the snapshot's Raft message, and the contents of the snapshot file.
-fn watched_follower() -> (Watched, SnapManager, Snapshot, Vec<u8>) {
+fn watched_follower() -> (WatchedFiles, SnapManager, Snapshot, Vec<u8>) {
     let leader = store();
-    let snapshot = build(&leader, key(30), &region("", ""), &small());
-    let bytes = sent(&leader, key(30));
-    let files = Watched::default();
+    let snapshot = build(&leader, key(30), &region("", ""), &small_engine());
+    let bytes = bytes_to_send(&leader, key(30));
+    let files = WatchedFiles::default();
     let snaps = SnapManager::open(Arc::new(files.clone()), LIMITS, &BTreeSet::new()).unwrap();
     let mut receiver = snaps.begin_receiving(&snapshot).unwrap();
     receiver.append(&bytes).unwrap();
@@ -479,7 +483,7 @@ fn watched_follower() -> (Watched, SnapManager, Snapshot, Vec<u8>) {
 }
 
 #[test]
-fn whoever_wants_the_lock_need_not_wait_for_a_deletion() {
+fn file_deletion_does_not_hold_the_manager_lock() {
     let deletions: [fn(&SnapManager); 4] = [
         |snaps| snaps.installed(&key(30)),
         |snaps| snaps.forget_region(7),
@@ -492,27 +496,27 @@ fn whoever_wants_the_lock_need_not_wait_for_a_deletion() {
     for delete in deletions {
         let (files, snaps, snapshot, bytes) = watched_follower();
         delete(&snaps);
-        assert_eq!(*files.asked.lock().unwrap(), ["rev_7_2_30.snap"]);
+        assert_eq!(*files.deleted_names.lock().unwrap(), ["rev_7_2_30.snap"]);
         assert_eq!(files.list().unwrap(), [], "it is still there");
         assert_eq!(snaps.stats().bytes, 0);
-        let mut again = snaps.begin_receiving(&snapshot).unwrap();
-        again.append(&bytes).unwrap();
-        again.finish().unwrap();
+        let mut receiver = snaps.begin_receiving(&snapshot).unwrap();
+        receiver.append(&bytes).unwrap();
+        receiver.finish().unwrap();
         assert!(snaps.pin(&key(30)).is_some(), "its name is free again");
     }
 }
 
 #[test]
-fn a_transfer_is_admitted_before_its_first_byte() {
+fn snapshot_transfer_reserves_space_before_its_first_byte() {
     let (files, snaps, ..) = watched_follower();
     let other = |index| SnapKey { region_id: 8, ..key(index) };
     *files.free.lock().unwrap() = Some(1000);
-    let refused = snaps.admit(&other(1), 501).map(drop).unwrap_err();
-    assert!(matches!(refused, Error::NoSpace { needed: 1002, free: 1000 }), "{refused}");
+    let error = snaps.admit(&other(1), 501).map(drop).unwrap_err();
+    assert!(matches!(error, Error::NoSpace { needed: 1002, free: 1000 }), "{error}");
     let first = snaps.admit(&other(1), 300).unwrap();
     assert!(matches!(snaps.admit(&other(1), 1).map(drop), Err(Error::InUse(_))));
-    let refused = snaps.admit(&other(2), 201).map(drop).unwrap_err();
-    assert!(matches!(refused, Error::NoSpace { needed: 1002, .. }), "all that come at once count: {refused}");
+    let error = snaps.admit(&other(2), 201).map(drop).unwrap_err();
+    assert!(matches!(error, Error::NoSpace { needed: 1002, .. }), "all that come at once count: {error}");
     let second = snaps.admit(&other(2), 200).unwrap();
     assert!(matches!(snaps.admit(&other(3), 0).map(drop), Err(Error::TooMany(2))));
     assert_eq!(snaps.stats().receiving, 2);
@@ -524,29 +528,29 @@ fn a_transfer_is_admitted_before_its_first_byte() {
 }
 
 #[test]
-fn the_last_snapshot_is_used_again_while_it_is_of_use() {
+fn latest_snapshot_is_reused_while_it_is_valid() {
     let store = store();
-    let here = region("", "m");
-    assert!(store.snaps.reusable(&here, 0).is_none());
-    let built = store.snaps.build(&key(30), &here, &small()).unwrap();
-    assert_eq!(store.snaps.reusable(&here, 30), Some((key(30), built)));
-    assert_eq!(store.snaps.reusable(&here, 31), None, "the log begins behind it");
+    let left_region = region("", "m");
+    assert!(store.snaps.reusable(&left_region, 0).is_none());
+    let built = store.snaps.build(&key(30), &left_region, &small_engine()).unwrap();
+    assert_eq!(store.snaps.reusable(&left_region, 30), Some((key(30), built)));
+    assert_eq!(store.snaps.reusable(&left_region, 31), None, "the log begins behind it");
     assert_eq!(store.snaps.reusable(&region("", ""), 0), None, "the region has changed");
     let mut contents = store.files.contents("gen_7_2_30.snap").unwrap();
     *contents.last_mut().unwrap() ^= 1;
     store.files.set_contents("gen_7_2_30.snap", contents);
-    assert_eq!(store.snaps.reusable(&here, 0), None, "it is damaged");
-    let newer = store.snaps.build(&key(40), &here, &small()).unwrap();
-    assert_eq!(store.snaps.reusable(&here, 0), Some((key(40), newer)));
+    assert_eq!(store.snaps.reusable(&left_region, 0), None, "it is damaged");
+    let newer = store.snaps.build(&key(40), &left_region, &small_engine()).unwrap();
+    assert_eq!(store.snaps.reusable(&left_region, 0), Some((key(40), newer)));
     store.snaps.forget_region(7);
-    assert_eq!(store.snaps.reusable(&here, 0), None);
+    assert_eq!(store.snaps.reusable(&left_region, 0), None);
 }
 
 #[test]
-fn generated_snapshots_go_when_the_log_begins_behind_them() {
+fn generated_snapshots_are_deleted_when_the_log_is_compacted_past_them() {
     let leader = store();
     for region_id in [7, 8] {
-        build(&leader, SnapKey { region_id, ..key(30) }, &region("", ""), &small());
+        build(&leader, SnapKey { region_id, ..key(30) }, &region("", ""), &small_engine());
     }
     leader.snaps.delete_compacted(7, 30);
     assert_eq!(leader.names().len(), 2, "entry 31 is there, to go on with");
@@ -562,15 +566,15 @@ fn generated_snapshots_go_when_the_log_begins_behind_them() {
 }
 
 #[test]
-fn a_region_has_one_snapshot_here_at_a_time() {
+fn store_keeps_one_snapshot_per_region() {
     let (leader, follower) = (store(), store());
-    let made = [30, 40, 50].map(|index| {
-        let snapshot = build(&leader, key(index), &region("", ""), &small());
-        (snapshot, sent(&leader, key(index)))
+    let snapshots = [30, 40, 50].map(|index| {
+        let snapshot = build(&leader, key(index), &region("", ""), &small_engine());
+        (snapshot, bytes_to_send(&leader, key(index)))
     });
-    let [(first, first_bytes), (second, second_bytes), (third, _)] = &made;
-    build(&follower, key(20), &region("", ""), &small());
-    build(&follower, SnapKey { region_id: 8, ..key(20) }, &region("", ""), &small());
+    let [(first, first_bytes), (second, second_bytes), (third, _)] = &snapshots;
+    build(&follower, key(20), &region("", ""), &small_engine());
+    build(&follower, SnapKey { region_id: 8, ..key(20) }, &region("", ""), &small_engine());
     receive(&follower, first, first_bytes).unwrap();
     assert_eq!(follower.names(), ["gen_8_2_20.snap", "rev_7_2_30.snap"], "whoever is sent one does not lead");
 

@@ -67,7 +67,7 @@ pub struct Decoded<T> {
 
 impl<T> From<Checked<T>> for Decoded<T> {
     fn from(Checked { message, rejections }: Checked<T>) -> Decoded<T> {
-        let extra = |(index, why)| (index, ExtraFields { rejection: Some(why), lock_hints: None });
+        let extra = |(index, reason)| (index, ExtraFields { rejection: Some(reason), lock_hints: None });
         Decoded { message, extra_fields: rejections.into_iter().map(extra).collect() }
     }
 }
@@ -124,8 +124,8 @@ impl<T: Request> Message for Decoded<T> {
     fn merge(&mut self, mut buf: impl Buf) -> Result<(), DecodeError> {
         let encoded = buf.copy_to_bytes(buf.remaining());
         self.message.merge(encoded.clone())?;
-        for (index, why) in T::rejections(&encoded) {
-            self.extra_fields.entry(index).or_default().rejection = Some(why);
+        for (index, reason) in T::rejections(&encoded) {
+            self.extra_fields.entry(index).or_default().rejection = Some(reason);
         }
         for (index, hints) in T::lock_hints(&encoded) {
             self.extra_fields.entry(index).or_default().lock_hints = Some(hints);
@@ -138,7 +138,7 @@ impl<T: Request> Message for Decoded<T> {
 
 impl<T: Listed + Message + Default> Request for T {
     fn rejections(encoded: &[u8]) -> Vec<(usize, String)> {
-        T::FIELDS.rejection(encoded).map(|why| (0, why)).into_iter().collect()
+        T::FIELDS.rejection(encoded).map(|reason| (0, reason)).into_iter().collect()
     }
 
     fn lock_hints(encoded: &[u8]) -> Vec<(usize, LockHints)> {
@@ -182,12 +182,12 @@ impl Fields {
     pub fn rejection(&self, encoded: &[u8]) -> Option<String> {
         let message = self.message;
         // A list of zeros, such as one TTL for each key, counts as zero.
-        let mut set = each_field(encoded).filter(|(_, value)| value.iter().any(|byte| *byte != 0));
-        set.find_map(|(number, value)| match self.fields.iter().find(|field| field.0 == number) {
+        let mut set_fields = each_field(encoded).filter(|(_, value)| value.iter().any(|byte| *byte != 0));
+        set_fields.find_map(|(number, value)| match self.fields.iter().find(|field| field.0 == number) {
             Some((_, "context", _)) => CONTEXT.rejection(value),
             Some((_, _, Treatment::RejectedAboveOne(_))) if value == [1] => None,
-            Some((_, name, Treatment::Rejected(why) | Treatment::RejectedAboveOne(why))) => {
-                Some(format!("cannot serve {message}.{name}: {why}"))
+            Some((_, name, Treatment::Rejected(reason) | Treatment::RejectedAboveOne(reason))) => {
+                Some(format!("cannot serve {message}.{name}: {reason}"))
             }
             // New fields of raw requests have changed their meaning, for example from a write to a deletion.
             // Current clients always set new fields of the other messages, as hints.

@@ -28,28 +28,28 @@ fn scripts() -> Vec<PathBuf> {
 /// Runs every script, and lists all whose output differs from the recorded one. With the environment variable
 /// `SCRIPT=name`, runs only the scripts whose file name contains `name`.
 #[test]
-fn scripts_match() {
-    let only = std::env::var("SCRIPT").unwrap_or_default();
-    let mut differ = Vec::new();
+fn golden_scripts_match_their_recorded_output() {
+    let name_filter = std::env::var("SCRIPT").unwrap_or_default();
+    let mut failures = Vec::new();
     for path in scripts() {
         let name = path.file_stem().expect("a file name").to_string_lossy().into_owned();
-        if !name.contains(&only) {
+        if !name.contains(&name_filter) {
             continue;
         }
         let run = || goldenscript::run(&mut env::Cluster::default(), &path);
         match std::panic::catch_unwind(run) {
             Ok(Ok(())) => {}
-            Ok(Err(why)) => differ.push(format!("{name}: {why}")),
-            Err(_) => differ.push(name),
+            Ok(Err(error)) => failures.push(format!("{name}: {error}")),
+            Err(_) => failures.push(name),
         }
     }
-    assert!(differ.is_empty(), "{} scripts differ or fail:\n{}", differ.len(), differ.join("\n"));
+    assert!(failures.is_empty(), "{} scripts differ or fail:\n{}", failures.len(), failures.join("\n"));
 }
 
 /// Checks that two runs of each script produce the same transcript, so that no ordering in the Raft core is
 /// random.
 #[test]
-fn scripts_are_deterministic() {
+fn golden_scripts_are_deterministic() {
     for path in scripts() {
         let input = std::fs::read_to_string(&path).expect("a readable script");
         let run =

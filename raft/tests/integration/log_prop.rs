@@ -43,9 +43,9 @@ impl Model {
 /// One random operation on the log. Its numbers are clamped to the values that are valid when it runs.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends `count` entries as a leader. `newer` is the number of terms to advance first: with 0, the
-    /// entries get the highest term used so far.
-    Append { count: usize, newer: u64 },
+    /// Appends `count` entries as a leader. `term_increment` is the number of terms to advance first: with 0,
+    /// the entries get the highest term used so far.
+    Append { count: usize, term_increment: u64 },
     /// Appends entries as a follower does when it receives an append message.
     ///
     /// - `back`: the new entries follow an existing entry that is at most this far from the end of the log.
@@ -71,16 +71,17 @@ enum Step {
     /// persisted.
     ReportWrite,
     /// Replaces the log with a snapshot whose index is `ahead` entries past the commit index. The snapshot's
-    /// term is `newer` terms above the highest term so far. If the log already reaches the snapshot's index,
-    /// the term rises by at least 1, so that the two conflict.
-    Restore { ahead: u64, newer: u64 },
+    /// term is `term_increment` terms above the highest term so far. If the log already reaches the
+    /// snapshot's index, the term rises by at least 1, so that the two conflict.
+    Restore { ahead: u64, term_increment: u64 },
     /// Compacts the entries that are applied and persisted, except for the last `back` of them.
     Compact { back: u64 },
 }
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        4 => (1..4_usize, 0..2_u64).prop_map(|(count, newer)| Step::Append { count, newer }),
+        4 => (1..4_usize, 0..2_u64)
+            .prop_map(|(count, term_increment)| Step::Append { count, term_increment }),
         6 => (0..6_u64, prop::bool::weighted(0.2), prop::collection::vec(0..2_u64, 0..5))
             .prop_map(|(back, wrong_term, terms)| Step::TryAppend { back, wrong_term, terms }),
         3 => (0..4_u64).prop_map(|by| Step::Commit { by }),
@@ -89,7 +90,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (0..3_u64).prop_map(|back| Step::Apply { back }),
         4 => Just(Step::TakeWrite),
         4 => Just(Step::ReportWrite),
-        1 => (1..5_u64, 0..2_u64).prop_map(|(ahead, newer)| Step::Restore { ahead, newer }),
+        1 => (1..5_u64, 0..2_u64)
+            .prop_map(|(ahead, term_increment)| Step::Restore { ahead, term_increment }),
         1 => (0..3_u64).prop_map(|back| Step::Compact { back }),
     ]
 }
@@ -101,7 +103,7 @@ struct Write {
 }
 
 /// A log and its model, to which the same steps are applied.
-struct Pair {
+struct LogAndModel {
     log: RaftLog<MemStorage>,
     model: Model,
     write: Option<Write>,
@@ -112,20 +114,20 @@ struct Pair {
 
 /// Returns an entry with one to three bytes of data.
 fn entry(index: u64, term: u64) -> Entry {
-    Entry { index, term, data: vec![b'x'; weight(index, term)].into(), ..Entry::default() }
+    Entry { index, term, data: vec![b'x'; data_size(index, term)].into(), ..Entry::default() }
 }
 
-fn weight(index: u64, term: u64) -> usize {
+fn data_size(index: u64, term: u64) -> usize {
     1 + ((3 * index + term) % 7 % 3) as usize
 }
 
 /// Returns how many of the model's entries `low..high` fit into `bytes`, but at least one unless the range is
 /// empty.
-fn fitting(model: &Model, low: u64, high: u64, bytes: u64) -> u64 {
-    let weights = (low..high).map(|index| weight(index, model.term(index).expect("inside the log")) as u64);
+fn count_fitting_entries(model: &Model, low: u64, high: u64, bytes: u64) -> u64 {
+    let sizes = (low..high).map(|index| data_size(index, model.term(index).expect("inside the log")) as u64);
     let mut sum = 0;
-    let fit = weights.take_while(|weight| {
-        sum += weight;
+    let fit = sizes.take_while(|data_size| {
+        sum += data_size;
         sum <= bytes
     });
     (fit.count() as u64).max(1).min(high - low)
@@ -136,16 +138,16 @@ fn id(snapshot: &Snapshot) -> LogId {
     LogId { term: meta.term, index: meta.index }
 }
 
-impl Pair {
-    fn new() -> Pair {
+impl LogAndModel {
+    fn new() -> LogAndModel {
         let model = Model { base: LogId::default(), terms: Vec::new(), committed: 0, handed_out: 0 };
         let log = RaftLog::new(MemStorage::new(&[1])).expect("an empty disk");
-        Pair { log, model, write: None, top_term: 1 }
+        LogAndModel { log, model, write: None, top_term: 1 }
     }
 
     fn take(&mut self, step: &Step) {
         match step {
-            Step::Append { count, newer } => self.append(*count, *newer),
+            Step::Append { count, term_increment } => self.append(*count, *term_increment),
             Step::TryAppend { back, wrong_term, terms } => self.try_append(*back, *wrong_term, terms),
             Step::Commit { by } => {
                 let index = (self.model.committed + by).min(self.model.last_index());
@@ -167,13 +169,13 @@ impl Pair {
                 self.write = Some(Write { snapshot, entries: self.log.unstable_entries().to_vec() });
             }
             Step::ReportWrite => self.report_write(),
-            Step::Restore { ahead, newer } => self.restore(*ahead, *newer),
+            Step::Restore { ahead, term_increment } => self.restore(*ahead, *term_increment),
             Step::Compact { back } => self.compact(*back),
         }
     }
 
-    fn append(&mut self, count: usize, newer: u64) {
-        self.top_term = self.top_term.max(self.model.last_term()) + newer;
+    fn append(&mut self, count: usize, term_increment: u64) {
+        self.top_term = self.top_term.max(self.model.last_term()) + term_increment;
         let first = self.model.last_index() + 1;
         let entries = (first..).take(count).map(|index| entry(index, self.top_term)).collect();
         self.log.append(entries);
@@ -190,17 +192,17 @@ impl Pair {
     fn try_append(&mut self, back: u64, wrong_term: bool, terms: &[u64]) {
         let prev =
             self.model.last_index().saturating_sub(back).max(self.model.base.index).max(self.model.committed);
-        let known = self.model.term(prev).expect("inside the log");
-        let prev_term = if wrong_term { known + 1000 } else { known };
+        let actual_term = self.model.term(prev).expect("inside the log");
+        let prev_term = if wrong_term { actual_term + 1000 } else { actual_term };
         let mut ids = Vec::new();
-        let mut same = true;
+        let mut is_matching = true;
         for (index, &change) in (prev + 1..).zip(terms) {
-            let ours = self.model.term(index).filter(|_| same && change == 0);
-            same = ours.is_some();
-            if ours.is_none() && ids.last().is_none_or(|&last| last < self.top_term || change == 1) {
+            let existing_term = self.model.term(index).filter(|_| is_matching && change == 0);
+            is_matching = existing_term.is_some();
+            if existing_term.is_none() && ids.last().is_none_or(|&last| last < self.top_term || change == 1) {
                 self.top_term += 1;
             }
-            ids.push(ours.unwrap_or(self.top_term));
+            ids.push(existing_term.unwrap_or(self.top_term));
         }
         let entries = (prev + 1..).zip(&ids).map(|(index, &term)| entry(index, term)).collect();
         let result = self.log.try_append(LogId { term: prev_term, index: prev }, entries);
@@ -220,18 +222,22 @@ impl Pair {
     fn maybe_commit(&mut self, back: u64, term_back: u64) {
         let index = self.model.last_index().saturating_sub(back);
         let term = self.model.last_term().saturating_sub(term_back);
-        let moves = index > self.model.committed && self.model.term(index) == Some(term);
-        assert_eq!(self.log.maybe_commit(index, term), moves);
-        if moves {
+        let advances = index > self.model.committed && self.model.term(index) == Some(term);
+        assert_eq!(self.log.maybe_commit(index, term), advances);
+        if advances {
             self.model.committed = index;
         }
     }
 
     fn hand_out(&mut self, bytes: u64) {
-        let waits = self.log.unstable_snapshot().is_some();
+        let has_pending_snapshot = self.log.unstable_snapshot().is_some();
         let entries = self.log.next_committed_entries(bytes);
         let (next, end) = (self.model.handed_out + 1, self.model.committed + 1);
-        let expected = if waits || next == end { 0 } else { fitting(&self.model, next, end, bytes) };
+        let expected = if has_pending_snapshot || next == end {
+            0
+        } else {
+            count_fitting_entries(&self.model, next, end, bytes)
+        };
         assert_eq!(entries.len() as u64, expected);
         for entry in entries {
             self.model.handed_out += 1;
@@ -256,11 +262,11 @@ impl Pair {
         }
     }
 
-    fn restore(&mut self, ahead: u64, newer: u64) {
+    fn restore(&mut self, ahead: u64, term_increment: u64) {
         let index = self.model.committed + ahead;
         // If the log already reaches `index`, give the snapshot a later term, so that it conflicts with the
         // log. Raft would otherwise keep the log instead of restoring the snapshot.
-        self.top_term += newer.max(u64::from(index <= self.model.last_index()));
+        self.top_term += term_increment.max(u64::from(index <= self.model.last_index()));
         let position = LogId { term: self.top_term, index };
         let conf_state = Some(ConfState { voters: vec![1], learners: Vec::new() });
         let metadata = SnapshotMetadata { conf_state, index: position.index, term: position.term };
@@ -277,9 +283,9 @@ impl Pair {
         let disk = self.log.storage();
         let limit = self.log.applied.min(disk.last_index().expect("memory"));
         let index = limit.saturating_sub(back);
-        let snapshot_waits = self.log.unstable_snapshot().is_some();
+        let has_pending_snapshot = self.log.unstable_snapshot().is_some();
         let replaced = self.log.unstable_entries().first().is_some_and(|first| first.index <= index);
-        if snapshot_waits || replaced || self.write.is_some() || index <= self.model.base.index {
+        if has_pending_snapshot || replaced || self.write.is_some() || index <= self.model.base.index {
             return;
         }
         let term = self.model.term(index).expect("applied, so in the log");
@@ -315,7 +321,7 @@ impl Pair {
             for high in low..=model.last_index() + 1 {
                 for bytes in [0, 1, 2, 4, u64::MAX] {
                     let slice = log.slice(low, high, bytes).expect("inside the log");
-                    let count = if low < high { fitting(model, low, high, bytes) } else { 0 };
+                    let count = if low < high { count_fitting_entries(model, low, high, bytes) } else { 0 };
                     let indexes: Vec<u64> = slice.iter().map(|entry| entry.index).collect();
                     assert_eq!(
                         indexes,
@@ -339,10 +345,12 @@ impl Pair {
             for term in [0, 1, self.top_term / 2, self.top_term] {
                 let hint = self.log.last_agreeable(index, term);
                 let from = index.min(model.last_index());
-                let skipped =
-                    (hint.index + 1..=from).all(|skipped| model.term(skipped).is_none_or(|ours| ours > term));
+                let skipped = (hint.index + 1..=from)
+                    .all(|skipped| model.term(skipped).is_none_or(|local_term| local_term > term));
                 assert!(hint.index <= from && skipped, "({index}, {term}) gives {hint:?} in {model:?}");
-                let fits = model.term(hint.index).is_none_or(|ours| ours <= term && ours == hint.term);
+                let fits = model
+                    .term(hint.index)
+                    .is_none_or(|local_term| local_term <= term && local_term == hint.term);
                 assert!(fits, "({index}, {term}) gives {hint:?} in {model:?}");
             }
         }
@@ -354,8 +362,8 @@ proptest! {
 
     /// Checks that the log matches its model after every step.
     #[test]
-    fn log_follows_its_model(steps in prop::collection::vec(step(), 1..60)) {
-        let mut pair = Pair::new();
+    fn raft_log_matches_its_model_after_every_step(steps in prop::collection::vec(step(), 1..60)) {
+        let mut pair = LogAndModel::new();
         for step in &steps {
             pair.take(step);
             pair.check();
@@ -365,8 +373,8 @@ proptest! {
     /// Checks that after all pending writes, the storage holds exactly the model's log, and nothing is left
     /// to persist.
     #[test]
-    fn all_of_the_log_reaches_the_disk(steps in prop::collection::vec(step(), 1..60)) {
-        let mut pair = Pair::new();
+    fn storage_holds_the_whole_log_after_all_writes_complete(steps in prop::collection::vec(step(), 1..60)) {
+        let mut pair = LogAndModel::new();
         for step in &steps {
             pair.take(step);
         }
@@ -384,10 +392,14 @@ proptest! {
     /// Checks `is_up_to_date` against its definition in §5.4.1 of the paper: the log with the higher last
     /// term is more up to date, and with equal terms the longer log is.
     #[test]
-    fn up_to_date(ours in prop::collection::vec(0..4_u64, 0..6), index in 0..8_u64, term in 0..8_u64) {
-        let mut pair = Pair::new();
-        for newer in ours {
-            pair.append(1, newer);
+    fn is_up_to_date_compares_last_term_then_last_index(
+        term_increments in prop::collection::vec(0..4_u64, 0..6),
+        index in 0..8_u64,
+        term in 0..8_u64,
+    ) {
+        let mut pair = LogAndModel::new();
+        for term_increment in term_increments {
+            pair.append(1, term_increment);
         }
         let (last_index, last_term) = (pair.model.last_index(), pair.model.last_term());
         let expected = if term == last_term { index >= last_index } else { term > last_term };

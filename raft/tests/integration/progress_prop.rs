@@ -18,10 +18,10 @@ struct Append {
 
 /// A follower's response that is in flight.
 #[derive(Clone, Copy, Debug)]
-enum Answer {
+enum Response {
     Accepted(u64),
     Rejected { prev: u64, hint: u64 },
-    Alive,
+    Heartbeat,
 }
 
 #[derive(Clone, Debug)]
@@ -35,11 +35,11 @@ enum Step {
     Arrive { at: usize, copy: bool },
     /// The leader receives the response at position `at` among those in flight. With `copy`, a duplicate
     /// stays in flight.
-    Answer { at: usize, copy: bool },
+    Response { at: usize, copy: bool },
     /// The append at position `at` among those in flight is lost.
     Lose { at: usize },
     /// The response at position `at` among those in flight is lost.
-    LoseAnswer { at: usize },
+    LoseResponse { at: usize },
     /// The follower responds to a heartbeat.
     Heartbeat,
     /// The transport reports the follower as unreachable.
@@ -53,9 +53,9 @@ fn step() -> impl Strategy<Value = Step> {
         3 => Just(Step::Propose),
         3 => Just(Step::Send),
         5 => (at.clone(), copy()).prop_map(|(at, copy)| Step::Arrive { at, copy }),
-        5 => (at.clone(), copy()).prop_map(|(at, copy)| Step::Answer { at, copy }),
+        5 => (at.clone(), copy()).prop_map(|(at, copy)| Step::Response { at, copy }),
         2 => at.clone().prop_map(|at| Step::Lose { at }),
-        1 => at.prop_map(|at| Step::LoseAnswer { at }),
+        1 => at.prop_map(|at| Step::LoseResponse { at }),
         2 => Just(Step::Heartbeat),
         1 => Just(Step::Unreachable),
     ]
@@ -71,22 +71,22 @@ struct Link {
     progress: Progress,
     leader_last: u64,
     /// The last index at which the follower's log matches the leader's.
-    agrees: u64,
+    last_matching: u64,
     /// The last index of the follower's log.
     follower_last: u64,
     appends: VecDeque<Append>,
-    answers: VecDeque<Answer>,
+    responses: VecDeque<Response>,
 }
 
 impl Link {
-    fn new(leader_last: u64, agrees: u64, extra: u64) -> Link {
+    fn new(leader_last: u64, last_matching: u64, extra: u64) -> Link {
         Link {
             progress: Progress::new(leader_last + 1, MAX),
             leader_last,
-            agrees: agrees.min(leader_last),
-            follower_last: agrees.min(leader_last) + extra,
+            last_matching: last_matching.min(leader_last),
+            follower_last: last_matching.min(leader_last) + extra,
             appends: VecDeque::new(),
-            answers: VecDeque::new(),
+            responses: VecDeque::new(),
         }
     }
 
@@ -103,10 +103,10 @@ impl Link {
 
     /// Updates the simulated leader's record of the follower's progress when the follower's response arrives.
     /// This imitates what the real leader does in `replication.rs`.
-    fn on_answer(&mut self, answer: Answer) {
-        match answer {
-            Answer::Accepted(index) => {
-                let news = self.progress.maybe_update(index);
+    fn on_response(&mut self, response: Response) {
+        match response {
+            Response::Accepted(index) => {
+                let has_advanced = self.progress.maybe_update(index);
                 match self.progress.state {
                     ProgressState::Probe
                         if self.progress.matched == index && index + 1 >= self.progress.next =>
@@ -116,11 +116,11 @@ impl Link {
                     ProgressState::Replicate => self.progress.free_inflight(index),
                     ProgressState::Probe | ProgressState::Snapshot => {}
                 }
-                if news {
+                if has_advanced {
                     while self.send(false) {}
                 }
             }
-            Answer::Rejected { prev, hint } => {
+            Response::Rejected { prev, hint } => {
                 if self.progress.maybe_decrease(prev, hint) {
                     if self.progress.state == ProgressState::Replicate {
                         self.progress.become_probe();
@@ -128,7 +128,7 @@ impl Link {
                     self.send(true);
                 }
             }
-            Answer::Alive => {
+            Response::Heartbeat => {
                 self.progress.probe_sent = false;
                 self.progress.free_oldest_inflight();
                 if self.progress.matched < self.leader_last {
@@ -140,15 +140,16 @@ impl Link {
 
     /// Handles an append on the follower, and queues an acknowledgement or a rejection.
     fn on_append(&mut self, append: Append) {
-        if append.prev <= self.agrees {
-            if append.last > self.agrees {
-                self.agrees = append.last;
+        if append.prev <= self.last_matching {
+            if append.last > self.last_matching {
+                self.last_matching = append.last;
                 self.follower_last = append.last;
             }
-            self.answers.push_back(Answer::Accepted(append.last));
+            self.responses.push_back(Response::Accepted(append.last));
         } else {
             let hint = append.prev.min(self.follower_last);
-            self.answers.push_back(Answer::Rejected { prev: append.prev, hint: hint.min(append.prev - 1) });
+            self.responses
+                .push_back(Response::Rejected { prev: append.prev, hint: hint.min(append.prev - 1) });
         }
     }
 
@@ -166,14 +167,14 @@ impl Link {
                     self.on_append(append);
                 }
             }
-            Step::Answer { at, copy } => {
-                if let Some(answer) = pick(&mut self.answers, *at, *copy) {
-                    self.on_answer(answer);
+            Step::Response { at, copy } => {
+                if let Some(response) = pick(&mut self.responses, *at, *copy) {
+                    self.on_response(response);
                 }
             }
             Step::Lose { at } => drop(pick(&mut self.appends, *at, false)),
-            Step::LoseAnswer { at } => drop(pick(&mut self.answers, *at, false)),
-            Step::Heartbeat => self.answers.push_back(Answer::Alive),
+            Step::LoseResponse { at } => drop(pick(&mut self.responses, *at, false)),
+            Step::Heartbeat => self.responses.push_back(Response::Heartbeat),
             Step::Unreachable => {
                 if self.progress.state == ProgressState::Replicate {
                     self.progress.become_probe();
@@ -185,15 +186,20 @@ impl Link {
     fn check(&self, matched_before: u64) {
         self.progress.check();
         let progress = &self.progress;
-        assert!(progress.matched <= self.agrees, "believes {} of {}", progress.matched, self.agrees);
+        assert!(
+            progress.matched <= self.last_matching,
+            "believes {} of {}",
+            progress.matched,
+            self.last_matching
+        );
         assert!(progress.matched >= matched_before, "what matches never decreases");
         assert!(progress.next <= self.leader_last + 1, "nothing is sent that is not there");
     }
 }
 
-fn pick<T: Copy>(on_their_way: &mut VecDeque<T>, at: usize, copy: bool) -> Option<T> {
-    let at = at % on_their_way.len().max(1);
-    if copy { on_their_way.get(at).copied() } else { on_their_way.remove(at) }
+fn pick<T: Copy>(in_flight: &mut VecDeque<T>, at: usize, copy: bool) -> Option<T> {
+    let at = at % in_flight.len().max(1);
+    if copy { in_flight.get(at).copied() } else { in_flight.remove(at) }
 }
 
 proptest! {
@@ -202,11 +208,11 @@ proptest! {
     /// Checks that the leader's match index for the follower never decreases and never exceeds what the
     /// follower has. Then checks that replication completes once no more messages are lost.
     #[test]
-    fn the_view_stays_true(
-        (leader_last, agrees, extra) in (0..8_u64, 0..8_u64, 0..8_u64),
+    fn match_index_never_exceeds_the_followers_log_and_converges(
+        (leader_last, last_matching, extra) in (0..8_u64, 0..8_u64, 0..8_u64),
         steps in prop::collection::vec(step(), 0..60),
     ) {
-        let mut link = Link::new(leader_last, agrees, extra);
+        let mut link = Link::new(leader_last, last_matching, extra);
         for step in &steps {
             let matched = link.progress.matched;
             link.take(step);
@@ -217,9 +223,9 @@ proptest! {
         // the leader must know that.
         for round in 0..40 {
             link.take(&Step::Heartbeat);
-            while !link.appends.is_empty() || !link.answers.is_empty() {
+            while !link.appends.is_empty() || !link.responses.is_empty() {
                 link.take(&Step::Arrive { at: 0, copy: false });
-                link.take(&Step::Answer { at: 0, copy: false });
+                link.take(&Step::Response { at: 0, copy: false });
             }
             if link.progress.matched == link.leader_last {
                 return Ok(());
@@ -231,7 +237,7 @@ proptest! {
     /// Checks that only one append is in flight in the `Probe` state, and at most `MAX_INFLIGHT` in the
     /// `Replicate` state. Each heartbeat response may allow one more.
     #[test]
-    fn the_limits_hold(proposals in 1..20_u64, heartbeats in 0..3_u64) {
+    fn appends_in_flight_stay_within_their_limits(proposals in 1..20_u64, heartbeats in 0..3_u64) {
         let mut link = Link::new(1, 1, 0);
         link.take(&Step::Propose);
         for _ in 0..proposals {
@@ -239,14 +245,14 @@ proptest! {
         }
         assert_eq!(link.appends.len(), 1, "a probe");
         link.take(&Step::Arrive { at: 0, copy: false });
-        link.take(&Step::Answer { at: 0, copy: false });
+        link.take(&Step::Response { at: 0, copy: false });
         assert!(link.appends.len() <= MAX_INFLIGHT, "{}", link.appends.len());
         for _ in 0..proposals {
             link.take(&Step::Propose);
         }
         assert!(link.appends.len() <= MAX_INFLIGHT, "{}", link.appends.len());
         for _ in 0..heartbeats {
-            link.on_answer(Answer::Alive);
+            link.on_response(Response::Heartbeat);
         }
         assert!(link.appends.len() <= MAX_INFLIGHT + heartbeats as usize, "one more for each sign of life");
     }
@@ -255,7 +261,7 @@ proptest! {
 /// Checks that appends stay paused while a snapshot is in flight, even after a heartbeat response, until the
 /// snapshot has arrived or failed.
 #[test]
-fn snapshots_block_appends() {
+fn appends_are_paused_while_a_snapshot_is_in_flight() {
     let mut progress = Progress::new(5, MAX);
     progress.become_snapshot(4);
     assert!(progress.is_paused());
@@ -276,7 +282,7 @@ fn snapshots_block_appends() {
 /// Checks that a delayed rejection of an old append does not change the leader's progress for the follower.
 /// Acting on it would only slow replication down.
 #[test]
-fn overtaken_refusals_change_nothing() {
+fn stale_rejections_do_not_change_progress() {
     let mut probe = Progress::new(9, MAX);
     assert!(probe.maybe_decrease(8, 4));
     let after = probe.clone();
@@ -305,7 +311,7 @@ fn overtaken_refusals_change_nothing() {
 /// Checks that a switch between the `Probe`, `Replicate` and `Snapshot` states empties the window of appends
 /// in flight.
 #[test]
-fn a_change_of_state_empties_the_window() {
+fn progress_state_change_empties_the_inflight_window() {
     for (messages, bytes) in [(1, u64::MAX), (9, 5)] {
         let mut progress = Progress::new(1, InflightMax { messages, bytes, lost_after: 1 });
         assert!(progress.maybe_update(1));
@@ -322,7 +328,7 @@ fn a_change_of_state_empties_the_window() {
 /// Checks that the window is full once the bytes in flight reach its limit. An append response frees the
 /// appends that it acknowledges, and a heartbeat response frees the oldest one.
 #[test]
-fn bytes_fill_the_window() {
+fn inflight_window_is_full_at_its_byte_limit() {
     let mut progress = Progress::new(1, InflightMax { messages: 9, bytes: 10, lost_after: 1 });
     assert!(progress.maybe_update(1));
     progress.become_replicate();
@@ -341,21 +347,27 @@ fn bytes_fill_the_window() {
 /// flight, and the follower responds only to heartbeats. The follower may just be slow, so the oldest append
 /// must count as lost only after the configured number of heartbeat responses (`lost_after`).
 #[test]
-fn the_oldest_append_is_doubted_as_often_as_told() {
+fn oldest_append_counts_as_lost_after_the_configured_heartbeat_responses() {
     let mut progress = Progress::new(1, InflightMax { messages: 2, bytes: u64::MAX, lost_after: 3 });
     assert!(progress.maybe_update(1));
     progress.become_replicate();
-    let doubt = |progress: &mut Progress| {
+    let is_paused_after_heartbeat = |progress: &mut Progress| {
         progress.free_oldest_inflight();
         progress.is_paused()
     };
     progress.on_sent(2, 0);
-    assert!(!doubt(&mut progress), "there is room still");
+    assert!(!is_paused_after_heartbeat(&mut progress), "there is room still");
     progress.on_sent(3, 0);
-    assert!(doubt(&mut progress) && doubt(&mut progress), "two answers to heartbeats");
+    assert!(
+        is_paused_after_heartbeat(&mut progress) && is_paused_after_heartbeat(&mut progress),
+        "two answers to heartbeats"
+    );
     progress.free_inflight(2);
     progress.on_sent(4, 0);
-    assert!(doubt(&mut progress) && doubt(&mut progress), "an answer to an append begins the count anew");
-    assert!(!doubt(&mut progress));
+    assert!(
+        is_paused_after_heartbeat(&mut progress) && is_paused_after_heartbeat(&mut progress),
+        "an answer to an append begins the count anew"
+    );
+    assert!(!is_paused_after_heartbeat(&mut progress));
     progress.check();
 }

@@ -17,7 +17,7 @@ fn members(set: u32) -> BTreeSet<u64> {
 /// Checks that any two sets of `majority(n)` out of `n` voters overlap, and that this does not hold for sets
 /// with one voter fewer (paper §5.2).
 #[test]
-fn majority_is_the_smallest_that_overlaps() {
+fn majority_is_the_smallest_size_at_which_sets_overlap() {
     for size in 1..=9_u32 {
         let overlap = |count: usize| {
             let sets: Vec<u32> =
@@ -33,26 +33,26 @@ fn majority_is_the_smallest_that_overlaps() {
 /// Checks `vote_result` for every combination of granted, rejected and missing votes of up to seven voters.
 /// An election is won if a majority has granted its vote, and lost if that is no longer possible.
 #[test]
-fn votes_of_up_to_seven_voters() {
+fn vote_result_matches_its_definition_for_up_to_seven_voters() {
     for size in 0..=7_u32 {
         let voters: BTreeSet<u64> = (0..u64::from(size)).collect();
         let majorities = majorities(size);
         for code in 0..3_u32.pow(size) {
             let mut votes = BTreeMap::new();
-            let (mut yes, mut open, mut rest) = (0_u32, 0_u32, code);
+            let (mut granted, mut undecided, mut rest) = (0_u32, 0_u32, code);
             for voter in 0..size {
                 match rest % 3 {
-                    0 => open |= 1 << voter,
+                    0 => undecided |= 1 << voter,
                     1 => drop(votes.insert(u64::from(voter), false)),
                     _ => {
-                        yes |= 1 << voter;
+                        granted |= 1 << voter;
                         votes.insert(u64::from(voter), true);
                     }
                 }
                 rest /= 3;
             }
-            let within = |set: u32| majorities.iter().any(|majority| majority & set == *majority);
-            let expected = match (within(yes), within(yes | open)) {
+            let contains_majority = |set: u32| majorities.iter().any(|majority| majority & set == *majority);
+            let expected = match (contains_majority(granted), contains_majority(granted | undecided)) {
                 (true, _) => VoteResult::Won,
                 (false, true) => VoteResult::Pending,
                 (false, false) => VoteResult::Lost,
@@ -65,7 +65,7 @@ fn votes_of_up_to_seven_voters() {
 /// Checks that responses from non-voters, such as learners and removed peers, never affect the result of an
 /// election.
 #[test]
-fn strangers_do_not_vote() {
+fn votes_of_non_voters_are_ignored() {
     for size in 1..=4_u32 {
         for (voters, voted) in (0..1_u32 << 6)
             .filter(|set| set.count_ones() == size)
@@ -73,12 +73,16 @@ fn strangers_do_not_vote() {
         {
             let voters = members(voters);
             let votes: BTreeMap<u64, bool> = (0..6).map(|peer| (peer, voted >> peer & 1 == 1)).collect();
-            let among: BTreeMap<u64, bool> = votes
+            let voter_votes: BTreeMap<u64, bool> = votes
                 .iter()
                 .filter(|(peer, _)| voters.contains(peer))
                 .map(|(&peer, &vote)| (peer, vote))
                 .collect();
-            assert_eq!(vote_result(&voters, &votes), vote_result(&voters, &among), "{votes:?} of {voters:?}");
+            assert_eq!(
+                vote_result(&voters, &votes),
+                vote_result(&voters, &voter_votes),
+                "{votes:?} of {voters:?}"
+            );
         }
     }
 }
@@ -95,7 +99,7 @@ fn committed_by_definition(matched: &[u64], majorities: &[u32]) -> u64 {
 /// Checks `committed_index` against its definition, for every combination of matched indexes from 0 to 3 in
 /// groups of up to six voters, and from 0 to 2 in a group of seven.
 #[test]
-fn matched_indexes_of_up_to_seven_voters() {
+fn committed_index_matches_its_definition_for_up_to_seven_voters() {
     for size in 0..=7_u32 {
         let values: u64 = if size < 7 { 4 } else { 3 };
         let majorities = majorities(size);
@@ -115,7 +119,7 @@ fn matched_indexes_of_up_to_seven_voters() {
 
 /// Checks `committed_index` for five voters with large and widely spread matched indexes, in every order.
 #[test]
-fn the_order_does_not_matter() {
+fn committed_index_is_independent_of_voter_order() {
     let values = [u64::MAX, 1 << 40, 77, 3, 0];
     let majorities = majorities(5);
     for code in 0..5_usize.pow(5) {

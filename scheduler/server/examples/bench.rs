@@ -21,32 +21,32 @@ const REGIONS: u64 = 100_000;
 /// The number of heartbeats that each region sends.
 const ROUNDS: u64 = 20;
 /// The number of regions in the registration benchmark.
-const MANY: u64 = 1_000_000;
+const REGISTERED_REGIONS: u64 = 1_000_000;
 /// The number of timestamp requests in flight on the stream.
-const ASKED: usize = 64;
+const REQUESTS_IN_FLIGHT: usize = 64;
 /// The duration of the timestamp benchmark.
-const ASKING: Duration = Duration::from_secs(3);
+const TSO_DURATION: Duration = Duration::from_secs(3);
 
 #[tokio::main]
 async fn main() -> Result<()> {
     println!("Speed of the scheduler's logic, called directly on one core of this machine:");
     let before = resident_bytes(std::process::id());
-    let began = Instant::now();
-    let cluster = register(MANY)?;
-    println!("  {MANY} regions register in {:.2} s", began.elapsed().as_secs_f64());
+    let started = Instant::now();
+    let cluster = register(REGISTERED_REGIONS)?;
+    println!("  {REGISTERED_REGIONS} regions register in {:.2} s", started.elapsed().as_secs_f64());
     if let (Ok(before), Ok(after)) = (before, resident_bytes(std::process::id())) {
-        println!("  memory for each region: {} bytes", after.saturating_sub(before) / MANY);
+        println!("  memory for each region: {} bytes", after.saturating_sub(before) / REGISTERED_REGIONS);
     }
     drop(cluster);
     let mut cluster = register(REGIONS)?;
-    let began = Instant::now();
+    let started = Instant::now();
     for round in 0..ROUNDS {
         for number in 0..REGIONS {
             cluster.region_heartbeat(region(number))?;
             cluster.instruct(number + 2, round);
         }
     }
-    let rate = (ROUNDS * REGIONS) as f64 / began.elapsed().as_secs_f64();
+    let rate = (ROUNDS * REGIONS) as f64 / started.elapsed().as_secs_f64();
     println!("  {rate:.0} region heartbeats a second, with {REGIONS} regions");
     let rate = timestamps().await?;
     println!("Speed of the scheduler over gRPC, with the client on the same machine:");
@@ -72,7 +72,7 @@ fn register(regions: u64) -> Result<Cluster> {
 fn region(number: u64) -> RegionInfo {
     let key = |number: u64| format!("{number:012}").into();
     let id = number + 2;
-    let peers: Vec<Peer> = (0..3).map(|at| Peer::voter(10 * id + at, 1 + (number + at) % STORES)).collect();
+    let peers: Vec<Peer> = (0..3).map(|i| Peer::voter(10 * id + i, 1 + (number + i) % STORES)).collect();
     let region = Region {
         id,
         start_key: key(number),
@@ -97,20 +97,20 @@ async fn timestamps() -> Result<f64> {
     let mut pd = PdClient::connect(format!("http://{}", running.addr)).await?;
     let members = pd.get_members(GetMembersRequest { header: None }).await?.into_inner();
     let cluster_id = members.header.context("the scheduler's member list has no header")?.cluster_id;
-    let (ask, questions) = mpsc::unbounded_channel();
-    let question = TsoRequest { header: Some(RequestHeader { cluster_id }), count: 1 };
-    for _ in 0..ASKED {
-        ask.send(question)?;
+    let (sender, requests) = mpsc::unbounded_channel();
+    let request = TsoRequest { header: Some(RequestHeader { cluster_id }), count: 1 };
+    for _ in 0..REQUESTS_IN_FLIGHT {
+        sender.send(request)?;
     }
-    let mut answers = pd.tso(UnboundedReceiverStream::new(questions)).await?.into_inner();
-    let (began, mut count) = (Instant::now(), 0u64);
-    while began.elapsed() < ASKING {
-        answers.message().await?.context("the scheduler closed the timestamp stream mid-benchmark")?;
-        ask.send(question)?;
+    let mut responses = pd.tso(UnboundedReceiverStream::new(requests)).await?.into_inner();
+    let (started, mut count) = (Instant::now(), 0u64);
+    while started.elapsed() < TSO_DURATION {
+        responses.message().await?.context("the scheduler closed the timestamp stream mid-benchmark")?;
+        sender.send(request)?;
         count += 1;
     }
-    let rate = count as f64 / began.elapsed().as_secs_f64();
-    drop((ask, answers));
+    let rate = count as f64 / started.elapsed().as_secs_f64();
+    drop((sender, responses));
     running.stop().await?;
     Ok(rate)
 }

@@ -51,8 +51,13 @@ impl Reports {
     ) {
         if cluster.store(report.store_id).is_ok() {
             cluster.record_halted_peers(report.store_id, report.halted_peer_ids.clone());
-            self.mismatches
-                .merge(report.mismatches.iter().copied().filter(|it| cluster.region(it.region_id).is_ok()));
+            self.mismatches.merge(
+                report
+                    .mismatches
+                    .iter()
+                    .copied()
+                    .filter(|mismatch| cluster.region(mismatch.region_id).is_ok()),
+            );
             self.stores.insert(report.store_id, report);
         } else {
             self.standbys.insert(report.standby.clone(), report);
@@ -74,18 +79,18 @@ impl Reports {
         }
     }
 
-    /// Adds the reported conditions to `health`, and those of this scheduler: the expiries of its `own`
+    /// Adds the reported conditions to `health`, and those of this scheduler: the expiries of its own
     /// certificates, and the state of its `storage`.
     pub(crate) fn assess(
         &self,
         mut health: Health,
         cluster: &Cluster,
-        own: Vec<Expiry>,
+        scheduler_expiries: Vec<Expiry>,
         storage: StorageHealth,
         standbys: &[String],
     ) -> Assessment {
-        let mut is_locked_out = own.iter().any(Expiry::blocks_connections);
-        let mut servers = vec![("The scheduler".to_owned(), own)];
+        let mut is_locked_out = scheduler_expiries.iter().any(Expiry::blocks_connections);
+        let mut servers = vec![("The scheduler".to_owned(), scheduler_expiries)];
         for store in &health.stores {
             let expiries = expiries(self.stores.get(&store.id));
             is_locked_out |=
@@ -137,9 +142,10 @@ fn mismatch(region_id: &u64) -> String {
 
 fn expiries(report: Option<&ReportConditionsRequest>) -> Vec<Expiry> {
     let certificates = report.into_iter().flat_map(|report| &report.certificates);
-    let expiries = certificates.filter_map(|it| {
-        let mut expiry = Expiry::from_report(&it.kind, it.path.clone(), it.not_after)?;
-        expiry.not_before = it.not_before;
+    let expiries = certificates.filter_map(|certificate| {
+        let mut expiry =
+            Expiry::from_report(&certificate.kind, certificate.path.clone(), certificate.not_after)?;
+        expiry.not_before = certificate.not_before;
         Some(expiry)
     });
     expiries.collect()

@@ -24,11 +24,11 @@ pub(crate) const STORE_VERSION: &str = "6.5.0";
 /// Lists the running and the recently ended operators.
 pub fn list_operators(cluster: &Cluster) -> ListOperatorsResponse {
     let placement = cluster.placement();
-    let under_way =
+    let running =
         placement.operators().take(OPERATORS_LISTED_MAX).map(|operator| describe_operator(operator, None));
     let ended = placement.ended().take(OPERATORS_LISTED_MAX);
     ListOperatorsResponse {
-        under_way: under_way.collect(),
+        under_way: running.collect(),
         ended: ended.map(|(operator, outcome)| describe_operator(operator, Some(*outcome))).collect(),
     }
 }
@@ -59,14 +59,14 @@ pub(crate) fn describe_operator(operator: &Operator, outcome: Option<Outcome>) -
 
 /// Adds a membership change or a leader transfer, which a region's leader should execute, to the response to
 /// that leader's heartbeat.
-pub fn instruct(answer: &mut RegionHeartbeatResponse, instruction: Instruction) {
+pub fn instruct(response: &mut RegionHeartbeatResponse, instruction: Instruction) {
     match instruction {
         Instruction::ChangePeer(kind, peer) => {
             let change_type = kind.into();
-            answer.change_peer = Some(ChangePeer { peer: Some(peer), change_type });
+            response.change_peer = Some(ChangePeer { peer: Some(peer), change_type });
         }
         Instruction::TransferLeader(peer) => {
-            answer.transfer_leader = Some(TransferLeader { peer: Some(peer) })
+            response.transfer_leader = Some(TransferLeader { peer: Some(peer) })
         }
     }
 }
@@ -75,6 +75,10 @@ pub fn instruct(answer: &mut RegionHeartbeatResponse, instruction: Instruction) 
 /// filled in. `now` is the current time on the scheduler's monotonic clock, in milliseconds. `time_ms` is the
 /// current wall-clock time, in milliseconds since 1970.
 pub(crate) fn store_with_last_heartbeat(cluster: &Cluster, store: &Store, now: u64, time_ms: u64) -> Store {
-    let heard_ms = time_ms.saturating_sub(cluster.silent_ms(store.id, now));
-    Store { last_heartbeat: 1_000_000 * heard_ms as i64, version: STORE_VERSION.to_owned(), ..store.clone() }
+    let last_heartbeat_ms = time_ms.saturating_sub(cluster.silent_ms(store.id, now));
+    Store {
+        last_heartbeat: 1_000_000 * last_heartbeat_ms as i64,
+        version: STORE_VERSION.to_owned(),
+        ..store.clone()
+    }
 }

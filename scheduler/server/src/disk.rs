@@ -57,7 +57,7 @@ impl Disk {
     /// Fails if another process has the directory open, if it is not a scheduler's or is corrupt, or if a
     /// newer release wrote it.
     pub fn open(path: &Path) -> Result<Disk> {
-        let cannot = || format!("cannot open {}", path.display());
+        let open_context = || format!("cannot open {}", path.display());
         check_access(path)?;
         for folder in STORE_FOLDERS {
             let is_store = exists(&path.join(folder))?;
@@ -69,29 +69,31 @@ impl Disk {
         }
         let lock = lock(path)?;
         let recorded = recorded_format(path)?;
-        check_format(recorded).with_context(cannot)?;
-        let making = path.join(CREATING_MARKER);
-        let is_new = needs_creation(path).with_context(cannot)?;
+        check_format(recorded).with_context(open_context)?;
+        let marker = path.join(CREATING_MARKER);
+        let is_new = needs_creation(path).with_context(open_context)?;
         if is_new {
-            File::create(&making).and_then(|file| file.sync_all()).with_context(cannot)?;
-            clear(path).with_context(cannot)?;
+            File::create(&marker).and_then(|file| file.sync_all()).with_context(open_context)?;
+            clear(path).with_context(open_context)?;
         }
         let opened = open_database(path, is_new).map_err(|error| match error.downcast() {
             Ok(error) => name_denied_file(path, error).into(),
             Err(error) => error,
         });
-        let (database, sync_mark) = opened.with_context(cannot)?;
+        let (database, sync_mark) = opened.with_context(open_context)?;
         let state = database.keyspace(KEYSPACE, KeyspaceCreateOptions::default)?;
         if is_new {
             database.persist(PersistMode::SyncAll)?;
-            fs::remove_file(&making).and_then(|()| File::open(path)?.sync_all()).with_context(cannot)?;
+            fs::remove_file(&marker)
+                .and_then(|()| File::open(path)?.sync_all())
+                .with_context(open_context)?;
         }
         let directory = OpenDirectory::of_database(path)?;
         let mut disk = Disk { database, state, sync_mark, path: path.to_owned(), directory, _lock: lock };
         if is_new || recorded < FORMAT_VERSION {
-            check_format(change::format_of(&disk.read()?)?).with_context(cannot)?;
+            check_format(change::format_of(&disk.read()?)?).with_context(open_context)?;
             replace_file(path, FORMAT_FILE, "format.tmp", format!("{FORMAT_VERSION}\n"))
-                .with_context(cannot)?;
+                .with_context(open_context)?;
         }
         // Earlier releases created the directory for all users to read.
         deny_other_users(path);
@@ -101,9 +103,9 @@ impl Disk {
 
 /// Checks and opens the database in `path`. Creates it instead if `is_new` is set.
 fn open_database(path: &Path, is_new: bool) -> Result<(Database, SyncMark)> {
-    let corrupt = |what: &dyn Display| {
+    let corrupt = |cause: &dyn Display| {
         anyhow!(
-            "the scheduler's state is corrupt: {what}; keep the directory, and see docs/src/recover-scheduler.md"
+            "the scheduler's state is corrupt: {cause}; keep the directory, and see docs/src/recover-scheduler.md"
         )
     };
     let open = || match Database::builder(path).worker_threads(1).open() {
@@ -148,12 +150,12 @@ fn recorded_format(path: &Path) -> Result<u64> {
 fn lock(path: &Path) -> Result<File> {
     let created = fs::create_dir_all(path).and_then(|()| File::create(path.join(LOCK)));
     let lock = created.with_context(|| format!("cannot use {}", path.display()))?;
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         match lock.try_lock() {
             Ok(()) => return Ok(lock),
             // A previous scheduler may still be shutting down.
-            Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_MAX => thread::sleep(LOCK_PAUSE),
+            Err(TryLockError::WouldBlock) if started.elapsed() < LOCK_MAX => thread::sleep(LOCK_PAUSE),
             Err(TryLockError::WouldBlock) => bail!(in_use(path)),
             Err(TryLockError::Error(error)) => return Err(error.into()),
         }
@@ -230,14 +232,14 @@ mod tests {
     const CONFIG: ClusterConfig = ClusterConfig { cluster_id: 7, replicas: 1 };
 
     #[test]
-    fn a_restart_finds_identity_ids_and_time() {
+    fn restart_keeps_the_cluster_id_and_repeats_no_id_or_timestamp() {
         let dir = tempfile::tempdir().unwrap();
         let (id, before) = {
             let mut disk = Disk::open(dir.path()).unwrap();
             let mut cluster = load(&mut disk, CONFIG).unwrap();
-            let given = (cluster.alloc_id(), cluster.timestamp(3, 9_000).unwrap());
+            let allocated = (cluster.alloc_id(), cluster.timestamp(3, 9_000).unwrap());
             disk.write(cluster.take_changes()).unwrap();
-            given
+            allocated
         };
         let mut disk = Disk::open(dir.path()).unwrap();
         let mut cluster = load(&mut disk, ClusterConfig { cluster_id: 8, ..CONFIG }).unwrap();
@@ -248,12 +250,12 @@ mod tests {
     }
 
     #[test]
-    fn another_number_of_replicas_changes_nothing_by_itself() {
+    fn replicas_flag_does_not_change_an_existing_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let mut disk = Disk::open(dir.path()).unwrap();
         load(&mut disk, CONFIG).unwrap();
-        let again = load(&mut disk, ClusterConfig { replicas: 3, ..CONFIG }).unwrap();
-        assert_eq!(again.config().replicas, 1);
+        let reloaded = load(&mut disk, ClusterConfig { replicas: 3, ..CONFIG }).unwrap();
+        assert_eq!(reloaded.config().replicas, 1);
     }
 
     #[test]
@@ -270,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_files_that_a_mac_leaves_are_harmless() {
+    fn macos_metadata_files_are_ignored() {
         let dir = tempfile::tempdir().unwrap();
         for _ in ["new", "existing"] {
             for name in [".DS_Store", "._0.jnl"] {
@@ -309,10 +311,10 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_in_use_is_refused() {
+    fn directory_in_use_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let _first = Disk::open(dir.path()).unwrap();
-        let refused = Disk::open(dir.path()).err().unwrap();
-        assert!(refused.to_string().contains("in use"), "{refused}");
+        let error = Disk::open(dir.path()).err().unwrap();
+        assert!(error.to_string().contains("in use"), "{error}");
     }
 }

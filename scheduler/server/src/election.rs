@@ -91,28 +91,28 @@ impl Candidate {
                 }
                 Err(error) => Err(error),
             };
-            let why = match session {
+            let reason = match session {
                 Ok(session) => {
-                    let why = tokio::select! {
+                    let reason = tokio::select! {
                         _ = stopped.wait_for(|stopped| *stopped) => None,
-                        why = self.lead_or_follow(&session, rebuilds, &mut has_led) => Some(why),
+                        reason = self.lead_or_follow(&session, rebuilds, &mut has_led) => Some(reason),
                         never = log_recovery(&mut failures) => match never {},
                     };
                     self.service.follow(Members::default(), "the scheduler has lost its etcd lease").await;
                     session.end().await;
-                    why
+                    reason
                 }
                 Err(error) => Some(error),
             };
-            let Some(why) = why.map(|why| format!("{why:#}")) else { return Ok(()) };
+            let Some(reason) = reason.map(|reason| format!("{reason:#}")) else { return Ok(()) };
             if let Some(line) = failures.on_failure(
                 Instant::now(),
                 "this scheduler is out of the election for the leading scheduler",
-                &why,
+                &reason,
             ) {
                 log::warn!("{line}");
             }
-            self.service.follow(Members::default(), &why).await;
+            self.service.follow(Members::default(), &reason).await;
             if tokio::time::timeout(RETRY_INTERVAL, stopped.wait_for(|stopped| *stopped)).await.is_ok() {
                 return Ok(());
             }
@@ -175,7 +175,7 @@ impl Candidate {
         tokio::pin!(ended);
         loop {
             tokio::select! {
-                why = &mut ended => return Err(anyhow!(why)),
+                reason = &mut ended => return Err(anyhow!(reason)),
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             if let Ok(members) = self.etcd.members().await {
@@ -188,9 +188,9 @@ impl Candidate {
 /// Logs that this scheduler has rejoined the election after earlier failures, once its new etcd lease has
 /// lasted for `STABLE_AFTER`. Never returns.
 async fn log_recovery(failures: &mut ThrottledLog) -> Infallible {
-    let began = Instant::now();
+    let started = Instant::now();
     tokio::time::sleep(STABLE_AFTER).await;
-    if let Some(time) = failures.on_success(began) {
+    if let Some(time) = failures.on_success(started) {
         log::info!(
             "etcd works again after {time}: this scheduler has rejoined the schedulers' leader election"
         );
@@ -208,9 +208,10 @@ struct Session {
 
 impl Session {
     async fn begin(etcd: &Etcd, address: &str) -> Result<Session> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let id = etcd.grant(LEASE_SECONDS).await?;
-        let lease = Lease::until(Some(lease_deadline(asked, Duration::from_secs(LEASE_SECONDS as u64))));
+        let lease =
+            Lease::until(Some(lease_deadline(requested_at, Duration::from_secs(LEASE_SECONDS as u64))));
         let renewing = tokio::spawn(renew(etcd.clone(), id, lease.clone())).abort_handle();
         let session = Session { etcd: etcd.clone(), id, lease, renewing };
         etcd.join(address, id).await?;
@@ -233,20 +234,21 @@ impl Drop for Session {
     }
 }
 
-/// Returns the local deadline of a lease that was requested at `asked` and has the duration `lasts`. The
-/// deadline is 10 % early, so that it precedes the expiry on etcd, which starts counting after `asked`.
-fn lease_deadline(asked: Instant, lasts: Duration) -> Instant {
-    asked + lasts * 9 / 10
+/// Returns the local deadline of a lease that was requested at `requested_at` and has the duration `ttl`. The
+/// deadline is 10 % early, so that it precedes the expiry on etcd, which starts counting after
+/// `requested_at`.
+fn lease_deadline(requested_at: Instant, ttl: Duration) -> Instant {
+    requested_at + ttl * 9 / 10
 }
 
 /// Renews a lease periodically until it ends.
 async fn renew(etcd: Etcd, id: i64, lease: Lease) {
     while !lease.has_ended() {
         tokio::time::sleep(RENEW_INTERVAL).await;
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         match etcd.renew(id).await {
-            Ok(Duration::ZERO) => lease.renew(asked),
-            Ok(lasts) if !lease.has_ended() => lease.renew(lease_deadline(asked, lasts)),
+            Ok(Duration::ZERO) => lease.renew(requested_at),
+            Ok(ttl) if !lease.has_ended() => lease.renew(lease_deadline(requested_at, ttl)),
             // The next iteration retries, as long as the lease lasts.
             Ok(_) | Err(_) => {}
         }

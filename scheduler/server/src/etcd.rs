@@ -128,9 +128,9 @@ impl Etcd {
     pub async fn grant(&self, seconds: i64) -> Result<i64> {
         let request = LeaseGrantRequest { ttl: seconds, id: 0 };
         let grant = |mut node: Node| async move { node.leases.lease_grant(request).await };
-        let answer = self.call(grant).await?;
-        ensure!(answer.error.is_empty(), "etcd did not grant a lease: {}", answer.error);
-        Ok(answer.id)
+        let response = self.call(grant).await?;
+        ensure!(response.error.is_empty(), "etcd did not grant a lease: {}", response.error);
+        Ok(response.id)
     }
 
     /// Renews a lease. Returns its remaining duration, which is zero if it has already expired.
@@ -140,8 +140,8 @@ impl Etcd {
     pub async fn renew(&self, lease: i64) -> Result<Duration> {
         let renew = |mut node: Node| async move {
             let request = tokio_stream::once(LeaseKeepAliveRequest { id: lease });
-            let mut answers = node.leases.lease_keep_alive(request).await?.into_inner();
-            Ok(tonic::Response::new(answers.message().await?.unwrap_or_default()))
+            let mut responses = node.leases.lease_keep_alive(request).await?.into_inner();
+            Ok(tonic::Response::new(responses.message().await?.unwrap_or_default()))
         };
         Ok(Duration::from_secs(u64::try_from(self.call(renew).await?.ttl).unwrap_or(0)))
     }
@@ -178,9 +178,9 @@ impl Etcd {
             let request = request.clone();
             async move { node.kv.txn(request).await }
         };
-        let answer = self.call_once(&campaign).await?;
-        let revision = answer.header.unwrap_or_default().revision;
-        Ok(answer.succeeded.then_some(revision))
+        let response = self.call_once(&campaign).await?;
+        let revision = response.header.unwrap_or_default().revision;
+        Ok(response.succeeded.then_some(revision))
     }
 
     /// Reads the leader, the members and the cluster's id.
@@ -190,8 +190,8 @@ impl Etcd {
     pub async fn members(&self) -> Result<Members> {
         let identity = [STATE.as_bytes(), change::CLUSTER].concat();
         let reads = [range(LEADER.into(), Vec::new()), prefix_range(MEMBERS), range(identity, Vec::new())];
-        let mut found = self.txn(Vec::new(), reads.into()).await?.responses.into_iter().map(|one| {
-            let Some(Response::ResponseRange(range)) = one.response else { return Vec::new() };
+        let mut found = self.txn(Vec::new(), reads.into()).await?.responses.into_iter().map(|result| {
+            let Some(Response::ResponseRange(range)) = result.response else { return Vec::new() };
             range.kvs
         });
         let mut next = || found.next().unwrap_or_default().into_iter();
@@ -204,7 +204,8 @@ impl Etcd {
     /// Returns the format version of the stored state.
     pub(crate) async fn format(&self) -> Result<u64> {
         let read = range([STATE.as_bytes(), change::FORMAT].concat(), Vec::new());
-        let response = self.txn(Vec::new(), vec![read]).await?.responses.pop().and_then(|one| one.response);
+        let response =
+            self.txn(Vec::new(), vec![read]).await?.responses.pop().and_then(|result| result.response);
         let Some(Response::ResponseRange(range)) = response else {
             bail!("etcd's response to a read contains no result")
         };
@@ -227,8 +228,8 @@ impl Etcd {
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         for _ in 1..self.nodes.len() {
-            if let Ok(answer) = self.call_once(&request).await {
-                return Ok(answer);
+            if let Ok(response) = self.call_once(&request).await {
+                return Ok(response);
             }
         }
         self.call_once(&request).await
@@ -255,11 +256,11 @@ impl Etcd {
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let current = self.current.load(Ordering::Relaxed);
-        let answer = request(self.nodes[current % self.nodes.len()].clone());
-        let answer = async { answer.await.map_err(|status| self.with_tls_hint(status)) };
+        let response = request(self.nodes[current % self.nodes.len()].clone());
+        let response = async { response.await.map_err(|status| self.with_tls_hint(status)) };
         // The channel's request timeout does not cover the time spent connecting.
-        let why = match tokio::time::timeout(TIMEOUT, answer).await {
-            Ok(Ok(answer)) => return Ok(answer.into_inner()),
+        let reason = match tokio::time::timeout(TIMEOUT, response).await {
+            Ok(Ok(response)) => return Ok(response.into_inner()),
             Ok(Err(status)) if status.message().contains("database space exceeded") => bail!(
                 "etcd is full, and rejects all writes: compact and defragment it, then run `etcdctl alarm disarm`"
             ),
@@ -267,9 +268,9 @@ impl Etcd {
             Err(_) => "the request timed out".to_owned(),
         };
         // Another task may already have switched to the next member.
-        let (done, next) = (Ordering::Relaxed, current.wrapping_add(1));
-        let _ = self.current.compare_exchange(current, next, done, done);
-        bail!("etcd does not respond: {why}")
+        let (ordering, next) = (Ordering::Relaxed, current.wrapping_add(1));
+        let _ = self.current.compare_exchange(current, next, ordering, ordering);
+        bail!("etcd does not respond: {reason}")
     }
 }
 
@@ -298,12 +299,12 @@ impl Durable for LeaderStorage {
                 let request = request.clone();
                 async move { node.kv.range(request).await }
             };
-            let answer = self.runtime.block_on(self.etcd.call(range))?;
+            let response = self.runtime.block_on(self.etcd.call(range))?;
             // The smallest key after the last one read.
-            from = answer.kvs.last().map(|last| [&last.key[..], &[0]].concat()).unwrap_or_default();
-            let own = |pair: KeyValue| (pair.key[STATE.len()..].to_vec(), pair.value);
-            pairs.extend(answer.kvs.into_iter().map(own));
-            if !answer.more {
+            from = response.kvs.last().map(|last| [&last.key[..], &[0]].concat()).unwrap_or_default();
+            let strip_prefix = |pair: KeyValue| (pair.key[STATE.len()..].to_vec(), pair.value);
+            pairs.extend(response.kvs.into_iter().map(strip_prefix));
+            if !response.more {
                 return Ok(pairs);
             }
         }
@@ -311,17 +312,17 @@ impl Durable for LeaderStorage {
 
     fn write(&mut self, mut changes: Vec<Change>) -> Result<()> {
         changes.sort_by_key(|change| change.value.is_none());
-        let (mut some, mut bytes) = (Vec::new(), 0);
+        let (mut ops, mut bytes) = (Vec::new(), 0);
         for change in changes {
             let size = change.key.len() + change.value.as_ref().map_or(0, Vec::len);
-            if some.len() == CHANGES_MAX || (!some.is_empty() && bytes + size > CHANGES_BYTES_MAX) {
-                self.write_in_one_txn(std::mem::take(&mut some))?;
+            if ops.len() == CHANGES_MAX || (!ops.is_empty() && bytes + size > CHANGES_BYTES_MAX) {
+                self.write_in_one_txn(std::mem::take(&mut ops))?;
                 bytes = 0;
             }
             bytes += size;
-            some.push(change_to_op(change));
+            ops.push(change_to_op(change));
         }
-        self.write_in_one_txn(some)
+        self.write_in_one_txn(ops)
     }
 }
 
@@ -332,7 +333,7 @@ impl LeaderStorage {
     /// The time limit is needed when etcd is out of space. It then rejects every write but still renews the
     /// lease, so the retries would never end.
     fn write_in_one_txn(&mut self, mut changes: Vec<RequestOp>) -> Result<()> {
-        let (began, before) = (Instant::now(), self.writes);
+        let (started, before) = (Instant::now(), self.writes);
         changes.push(put(WRITES, "", 0));
         let mut failures = ThrottledLog::default();
         loop {
@@ -349,7 +350,9 @@ impl LeaderStorage {
             match written {
                 Ok(true) => break,
                 Ok(false) => bail!("this scheduler is no longer the leader: another scheduler was elected"),
-                Err(error) if self.lease.has_ended() || began.elapsed() > WRITE_TIMEOUT => return Err(error),
+                Err(error) if self.lease.has_ended() || started.elapsed() > WRITE_TIMEOUT => {
+                    return Err(error);
+                }
                 Err(error) => {
                     let line = failures.on_failure(
                         Instant::now(),

@@ -76,16 +76,16 @@ impl Logged {
 
     fn ended_operators(&mut self, cluster: &Cluster) -> Vec<(Level, String)> {
         let placement = cluster.placement();
-        let new = placement.ended_count().saturating_sub(self.operators);
+        let newly_ended = placement.ended_count().saturating_sub(self.operators);
         self.operators = placement.ended_count();
-        let events = placement.ended().take(new as usize).map(|(operator, outcome)| {
+        let events = placement.ended().take(newly_ended as usize).map(|(operator, outcome)| {
             let level = if *outcome == Outcome::TimedOut { Level::Warn } else { Level::Info };
-            let it = control::describe_operator(operator, Some(*outcome));
+            let description = control::describe_operator(operator, Some(*outcome));
             (
                 level,
                 format!(
                     "Operator of region {} ({}) {}. Its steps: {}.",
-                    it.region_id, it.kind, it.outcome, it.steps
+                    description.region_id, description.kind, description.outcome, description.steps
                 ),
             )
         });
@@ -105,14 +105,14 @@ fn store_event(store: &StoreHealth, before: StoreCondition, has_restarted: bool)
         let level = if store.condition == StoreCondition::Stopping { Level::Info } else { Level::Warn };
         return Some((level, problem));
     }
-    let what = match before {
+    let event = match before {
         _ if !store.condition.is_running() => return None,
         StoreCondition::Down | StoreCondition::Stopping => "is up again",
         _ if has_restarted => "has restarted",
         StoreCondition::Full | StoreCondition::LowSpace => "has enough disk space again",
         _ => "is up",
     };
-    Some((Level::Info, format!("Store {} at {} {what}.", store.id, store.address.escape_debug())))
+    Some((Level::Info, format!("Store {} at {} {event}.", store.id, store.address.escape_debug())))
 }
 
 #[cfg(test)]

@@ -67,7 +67,8 @@ impl CommandLine {
     /// An address or a certificate is invalid, or the scheme of an etcd URL contradicts the TLS flags.
     pub fn check(&self) -> Result<Security> {
         let flags = &self.flags;
-        address::check_server(&flags.addr, flags.advertise_addr.as_deref()).map_err(|why| anyhow!(why))?;
+        address::check_server(&flags.addr, flags.advertise_addr.as_deref())
+            .map_err(|reason| anyhow!(reason))?;
         // Cluster ids are random numbers of 63 bits.
         if let Some(port) = flags.rebuild.as_ref().and_then(|source| source.parse::<u16>().ok()) {
             bail!(

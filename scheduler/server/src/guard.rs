@@ -25,12 +25,12 @@ pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, n
     // The path of a gRPC method has two parts, and that of a page has one.
     let is_page = request.uri().path().matches('/').count() == 1;
     if !is_page {
-        let why = "gRPC requires a POST over HTTP/2 with the content type application/grpc\n";
-        return (StatusCode::UNSUPPORTED_MEDIA_TYPE, why).into_response();
+        let reason = "gRPC requires a POST over HTTP/2 with the content type application/grpc\n";
+        return (StatusCode::UNSUPPORTED_MEDIA_TYPE, reason).into_response();
     }
     match hosts.check(header_text(&request, header::HOST).or(request.uri().host())) {
         Ok(()) => next.run(request).await,
-        Err(why) => (StatusCode::FORBIDDEN, why).into_response(),
+        Err(reason) => (StatusCode::FORBIDDEN, reason).into_response(),
     }
 }
 

@@ -44,7 +44,7 @@ fn own_problems(health: &Health) -> Vec<String> {
         .iter()
         .map(|(start, end)| format!("No known region holds the keys {}.", key_span(start, end)));
     let mut problems = shortened(gaps.collect(), "key ranges have no region");
-    for (state, what) in [
+    for (state, label) in [
         (RegionState::NoQuorum, "Regions that have lost their quorum, and serve no requests"),
         (RegionState::NoLeader, "Regions without a leader that reports to the scheduler"),
         (RegionState::OutOfSpace, "Regions that reject writes, because most of their stores are full"),
@@ -54,7 +54,7 @@ fn own_problems(health: &Health) -> Vec<String> {
         ),
     ] {
         let count = health.count_regions(|other| other == state);
-        problems.extend((count > 0).then(|| format!("{what}: {count} of {}.", health.regions)));
+        problems.extend((count > 0).then(|| format!("{label}: {count} of {}.", health.regions)));
     }
     let halted = health.halted_peers().map(|(region_id, Peer { store_id, .. })| {
         format!(
@@ -76,7 +76,7 @@ fn own_problems(health: &Health) -> Vec<String> {
 /// Returns a sentence that describes the store's problem, or `None` if it has no known problem.
 pub(crate) fn store_problem(store: &StoreHealth) -> Option<String> {
     let free = size(store.free_bytes.max(1));
-    let what = match store.condition {
+    let problem = match store.condition {
         StoreCondition::Down => format!("is down: no heartbeat for {}", age_ms(store.silent_ms)),
         StoreCondition::Stopping => "is shutting down".to_owned(),
         StoreCondition::Full => {
@@ -87,15 +87,15 @@ pub(crate) fn store_problem(store: &StoreHealth) -> Option<String> {
         }
         _ => return None,
     };
-    Some(format!("Store {} at {} {what}.", store.id, store.address.escape_debug()))
+    Some(format!("Store {} at {} {problem}.", store.id, store.address.escape_debug()))
 }
 
-/// Shortens a list of problems to [`LISTED_MAX`] sentences, and adds one that counts the rest. `what`
-/// completes that sentence, as in "Another 3 *stores have problems*."
-pub(crate) fn shortened(mut sentences: Vec<String>, what: &str) -> Vec<String> {
+/// Shortens a list of problems to [`LISTED_MAX`] sentences, and adds one that counts the rest.
+/// `overflow_label` completes that sentence, as in "Another 3 *stores have problems*."
+pub(crate) fn shortened(mut sentences: Vec<String>, overflow_label: &str) -> Vec<String> {
     if sentences.len() > LISTED_MAX {
         let more = sentences.split_off(LISTED_MAX).len();
-        sentences.push(format!("Another {more} {what}."));
+        sentences.push(format!("Another {more} {overflow_label}."));
     }
     sentences
 }

@@ -54,10 +54,10 @@ impl Lease {
     pub async fn ended(&self) {
         let mut renewed = self.0.subscribe();
         while !self.has_ended() {
-            let left = self.0.borrow().map(|end| end.saturating_duration_since(Instant::now()));
+            let remaining = self.0.borrow().map(|end| end.saturating_duration_since(Instant::now()));
             // A timeout means that the lease may have ended. `changed` cannot fail, because `self` holds the
             // sender.
-            drop(tokio::time::timeout(left.unwrap_or(Duration::MAX), renewed.changed()).await);
+            drop(tokio::time::timeout(remaining.unwrap_or(Duration::MAX), renewed.changed()).await);
         }
     }
 }
@@ -228,23 +228,23 @@ impl Leadership {
     }
 
     /// Ends the leadership. No more responses are sent, and all streams close.
-    pub fn end(&self, why: &str) {
-        self.shared.end(why.to_owned());
+    pub fn end(&self, reason: &str) {
+        self.shared.end(reason.to_owned());
     }
 
     /// Waits until the leadership has ended, and returns the reason.
     pub async fn ended(&self) -> String {
         let mut ended = self.shared.ended.subscribe();
-        let why = tokio::select! {
-            why = ended.wait_for(Option::is_some) => why.ok().and_then(|why| why.clone()),
+        let reason = tokio::select! {
+            reason = ended.wait_for(Option::is_some) => reason.ok().and_then(|reason| reason.clone()),
             () = self.lease.ended() => None,
         };
-        why.unwrap_or_else(|| "the scheduler's etcd lease has expired".to_owned())
+        reason.unwrap_or_else(|| "the scheduler's etcd lease has expired".to_owned())
     }
 
     /// Ends the leadership, and waits until its storage is closed.
-    pub async fn close(&self, why: &str) {
-        self.end(why);
+    pub async fn close(&self, reason: &str) {
+        self.end(reason);
         drop(self.core().queue.take());
         let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(writer) = writer {
@@ -303,19 +303,19 @@ impl Shared {
 
     /// Runs `write`, and lets requests see for how long it runs.
     fn timed<T>(&self, write: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
-        self.storage().writing_since = Some(began);
+        let started = Instant::now();
+        self.storage().writing_since = Some(started);
         let result = write();
         let mut storage = self.storage();
-        (storage.writing_since, storage.last_write) = (None, began.elapsed());
+        (storage.writing_since, storage.last_write) = (None, started.elapsed());
         result
     }
 
     /// Ends the leadership. Only the first reason is kept.
-    fn end(&self, why: String) {
+    fn end(&self, reason: String) {
         self.ended.send_if_modified(|ended| {
             let is_first = ended.is_none();
-            ended.get_or_insert(why);
+            ended.get_or_insert(reason);
             is_first
         });
         // Wake the requests that are waiting for a write.
@@ -343,12 +343,12 @@ fn run_writer(
         };
         let mut last = 0;
         // A write must not contain a key twice, so keep only the newest value.
-        let mut gathered = BTreeMap::new();
+        let mut merged = BTreeMap::new();
         for (number, changes) in std::iter::once(first).chain(batches.try_iter()) {
             last = number;
-            gathered.extend(changes.into_iter().map(|change| (change.key, change.value)));
+            merged.extend(changes.into_iter().map(|change| (change.key, change.value)));
         }
-        let changes = gathered.into_iter().map(|(key, value)| Change { key, value }).collect();
+        let changes = merged.into_iter().map(|(key, value)| Change { key, value }).collect();
         shared.timed(|| storage.write(changes))?;
         shared.durable_batch.send_replace(last);
     }

@@ -24,10 +24,10 @@ fn serve(flags: Flags, security: Security) -> Result<()> {
     program::stop_on_stdin_eof();
     flags.warnings().iter().for_each(|warning| log::warn!("{warning}"));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let ended = runtime.block_on(run(flags.options(), security, flags.rebuild));
+    let result = runtime.block_on(run(flags.options(), security, flags.rebuild));
     // A task that is blocked on the disk must not keep the process alive.
     runtime.shutdown_background();
-    ended
+    result
 }
 
 async fn run(options: Options, security: Security, rebuild: Option<String>) -> Result<()> {

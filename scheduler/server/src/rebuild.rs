@@ -42,7 +42,8 @@ pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
         let mut store = StoreRecoveryClient::new(security.connect(security.endpoint(source)?).await?);
         anyhow::Ok(store.identify(IdentifyRequest {}).await?.into_inner().cluster_id)
     };
-    let identified = tokio::time::timeout(TIMEOUT, identified).await.unwrap_or_else(|late| Err(late.into()));
+    let identified =
+        tokio::time::timeout(TIMEOUT, identified).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     identified.with_context(|| {
         format!(
             "no store of a cluster responds at {source}. A store that waits for the scheduler does not \
@@ -63,11 +64,11 @@ pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
 /// `storage` fails, or holds the state of another cluster that has stores.
 pub(crate) fn prepare(storage: &mut dyn Durable, config: ClusterConfig, may_be_outdated: bool) -> Result<()> {
     let (wanted, mut found) = (config.cluster_id, read_cluster(storage)?);
-    if let Some(own) = found.as_mut().filter(|found| found.config().cluster_id == wanted) {
+    if let Some(cluster) = found.as_mut().filter(|found| found.config().cluster_id == wanted) {
         if may_be_outdated {
-            own.start_rebuild();
+            cluster.start_rebuild();
         }
-        let changes = own.take_changes();
+        let changes = cluster.take_changes();
         return if changes.is_empty() { Ok(()) } else { storage.write(changes) };
     }
     let other = found.map(|found| (found.config().cluster_id, found.stores(true).count()));

@@ -151,7 +151,7 @@ async fn launch(options: Options, security: Security, rebuilt: Option<u64>) -> R
     let service = Service::with_security(security.clone(), address.clone(), options.store_dead_after);
     let (stop, stopped) = watch::channel(false);
     let placement = options.placement;
-    let working = match options.state {
+    let scheduler_task = match options.state {
         State::Directory(path) => {
             let in_directory = |error: anyhow::Error| permanent(error.context(path.display().to_string()));
             let mut disk = Disk::open(&path).map_err(permanent)?;
@@ -169,7 +169,7 @@ async fn launch(options: Options, security: Security, rebuilt: Option<u64>) -> R
             tokio::spawn(candidate.run_with(stopped.clone(), rebuilt.is_some()))
         }
     };
-    let ended = tokio::spawn(serve(listener, security, hosts, service, stopped, working));
+    let ended = tokio::spawn(serve(listener, security, hosts, service, stopped, scheduler_task));
     Ok(Running { addr, stop, ended })
 }
 
@@ -178,9 +178,9 @@ async fn launch(options: Options, security: Security, rebuilt: Option<u64>) -> R
 async fn run_unreplicated(leadership: Arc<Leadership>, mut stopped: watch::Receiver<bool>) -> Result<()> {
     let outcome = tokio::select! {
         _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
-        why = leadership.ended() => match leadership.storage_error() {
-            Some(error) if error.is::<LostFile>() || error.is::<Overwritten>() => Err(permanent(anyhow!(why))),
-            _ => Err(anyhow!(why)),
+        reason = leadership.ended() => match leadership.storage_error() {
+            Some(error) if error.is::<LostFile>() || error.is::<Overwritten>() => Err(permanent(anyhow!(reason))),
+            _ => Err(anyhow!(reason)),
         },
     };
     leadership.close("a shutdown was requested").await;
@@ -212,7 +212,7 @@ async fn serve(
     hosts: AllowedHosts,
     service: Service,
     mut stopped: watch::Receiver<bool>,
-    mut working: JoinHandle<Result<()>>,
+    mut scheduler_task: JoinHandle<Result<()>>,
 ) -> Result<()> {
     let (end, ended) = oneshot::channel::<()>();
     let (health, health_service) = tonic_health::server::health_reporter();
@@ -221,7 +221,7 @@ async fn serve(
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .accept_compressed(CompressionEncoding::Gzip);
     let connections = descriptors::limit().saturating_sub(OTHER_DESCRIPTORS);
-    let seats = ConnectionLimit::new(connections.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX));
+    let connection_limit = ConnectionLimit::new(connections.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX));
     let recovery = SchedulerRecoveryServer::new(service.clone());
     let routes = status::routes(service.clone())
         .add_service(health_service)
@@ -243,14 +243,14 @@ async fn serve(
         // Browsers and Prometheus use HTTP/1.
         .accept_http1(true)
         .add_routes(routes.into())
-        .serve_with_incoming_shutdown(security.incoming(listener, seats), async {
+        .serve_with_incoming_shutdown(security.incoming(listener, connection_limit), async {
             drop(ended.await);
         });
     let mut server = tokio::spawn(server);
     tokio::spawn(events::log_until(service.clone(), stopped.clone()));
     let outcome = tokio::select! {
         _ = stopped.wait_for(|stopped| *stopped) => None,
-        ended = &mut working => Some(ended?),
+        ended = &mut scheduler_task => Some(ended?),
         served = &mut server => return Ok(served??),
         never = report_stalls(&service, &health) => match never {},
         never = security.monitor_expiry() => match never {},
@@ -262,7 +262,7 @@ async fn serve(
     // Ending the leadership also closes the timestamp and heartbeat streams.
     let outcome = match outcome {
         Some(outcome) => outcome,
-        None => working.await?,
+        None => scheduler_task.await?,
     };
     drop(service);
     if tokio::time::timeout(GRACE, &mut server).await.is_err() {

@@ -77,7 +77,7 @@ struct Role {
     leadership: Option<Arc<Leadership>>,
     members: Members,
     /// The reason why there is no leader, if there is none.
-    why: String,
+    reason: String,
 }
 
 impl Service {
@@ -90,7 +90,7 @@ impl Service {
 
     /// Like [`Service::new`], for a scheduler with the certificates `security`.
     pub(crate) fn with_security(security: Security, address: String, store_dead_after: Duration) -> Service {
-        let role = Role { why: "this scheduler has just been started".to_owned(), ..Role::default() };
+        let role = Role { reason: "this scheduler has just been started".to_owned(), ..Role::default() };
         let store_dead_after_ms = store_dead_after.as_millis() as u64;
         let (role, is_clock_behind) = (RwLock::new(role), AtomicBool::new(false));
         Service {
@@ -109,29 +109,32 @@ impl Service {
     /// Makes this scheduler the permanent leader of `cluster`, whose state is on `disk`. Use this when there
     /// is only one scheduler.
     pub fn lead_alone(&self, cluster: Cluster, disk: Box<dyn Durable>) -> Arc<Leadership> {
-        let own = etcd::Member { id: 1, address: self.inner.address.clone() };
+        let member = etcd::Member { id: 1, address: self.inner.address.clone() };
         let cluster_id = Some(cluster.config().cluster_id);
         let leadership = Leadership::new(cluster, disk, Lease::until(None));
-        self.lead(leadership.clone(), Members { leader: Some(own.clone()), all: vec![own], cluster_id });
+        self.lead(
+            leadership.clone(),
+            Members { leader: Some(member.clone()), all: vec![member], cluster_id },
+        );
         leadership
     }
 
     /// Makes this scheduler act as the leader: from now on, it serves requests from the cluster state in
     /// `leadership`.
     pub fn lead(&self, leadership: Arc<Leadership>, members: Members) {
-        self.set_role(Role { leadership: Some(leadership), members, why: String::new() });
+        self.set_role(Role { leadership: Some(leadership), members, reason: String::new() });
     }
 
     /// Puts this scheduler into follower mode, in which it redirects clients to the leader that `members`
-    /// names. If there is no leader, clients get an error with the reason `why`. If this scheduler was the
+    /// names. If there is no leader, clients get an error with the reason `reason`. If this scheduler was the
     /// leader, waits until its storage is closed.
-    pub async fn follow(&self, members: Members, why: &str) {
+    pub async fn follow(&self, members: Members, reason: &str) {
         // A cluster's id never changes, so keep the known one.
         let cluster_id = members.cluster_id.or(self.role().members.cluster_id);
         let members = Members { cluster_id, ..members };
-        let before = self.set_role(Role { leadership: None, members, why: why.to_owned() });
+        let before = self.set_role(Role { leadership: None, members, reason: reason.to_owned() });
         if let Some(leadership) = before.leadership {
-            leadership.close(why).await;
+            leadership.close(reason).await;
         }
     }
 
@@ -156,7 +159,7 @@ impl Service {
             // Clients match on the words "not leader", and then look for the leader.
             Status::unavailable(match &role.members.leader {
                 Some(leader) => format!("not leader: the leader is the scheduler at {}", leader.address),
-                None => format!("not leader, and no leader is known: {}", role.why),
+                None => format!("not leader, and no leader is known: {}", role.reason),
             })
         })
     }
@@ -228,11 +231,11 @@ impl Service {
 
     async fn wait_for_reports(&self, depends_on: DependsOn) -> Result<(), Status> {
         let deadline = Instant::now() + WAIT_FOR_REPORTS;
-        while let Err(why) =
+        while let Err(reason) =
             self.decide(depends_on, check_ready)?.wait_durable().await.map_err(stopping_status)?
         {
             if Instant::now() >= deadline {
-                return Err(why);
+                return Err(reason);
             }
             tokio::time::sleep(READY_POLL_INTERVAL).await;
         }
@@ -282,13 +285,13 @@ impl Service {
 
     fn check_header(&self, header: Option<&RequestHeader>) -> Result<(), Status> {
         self.leadership()?;
-        let (asked, own) = (header.map_or(0, |header| header.cluster_id), self.cluster_id());
-        if asked == own {
+        let (requested_id, cluster_id) = (header.map_or(0, |header| header.cluster_id), self.cluster_id());
+        if requested_id == cluster_id {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "this scheduler serves cluster {own}, but the request is for cluster {asked}: check the \
-             scheduler's address, or get the cluster id with GetMembers"
+            "this scheduler serves cluster {cluster_id}, but the request is for cluster {requested_id}: \
+             check the scheduler's address, or get the cluster id with GetMembers"
         )))
     }
 
@@ -299,26 +302,30 @@ impl Service {
 
 /// Like [`Cluster::check_ready`], with the gRPC status that says what the scheduler waits for.
 pub(crate) fn check_ready(cluster: &mut Cluster, now_ms: u64) -> Result<(), Status> {
-    cluster.check_ready(now_ms).map_err(|why| match cluster.rebuild_status() {
+    cluster.check_ready(now_ms).map_err(|reason| match cluster.rebuild_status() {
         // Clients retry after `ABORTED`, and do not conclude that the scheduler is down.
         Some(rebuild) => Status::aborted(rebuild.to_string()),
-        None => Status::unavailable(why.to_string()),
+        None => Status::unavailable(reason.to_string()),
     })
 }
 
 /// Returns the status for requests that arrive after a leadership has ended, or while it is stalled.
-fn stopping_status(why: String) -> Status {
-    Status::unavailable(if why == STALLED { why } else { format!("the scheduler is stopping: {why}") })
+fn stopping_status(reason: String) -> Status {
+    Status::unavailable(if reason == STALLED {
+        reason
+    } else {
+        format!("the scheduler is stopping: {reason}")
+    })
 }
 
 /// Returns the gRPC status for a rejected request that a retry would not help.
-pub(crate) fn rejected(why: impl Display) -> Status {
-    Status::failed_precondition(why.to_string())
+pub(crate) fn rejected(reason: impl Display) -> Status {
+    Status::failed_precondition(reason.to_string())
 }
 
 /// Logs an administrative change, with the address that asked for it.
 pub(crate) fn log_change<T>(request: &Request<T>, change: Arguments<'_>) {
-    let from = request.extensions().get::<Arc<ConnectionSlot>>().and_then(|seat| seat.ends.remote_addr);
+    let from = request.extensions().get::<Arc<ConnectionSlot>>().and_then(|slot| slot.ends.remote_addr);
     let from = from.map_or("an unknown address".to_owned(), |addr| addr.to_string());
     log::info!("administrative change from {from}: {change}");
 }

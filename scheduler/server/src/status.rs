@@ -65,13 +65,17 @@ async fn show_health(State(service): State<Service>) -> Response {
         return format!("{leader} leads\n").into_response();
     }
     to_response(
-        service.with_cluster_and_time(check_ready).await.and_then(|informed| informed).map(|()| "serving\n"),
+        service
+            .with_cluster_and_time(check_ready)
+            .await
+            .and_then(|readiness| readiness)
+            .map(|()| "serving\n"),
     )
 }
 
 fn to_response(result: Result<impl IntoResponse, Status>) -> Response {
-    let refused = |error: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.message()));
-    result.map_or_else(|error| refused(error).into_response(), IntoResponse::into_response)
+    let unavailable = |error: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.message()));
+    result.map_or_else(|error| unavailable(error).into_response(), IntoResponse::into_response)
 }
 
 /// Returns the current state of the cluster. Fails unless this scheduler is the leader.

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_problem_is_named() {
+    fn storage_health_reports_stalls_slow_writes_and_low_space() {
         let healthy = StorageHealth { free_bytes: Some(FREE_BYTES_MIN), ..StorageHealth::default() };
         assert_eq!(healthy.problem(), None);
         for (health, text) in [

@@ -32,15 +32,15 @@ use tonic::{Code, Status};
 /// The number of concurrent clients.
 const CLIENTS: usize = 4;
 /// The number of responses that the clients must receive before the test kills the next scheduler leader.
-const PROGRESS: u64 = 200;
+const RESPONSES_PER_KILL: u64 = 200;
 /// The number of timestamps in one request.
-const AT_ONCE: u32 = 7;
+const TIMESTAMPS_PER_REQUEST: u32 = 7;
 
 /// A range of ids or timestamps that a client received, with the times of the request and the response.
 #[derive(Clone, Copy, Debug)]
-struct Given {
-    asked: Instant,
-    got: Instant,
+struct Allocation {
+    requested_at: Instant,
+    received_at: Instant,
     first: u64,
     last: u64,
 }
@@ -52,14 +52,14 @@ struct Shared {
     round: AtomicU64,
     /// The value of `round` for the latest successful request. `round` counts how often the test has killed
     /// the leading scheduler. When the two are equal, a request has succeeded since the last kill.
-    answered: AtomicU64,
+    last_served_round: AtomicU64,
     /// How many times any of the test's clients has obtained both an id and a batch of timestamps from the
     /// schedulers.
     count: AtomicU64,
 }
 
 /// Requests ids and timestamps until the test stops it, and returns all that it received.
-async fn take(addresses: Vec<String>, shared: Arc<Shared>) -> (Vec<Given>, Vec<Given>) {
+async fn take(addresses: Vec<String>, shared: Arc<Shared>) -> (Vec<Allocation>, Vec<Allocation>) {
     let (mut ids, mut timestamps) = (Vec::new(), Vec::new());
     while !shared.done.load(Ordering::SeqCst) {
         let Ok(mut leader) = Leader::find(&addresses).await else {
@@ -73,54 +73,63 @@ async fn take(addresses: Vec<String>, shared: Arc<Shared>) -> (Vec<Given>, Vec<G
             };
             ids.push(id);
             timestamps.push(timestamp);
-            shared.answered.fetch_max(round, Ordering::SeqCst);
+            shared.last_served_round.fetch_max(round, Ordering::SeqCst);
             shared.count.fetch_add(1, Ordering::SeqCst);
         }
     }
     (ids, timestamps)
 }
 
-async fn id(leader: &mut Leader) -> Result<Given, Status> {
-    let asked = Instant::now();
+async fn id(leader: &mut Leader) -> Result<Allocation, Status> {
+    let requested_at = Instant::now();
     let id = leader.pd.alloc_id(AllocIdRequest { header: leader.header }).await?.into_inner().id;
-    Ok(Given { asked, got: Instant::now(), first: id, last: id })
+    Ok(Allocation { requested_at, received_at: Instant::now(), first: id, last: id })
 }
 
-async fn timestamp(leader: &mut Leader) -> Result<Given, Status> {
-    let (asked, request) = (Instant::now(), TsoRequest { header: leader.header, count: AT_ONCE });
-    let mut answers = leader.pd.tso(tokio_stream::once(request)).await?.into_inner();
-    let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
-    let timestamp = answer.timestamp.unwrap();
+async fn timestamp(leader: &mut Leader) -> Result<Allocation, Status> {
+    let (requested_at, request) =
+        (Instant::now(), TsoRequest { header: leader.header, count: TIMESTAMPS_PER_REQUEST });
+    let mut responses = leader.pd.tso(tokio_stream::once(request)).await?.into_inner();
+    let response = responses.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
+    let timestamp = response.timestamp.unwrap();
     let last = ((timestamp.physical as u64) << 18) + timestamp.logical as u64;
-    Ok(Given { asked, got: Instant::now(), first: last + 1 - u64::from(AT_ONCE), last })
+    Ok(Allocation {
+        requested_at,
+        received_at: Instant::now(),
+        first: last + 1 - u64::from(TIMESTAMPS_PER_REQUEST),
+        last,
+    })
 }
 
 /// Checks the ids or timestamps that the test's clients received from the schedulers. No value may occur
 /// twice. If one request completed before another was sent, the later request must have received greater
 /// values.
-fn check_order(mut given: Vec<Given>) {
-    given.sort_by_key(|one| one.first);
-    for pair in given.windows(2) {
+fn check_order(mut allocations: Vec<Allocation>) {
+    allocations.sort_by_key(|allocation| allocation.first);
+    for pair in allocations.windows(2) {
         assert!(pair[0].last < pair[1].first, "given twice: {pair:?}");
     }
     // Going from the greatest value down, no greater value may have been received before this one was
     // requested.
-    let mut earliest = None::<Given>;
-    for one in given.iter().rev() {
+    let mut earliest = None::<Allocation>;
+    for allocation in allocations.iter().rev() {
         if let Some(greater) = earliest {
-            assert!(greater.got >= one.asked, "back from {greater:?} to {one:?}");
+            assert!(
+                greater.received_at >= allocation.requested_at,
+                "back from {greater:?} to {allocation:?}"
+            );
         }
-        if earliest.is_none_or(|greater| one.got < greater.got) {
-            earliest = Some(*one);
+        if earliest.is_none_or(|greater| allocation.received_at < greater.received_at) {
+            earliest = Some(*allocation);
         }
     }
 }
 
 /// Waits until `count` reaches `goal`.
 async fn until(count: &AtomicU64, goal: u64) {
-    let began = Instant::now();
+    let started = Instant::now();
     while count.load(Ordering::SeqCst) < goal {
-        assert!(began.elapsed() < TIMEOUT, "nobody answers");
+        assert!(started.elapsed() < TIMEOUT, "nobody answers");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -130,7 +139,7 @@ fn variable(name: &str, default: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_leaders_are_followed_by_others_that_repeat_nothing() {
+async fn leader_failover_repeats_no_id_or_timestamp() {
     if !launcher::Etcd::is_installed_or_skip() {
         return;
     }
@@ -138,29 +147,32 @@ async fn killed_leaders_are_followed_by_others_that_repeat_nothing() {
     let shared = Arc::new(Shared::default());
     let clients: Vec<_> =
         (0..CLIENTS).map(|_| tokio::spawn(take(schedulers.addresses.clone(), shared.clone()))).collect();
-    let (kills, answer_ms) = (variable("KILLS", 2), variable("ANSWER_MS", TIMEOUT.as_millis() as u64));
+    let (kills, failover_ms_max) = (variable("KILLS", 2), variable("ANSWER_MS", TIMEOUT.as_millis() as u64));
     let mut slowest = Duration::ZERO;
     for kill in 1..=kills {
-        until(&shared.count, shared.count.load(Ordering::SeqCst) + PROGRESS).await;
+        until(&shared.count, shared.count.load(Ordering::SeqCst) + RESPONSES_PER_KILL).await;
         let victim = schedulers.leader().await;
         schedulers.kill_scheduler(victim);
         shared.round.store(kill, Ordering::SeqCst);
-        let began = Instant::now();
-        until(&shared.answered, kill).await;
-        slowest = slowest.max(began.elapsed());
+        let started = Instant::now();
+        until(&shared.last_served_round, kill).await;
+        slowest = slowest.max(started.elapsed());
         schedulers.start_scheduler(victim);
     }
     shared.done.store(true, Ordering::SeqCst);
     let (mut ids, mut timestamps) = (Vec::new(), Vec::new());
     for client in clients {
-        let (some_ids, some_timestamps) = client.await.unwrap();
-        ids.extend(some_ids);
-        timestamps.extend(some_timestamps);
+        let (client_ids, client_timestamps) = client.await.unwrap();
+        ids.extend(client_ids);
+        timestamps.extend(client_timestamps);
     }
     println!("{kills} kills, slowest answer after {slowest:?}; {} ids and timestamps", ids.len());
     check_order(ids);
     check_order(timestamps);
-    assert!(slowest.as_millis() as u64 <= answer_ms, "{slowest:?}, and {answer_ms} ms are the most");
+    assert!(
+        slowest.as_millis() as u64 <= failover_ms_max,
+        "{slowest:?}, and {failover_ms_max} ms are the most"
+    );
 }
 
 /// Sets the run-time option `moves-max`, whose value must survive a change of leader.
@@ -176,22 +188,22 @@ async fn moves(address: &str) -> u64 {
     settings.into_iter().find(|setting| setting.name == "moves-max").unwrap().value
 }
 
-/// Repeats a request until it is rejected with a message that contains `word`.
-async fn until_refused(word: &str, ask: impl AsyncFn() -> Status) {
-    let began = Instant::now();
+/// Repeats a request until it is rejected with a message that contains `expected_text`.
+async fn until_rejected(expected_text: &str, send_request: impl AsyncFn() -> Status) {
+    let started = Instant::now();
     loop {
-        let refused = ask().await;
-        assert_eq!(refused.code(), Code::Unavailable, "{refused}");
-        if refused.message().contains(word) {
+        let error = send_request().await;
+        assert_eq!(error.code(), Code::Unavailable, "{error}");
+        if error.message().contains(expected_text) {
             return;
         }
-        assert!(began.elapsed() < TIMEOUT, "{word:?} is not in: {refused}");
+        assert!(started.elapsed() < TIMEOUT, "{expected_text:?} is not in: {error}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
+async fn requests_are_rejected_while_etcd_is_down_and_served_after_it_returns() {
     if !launcher::Etcd::is_installed_or_skip() {
         return;
     }
@@ -203,24 +215,24 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     set_moves(&leader.address, 9).await;
     // Standby schedulers report the leader, and reject all other requests.
     for address in schedulers.addresses.iter().filter(|address| **address != leader.address) {
-        until_refused(&leader.address, async || {
-            let refused = connect(address).alloc_id(AllocIdRequest { header }).await.unwrap_err();
-            assert!(refused.message().contains("not leader"), "{refused}");
-            refused
+        until_rejected(&leader.address, async || {
+            let error = connect(address).alloc_id(AllocIdRequest { header }).await.unwrap_err();
+            assert!(error.message().contains("not leader"), "{error}");
+            error
         })
         .await;
     }
 
     // An open stream must receive the error.
-    let (ask, questions) = tokio::sync::mpsc::channel(1);
-    let questions = tokio_stream::wrappers::ReceiverStream::new(questions);
-    let mut open = connect(&leader.address).tso(questions).await.unwrap().into_inner();
+    let (sender, requests) = tokio::sync::mpsc::channel(1);
+    let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
+    let mut open = connect(&leader.address).tso(requests).await.unwrap().into_inner();
     schedulers.etcd.members.clear();
     let ended = tokio::time::timeout(TIMEOUT, open.message()).await.unwrap();
     assert_eq!(ended.unwrap_err().code(), Code::Unavailable);
-    drop(ask);
+    drop(sender);
     for address in &schedulers.addresses {
-        until_refused("etcd", async || {
+        until_rejected("etcd", async || {
             connect(address).get_members(GetMembersRequest { header: None }).await.unwrap_err()
         })
         .await;
@@ -228,8 +240,8 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     tokio::time::sleep(Duration::from_millis(variable("AWAY_MS", 0))).await;
 
     schedulers.etcd.restart().unwrap();
-    let place = schedulers.leader().await;
-    let mut leader = Leader::find(&schedulers.addresses[place..=place]).await.unwrap();
+    let index = schedulers.leader().await;
+    let mut leader = Leader::find(&schedulers.addresses[index..=index]).await.unwrap();
     assert_eq!(leader.header, header, "it is the same cluster");
     check_order(vec![before, timestamp(&mut leader).await.unwrap()]);
     let known = leader.pd.get_store(GetStoreRequest { header, store_id: store.id }).await.unwrap();
@@ -258,15 +270,15 @@ async fn a_write_of_a_deposed_leader_changes_nothing() {
         return;
     }
     let mut schedulers = Schedulers::start().await;
-    (0..3).for_each(|place| schedulers.kill_scheduler(place));
+    (0..3).for_each(|index| schedulers.kill_scheduler(index));
     let etcd = Etcd::new(std::slice::from_ref(&schedulers.etcd.url)).unwrap();
     let (first, second) = (etcd.grant(3600).await.unwrap(), etcd.grant(3600).await.unwrap());
-    let began = Instant::now();
+    let started = Instant::now();
     let deposed = loop {
         if let Some(revision) = etcd.campaign("a:1", first).await.unwrap() {
             break revision;
         }
-        assert!(began.elapsed() < TIMEOUT, "the leader that was killed is never missed");
+        assert!(started.elapsed() < TIMEOUT, "the leader that was killed is never missed");
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
     write(&etcd, (deposed, 0), "of the first").await.unwrap();
@@ -277,8 +289,8 @@ async fn a_write_of_a_deposed_leader_changes_nothing() {
     assert_eq!(etcd.campaign("b:1", second).await.unwrap(), None, "there is a leader");
     etcd.revoke(first).await.unwrap();
     let revision = etcd.campaign("b:1", second).await.unwrap().unwrap();
-    let refused = write(&etcd, (deposed, 2), "late").await.unwrap_err();
-    assert!(refused.to_string().contains("no longer the leader"), "{refused}");
+    let error = write(&etcd, (deposed, 2), "late").await.unwrap_err();
+    assert!(error.to_string().contains("no longer the leader"), "{error}");
     let pairs = write(&etcd, (revision, 0), "of the second").await.unwrap();
     let found = pairs.iter().find(|(key, _)| key == b"gc").unwrap();
     assert_eq!(found.1, b"of the second");

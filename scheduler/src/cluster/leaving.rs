@@ -59,13 +59,13 @@ impl Cluster {
 
     /// Marks decommissioned stores that have no replica left as tombstones.
     pub(super) fn tombstone_empty_stores(&mut self) {
-        let has_left = |id: u64| self.regions.loads().of(id).regions.is_empty();
+        let is_drained = |id: u64| self.regions.loads().of(id).regions.is_empty();
         let leaving = self.stores.values().filter(|store| store.state() == StoreState::Offline);
-        let gone: Vec<u64> = leaving.map(|store| store.id).filter(|id| has_left(*id)).collect();
-        if gone.is_empty() || !self.is_routing_current() {
+        let drained: Vec<u64> = leaving.map(|store| store.id).filter(|id| is_drained(*id)).collect();
+        if drained.is_empty() || !self.is_routing_current() {
             return;
         }
-        for store_id in gone {
+        for store_id in drained {
             // The store exists and is not a tombstone, so this cannot fail.
             let result = self.set_state(store_id, StoreState::Tombstone);
             debug_assert!(result.is_ok(), "cannot mark store {store_id} as a tombstone: {result:?}");

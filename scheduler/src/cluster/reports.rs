@@ -129,15 +129,15 @@ impl Cluster {
     fn check_reports_after_restart(&self, now_ms: u64) -> std::result::Result<(), Uninformed> {
         let expected = self.stores(false).map(|store| store.id);
         let expected = expected.filter(|id| self.reports.generations.contains_key(id));
-        let (heard, missing): (Vec<u64>, Vec<u64>) =
+        let (reported, missing): (Vec<u64>, Vec<u64>) =
             expected.partition(|id| self.reports.reported.contains(id));
         let has_all = missing.is_empty() && !self.stores.is_empty();
-        let has_majority = heard.len() > missing.len() && now_ms >= WAIT_FOR_ALL_MS;
+        let has_majority = reported.len() > missing.len() && now_ms >= WAIT_FOR_ALL_MS;
         if has_all || has_majority {
             return Ok(());
         }
         if now_ms < WAIT_FOR_MAJORITY_MS || self.reports.reported.iter().all(|id| self.is_tombstone(*id)) {
-            return Err(Uninformed { heard: heard.len(), missing });
+            return Err(Uninformed { heard: reported.len(), missing });
         }
         log::warn!(
             "the scheduler continues although stores {missing:?} have not reported which ids are in use. If the \
@@ -196,13 +196,14 @@ impl Cluster {
     /// Checks that a report is from this cluster and that its values are in range. Returns the id of the
     /// reporting store.
     fn check_report(&mut self, report: &ReportRequest, now_ms: u64) -> Result<u64> {
-        let (own, theirs) = (self.config.cluster_id, report.cluster_id);
+        let (cluster_id, reported_cluster_id) = (self.config.cluster_id, report.cluster_id);
         let store_id = report.store.as_ref().map_or(0, |store| store.id);
-        if own != theirs {
-            self.evidence.on_foreign_report(theirs, store_id, now_ms);
+        if cluster_id != reported_cluster_id {
+            self.evidence.on_foreign_report(reported_cluster_id, store_id, now_ms);
             return Err(Error::Invalid(format!(
-                "store {store_id} belongs to cluster {theirs}, and this scheduler serves cluster {own}. If the \
-                 scheduler's state was lost, start the scheduler with --rebuild {theirs}"
+                "store {store_id} belongs to cluster {reported_cluster_id}, and this scheduler serves cluster \
+                 {cluster_id}. If the scheduler's state was lost, start the scheduler with \
+                 --rebuild {reported_cluster_id}"
             )));
         }
         let limits = report.limits.unwrap_or_default();
@@ -229,24 +230,25 @@ impl Cluster {
         let copy = copy.ok_or_else(|| {
             Error::Invalid(format!("the copy of the scheduler's state on store {store_id} cannot be read"))
         })?;
-        let (own, theirs) = (self.tombstones(), copy.tombstones());
-        let new_tombstones: Vec<u64> = theirs.difference(&own).copied().collect();
-        let is_newer = match (theirs.is_superset(&own), new_tombstones.is_empty()) {
+        let (local_tombstones, copy_tombstones) = (self.tombstones(), copy.tombstones());
+        let new_tombstones: Vec<u64> = copy_tombstones.difference(&local_tombstones).copied().collect();
+        let is_newer = match (copy_tombstones.is_superset(&local_tombstones), new_tombstones.is_empty()) {
             (true, true) => decisions.revision > self.reports.revision,
             (true, false) => true,
             (false, true) => false,
             // Each history has tombstones that the other lacks.
-            (false, false) => !own.contains(&store_id),
+            (false, false) => !local_tombstones.contains(&store_id),
         };
         let is_outdated = is_newer || !new_tombstones.is_empty();
         let is_stale_at_high_revision =
-            !theirs.is_superset(&own) && decisions.revision >= self.reports.revision;
+            !copy_tombstones.is_superset(&local_tombstones) && decisions.revision >= self.reports.revision;
         self.reports.highest_revision =
             self.reports.highest_revision.max(self.reports.revision).max(decisions.revision);
         if is_outdated {
             log::warn!(
                 "the scheduler's state is outdated or was lost: store {store_id} has a copy of it at revision {} \
-                 with the tombstones {theirs:?}, and the scheduler had revision {} with the tombstones {own:?}",
+                 with the tombstones {copy_tombstones:?}, and the scheduler had revision {} with the \
+                 tombstones {local_tombstones:?}",
                 decisions.revision,
                 self.reports.revision
             );
@@ -352,9 +354,10 @@ impl Cluster {
     /// since the last increment. The backup is kept on the stores, and includes the list of stores and the
     /// options. Does nothing if no store keeps a backup, or during a rebuild, which makes no decisions.
     pub(super) fn raise_revision_if_changed(&mut self) {
-        let mut since = self.changes.iter().rev().take_while(|change| change.key != change::REVISION);
+        let mut recent_changes =
+            self.changes.iter().rev().take_while(|change| change.key != change::REVISION);
         let is_copied = self.rebuild.is_none() && !self.reports.generations.is_empty();
-        if is_copied && since.any(Change::is_copied_to_stores) {
+        if is_copied && recent_changes.any(Change::is_copied_to_stores) {
             self.raise_revision();
         }
     }
@@ -424,8 +427,8 @@ impl Cluster {
     /// Accepting an epoch that is too high would be harmful: the scheduler would reject all later heartbeats
     /// of that region as stale.
     pub fn reserve_ids_in_use(&mut self, highest_id: u64, highest_epoch: u64) -> Result<()> {
-        let (highest, most) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
-        if highest > most {
+        let (highest, limit) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
+        if highest > limit {
             return Err(Error::Invalid(format!(
                 "the id or epoch {highest} cannot be in use, because it is far above all allocated ids: the \
                  highest allocated id is {}",

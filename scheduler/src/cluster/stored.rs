@@ -78,9 +78,9 @@ impl Cluster {
                 let region = Region::decode(value).map_err(corrupt)?;
                 // A crash during a write may have left old regions beside the one that replaced them.
                 let id = region.id;
-                let gone = self.regions.update(RegionInfo { region, ..RegionInfo::default() });
-                let gone = gone.unwrap_or_else(|_| vec![id]);
-                let old = gone.into_iter().map(|id| Change::delete(change::key_of(change::REGION, id)));
+                let replaced = self.regions.update(RegionInfo { region, ..RegionInfo::default() });
+                let replaced = replaced.unwrap_or_else(|_| vec![id]);
+                let old = replaced.into_iter().map(|id| Change::delete(change::key_of(change::REGION, id)));
                 self.changes.extend(old);
             }
             _ => return Err(change::corrupt(key)),

@@ -122,7 +122,7 @@ impl Cluster {
             self.release_hold(name);
             return Ok(());
         }
-        let invalid = |what: String| Err(Error::Invalid(what));
+        let invalid = |reason: String| Err(Error::Invalid(reason));
         if name.is_empty() || name.len() > HOLD_NAME_BYTES_MAX {
             return invalid(format!(
                 "the name of a hold on the GC safe point (a request to delay garbage collection) must have \
@@ -136,9 +136,9 @@ impl Cluster {
             ));
         }
         if safe_point < self.gc_safe_point {
-            let reached = self.gc_safe_point;
+            let current = self.gc_safe_point;
             return invalid(format!(
-                "cannot hold back garbage collection: the GC safe point is at {reached} and has passed \
+                "cannot hold back garbage collection: the GC safe point is at {current} and has passed \
                  {safe_point} already"
             ));
         }

@@ -98,9 +98,9 @@ impl Assessor<'_> {
     }
 
     fn store(&self, store: &Store) -> StoreHealth {
-        let heard_ms = self.evidence.stores.get(&store.id).copied();
+        let last_heartbeat_ms = self.evidence.stores.get(&store.id).copied();
         let stats = self.view.stats.get(&store.id).cloned().unwrap_or_default();
-        let condition = if heard_ms.is_none_or(|at_ms| self.has_timed_out(at_ms)) {
+        let condition = if last_heartbeat_ms.is_none_or(|at_ms| self.has_timed_out(at_ms)) {
             if self.is_starting() { StoreCondition::Unknown } else { StoreCondition::Down }
         } else if stats.is_stopping {
             StoreCondition::Stopping
@@ -116,7 +116,7 @@ impl Assessor<'_> {
             address: store.address.clone(),
             condition,
             is_leaving: store.state() == StoreState::Offline,
-            silent_ms: self.view.now_ms.saturating_sub(heard_ms.unwrap_or_default()),
+            silent_ms: self.view.now_ms.saturating_sub(last_heartbeat_ms.unwrap_or_default()),
             disk_bytes: stats.capacity,
             free_bytes: stats.available,
             reserve_bytes: stats.reserve_bytes,
@@ -158,7 +158,7 @@ impl Assessor<'_> {
     fn fault(&self, info: &RegionInfo, peer: &Peer, conditions: &Conditions) -> Option<Fault> {
         let is_lagging = || {
             let mut pending =
-                self.evidence.regions.get(&info.region.id).into_iter().flat_map(|it| &it.pending);
+                self.evidence.regions.get(&info.region.id).into_iter().flat_map(|region| &region.pending);
             pending.any(|(id, since_ms)| *id == peer.id && self.has_timed_out(*since_ms))
         };
         match conditions.get(&peer.store_id) {
@@ -182,7 +182,10 @@ impl Assessor<'_> {
     ///   heartbeat. The list is then empty, and the boolean says whether there are any gaps.
     fn gaps(&self) -> (Vec<(Bytes, Bytes)>, bool) {
         let has_just_split = |info: &RegionInfo| {
-            self.evidence.regions.get(&info.region.id).is_some_and(|it| !self.has_timed_out(it.version_ms))
+            self.evidence
+                .regions
+                .get(&info.region.id)
+                .is_some_and(|region| !self.has_timed_out(region.version_ms))
         };
         let mut gaps = Vec::new();
         let mut before: Option<&RegionInfo> = None;

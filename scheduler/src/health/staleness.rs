@@ -30,18 +30,18 @@ pub enum Staleness {
 
 /// Assesses `replica`, whose region has lost its replicas on the stores `lost`.
 pub(crate) fn assess(regions: &Regions, evidence: &Evidence, replica: &Replica, lost: &[u64]) -> Staleness {
-    let (region, own) = (replica.region.clone().unwrap_or_default(), replica.peer.unwrap_or_default());
+    let (region, survivor) = (replica.region.clone().unwrap_or_default(), replica.peer.unwrap_or_default());
     let voters = region.peers.iter().filter(|peer| !peer.is_learner());
     let quorum = voters.clone().count() / 2 + 1;
     let lost_voters: Vec<u64> = voters.map(|peer| peer.store_id).filter(|id| lost.contains(id)).collect();
 
     // The lost voters could acknowledge writes on their own until too few of them were running.
-    let mut heard_ms: Vec<u64> =
+    let mut last_heartbeats_ms: Vec<u64> =
         lost_voters.iter().filter_map(|id| evidence.stores.get(id).copied()).collect();
-    heard_ms.sort_unstable_by(|a, b| b.cmp(a));
-    let lost_at_ms = heard_ms.get(quorum - 1).map(|at_ms| at_ms + STORE_INTERVAL_MS);
+    last_heartbeats_ms.sort_unstable_by(|a, b| b.cmp(a));
+    let lost_at_ms = last_heartbeats_ms.get(quorum - 1).map(|at_ms| at_ms + STORE_INTERVAL_MS);
     let outage = lost_at_ms.and_then(|lost_at_ms| {
-        let mut outages = evidence.outages.get(&own.store_id)?.iter();
+        let mut outages = evidence.outages.get(&survivor.store_id)?.iter();
         let outage =
             outages.find(|outage| lost_at_ms < outage.end + CATCH_UP_MS && outage.start < lost_at_ms)?;
         // An outage that starts at 0 began before the scheduler did.
@@ -59,9 +59,13 @@ pub(crate) fn assess(regions: &Regions, evidence: &Evidence, replica: &Replica, 
     match known {
         _ if has_missed_change => stale,
         None => Staleness::Unknown,
-        Some(_) if lost_voters.len() < quorum && !own.is_learner() => Staleness::Complete,
-        Some(known) if known.leader == Some(own) && known.term == replica.last_term => Staleness::Complete,
-        Some(known) if outage.is_some() || known.term > replica.last_term || !known.is_fit(&own) => stale,
+        Some(_) if lost_voters.len() < quorum && !survivor.is_learner() => Staleness::Complete,
+        Some(known) if known.leader == Some(survivor) && known.term == replica.last_term => {
+            Staleness::Complete
+        }
+        Some(known) if outage.is_some() || known.term > replica.last_term || !known.is_fit(&survivor) => {
+            stale
+        }
         Some(_) if lost_at_ms.is_none() => Staleness::Unknown,
         Some(_) => Staleness::Current,
     }

@@ -140,7 +140,7 @@ fn one_store_that_returns_does_not_revive_the_others() {
 }
 
 #[test]
-fn a_restarted_scheduler_claims_nothing_before_it_has_reports() {
+fn restarted_scheduler_reports_unknown_health_until_stores_report() {
     let mut fixture = Fixture::new();
     fixture.restart_scheduler();
     let health = fixture.after(0);
@@ -214,7 +214,7 @@ fn holds_on_the_safe_point_are_listed_oldest_first_until_they_expire() {
 }
 
 #[test]
-fn stores_of_another_cluster_are_a_problem() {
+fn stores_of_another_cluster_make_the_cluster_unhealthy() {
     let store = Some(Store { id: 1, ..Store::default() });
     let foreign = ReportRequest { cluster_id: 8, store, ..ReportRequest::default() };
     let mut empty = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 3 });
@@ -259,7 +259,7 @@ fn a_survivor_is_stale_if_a_quorum_of_lost_stores_ran_without_it() {
 }
 
 #[test]
-fn a_range_is_leaderless_whatever_the_cause() {
+fn leaderless_ranges_cover_dead_deposed_and_unreported_leaders() {
     let leaderless = |fixture: &Fixture| fixture.cluster.leaderless_ranges(fixture.now_ms, TIMEOUT_MS);
     let mut fixture = Fixture::new();
     assert_eq!(leaderless(&fixture), []);
@@ -281,7 +281,7 @@ fn a_range_is_leaderless_whatever_the_cause() {
 }
 
 #[test]
-fn a_stalled_scheduler_blames_only_the_stores_that_were_silent_before_or_after() {
+fn scheduler_stall_does_not_mark_live_stores_as_down() {
     let down = |health: Health| {
         Vec::from_iter(
             health.stores.iter().filter(|store| !store.condition.is_running()).map(|store| store.id),

@@ -166,21 +166,21 @@ impl History {
 }
 
 /// Returns all orders of `ids`.
-fn orders(ids: &[u64]) -> Vec<Vec<u64>> {
+fn permutations(ids: &[u64]) -> Vec<Vec<u64>> {
     let starting_with = |first: &u64| {
         let rest: Vec<u64> = ids.iter().copied().filter(|id| id != first).collect();
-        orders(&rest).into_iter().map(|order| [vec![*first], order].concat()).collect::<Vec<_>>()
+        permutations(&rest).into_iter().map(|order| [vec![*first], order].concat()).collect::<Vec<_>>()
     };
     if ids.is_empty() { vec![Vec::new()] } else { ids.iter().flat_map(starting_with).collect() }
 }
 
 #[test]
-fn no_order_of_reports_and_restarts_lets_a_lost_store_back() {
+fn lost_store_stays_a_tombstone_in_every_order_of_reports_and_restarts() {
     for (missed, loses_again) in [(0, false), (20, false), (20, true)] {
         let history = History::new(missed, loses_again);
-        for (number, order) in orders(&[1, 2, 3, 4, 5]).into_iter().enumerate() {
+        for (number, order) in permutations(&[1, 2, 3, 4, 5]).into_iter().enumerate() {
             for (is_empty, restart_at) in
-                [true, false].into_iter().flat_map(|it| (0..5).map(move |at| (it, at)))
+                [true, false].into_iter().flat_map(|is_empty| (0..5).map(move |at| (is_empty, at)))
             {
                 let case = format!("{missed} {loses_again}: {order:?}, {is_empty}, restart at {restart_at}");
                 let mut world = history.rebuild(is_empty, (number + restart_at) % 2 == 0);
@@ -206,7 +206,7 @@ fn no_order_of_reports_and_restarts_lets_a_lost_store_back() {
 fn a_late_tombstone_wins_over_higher_revisions_and_epochs() {
     for loses_again in [false, true] {
         let history = History::new(20, loses_again);
-        for order in orders(&[1, 2, 3, 4, 5]) {
+        for order in permutations(&[1, 2, 3, 4, 5]) {
             let mut world = World::with(Cluster::new(CONFIG), history.stores.clone());
             world.start_from(history.abandoned.clone());
             world.report_twice(&order);
@@ -217,7 +217,7 @@ fn a_late_tombstone_wins_over_higher_revisions_and_epochs() {
 }
 
 #[test]
-fn a_confirmation_covers_only_its_stores_and_ends_with_the_process() {
+fn confirm_missing_covers_only_its_stores_and_does_not_survive_a_restart() {
     let history = History::new(20, false);
     let mut world = history.rebuild(true, true);
     world.report_twice(&[2, 3, 4]);

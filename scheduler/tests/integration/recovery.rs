@@ -76,7 +76,7 @@ impl World {
 }
 
 #[test]
-fn nothing_goes_back_after_a_restore_or_a_rebuild_even_if_the_clock_does() {
+fn ids_and_timestamps_never_regress_after_a_restore_or_rebuild() {
     for rebuilds in [false, true] {
         let mut world = World::new();
         let copy = world.save();
@@ -174,7 +174,7 @@ fn a_hold_stops_the_safe_point_until_it_expires_and_survives_a_restart() {
 }
 
 #[test]
-fn a_flood_of_large_batches_moves_the_time_by_a_minute_at_most() {
+fn flood_of_large_timestamp_batches_advances_time_by_at_most_a_minute() {
     let mut cluster = Cluster::new(CONFIG);
     let served = (0..100_000).take_while(|_| cluster.client_timestamp(200_000, HOUR).is_ok()).count();
     assert!((60_000..60_010).contains(&served), "{served}");

@@ -21,7 +21,7 @@ const LENGTHS: [usize; 2] = [65 + 40, 16 * 65 + 40];
 
 /// Returns the three keys that the tested requests read. They start with `m`, so that they lie between the
 /// other keys that the tests write, which start with `a` or `z`.
-fn result() -> Vec<Bytes> {
+fn target_keys() -> Vec<Bytes> {
     keys("m", 3)
 }
 
@@ -34,37 +34,37 @@ fn repeat(store: &mut Store, op: Op, keys: &[Bytes], times: usize) -> u64 {
     store.timestamp()
 }
 
-fn around(count: usize) -> Vec<Bytes> {
+fn surrounding_keys(count: usize) -> Vec<Bytes> {
     [keys("a", count), keys("z", count)].concat()
 }
 
-fn deleted(store: &mut Store, count: usize) -> u64 {
-    store.transact(Op::Put, &around(count));
-    repeat(store, Op::Del, &around(count), 1)
+fn put_and_delete_keys(store: &mut Store, count: usize) -> u64 {
+    store.transact(Op::Put, &surrounding_keys(count));
+    repeat(store, Op::Del, &surrounding_keys(count), 1)
 }
 
 const HISTORIES: [(&str, History); 10] = [
-    ("older versions", |store, length| repeat(store, Op::Put, &result(), length)),
+    ("older versions", |store, length| repeat(store, Op::Put, &target_keys(), length)),
     ("newer versions", |store, length| {
         let ts = store.timestamp();
-        repeat(store, Op::Put, &result(), length);
+        repeat(store, Op::Put, &target_keys(), length);
         ts
     }),
-    ("rollback records", |store, length| repeat(store, Op::Rollback, &result(), length)),
-    ("lock records", |store, length| repeat(store, Op::Lock, &result(), length)),
-    ("versions of other keys", |store, length| repeat(store, Op::Put, &around(1), length)),
+    ("rollback records", |store, length| repeat(store, Op::Rollback, &target_keys(), length)),
+    ("lock records", |store, length| repeat(store, Op::Lock, &target_keys(), length)),
+    ("versions of other keys", |store, length| repeat(store, Op::Put, &surrounding_keys(1), length)),
     ("versions of a deleted key inside the range", |store, length| {
         repeat(store, Op::Put, &keys("m00001x", 1), length);
         repeat(store, Op::Del, &keys("m00001x", 1), 1)
     }),
-    ("tombstones of locks", |store, length| repeat(store, Op::Put, &around(length), 1)),
+    ("tombstones of locks", |store, length| repeat(store, Op::Put, &surrounding_keys(length), 1)),
     ("locks", |store, length| {
-        store.prewrite(Op::Put, &around(length));
+        store.prewrite(Op::Put, &surrounding_keys(length));
         store.timestamp()
     }),
-    ("deleted keys", deleted),
+    ("deleted keys", put_and_delete_keys),
     ("tombstones of collected keys", |store, length| {
-        let ts = deleted(store, length);
+        let ts = put_and_delete_keys(store, length);
         collect(store, ts);
         ts
     }),
@@ -85,40 +85,40 @@ fn scan(start_key: &'static str, limit: u32, version: u64) -> ScanRequest {
 
 fn lock(store: &mut Store, start_version: u64) {
     let request = PessimisticLockRequest {
-        mutations: vec![KeyToLock { key: result().remove(0), ..Default::default() }],
-        primary_lock: result().remove(0),
+        mutations: vec![KeyToLock { key: target_keys().remove(0), ..Default::default() }],
+        primary_lock: target_keys().remove(0),
         start_version,
         for_update_ts: store.timestamp(),
         return_values: true,
         ..Default::default()
     };
-    assert_eq!(store.send(request).values, result()[..1]);
+    assert_eq!(store.send(request).values, target_keys()[..1]);
 }
 
 const REQUESTS: [(&str, Request); 15] = [
     ("get", |store, version| {
-        let key = result().remove(0);
+        let key = target_keys().remove(0);
         assert_eq!(store.send(GetRequest { key: key.clone(), version, ..Default::default() }).value, key);
     }),
     ("batch get", |store, version| {
-        let response = store.send(BatchGetRequest { keys: result(), version, ..Default::default() });
-        check_pairs(response.pairs, result().into_iter(), true);
+        let response = store.send(BatchGetRequest { keys: target_keys(), version, ..Default::default() });
+        check_pairs(response.pairs, target_keys().into_iter(), true);
     }),
     ("scan of one key", |store, ts| {
-        check_pairs(store.send(scan("m", 1, ts)).pairs, result().into_iter().take(1), true);
+        check_pairs(store.send(scan("m", 1, ts)).pairs, target_keys().into_iter().take(1), true);
     }),
-    ("scan", |store, ts| check_pairs(store.send(scan("m", 3, ts)).pairs, result().into_iter(), true)),
+    ("scan", |store, ts| check_pairs(store.send(scan("m", 3, ts)).pairs, target_keys().into_iter(), true)),
     ("scan up to an end key", |store, ts| {
         let request = ScanRequest { end_key: "n".into(), ..scan("m", 100, ts) };
-        check_pairs(store.send(request).pairs, result().into_iter(), true);
+        check_pairs(store.send(request).pairs, target_keys().into_iter(), true);
     }),
     ("reverse scan", |store, ts| {
         let request = ScanRequest { reverse: true, ..scan("n", 3, ts) };
-        check_pairs(store.send(request).pairs, result().into_iter().rev(), true);
+        check_pairs(store.send(request).pairs, target_keys().into_iter().rev(), true);
     }),
     ("key-only scan", |store, ts| {
         let request = ScanRequest { key_only: true, ..scan("m", 3, ts) };
-        check_pairs(store.send(request).pairs, result().into_iter(), false);
+        check_pairs(store.send(request).pairs, target_keys().into_iter(), false);
     }),
     ("raw scan", |store, _| {
         let (start_key, cf) = (encode_key(b"m").into(), "write".to_owned());
@@ -129,24 +129,24 @@ const REQUESTS: [(&str, Request); 15] = [
         let request = ScanLockRequest { start_key: "n".into(), limit: 1, max_version, ..Default::default() };
         assert_eq!(store.send(request).locks.len(), 1);
     }),
-    ("prewrite and commit", |store, _| store.transact(Op::Put, &result())),
-    ("prewrite and rollback", |store, _| store.transact(Op::Rollback, &result())),
+    ("prewrite and commit", |store, _| store.transact(Op::Put, &target_keys())),
+    ("prewrite and rollback", |store, _| store.transact(Op::Rollback, &target_keys())),
     ("repeated commit", |store, _| {
-        let start_ts = store.prewrite(Op::Put, &result());
-        store.commit(start_ts, &result());
-        store.commit(start_ts, &result());
+        let start_ts = store.prewrite(Op::Put, &target_keys());
+        store.commit(start_ts, &target_keys());
+        store.commit(start_ts, &target_keys());
     }),
     ("pessimistic lock", lock),
     ("status check", |store, _| {
-        let (lock_ts, primary_key) = (store.prewrite(Op::Put, &result()), result().remove(0));
-        store.commit(lock_ts, &result()[..1]);
+        let (lock_ts, primary_key) = (store.prewrite(Op::Put, &target_keys()), target_keys().remove(0));
+        store.commit(lock_ts, &target_keys()[..1]);
         let request = CheckTxnStatusRequest { primary_key, lock_ts, ..Default::default() };
         assert_eq!(store.send(request).commit_version, store.now);
     }),
     ("lock resolution", |store, _| {
-        let start_version = store.prewrite(Op::Put, &result());
+        let start_version = store.prewrite(Op::Put, &target_keys());
         assert_eq!(
-            store.send(ResolveLockRequest { start_version, keys: result(), ..Default::default() }).error,
+            store.send(ResolveLockRequest { start_version, keys: target_keys(), ..Default::default() }).error,
             None
         );
     }),
@@ -156,7 +156,7 @@ const REQUESTS: [(&str, Request); 15] = [
 /// earlier transactions of the given `length`. Returns the store, and the timestamp at which to read.
 fn store_with(history: History, length: usize) -> (Store, u64) {
     let mut store = Store::new(ServiceLimits::default());
-    store.transact(Op::Put, &result());
+    store.transact(Op::Put, &target_keys());
     let ts = history(&mut store, length);
     (store, ts)
 }
@@ -168,25 +168,26 @@ fn visits((store, ts): &(Store, u64), request: Request) -> usize {
 }
 
 #[test]
-fn a_longer_history_causes_no_more_work() {
-    let mut grown = Vec::new();
+fn request_cost_does_not_grow_with_version_history() {
+    let mut regressions = Vec::new();
     for (history_name, history) in HISTORIES {
         let stores = LENGTHS.map(|length| store_with(history, length));
         for (request_name, request) in REQUESTS {
             let [short, long] = stores.each_ref().map(|store| visits(store, request));
             if long > short {
-                grown.push(format!("{request_name} after {history_name}: {short} visits, then {long}"));
+                regressions.push(format!("{request_name} after {history_name}: {short} visits, then {long}"));
             }
         }
     }
-    assert!(grown.is_empty(), "{grown:#?}");
+    assert!(regressions.is_empty(), "{regressions:#?}");
 }
 
 #[test]
 fn a_deleted_key_inside_the_range_costs_steps_and_no_seek() {
-    let first: Request = |store, ts| assert_eq!(store.send(scan("", 1, ts)).pairs[0].key, result()[0]);
+    let scan_first_key: Request =
+        |store, ts| assert_eq!(store.send(scan("", 1, ts)).pairs[0].key, target_keys()[0]);
     // Each key has two write records, which are read twice, and four entries in the column family `lock`.
-    let visits = visits(&store_with(deleted, 2_000), first);
+    let visits = visits(&store_with(put_and_delete_keys, 2_000), scan_first_key);
     assert!(visits < 2_000 * 9, "{visits} visits");
 }
 
@@ -212,12 +213,13 @@ fn collect(store: &Store, safe_point: u64) {
 fn garbage_collection_visits_each_version_about_once() {
     for op in [Op::Put, Op::Del, Op::Rollback] {
         let mut store = Store::new(ServiceLimits::default());
-        let safe_point = repeat(&mut store, op, &result()[..1], 1_000);
+        let safe_point = repeat(&mut store, op, &target_keys()[..1], 1_000);
         store.take_visits();
         collect(&store, safe_point);
         let visits = store.take_visits();
         assert!(visits < 1_200, "{visits} visits for 1,000 records of the kind {op:?}");
-        let left = store.send(RawScanRequest { cf: "write".to_owned(), limit: 9, ..Default::default() }).kvs;
-        assert_eq!(left.len(), usize::from(op == Op::Put));
+        let remaining =
+            store.send(RawScanRequest { cf: "write".to_owned(), limit: 9, ..Default::default() }).kvs;
+        assert_eq!(remaining.len(), usize::from(op == Op::Put));
     }
 }

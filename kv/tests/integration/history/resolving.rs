@@ -56,7 +56,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 
 /// Creates a store in which a transaction has locked `keys`, and its locks have expired. If `is_committed`,
 /// the transaction has committed its primary key. Returns a client's connection to that store.
-fn abandoned(keys: &[Bytes], is_committed: bool, limits: ServiceLimits) -> TwoRegions {
+fn with_abandoned_txn(keys: &[Bytes], is_committed: bool, limits: ServiceLimits) -> TwoRegions {
     let mut store = Store::new(limits);
     let start_ts = store.prewrite(Op::Put, keys);
     if is_committed {
@@ -79,9 +79,9 @@ fn writes_of_gc(mut link: TwoRegions) -> usize {
 #[test]
 fn garbage_collection_writes_once_per_region() {
     let keys = [keys("a", 500), keys("z", 500)].concat();
-    assert_eq!(writes_of_gc(abandoned(&keys, true, ServiceLimits::default())), 2);
+    assert_eq!(writes_of_gc(with_abandoned_txn(&keys, true, ServiceLimits::default())), 2);
     // The status check rolls back the primary key.
-    assert_eq!(writes_of_gc(abandoned(&keys, false, ServiceLimits::default())), 1 + 2);
+    assert_eq!(writes_of_gc(with_abandoned_txn(&keys, false, ServiceLimits::default())), 1 + 2);
 }
 
 #[test]
@@ -100,11 +100,11 @@ fn pessimistic_locks_are_released_together() {
 }
 
 #[test]
-fn a_request_is_bounded_in_size() {
-    assert_eq!(writes_of_gc(abandoned(&keys("a", 5_000), true, ServiceLimits::default())), 2);
+fn lock_resolution_requests_are_bounded_in_size() {
+    assert_eq!(writes_of_gc(with_abandoned_txn(&keys("a", 5_000), true, ServiceLimits::default())), 2);
     // The keys of 1,000 locks take 21,000 bytes in a write.
     let limits = ServiceLimits { write_bytes_max: 6_000, ..ServiceLimits::default() };
-    assert_eq!(writes_of_gc(abandoned(&keys("a", 1_001), true, limits)), 4);
+    assert_eq!(writes_of_gc(with_abandoned_txn(&keys("a", 1_001), true, limits)), 4);
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_blocked_request_resolves_its_locks_in_one_write() {
     let keys = keys("a", 1_000);
     for is_committed in [true, false] {
         let (found, status_check) = if is_committed { (1_000, 0) } else { (0, 1) };
-        let new_link = || abandoned(&keys, is_committed, ServiceLimits::default());
+        let new_link = || with_abandoned_txn(&keys, is_committed, ServiceLimits::default());
 
         let mut link = new_link();
         let pairs = run(run(Transaction::begin(&mut link)).unwrap().scan(b"", b"b", 2_000)).unwrap();

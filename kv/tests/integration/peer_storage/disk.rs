@@ -13,32 +13,33 @@ use kv::snap::{SnapFile, SnapFiles};
 /// A countdown of the operations that may still modify the simulated disk. Once it reaches 0, all further
 /// modifications fail.
 #[derive(Debug)]
-pub struct Fuse(AtomicUsize);
+pub struct FailureCountdown(AtomicUsize);
 
-impl Fuse {
-    pub fn new(calls: usize) -> Arc<Fuse> {
-        Arc::new(Fuse(AtomicUsize::new(calls)))
+impl FailureCountdown {
+    pub fn new(calls: usize) -> Arc<FailureCountdown> {
+        Arc::new(FailureCountdown(AtomicUsize::new(calls)))
     }
 
     /// Counts one operation that modifies the simulated disk. Returns `false` if the allowed number of
     /// operations is used up, in which case the operation must fail.
-    fn burn(&self) -> bool {
+    fn consume_call(&self) -> bool {
         let left = |calls: usize| calls.checked_sub(1);
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
     }
 
-    /// Counts one file operation like [`Fuse::burn`], and returns an I/O error if it must fail.
-    fn burn_io(&self) -> io::Result<()> {
-        if self.burn() { Ok(()) } else { Err(io::Error::other("the disk is gone")) }
+    /// Counts one file operation like [`FailureCountdown::consume_call`], and returns an I/O error if it must
+    /// fail.
+    fn consume_io_call(&self) -> io::Result<()> {
+        if self.consume_call() { Ok(()) } else { Err(io::Error::other("the disk is gone")) }
     }
 
     /// Lets the next `calls` operations that modify the simulated disk succeed, and makes all later ones
     /// fail.
-    pub fn blow_after(&self, calls: usize) {
+    pub fn fail_after(&self, calls: usize) {
         self.0.store(calls, Ordering::Relaxed);
     }
 
-    pub fn left(&self) -> usize {
+    pub fn calls_left(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -46,10 +47,10 @@ impl Fuse {
 /// A simulated database that keeps the list of its write batches. The oldest batches are synced, and the
 /// others can be lost in a power loss.
 pub struct Db {
-    fuse: Arc<Fuse>,
+    countdown: Arc<FailureCountdown>,
     reads: AtomicUsize,
     on_write: Mutex<Option<OnWrite>>,
-    shown: MemEngine,
+    engine: MemEngine,
     log: Mutex<Log>,
 }
 
@@ -62,20 +63,26 @@ struct Log {
 }
 
 impl Db {
-    fn with(fuse: &Arc<Fuse>, batches: Vec<WriteBatch>) -> Db {
-        let shown = MemEngine::new();
+    fn with(countdown: &Arc<FailureCountdown>, batches: Vec<WriteBatch>) -> Db {
+        let engine = MemEngine::new();
         for batch in &batches {
-            shown.write(batch.clone()).unwrap();
+            engine.write(batch.clone()).unwrap();
         }
         let synced = batches.len();
         let log = Mutex::new(Log { batches, synced });
-        Db { fuse: fuse.clone(), reads: AtomicUsize::new(0), on_write: Mutex::default(), shown, log }
+        Db {
+            countdown: countdown.clone(),
+            reads: AtomicUsize::new(0),
+            on_write: Mutex::default(),
+            engine,
+            log,
+        }
     }
 
     /// Returns the database after a power loss in which the first `kept` unsynced batches survive.
-    fn after_power_loss(&self, kept: usize, fuse: &Arc<Fuse>) -> Db {
+    fn after_power_loss(&self, kept: usize, countdown: &Arc<FailureCountdown>) -> Db {
         let log = self.log.lock().unwrap();
-        Db::with(fuse, log.batches[..log.synced + kept].to_vec())
+        Db::with(countdown, log.batches[..log.synced + kept].to_vec())
     }
 
     /// Calls `hook` with each batch that is written.
@@ -102,12 +109,12 @@ impl Db {
 impl Read for Db {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        self.shown.get(cf, key)
+        self.engine.get(cf, key)
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        self.shown.range(cf, lower, upper)
+        self.engine.range(cf, lower, upper)
     }
 }
 
@@ -116,18 +123,18 @@ impl Engine for Db {
         if batch.is_empty() {
             return Ok(());
         }
-        if !self.fuse.burn() {
+        if !self.countdown.consume_call() {
             return Err(Error::Poisoned);
         }
         if let Some(hook) = &mut *self.on_write.lock().unwrap() {
             hook(&batch);
         }
         self.log.lock().unwrap().batches.push(batch.clone());
-        self.shown.write(batch)
+        self.engine.write(batch)
     }
 
     fn sync(&self) -> Result<()> {
-        if !self.fuse.burn() {
+        if !self.countdown.consume_call() {
             return Err(Error::Poisoned);
         }
         let mut log = self.log.lock().unwrap();
@@ -136,7 +143,7 @@ impl Engine for Db {
     }
 
     fn snapshot(&self) -> Snapshot {
-        self.shown.snapshot()
+        self.engine.snapshot()
     }
 }
 
@@ -151,26 +158,26 @@ struct Contents {
 /// Simulated snapshot files, which lose unsynced data in a power loss.
 #[derive(Clone)]
 pub struct Files {
-    fuse: Arc<Fuse>,
+    countdown: Arc<FailureCountdown>,
     files: Arc<Mutex<BTreeMap<String, Arc<Mutex<Contents>>>>>,
-    at_open: Arc<Mutex<Option<Hook>>>,
+    open_hook: Arc<Mutex<Option<Hook>>>,
 }
 
 type Hook = Box<dyn FnOnce() + Send>;
 
 impl Files {
-    fn with(fuse: &Arc<Fuse>, files: BTreeMap<String, Arc<Mutex<Contents>>>) -> Files {
-        Files { fuse: fuse.clone(), files: Arc::new(Mutex::new(files)), at_open: Arc::default() }
+    fn with(countdown: &Arc<FailureCountdown>, files: BTreeMap<String, Arc<Mutex<Contents>>>) -> Files {
+        Files { countdown: countdown.clone(), files: Arc::new(Mutex::new(files)), open_hook: Arc::default() }
     }
 
-    fn after_power_loss(&self, fuse: &Arc<Fuse>) -> Files {
+    fn after_power_loss(&self, countdown: &Arc<FailureCountdown>) -> Files {
         let files = self.files.lock().unwrap();
         let kept = files.iter().filter_map(|(name, contents)| {
             let mut contents = contents.lock().unwrap().clone();
             contents.bytes.truncate(contents.synced);
             contents.durable.then(|| (name.clone(), Arc::new(Mutex::new(contents))))
         });
-        Files::with(fuse, kept.collect())
+        Files::with(countdown, kept.collect())
     }
 
     pub fn names(&self) -> Vec<String> {
@@ -179,7 +186,7 @@ impl Files {
 
     /// Calls `hook` when the next file is opened for reading.
     pub fn at_next_open(&self, hook: impl FnOnce() + Send + 'static) {
-        *self.at_open.lock().unwrap() = Some(Box::new(hook));
+        *self.open_hook.lock().unwrap() = Some(Box::new(hook));
     }
 
     /// Modifies the contents of a file directly, to simulate corruption.
@@ -191,14 +198,14 @@ impl Files {
 
 impl SnapFiles for Files {
     fn create(&self, name: &str) -> io::Result<Box<dyn SnapFile>> {
-        self.fuse.burn_io()?;
+        self.countdown.consume_io_call()?;
         let contents: Arc<Mutex<Contents>> = Arc::default();
         self.files.lock().unwrap().insert(name.to_owned(), contents.clone());
-        Ok(Box::new(File { fuse: self.fuse.clone(), contents }))
+        Ok(Box::new(File { countdown: self.countdown.clone(), contents }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn io::Read + Send>> {
-        if let Some(hook) = self.at_open.lock().unwrap().take() {
+        if let Some(hook) = self.open_hook.lock().unwrap().take() {
             hook();
         }
         let files = self.files.lock().unwrap();
@@ -207,7 +214,7 @@ impl SnapFiles for Files {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.fuse.burn_io()?;
+        self.countdown.consume_io_call()?;
         let mut files = self.files.lock().unwrap();
         let contents = files.remove(from).ok_or(io::ErrorKind::NotFound)?;
         contents.lock().unwrap().durable = true;
@@ -216,7 +223,7 @@ impl SnapFiles for Files {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        self.fuse.burn_io()?;
+        self.countdown.consume_io_call()?;
         self.files.lock().unwrap().remove(name);
         Ok(())
     }
@@ -228,19 +235,19 @@ impl SnapFiles for Files {
 }
 
 struct File {
-    fuse: Arc<Fuse>,
+    countdown: Arc<FailureCountdown>,
     contents: Arc<Mutex<Contents>>,
 }
 
 impl SnapFile for File {
     fn append(&mut self, data: &[u8]) -> io::Result<()> {
-        self.fuse.burn_io()?;
+        self.countdown.consume_io_call()?;
         self.contents.lock().unwrap().bytes.extend_from_slice(data);
         Ok(())
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.fuse.burn_io()?;
+        self.countdown.consume_io_call()?;
         let contents = &mut *self.contents.lock().unwrap();
         contents.synced = contents.bytes.len();
         Ok(())
@@ -250,7 +257,7 @@ impl SnapFile for File {
 /// The simulated disk of one store: both databases and the snapshot files.
 #[derive(Clone)]
 pub struct Disk {
-    pub fuse: Arc<Fuse>,
+    pub countdown: Arc<FailureCountdown>,
     pub raft: Arc<Db>,
     pub kv: Arc<Db>,
     pub files: Files,
@@ -259,12 +266,12 @@ pub struct Disk {
 impl Disk {
     /// Creates an empty disk that fails after `calls` modifying calls.
     pub fn new(calls: usize) -> Disk {
-        let fuse = Fuse::new(calls);
+        let countdown = FailureCountdown::new(calls);
         Disk {
-            raft: Arc::new(Db::with(&fuse, Vec::new())),
-            kv: Arc::new(Db::with(&fuse, Vec::new())),
-            files: Files::with(&fuse, BTreeMap::new()),
-            fuse,
+            raft: Arc::new(Db::with(&countdown, Vec::new())),
+            kv: Arc::new(Db::with(&countdown, Vec::new())),
+            files: Files::with(&countdown, BTreeMap::new()),
+            countdown,
         }
     }
 
@@ -276,18 +283,18 @@ impl Disk {
     /// that survive without an fsync, in the Raft database and in the key-value database. The returned disk
     /// fails after `calls` more modifications.
     pub fn after_power_loss(&self, raft: usize, kv: usize, calls: usize) -> Disk {
-        let fuse = Fuse::new(calls);
+        let countdown = FailureCountdown::new(calls);
         Disk {
-            raft: Arc::new(self.raft.after_power_loss(raft, &fuse)),
-            kv: Arc::new(self.kv.after_power_loss(kv, &fuse)),
-            files: self.files.after_power_loss(&fuse),
-            fuse,
+            raft: Arc::new(self.raft.after_power_loss(raft, &countdown)),
+            kv: Arc::new(self.kv.after_power_loss(kv, &countdown)),
+            files: self.files.after_power_loss(&countdown),
+            countdown,
         }
     }
 
     /// Returns all possible results of a power loss, as the numbers of unsynced batches that survive in
     /// raftdb and in kvdb.
-    pub fn losses(&self) -> Vec<(usize, usize)> {
+    pub fn power_loss_outcomes(&self) -> Vec<(usize, usize)> {
         let (raft, kv) = (self.raft.unsynced(), self.kv.unsynced());
         (0..=raft).flat_map(|raft| (0..=kv).map(move |kv| (raft, kv))).collect()
     }

@@ -75,7 +75,7 @@ fn bounds(node: &Node) -> [u64; 6] {
 }
 
 #[test]
-fn a_peer_created_by_a_message_starts_at_0() {
+fn peer_created_by_message_starts_at_index_0() {
     let node = Node::start(empty()).unwrap();
     assert_eq!(bounds(&node), [0, 0, 1, 0, 0, 0]);
     assert!(!node.storage.is_initialized());
@@ -85,7 +85,7 @@ fn a_peer_created_by_a_message_starts_at_0() {
 }
 
 #[test]
-fn a_bootstrapped_region_starts_at_5() {
+fn bootstrapped_region_starts_at_index_5() {
     let node = Node::start(bootstrapped()).unwrap();
     assert_eq!(bounds(&node), [5, 5, 6, 5, 5, 5]);
     assert!(node.storage.is_initialized());
@@ -95,7 +95,7 @@ fn a_bootstrapped_region_starts_at_5() {
 }
 
 #[test]
-fn a_split_region_starts_at_5_and_says_so_on_disk() {
+fn split_region_starts_at_index_5_and_persists_its_raft_state() {
     let disk = empty();
     let node = Node::start_as(disk.clone(), region("", "m")).unwrap();
     assert_eq!(bounds(&node), [5, 5, 6, 5, 5, 5]);
@@ -103,15 +103,15 @@ fn a_split_region_starts_at_5_and_says_so_on_disk() {
 }
 
 #[test]
-fn a_split_keeps_a_vote_that_messages_brought_before_it() {
-    for (found, expected) in [
+fn split_keeps_the_vote_of_an_uninitialized_peer() {
+    for (persisted, expected) in [
         ((9, 3, 0), (9, 3, 5)),
         ((5, 3, 0), (5, 3, 5)),
         // A term below the new region's initial term is not kept.
         ((4, 3, 0), (5, 0, 5)),
     ] {
         let disk = empty();
-        put_raft_state(&disk, 0, found);
+        put_raft_state(&disk, 0, persisted);
         let node = Node::start_as(disk, region("", "m")).unwrap();
         let (term, vote, commit) = expected;
         assert_eq!(node.storage.initial_state().unwrap().hard_state, hard_state(term, vote, commit));
@@ -140,7 +140,7 @@ fn term_and_vote_survive_while_there_is_no_log() {
 }
 
 #[test]
-fn what_is_applied_counts_as_committed() {
+fn commit_index_is_raised_to_the_applied_index_at_startup() {
     let disk = bootstrapped();
     put_entry(&disk, 6, 6);
     put_raft_state(&disk, 6, (6, 0, 5));
@@ -150,11 +150,11 @@ fn what_is_applied_counts_as_committed() {
     assert_eq!(bounds(&node), [6, 5, 6, 6, 6, 6]);
 }
 
-/// Asserts that starting on `disk` fails with an error that contains all `words`.
-fn refused(disk: Disk, words: &[&str]) {
-    let told = Node::start(disk).err().expect("the disk is refused").to_string();
-    for word in words.iter().chain(&["store 1, region 7", "keep its directory"]) {
-        assert!(told.contains(word), "{word:?} is not in: {told}");
+/// Asserts that starting on `disk` fails with an error that contains all `fragments`.
+fn assert_start_fails(disk: Disk, fragments: &[&str]) {
+    let error = Node::start(disk).err().expect("the disk is refused").to_string();
+    for fragment in fragments.iter().chain(&["store 1, region 7", "keep its directory"]) {
+        assert!(error.contains(fragment), "{fragment:?} is not in: {error}");
     }
 }
 
@@ -170,50 +170,50 @@ fn with_entries() -> Disk {
 }
 
 #[test]
-fn states_that_do_not_fit_together_are_refused() {
+fn inconsistent_raft_and_apply_states_are_rejected() {
     assert_eq!(bounds(&Node::start(with_entries()).unwrap()), [8, 5, 6, 9, 6, 6]);
 
     let disk = with_entries();
     put_raft_state(&disk, 7, (6, 1, 7));
-    refused(disk, &["the applied index is 8, but the Raft log ends at index 7"]);
+    assert_start_fails(disk, &["the applied index is 8, but the Raft log ends at index 7"]);
 
     let disk = with_entries();
     put_raft_state(&disk, 9, (6, 1, 10));
-    refused(disk, &["the commit index is 10, but the Raft log ends at index 9"]);
+    assert_start_fails(disk, &["the commit index is 10, but the Raft log ends at index 9"]);
 
     let disk = with_entries();
     put_apply_state(&disk, 8, (9, 6));
-    refused(disk, &["truncated up to index 9, but the applied index is only 8"]);
+    assert_start_fails(disk, &["truncated up to index 9, but the applied index is only 8"]);
 
     let disk = with_entries();
     put_raft_state(&disk, 9, (5, 1, 9));
-    refused(disk, &["entry 9 has a higher term than the peer's persisted term"]);
+    assert_start_fails(disk, &["entry 9 has a higher term than the peer's persisted term"]);
 
     let disk = empty();
     put_raft_state(&disk, 9, (6, 1, 9));
-    refused(disk, &["has entries up to index 9, but kvdb has no state for the region"]);
+    assert_start_fails(disk, &["has entries up to index 9, but kvdb has no state for the region"]);
 }
 
 #[test]
-fn a_log_with_a_hole_is_refused() {
+fn log_with_a_missing_entry_is_rejected() {
     for index in 6..=9 {
         let disk = with_entries();
         let mut batch = WriteBatch::new();
         batch.delete(Cf::Raft, keys::raft_log_key(REGION, index));
         disk.raft.write(batch).unwrap();
-        refused(disk, &[&format!("entry {index} is missing")]);
+        assert_start_fails(disk, &[&format!("entry {index} is missing")]);
     }
 }
 
 #[test]
-fn a_log_whose_terms_go_down_is_refused() {
+fn log_with_decreasing_terms_is_rejected() {
     let disk = with_entries();
     put_entry(&disk, 7, 5);
-    refused(disk, &["entry 7 has a lower term than the previous entry"]);
+    assert_start_fails(disk, &["entry 7 has a lower term than the previous entry"]);
 }
 
 #[test]
-fn a_flipped_bit_in_an_entry_is_found_at_the_start() {
+fn flipped_bit_in_an_entry_is_detected_at_startup() {
     let value = states::encode_entry(&entry(7, 6));
     for bit in 0..value.len() * 8 {
         let mut flipped = value.to_vec();
@@ -222,19 +222,19 @@ fn a_flipped_bit_in_an_entry_is_found_at_the_start() {
         let mut batch = WriteBatch::new();
         batch.put(Cf::Raft, keys::raft_log_key(REGION, 7), Bytes::from(flipped));
         disk.raft.write(batch).unwrap();
-        refused(disk, &["raft log of region 7, entry 7"]);
+        assert_start_fails(disk, &["raft log of region 7, entry 7"]);
     }
 }
 
 #[test]
-fn a_snapshot_that_is_being_installed_needs_its_raft_state() {
+fn applying_snapshot_without_its_raft_state_is_rejected() {
     let disk = bootstrapped();
     put_region(&disk, PeerState::Applying);
-    refused(disk, &["was installing a snapshot"]);
+    assert_start_fails(disk, &["was installing a snapshot"]);
 }
 
 #[test]
-fn an_unknown_region_has_nothing() {
+fn uninitialized_peer_has_an_empty_region_and_no_tasks() {
     let node = Node::start(empty()).unwrap();
     assert_eq!(**node.storage.region(), unknown_region());
     assert_eq!(node.worker.pending(), 0);

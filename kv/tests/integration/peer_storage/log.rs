@@ -39,7 +39,7 @@ fn log_of(node: &Node) -> Vec<Entry> {
 }
 
 #[test]
-fn entries_are_there_after_a_power_loss() {
+fn synced_entries_survive_a_power_loss() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 9, 6))).unwrap();
     assert_eq!(log_of(&node), entries(6, 9, 6));
@@ -49,7 +49,7 @@ fn entries_are_there_after_a_power_loss() {
 }
 
 #[test]
-fn what_was_just_written_is_not_read_from_disk() {
+fn recent_entries_are_read_from_the_cache() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 9, 6))).unwrap();
     let before = node.disk.raft.reads();
@@ -61,7 +61,7 @@ fn what_was_just_written_is_not_read_from_disk() {
 }
 
 #[test]
-fn nothing_is_promised_without_a_sync() {
+fn only_a_ready_with_must_sync_requests_an_fsync() {
     let mut node = Node::start(bootstrapped()).unwrap();
     let mut writes = RoundWrites::default();
     let commit = Ready { hard_state: Some(hard_state(5, 0, 5)), ..Ready::default() };
@@ -75,7 +75,7 @@ fn nothing_is_promised_without_a_sync() {
 }
 
 #[test]
-fn a_conflicting_tail_goes_from_disk_and_memory() {
+fn conflicting_log_suffix_is_deleted_from_disk_and_cache() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 12, 6))).unwrap();
     node.round(&append(entries(8, 9, 7))).unwrap();
@@ -89,7 +89,7 @@ fn a_conflicting_tail_goes_from_disk_and_memory() {
 }
 
 #[test]
-fn the_end_of_the_log_moves_only_after_the_write() {
+fn last_index_advances_only_after_the_write() {
     let mut node = Node::start(bootstrapped()).unwrap();
     let mut writes = RoundWrites::default();
     let mut ctx = InvokeContext::new(&node.storage);
@@ -109,7 +109,7 @@ fn state(state: proto::raft_serverpb::RaftLocalState, term: u64) -> proto::raft_
 }
 
 #[test]
-fn ranges_outside_the_log_are_told_apart() {
+fn out_of_range_reads_distinguish_compacted_from_unavailable() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 12, 6))).unwrap();
     node.apply_to(9).unwrap();
@@ -125,15 +125,15 @@ fn ranges_outside_the_log_are_told_apart() {
 }
 
 #[test]
-fn a_hole_is_an_error_and_not_a_shorter_answer() {
+fn missing_entry_is_an_error_and_not_a_short_read() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 12, 6))).unwrap();
     node.storage.compact_cache_to(12);
     let mut batch = WriteBatch::new();
     batch.delete(Cf::Raft, keys::raft_log_key(REGION, 8));
     node.disk.raft.write(batch).unwrap();
-    for wanted in [6, 8] {
-        let error = node.storage.entries(wanted, 11, u64::MAX).unwrap_err().to_string();
+    for low in [6, 8] {
+        let error = node.storage.entries(low, 11, u64::MAX).unwrap_err().to_string();
         assert!(error.contains("entry 8 is missing"), "{error}");
     }
     assert!(node.storage.term(8).is_err());
@@ -141,7 +141,7 @@ fn a_hole_is_an_error_and_not_a_shorter_answer() {
 }
 
 #[test]
-fn the_collector_syncs_kvdb_before_it_deletes() {
+fn log_gc_syncs_kvdb_before_deleting_entries() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 12, 6))).unwrap();
     node.apply_to(11).unwrap();
@@ -153,7 +153,7 @@ fn the_collector_syncs_kvdb_before_it_deletes() {
 }
 
 #[test]
-fn the_collector_deletes_no_more_than_is_truncated() {
+fn log_gc_deletes_only_truncated_entries() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 12, 6))).unwrap();
     node.apply_to(11).unwrap();
@@ -165,25 +165,25 @@ fn the_collector_deletes_no_more_than_is_truncated() {
     node.collect(100);
     assert_eq!(on_disk(&node.disk), [9, 10, 11, 12]);
     node.gc.run(vec![RaftLogGcTask { region_id: 99, end_index: 100 }]);
-    node.alive().unwrap();
+    node.check_running().unwrap();
 }
 
 #[test]
-fn the_collector_works_in_batches_and_remembers_where_it_was() {
+fn log_gc_deletes_in_batches_and_records_its_progress() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 3000, 6))).unwrap();
     node.apply_to(2900).unwrap();
-    let before = node.disk.fuse.left();
+    let before = node.disk.countdown.calls_left();
     node.compact_to(2800).unwrap();
-    assert_eq!(before - node.disk.fuse.left(), 1 + 1 + 3, "the state, the sync, three batches");
+    assert_eq!(before - node.disk.countdown.calls_left(), 1 + 1 + 3, "the state, the sync, three batches");
     assert_eq!(on_disk(&node.disk)[0], 2801);
-    let before = node.disk.fuse.left();
+    let before = node.disk.countdown.calls_left();
     node.collect(2801);
-    assert_eq!(before, node.disk.fuse.left(), "nothing is left to do");
+    assert_eq!(before, node.disk.countdown.calls_left(), "nothing is left to do");
 }
 
 #[test]
-fn the_collector_syncs_once_for_all_that_wait() {
+fn log_gc_syncs_once_for_all_queued_tasks() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 12, 6))).unwrap();
     node.apply_to(11).unwrap();
@@ -203,20 +203,24 @@ fn the_collector_syncs_once_for_all_that_wait() {
     node.disk.raft.write(raft).unwrap();
     node.disk.kv.write(kv).unwrap();
 
-    let before = node.disk.fuse.left();
+    let before = node.disk.countdown.calls_left();
     let task = |region_id, end_index| RaftLogGcTask { region_id, end_index };
     let tasks = [(REGION, 8), (other, 100), (idle, 100), (REGION, 10), (REGION, 7)];
     node.gc.run(tasks.map(|(region_id, end_index)| task(region_id, end_index)).to_vec());
-    assert_eq!(before - node.disk.fuse.left(), 1 + 2, "a sync, and a batch for each region that has any");
+    assert_eq!(
+        before - node.disk.countdown.calls_left(),
+        1 + 2,
+        "a sync, and a batch for each region that has any"
+    );
     let compacted = |region_id, index| StoreEvent::LogCompacted { region_id, index };
-    assert_eq!(node.listener.events(), [compacted(REGION, 9), compacted(other, 8)]);
-    let left = |disk: &Disk, region_id| -> Vec<u64> {
+    assert_eq!(node.recorder.events(), [compacted(REGION, 9), compacted(other, 8)]);
+    let remaining_indexes = |disk: &Disk, region_id| -> Vec<u64> {
         let kept = |index: &u64| states::load_entry(&*disk.raft, region_id, *index).unwrap().is_some();
         (6..=12).filter(kept).collect()
     };
-    assert_eq!(left(&node.disk, REGION), [10, 11, 12]);
-    assert_eq!(left(&node.disk, other), [9, 10, 11, 12]);
-    assert_eq!(left(&node.disk, idle), [6, 7, 8, 9, 10, 11, 12]);
+    assert_eq!(remaining_indexes(&node.disk, REGION), [10, 11, 12]);
+    assert_eq!(remaining_indexes(&node.disk, other), [9, 10, 11, 12]);
+    assert_eq!(remaining_indexes(&node.disk, idle), [6, 7, 8, 9, 10, 11, 12]);
 
     let disk = node.disk.after_power_loss(0, 0, usize::MAX);
     for (region_id, index) in [(REGION, 9), (other, 8)] {
@@ -227,13 +231,13 @@ fn the_collector_syncs_once_for_all_that_wait() {
 }
 
 #[test]
-fn a_log_on_disk_can_be_cleared_after_each_batch_of_the_collector() {
-    for survive in 0..=3 {
+fn log_can_be_cleared_after_a_crash_between_gc_batches() {
+    for surviving_batches in 0..=3 {
         let mut node = Node::start(bootstrapped()).unwrap();
         node.round(&append(entries(6, 3000, 6))).unwrap();
         node.apply_to(2900).unwrap();
         node.compact_to(2800).unwrap();
-        let disk = node.disk.after_power_loss(survive, 0, usize::MAX);
+        let disk = node.disk.after_power_loss(surviving_batches, 0, usize::MAX);
         let mut node = Node::start(disk).unwrap();
         let mut writes = RoundWrites::default();
         node.storage.clear_meta(&mut writes).unwrap();
@@ -244,11 +248,11 @@ fn a_log_on_disk_can_be_cleared_after_each_batch_of_the_collector() {
 }
 
 #[test]
-fn a_write_that_fails_stops_the_collector() {
+fn failed_write_during_log_gc_stops_the_store() {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(entries(6, 12, 6))).unwrap();
     node.apply_to(11).unwrap();
-    node.disk.fuse.blow_after(1);
+    node.disk.countdown.fail_after(1);
     assert!(node.compact_to(10).is_err());
     assert!(node.fatal.is_stopped());
     assert_eq!(on_disk(&node.disk).len(), 7);
@@ -291,9 +295,9 @@ proptest! {
 
     /// After any sequence of operations, a peer storage returns the same entries as a plain vector.
     #[test]
-    fn the_log_is_a_vector(
+    fn log_storage_matches_a_vector_model(
         steps in prop::collection::vec(step(), 1..40),
-        asked in prop::collection::vec((0..60u64, 0..60u64, 0..1000u64), 1..20),
+        queries in prop::collection::vec((0..60u64, 0..60u64, 0..1000u64), 1..20),
     ) {
         let mut node = Node::start(bootstrapped()).unwrap();
         // `model[i]` is the entry at index i + 6. Compacted entries stay in the model.
@@ -328,12 +332,12 @@ proptest! {
             prop_assert_eq!(on_disk(&node.disk).last().copied().unwrap_or(5).max(first - 1), 5 + model.len() as u64);
         }
         let first = node.storage.first_index().unwrap();
-        for (low, high, bytes) in asked {
+        for (low, high, bytes) in queries {
             let low = first + low % (model.len() as u64 + 7 - first);
             let high = (low + high).min(6 + model.len() as u64);
-            let wanted = &model[(low - 6) as usize..(high - 6) as usize];
-            let wanted = &wanted[..limit_bytes(wanted, bytes)];
-            prop_assert_eq!(&node.storage.entries(low, high, bytes).unwrap()[..], wanted);
+            let expected = &model[(low - 6) as usize..(high - 6) as usize];
+            let expected = &expected[..limit_bytes(expected, bytes)];
+            prop_assert_eq!(&node.storage.entries(low, high, bytes).unwrap()[..], expected);
         }
     }
 }

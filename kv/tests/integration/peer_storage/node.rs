@@ -26,15 +26,15 @@ pub const CACHE_BYTES: u64 = 1000;
 
 /// An observer that records the store's events.
 #[derive(Default)]
-pub struct Listener(Mutex<Vec<StoreEvent>>);
+pub struct EventRecorder(Mutex<Vec<StoreEvent>>);
 
-impl Listener {
+impl EventRecorder {
     pub fn events(&self) -> Vec<StoreEvent> {
         self.0.lock().unwrap().clone()
     }
 }
 
-impl Observer for Listener {
+impl Observer for EventRecorder {
     fn on_event(&self, event: StoreEvent) {
         self.0.lock().unwrap().push(event);
     }
@@ -43,9 +43,9 @@ impl Observer for Listener {
 }
 
 /// A `Mailboxes` implementation that delivers no messages.
-pub struct Nowhere;
+pub struct NoopMailboxes;
 
-impl Mailboxes for Nowhere {
+impl Mailboxes for NoopMailboxes {
     fn send_peer(&self, _: u64, _: PeerMsg) -> std::result::Result<(), SendError<PeerMsg>> {
         Ok(())
     }
@@ -67,10 +67,10 @@ pub struct Node {
     pub disk: Disk,
     pub storage: PeerStorage,
     pub snaps: SnapManager,
-    pub maker: ManualWorker<SnapshotRunner>,
+    pub snapshot_worker: ManualWorker<SnapshotRunner>,
     pub worker: ManualWorker<RegionRunner>,
     pub gc: RaftLogGcRunner,
-    pub listener: Arc<Listener>,
+    pub recorder: Arc<EventRecorder>,
     pub fatal: Arc<Fatal>,
     pin: Option<SnapPin>,
 }
@@ -89,20 +89,20 @@ impl Node {
         let files = Arc::new(disk.files.clone());
         let snaps =
             SnapManager::open(files, limits(), &applying).map_err(|e| Error::Invalid(e.to_string()))?;
-        let listener = Arc::new(Listener::default());
-        let fatal = Arc::new(Fatal::new(listener.clone()));
+        let recorder = Arc::new(EventRecorder::default());
+        let fatal = Arc::new(Fatal::new(recorder.clone()));
         let runner = RegionRunner::new(
             disk.engines(),
             snaps.clone(),
-            Arc::new(Nowhere),
-            listener.clone(),
+            Arc::new(NoopMailboxes),
+            recorder.clone(),
             fatal.clone(),
         );
         let worker = ManualWorker::new(runner);
-        let maker = maker(&snaps, &listener, &fatal);
-        let gc = RaftLogGcRunner::new(disk.engines(), listener.clone(), fatal.clone());
+        let snapshot_worker = snapshot_worker(&snaps, &recorder, &fatal);
+        let gc = RaftLogGcRunner::new(disk.engines(), recorder.clone(), fatal.clone());
         let storage = open(&disk, region, worker.scheduler())?;
-        Ok(Node { disk, storage, snaps, maker, worker, gc, listener, fatal, pin: None })
+        Ok(Node { disk, storage, snaps, snapshot_worker, worker, gc, recorder, fatal, pin: None })
     }
 
     /// Persists `ready` as the raftstore would: writes and fsyncs kvdb if needed, writes raftdb, and then
@@ -148,7 +148,7 @@ impl Node {
     pub fn compact_to(&mut self, index: u64) -> Result<()> {
         self.truncate_to(index)?;
         self.collect(index + 1);
-        self.alive()
+        self.check_running()
     }
 
     /// Runs one task of the raftlog-gc worker, which deletes entries below `end_index`.
@@ -187,25 +187,28 @@ impl Node {
     }
 
     /// Runs all queued tasks of the region worker.
-    pub fn work(&mut self) -> Result<()> {
+    pub fn run_region_tasks(&mut self) -> Result<()> {
         while self.worker.run_batch() {}
-        self.alive()
+        self.check_running()
     }
 
     /// Runs all queued tasks of the snapshot worker.
-    pub fn make(&mut self) -> Result<()> {
-        while self.maker.run_batch() {}
-        self.alive()
+    pub fn run_snapshot_tasks(&mut self) -> Result<()> {
+        while self.snapshot_worker.run_batch() {}
+        self.check_running()
     }
 
     /// Takes the snapshot worker, so that the test can run it separately. This store generates no snapshots
     /// afterwards.
-    pub fn take_maker(&mut self) -> ManualWorker<SnapshotRunner> {
-        std::mem::replace(&mut self.maker, maker(&self.snaps, &self.listener, &self.fatal))
+    pub fn take_snapshot_worker(&mut self) -> ManualWorker<SnapshotRunner> {
+        std::mem::replace(
+            &mut self.snapshot_worker,
+            snapshot_worker(&self.snaps, &self.recorder, &self.fatal),
+        )
     }
 
-    pub fn order(&self, task: SnapshotTask) {
-        self.maker.scheduler().schedule(task).unwrap();
+    pub fn schedule_snapshot_task(&self, task: SnapshotTask) {
+        self.snapshot_worker.scheduler().schedule(task).unwrap();
     }
 
     pub fn schedule(&self, task: RegionTask) {
@@ -213,7 +216,7 @@ impl Node {
     }
 
     /// Returns an error if the store has stopped.
-    pub fn alive(&self) -> Result<()> {
+    pub fn check_running(&self) -> Result<()> {
         if self.fatal.is_stopped() { Err(Error::Invalid("stopped".to_owned())) } else { Ok(()) }
     }
 
@@ -228,8 +231,12 @@ impl Node {
     }
 }
 
-fn maker(snaps: &SnapManager, listener: &Arc<Listener>, fatal: &Arc<Fatal>) -> ManualWorker<SnapshotRunner> {
-    let runner = SnapshotRunner::new(snaps.clone(), Arc::new(Nowhere), listener.clone(), fatal.clone());
+fn snapshot_worker(
+    snaps: &SnapManager,
+    recorder: &Arc<EventRecorder>,
+    fatal: &Arc<Fatal>,
+) -> ManualWorker<SnapshotRunner> {
+    let runner = SnapshotRunner::new(snaps.clone(), Arc::new(NoopMailboxes), recorder.clone(), fatal.clone());
     ManualWorker::new(runner)
 }
 

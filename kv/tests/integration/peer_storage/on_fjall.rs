@@ -19,7 +19,7 @@ use raft::{Ready, Storage};
 use crate::peer_storage::model::{
     REGION, data_at, data_of, entries, hard_state, leaders_snapshot, limits, region, unknown_region,
 };
-use crate::peer_storage::node::{Listener, Nowhere};
+use crate::peer_storage::node::{EventRecorder, NoopMailboxes};
 use crate::peer_storage::snapshot::install;
 
 struct Store {
@@ -36,10 +36,10 @@ fn start(dir: &Path, region: Region) -> Store {
     let applying = kv::raftstore::peer_storage::applying_snapshots(&*engines.kv).unwrap();
     let files = Arc::new(RealFiles::open(dir.join("snap")).unwrap());
     let snaps = SnapManager::open(files, limits(), &applying).unwrap();
-    let listener = Arc::new(Listener::default());
-    let fatal = Arc::new(Fatal::new(listener.clone()));
+    let recorder = Arc::new(EventRecorder::default());
+    let fatal = Arc::new(Fatal::new(recorder.clone()));
     let runner =
-        RegionRunner::new(engines.clone(), snaps.clone(), Arc::new(Nowhere), listener, fatal.clone());
+        RegionRunner::new(engines.clone(), snaps.clone(), Arc::new(NoopMailboxes), recorder, fatal.clone());
     let worker = ManualWorker::new(runner);
     let storage =
         PeerStorage::new(engines.clone(), region, worker.scheduler(), "peer 1".to_owned(), 1000).unwrap();
@@ -59,7 +59,7 @@ impl Store {
 }
 
 #[test]
-fn a_snapshot_is_installed_and_taken_up_again() {
+fn snapshot_installation_resumes_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (snapshot, file) = leaders_snapshot(&region("", ""), 40, 9);
     let mut store = start(dir.path(), unknown_region());

@@ -20,7 +20,7 @@ use crate::peer_storage::snapshot::install;
 
 /// The state that the peer has acknowledged to other peers, which must survive every crash.
 #[derive(Clone, Debug, Default)]
-struct Promises {
+struct AckedState {
     /// The persisted term and vote.
     vote: (u64, u64),
     /// Index and term of the last acknowledged entry.
@@ -30,33 +30,33 @@ struct Promises {
 }
 
 /// Takes `node` through a scripted series of votes, log appends and snapshot installations. Stops at the
-/// first disk operation that fails, which simulates a power loss. Records in `promises` the Raft state that
+/// first disk operation that fails, which simulates a power loss. Records in `acked` the Raft state that
 /// the node has acknowledged, and that must therefore survive.
-fn live(node: &mut Node, promises: &mut Promises) -> Result<()> {
+fn run_scenario(node: &mut Node, acked: &mut AckedState) -> Result<()> {
     // A Raft message creates the peer. It votes, and receives a snapshot that is followed by entries.
-    round(node, promises, Ready { hard_state: Some(state(6, 0)), must_sync: true, ..Ready::default() })?;
+    round(node, acked, Ready { hard_state: Some(state(6, 0)), must_sync: true, ..Ready::default() })?;
     let following = Ready { entries: entries(11, 12, 6), hard_state: Some(state(6, 12)), ..Ready::default() };
-    take_snapshot(node, promises, &region("", ""), (10, 6), following)?;
+    take_snapshot(node, acked, &region("", ""), (10, 6), following)?;
     node.apply_to(12)?;
     // The peer appends entries, some of which a later leader overwrites.
-    round(node, promises, append(13, 20, 6, 15))?;
+    round(node, acked, append(13, 20, 6, 15))?;
     node.apply_to(15)?;
-    round(node, promises, append(16, 18, 7, 15))?;
-    round(node, promises, Ready { hard_state: Some(state(7, 18)), ..Ready::default() })?;
+    round(node, acked, append(16, 18, 7, 15))?;
+    round(node, acked, Ready { hard_state: Some(state(7, 18)), ..Ready::default() })?;
     node.apply_to(18)?;
     node.compact_to(14)?;
-    round(node, promises, append(19, 45, 8, 18))?;
+    round(node, acked, append(19, 45, 8, 18))?;
     // The peer falls far behind, and receives a snapshot of a smaller region. The new leader's log conflicts
     // with its own from index 19 on.
     let following = Ready { entries: entries(41, 41, 9), ..Ready::default() };
     let following = Ready { hard_state: Some(state(9, 40)), ..following };
-    take_snapshot(node, promises, &region("c", "k"), (40, 9), following)?;
-    round(node, promises, append(42, 44, 9, 44))?;
+    take_snapshot(node, acked, &region("c", "k"), (40, 9), following)?;
+    round(node, acked, append(42, 44, 9, 44))?;
     node.apply_to(44)?;
     node.compact_to(43)?;
     // The peer receives another snapshot, with no entries after it.
-    take_snapshot(node, promises, &region("c", "k"), (60, 9), Ready::default())?;
-    round(node, promises, append(61, 62, 9, 62))?;
+    take_snapshot(node, acked, &region("c", "k"), (60, 9), Ready::default())?;
+    round(node, acked, append(61, 62, 9, 62))?;
     node.apply_to(62)
 }
 
@@ -76,29 +76,29 @@ fn append(from: u64, to: u64, term: u64, commit: u64) -> Ready {
     Ready { entries: entries(from, to, term), hard_state, must_sync: true, ..Ready::default() }
 }
 
-/// Persists `ready`, and then records in `promises` the parts of it that must now survive a crash: the term,
+/// Persists `ready`, and then records in `acked` the parts of it that must now survive a crash: the term,
 /// the vote, the last entry and the commit index.
-fn round(node: &mut Node, promises: &mut Promises, ready: Ready) -> Result<()> {
+fn round(node: &mut Node, acked: &mut AckedState, ready: Ready) -> Result<()> {
     node.round(&ready)?;
     if let Some(HardState { term, vote, commit }) = ready.hard_state {
-        promises.vote = (term, vote);
+        acked.vote = (term, vote);
         // The commit index may be unsynced. Entries are applied from now on, so it must survive in one of the
         // two databases.
-        promises.committed = promises.committed.max(if ready.must_sync { commit } else { 0 });
+        acked.committed = acked.committed.max(if ready.must_sync { commit } else { 0 });
     }
     if let Some(meta) = ready.snapshot.and_then(|snapshot| snapshot.metadata) {
-        promises.last = (meta.index, meta.term);
-        promises.committed = promises.committed.max(meta.index);
+        acked.last = (meta.index, meta.term);
+        acked.committed = acked.committed.max(meta.index);
     }
     if let Some(last) = ready.entries.last() {
-        promises.last = (last.index, last.term);
+        acked.last = (last.index, last.term);
     }
     Ok(())
 }
 
 fn take_snapshot(
     node: &mut Node,
-    promises: &mut Promises,
+    acked: &mut AckedState,
     region: &Region,
     (index, term): (u64, u64),
     following: Ready,
@@ -107,54 +107,54 @@ fn take_snapshot(
     node.receive(&snapshot, &file).map_err(|error| kv::raftstore::Error::Invalid(error.to_string()))?;
     let hard_state = following.hard_state.unwrap_or(state(term, index));
     let following = Ready { hard_state: Some(hard_state), ..following };
-    round(node, promises, install(&snapshot, following))?;
-    node.work()?;
+    round(node, acked, install(&snapshot, following))?;
+    node.run_region_tasks()?;
     assert!(!node.storage.check_applying_snap());
     Ok(())
 }
 
-/// Restarts a node from `disk`, and checks that it still has `promises`, the Raft state that it acknowledged
+/// Restarts a node from `disk`, and checks that it still has `acked`, the Raft state that it acknowledged
 /// before the power loss.
 ///
-/// Power can also fail during a restart. If `deeper` is above 0, this function cuts the power at each disk
-/// operation of the restart in turn. It then calls itself on the resulting disk, with `deeper - 1`.
-fn check(disk: &Disk, promises: &Promises, deeper: usize) {
-    let calls = disk.fuse.left();
-    let mut node = Node::start(disk.clone()).unwrap_or_else(|error| panic!("{error}; {promises:?}"));
+/// Power can also fail during a restart. If `depth` is above 0, this function cuts the power at each disk
+/// operation of the restart in turn. It then calls itself on the resulting disk, with `depth - 1`.
+fn check(disk: &Disk, acked: &AckedState, depth: usize) {
+    let calls = disk.countdown.calls_left();
+    let mut node = Node::start(disk.clone()).unwrap_or_else(|error| panic!("{error}; {acked:?}"));
     let resumed = node.storage.is_applying_snapshot();
-    node.work().unwrap();
+    node.run_region_tasks().unwrap();
     assert!(!node.storage.check_applying_snap());
-    check_promises(&node, promises);
+    check_acked_state(&node, acked);
     check_data(&mut node, resumed);
-    let calls = calls - node.disk.fuse.left();
-    if deeper == 0 {
+    let calls = calls - node.disk.countdown.calls_left();
+    if depth == 0 {
         return;
     }
     for calls in 0..calls {
         let image = disk.after_power_loss(0, 0, calls);
         if let Ok(mut node) = Node::start(image.clone()) {
-            let _ = node.work();
+            let _ = node.run_region_tasks();
         }
-        for (raft, kv) in image.losses() {
-            check(&image.after_power_loss(raft, kv, usize::MAX), promises, deeper - 1);
+        for (raft, kv) in image.power_loss_outcomes() {
+            check(&image.after_power_loss(raft, kv, usize::MAX), acked, depth - 1);
         }
     }
 }
 
-fn check_promises(node: &Node, promises: &Promises) {
+fn check_acked_state(node: &Node, acked: &AckedState) {
     let state = node.storage.initial_state().unwrap().hard_state;
-    let (term, vote) = promises.vote;
+    let (term, vote) = acked.vote;
     assert!(
         state.term > term || (state.term == term && (vote == 0 || state.vote == vote)),
         "voted {:?}, remembers {state:?}",
-        promises.vote
+        acked.vote
     );
-    let (index, term) = promises.last;
+    let (index, term) = acked.last;
     let found = node.storage.term(index);
     // Entries or a snapshot from a later leader may have been written without being acknowledged yet.
     let superseded = state.term > term || node.storage.truncated_index() >= index;
-    assert!(superseded || found == Ok(term), "{promises:?}, but {found:?}");
-    assert!(node.storage.last_index().unwrap() >= promises.committed, "{promises:?}");
+    assert!(superseded || found == Ok(term), "{acked:?}, but {found:?}");
+    assert!(node.storage.last_index().unwrap() >= acked.committed, "{acked:?}");
     assert!(node.storage.applied_index() <= node.storage.last_index().unwrap());
 }
 
@@ -193,46 +193,46 @@ fn check_data(node: &mut Node, resumed: bool) {
 }
 
 #[test]
-fn the_whole_life() {
+fn scenario_without_crashes_ends_with_the_expected_data() {
     let mut node = Node::start(Disk::new(usize::MAX)).unwrap();
-    live(&mut node, &mut Promises::default()).unwrap();
+    run_scenario(&mut node, &mut AckedState::default()).unwrap();
     assert_eq!(data_of(&*node.disk.kv), data_at(62, &region("c", "k")));
 }
 
 #[test]
-fn it_can_be_cut_short_at_every_call() {
+fn acknowledged_state_survives_power_loss_at_every_disk_call() {
     let mut node = Node::start(Disk::new(usize::MAX)).unwrap();
-    let before = node.disk.fuse.left();
-    live(&mut node, &mut Promises::default()).unwrap();
-    let calls = before - node.disk.fuse.left();
+    let before = node.disk.countdown.calls_left();
+    run_scenario(&mut node, &mut AckedState::default()).unwrap();
+    let calls = before - node.disk.countdown.calls_left();
     let mut images = 0;
     for calls in 0..calls {
         let disk = Disk::new(calls);
-        let mut promises = Promises::default();
+        let mut acked = AckedState::default();
         if let Ok(mut node) = Node::start(disk.clone()) {
-            assert!(live(&mut node, &mut promises).is_err());
+            assert!(run_scenario(&mut node, &mut acked).is_err());
         }
-        for (raft, kv) in disk.losses() {
+        for (raft, kv) in disk.power_loss_outcomes() {
             images += 1;
-            check(&disk.after_power_loss(raft, kv, usize::MAX), &promises, 1);
+            check(&disk.after_power_loss(raft, kv, usize::MAX), &acked, 1);
         }
     }
     assert!(calls >= 90 && images >= 300, "{calls} calls, {images} images");
 }
 
 #[test]
-fn a_peer_that_goes_away_is_gone_or_there() {
+fn power_loss_during_peer_destruction_leaves_no_region_without_its_log() {
     // There are four disk calls: a write and an fsync of kvdb, then of raftdb.
     for calls in 0..=4 {
         let mut node = Node::start(Disk::new(usize::MAX)).unwrap();
-        live(&mut node, &mut Promises::default()).unwrap();
+        run_scenario(&mut node, &mut AckedState::default()).unwrap();
         node.disk.kv.sync().unwrap();
         node.disk.raft.sync().unwrap();
-        node.disk.fuse.blow_after(calls);
+        node.disk.countdown.fail_after(calls);
         let mut writes = RoundWrites { sync_raft: true, ..RoundWrites::default() };
         node.storage.clear_meta(&mut writes).unwrap();
         assert_eq!(node.write(writes).is_ok(), calls == 4);
-        for (raft, kv) in node.disk.losses() {
+        for (raft, kv) in node.disk.power_loss_outcomes() {
             let disk = node.disk.after_power_loss(raft, kv, usize::MAX);
             let region = states::load_region_state(&*disk.kv, REGION).unwrap();
             let log = states::load_raft_state(&*disk.raft, REGION).unwrap();

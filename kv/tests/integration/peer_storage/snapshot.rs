@@ -23,7 +23,7 @@ use crate::peer_storage::model::{
 use crate::peer_storage::node::Node;
 
 /// Requests a snapshot, asserts that none is available yet, and returns the task that generates it, if any.
-fn ask(node: &mut Node) -> Option<GenSnapTask> {
+fn request_snapshot(node: &mut Node) -> Option<GenSnapTask> {
     let unavailable = StorageError::SnapshotTemporarilyUnavailable;
     assert_eq!(node.storage.snapshot().unwrap_err(), unavailable.into());
     node.storage.take_gen_snap_task()
@@ -68,93 +68,95 @@ pub fn install(snapshot: &Snapshot, followed_by: Ready) -> Ready {
 }
 
 #[test]
-fn one_request_goes_out_and_its_snapshot_is_given_once() {
+fn snapshot_is_requested_once_and_returned_once() {
     let mut node = leader();
-    let task = ask(&mut node).expect("a request");
+    let task = request_snapshot(&mut node).expect("a request");
     assert_eq!(task.region_id, REGION);
-    assert!(ask(&mut node).is_none(), "it is under way");
+    assert!(request_snapshot(&mut node).is_none(), "it is under way");
     let (snapshot, _) = leaders_snapshot(&region("", ""), 10, 6);
     task.notifier.send(snapshot.clone()).unwrap();
     assert_eq!(node.storage.snapshot().unwrap(), snapshot);
-    assert!(ask(&mut node).is_some(), "the next one is made anew");
+    assert!(request_snapshot(&mut node).is_some(), "the next one is made anew");
 }
 
 #[test]
-fn a_request_that_failed_is_repeated() {
+fn failed_snapshot_request_is_retried() {
     let mut node = leader();
     for _ in 0..10 {
-        drop(ask(&mut node).expect("a request"));
+        drop(request_snapshot(&mut node).expect("a request"));
     }
 }
 
 #[test]
-fn a_snapshot_that_no_follower_can_use_is_made_anew() {
+fn outdated_snapshot_is_regenerated() {
     let mut node = leader();
     let (old, _) = leaders_snapshot(&region("", ""), 7, 6);
-    ask(&mut node).unwrap().notifier.send(old).unwrap();
-    let again = ask(&mut node).expect("entry 8, the next one, is deleted");
+    request_snapshot(&mut node).unwrap().notifier.send(old).unwrap();
+    let retry_task = request_snapshot(&mut node).expect("entry 8, the next one, is deleted");
     let (oldest, _) = leaders_snapshot(&region("", ""), 8, 6);
-    again.notifier.send(oldest.clone()).unwrap();
+    retry_task.notifier.send(oldest.clone()).unwrap();
     assert_eq!(node.storage.snapshot().unwrap(), oldest, "entry 9 is there");
 
-    let task = ask(&mut node).unwrap();
+    let task = request_snapshot(&mut node).unwrap();
     let mut changed = region("", "");
     changed.region_epoch = Some(RegionEpoch { conf_ver: 2, version: 1 });
     node.storage.set_region(changed.clone());
     task.notifier.send(leaders_snapshot(&region("", ""), 10, 6).0).unwrap();
-    let again = ask(&mut node).expect("a new member would not find itself in it");
-    again.notifier.send(leaders_snapshot(&changed, 10, 6).0).unwrap();
+    let retry_task = request_snapshot(&mut node).expect("a new member would not find itself in it");
+    retry_task.notifier.send(leaders_snapshot(&changed, 10, 6).0).unwrap();
     assert!(node.storage.snapshot().is_ok());
 }
 
 #[test]
-fn a_whole_round_trip_through_the_worker() {
+fn snapshot_generated_by_the_worker_installs_on_a_follower() {
     let mut node = leader();
-    let task = ask(&mut node).unwrap();
-    node.order(generate(&node, task.notifier));
+    let task = request_snapshot(&mut node).unwrap();
+    node.schedule_snapshot_task(generate(&node, task.notifier));
     // Entries that are applied later must not appear in the snapshot.
     node.apply_to(12).unwrap();
-    node.make().unwrap();
+    node.run_snapshot_tasks().unwrap();
     let snapshot = node.storage.snapshot().unwrap();
     let (expected, file) = leaders_snapshot(&region("", ""), 10, 6);
     assert_eq!(snapshot, expected);
     assert_eq!(
-        node.listener.events().last(),
+        node.recorder.events().last(),
         Some(&StoreEvent::SnapshotGenerated { region_id: REGION, index: 10 })
     );
 
     let mut follower = Node::start(empty()).unwrap();
     follower.receive(&snapshot, &file).unwrap();
     follower.round(&install(&snapshot, Ready::default())).unwrap();
-    follower.work().unwrap();
+    follower.run_region_tasks().unwrap();
     assert!(!follower.storage.check_applying_snap());
     assert_eq!(data_of(&*follower.disk.kv), data_at(10, &region("", "")));
 }
 
 #[test]
 fn a_snapshot_is_made_while_another_is_being_installed() {
-    let mut node = installing();
+    let mut node = installing_follower();
     let mut other = leader();
-    let task = ask(&mut other).unwrap();
-    let (notifier, made) = std::sync::mpsc::sync_channel(1);
-    node.order(generate(&other, notifier));
+    let task = request_snapshot(&mut other).unwrap();
+    let (notifier, receiver) = std::sync::mpsc::sync_channel(1);
+    node.schedule_snapshot_task(generate(&other, notifier));
     drop(task);
-    let mut maker = node.take_maker();
-    node.disk.files.at_next_open(move || assert!(maker.run_batch(), "the installation has just begun"));
-    node.work().unwrap();
+    let mut snapshot_worker = node.take_snapshot_worker();
+    node.disk
+        .files
+        .at_next_open(move || assert!(snapshot_worker.run_batch(), "the installation has just begun"));
+    node.run_region_tasks().unwrap();
     assert!(!node.storage.check_applying_snap());
-    assert_eq!(made.try_recv().unwrap(), leaders_snapshot(&region("", ""), 10, 6).0);
+    assert_eq!(receiver.try_recv().unwrap(), leaders_snapshot(&region("", ""), 10, 6).0);
     assert_eq!(data_of(&*node.disk.kv), data_at(30, &region("", "")));
 }
 
 #[test]
-fn generating_on_a_bad_disk_only_costs_the_snapshot() {
+fn disk_error_during_generation_fails_only_the_snapshot() {
     let mut node = leader();
-    let task = ask(&mut node).unwrap();
-    node.order(generate(&node, task.notifier));
-    node.disk.fuse.blow_after(2);
-    node.make().unwrap();
-    assert!(ask(&mut node).is_some(), "it may be tried again");
+    let task = request_snapshot(&mut node).unwrap();
+    node.schedule_snapshot_task(generate(&node, task.notifier));
+    node.disk.countdown.fail_after(2);
+    node.run_snapshot_tasks().unwrap();
+    assert!(request_snapshot(&mut node).is_some(), "it may be tried again");
     assert_eq!(node.snaps.stats().files, 0);
 }
 
@@ -164,7 +166,7 @@ fn state_on_disk(disk: &Disk) -> (PeerState, Region) {
 }
 
 #[test]
-fn a_snapshot_and_the_entries_behind_it_replace_the_log() {
+fn snapshot_and_following_entries_replace_the_log() {
     let mut node = leader();
     let (snapshot, file) = leaders_snapshot(&region("", "k"), 30, 8);
     node.receive(&snapshot, &file).unwrap();
@@ -190,7 +192,7 @@ fn a_snapshot_and_the_entries_behind_it_replace_the_log() {
     assert_eq!((copy.last_index, copy.hard_state), (30, Some(hard_state(9, 2, 30))), "without the entries");
 
     assert!(node.storage.check_applying_snap(), "the data is not there yet");
-    node.work().unwrap();
+    node.run_region_tasks().unwrap();
     assert!(!node.storage.check_applying_snap());
     assert!(!node.storage.is_applying_snapshot());
     assert_eq!(state_on_disk(&node.disk), (PeerState::Normal, region("", "k")));
@@ -198,7 +200,7 @@ fn a_snapshot_and_the_entries_behind_it_replace_the_log() {
     assert_eq!(data_of(&*node.disk.kv), data_at(30, &region("", "k")), "what lies outside is gone as well");
     assert_eq!(node.disk.files.names(), Vec::<String>::new(), "the file is not needed any more");
     let installed = StoreEvent::SnapshotInstalled { region_id: REGION, index: 30 };
-    assert_eq!(node.listener.events().last(), Some(&installed));
+    assert_eq!(node.recorder.events().last(), Some(&installed));
 
     node.apply_to(32).unwrap();
     let node = node.restart();
@@ -206,7 +208,7 @@ fn a_snapshot_and_the_entries_behind_it_replace_the_log() {
 }
 
 #[test]
-fn a_log_that_goes_on_behind_the_snapshot_goes_too() {
+fn snapshot_discards_log_entries_after_its_index() {
     let mut node = leader();
     let (snapshot, file) = leaders_snapshot(&region("", ""), 11, 8);
     node.receive(&snapshot, &file).unwrap();
@@ -223,8 +225,8 @@ fn the_raft_state_stays_on_disk_even_if_the_snapshot_does_not_change_it() {
     let before = *node.storage.raft_state();
     let (snapshot, file) = leaders_snapshot(&region("", ""), 12, 6);
     node.receive(&snapshot, &file).unwrap();
-    let same = Ready { hard_state: before.hard_state, ..Ready::default() };
-    node.round(&install(&snapshot, same)).unwrap();
+    let unchanged_ready = Ready { hard_state: before.hard_state, ..Ready::default() };
+    node.round(&install(&snapshot, unchanged_ready)).unwrap();
     assert_eq!(*node.storage.raft_state(), before);
     assert_eq!(states::load_raft_state(&*node.disk.raft, REGION).unwrap(), Some(before));
 }
@@ -243,24 +245,24 @@ fn memory_changes_only_after_the_write() {
 }
 
 #[test]
-fn what_a_snapshot_holds_is_committed_whoever_says_so() {
+fn snapshot_raises_the_commit_index_without_a_hard_state() {
     let mut node = leader();
     let (snapshot, _) = leaders_snapshot(&region("", ""), 30, 6);
     let mut writes = RoundWrites::default();
-    let silent = Ready { snapshot: Some(snapshot), must_sync: true, ..Ready::default() };
-    let ctx = node.storage.save_ready_state(&silent, &mut writes).unwrap();
+    let ready = Ready { snapshot: Some(snapshot), must_sync: true, ..Ready::default() };
+    let ctx = node.storage.save_ready_state(&ready, &mut writes).unwrap();
     assert_eq!(ctx.raft_state.hard_state, Some(hard_state(6, 1, 30)));
 }
 
 #[test]
-fn a_peer_without_a_region_gets_one() {
+fn snapshot_initializes_an_uninitialized_peer() {
     let mut node = Node::start(empty()).unwrap();
     let (snapshot, file) = leaders_snapshot(&region("c", "k"), 30, 8);
     node.receive(&snapshot, &file).unwrap();
     let result = node.round(&install(&snapshot, Ready::default())).unwrap().unwrap();
     assert_eq!(result.prev_region, unknown_region().into());
     assert_eq!(node.worker.pending(), 1, "it had no data that could be outside");
-    node.work().unwrap();
+    node.run_region_tasks().unwrap();
     assert_eq!(data_of(&*node.disk.kv), data_at(30, &region("c", "k")));
     let node = node.restart_after_power_loss();
     assert_eq!(data_of(&*node.disk.kv), data_at(30, &region("c", "k")), "finished means durable");
@@ -269,26 +271,26 @@ fn a_peer_without_a_region_gets_one() {
 }
 
 #[test]
-fn a_snapshot_of_another_region_is_refused() {
+fn snapshot_of_another_region_is_rejected() {
     let mut node = leader();
     let mut other = region("", "");
     other.id = 8;
     let (foreign, _) = leaders_snapshot(&other, 30, 8);
     let garbage = Snapshot { data: vec![0xff; 20].into(), metadata: foreign.metadata.clone() };
     let empty = Snapshot { data: Vec::new().into(), metadata: foreign.metadata.clone() };
-    for (bad, word) in
+    for (bad, expected_text) in
         [(foreign, "belongs to region 8"), (garbage, "snapshot"), (empty, "contains no region")]
     {
         let mut writes = RoundWrites::default();
         let ready = install(&bad, Ready::default());
         let error = node.storage.save_ready_state(&ready, &mut writes).unwrap_err().to_string();
-        assert!(error.contains(word), "{error}");
+        assert!(error.contains(expected_text), "{error}");
         assert!(writes.is_empty());
     }
 }
 
 /// Returns a follower that has just begun to install a snapshot.
-fn installing() -> Node {
+fn installing_follower() -> Node {
     let mut node = leader();
     let (snapshot, file) = leaders_snapshot(&region("", ""), 30, 8);
     node.receive(&snapshot, &file).unwrap();
@@ -298,37 +300,37 @@ fn installing() -> Node {
 
 #[test]
 fn an_installation_that_has_not_begun_is_cancelled_at_once() {
-    let mut node = installing();
+    let mut node = installing_follower();
     assert!(node.storage.cancel_applying_snap());
     assert!(!node.storage.is_applying_snapshot());
-    let before = node.disk.fuse.left();
-    node.work().unwrap();
-    assert_eq!(before, node.disk.fuse.left(), "the worker does nothing");
+    let before = node.disk.countdown.calls_left();
+    node.run_region_tasks().unwrap();
+    assert_eq!(before, node.disk.countdown.calls_left(), "the worker does nothing");
     assert!(node.storage.cancel_applying_snap(), "nobody touches the data");
-    assert!(ask(&mut node).is_none(), "a peer that goes away makes no snapshot");
+    assert!(request_snapshot(&mut node).is_none(), "a peer that goes away makes no snapshot");
 }
 
 #[test]
-fn an_installation_under_way_is_cancelled_between_two_batches() {
-    let mut node = installing();
+fn running_installation_is_cancelled_between_batches() {
+    let mut node = installing_follower();
     let job = Arc::new(Job::default());
     let canceller = job.clone();
     node.disk.files.at_next_open(move || assert!(!canceller.cancel(), "the worker is at it"));
     node.schedule(RegionTask::Apply { region_id: REGION, job: job.clone() });
     // Cancel the installation that the storage scheduled before it starts.
     assert!(node.storage.cancel_applying_snap());
-    node.work().unwrap();
+    node.run_region_tasks().unwrap();
     assert_eq!(job.status(), JobStatus::Cancelled);
     assert_eq!(state_on_disk(&node.disk).0, PeerState::Applying);
     let mut node = node.restart();
     assert!(node.storage.is_applying_snapshot());
-    node.work().unwrap();
+    node.run_region_tasks().unwrap();
     assert_eq!(data_of(&*node.disk.kv), data_at(30, &region("", "")), "the file was kept");
 }
 
 #[test]
 fn no_more_data_is_written_once_an_installation_is_cancelled() {
-    let mut node = installing();
+    let mut node = installing_follower();
     let job = Arc::new(Job::default());
     let canceller = job.clone();
     node.disk.kv.on_write(move |batch| {
@@ -340,7 +342,7 @@ fn no_more_data_is_written_once_an_installation_is_cancelled() {
     node.schedule(RegionTask::Apply { region_id: REGION, job: job.clone() });
     assert!(node.storage.cancel_applying_snap());
     let mut expected = data_of(&*node.disk.kv);
-    node.work().unwrap();
+    node.run_region_tasks().unwrap();
     assert_eq!(job.status(), JobStatus::Cancelled);
     // The first block holds the first column family. The other column families are unchanged.
     expected.retain(|(cf, _), _| *cf != Cf::Default);
@@ -349,19 +351,19 @@ fn no_more_data_is_written_once_an_installation_is_cancelled() {
 }
 
 #[test]
-fn a_task_that_comes_twice_finds_the_work_done() {
-    let mut node = installing();
+fn duplicate_install_task_is_harmless() {
+    let mut node = installing_follower();
     let job = Arc::new(Job::default());
     node.schedule(RegionTask::Apply { region_id: REGION, job: job.clone() });
-    node.work().unwrap();
+    node.run_region_tasks().unwrap();
     assert_eq!(job.status(), JobStatus::Finished);
     assert_eq!(data_of(&*node.disk.kv), data_at(30, &region("", "")));
 }
 
 #[test]
 fn a_finished_installation_cannot_be_cancelled() {
-    let mut node = installing();
-    node.work().unwrap();
+    let mut node = installing_follower();
+    node.run_region_tasks().unwrap();
     assert!(node.storage.cancel_applying_snap());
     assert_eq!(data_of(&*node.disk.kv), data_at(30, &region("", "")));
 }
@@ -373,46 +375,46 @@ fn a_snapshot_whose_file_is_damaged_stops_the_store() {
         |bytes: &mut Vec<u8>| *bytes.last_mut().unwrap() ^= 1,
         |bytes: &mut Vec<u8>| bytes.clear(),
     ] {
-        let mut node = installing();
+        let mut node = installing_follower();
         node.disk.files.damage("rev_7_8_30.snap", damage);
-        assert!(node.work().is_err());
+        assert!(node.run_region_tasks().is_err());
         assert!(node.storage.check_applying_snap(), "the peer does not go on");
-        let Some(StoreEvent::Fatal { reason }) = node.listener.events().pop() else { panic!("no report") };
+        let Some(StoreEvent::Fatal { reason }) = node.recorder.events().pop() else { panic!("no report") };
         assert!(reason.contains("corrupt") && reason.contains("keep its directory"), "{reason}");
         assert_eq!(state_on_disk(&node.disk).0, PeerState::Applying);
     }
 }
 
 #[test]
-fn a_lost_file_costs_no_data_and_stops_the_store() {
-    let mut node = installing();
+fn missing_snapshot_file_stops_the_store_without_deleting_data() {
+    let mut node = installing_follower();
     kv::snap::SnapFiles::delete(&node.disk.files, "rev_7_8_30.snap").unwrap();
     let before = data_of(&*node.disk.kv);
-    assert!(node.work().is_err());
+    assert!(node.run_region_tasks().is_err());
     assert_eq!(data_of(&*node.disk.kv), before);
 }
 
 #[test]
 fn a_failing_disk_stops_an_installation() {
-    let node = installing();
+    let node = installing_follower();
     let calls = {
         let mut node = Node::start(node.disk.after_kill()).unwrap();
-        let before = node.disk.fuse.left();
-        node.work().unwrap();
-        before - node.disk.fuse.left()
+        let before = node.disk.countdown.calls_left();
+        node.run_region_tasks().unwrap();
+        before - node.disk.countdown.calls_left()
     };
     assert!(calls > 5, "{calls}");
     // The last call deletes the file, and its failure does not stop the store.
     for calls in 0..calls - 1 {
         let mut node = Node::start(node.disk.after_kill()).unwrap();
-        node.disk.fuse.blow_after(calls);
-        assert!(node.work().is_err(), "{calls}");
+        node.disk.countdown.fail_after(calls);
+        assert!(node.run_region_tasks().is_err(), "{calls}");
         assert!(node.storage.check_applying_snap());
     }
 }
 
 #[test]
-fn a_file_with_keys_of_others_is_not_installed() {
+fn snapshot_file_with_keys_outside_the_region_is_not_installed() {
     let (whole, file) = leaders_snapshot(&region("", ""), 30, 8);
     let (part, _) = leaders_snapshot(&region("c", "k"), 30, 8);
     // The message names the range from c to k, but describes the file of the whole key space.
@@ -422,6 +424,6 @@ fn a_file_with_keys_of_others_is_not_installed() {
     let mut node = Node::start(empty()).unwrap();
     node.receive(&forged, &file).unwrap();
     node.round(&install(&forged, Ready::default())).unwrap();
-    assert!(node.work().is_err());
+    assert!(node.run_region_tasks().is_err());
     assert_eq!(data_of(&*node.disk.kv), Default::default());
 }

@@ -9,7 +9,7 @@ use crate::peer_storage::model::{REGION, data_at, data_of, in_region, leaders_sn
 use crate::peer_storage::node::Node;
 
 #[test]
-fn a_range_is_cleared_in_all_families_and_nothing_beside_it() {
+fn range_deletion_covers_all_data_cfs_and_no_other_keys() {
     for (start, end) in [("d", "g"), ("", "c"), ("g", ""), ("", ""), ("c0", "c0")] {
         let mut node = Node::start(bootstrapped()).unwrap();
         let mut batch = WriteBatch::new();
@@ -21,7 +21,7 @@ fn a_range_is_cleared_in_all_families_and_nothing_beside_it() {
         let cleared = region(start, end);
         let (start_key, end_key) = (cleared.start_key.clone(), cleared.end_key.clone());
         node.schedule(RegionTask::Destroy { region_id: REGION, start_key, end_key });
-        node.work().unwrap();
+        node.run_region_tasks().unwrap();
         let mut expected = data_at(200, &region("", ""));
         expected.retain(|(_, key), _| !in_region(key, &cleared));
         assert_eq!(data_of(&*node.disk.kv), expected, "{start}..{end}");
@@ -37,15 +37,15 @@ fn a_large_range_is_cleared_in_batches() {
         batch.put(Cf::Default, number.to_be_bytes().to_vec(), "value");
     }
     node.disk.kv.write(batch).unwrap();
-    let before = node.disk.fuse.left();
+    let before = node.disk.countdown.calls_left();
     node.schedule(RegionTask::Destroy {
         region_id: REGION,
         start_key: Default::default(),
         end_key: Default::default(),
     });
-    node.work().unwrap();
+    node.run_region_tasks().unwrap();
     assert_eq!(node.disk.kv.range_count(Cf::Default), 0);
-    assert_eq!(before - node.disk.fuse.left(), 5, "batches of 1024");
+    assert_eq!(before - node.disk.countdown.calls_left(), 5, "batches of 1024");
 }
 
 #[test]
@@ -54,27 +54,27 @@ fn a_range_that_cannot_be_cleared_stops_the_store() {
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, "k", "value");
     node.disk.kv.write(batch).unwrap();
-    node.disk.fuse.blow_after(0);
+    node.disk.countdown.fail_after(0);
     let (start_key, end_key) = Default::default();
     node.schedule(RegionTask::Destroy { region_id: REGION, start_key, end_key });
-    assert!(node.work().is_err());
+    assert!(node.run_region_tasks().is_err());
 }
 
 #[test]
-fn stale_files_go_when_the_worker_is_told_the_time() {
+fn stale_snapshot_files_are_deleted_after_keep_ms() {
     let mut node = Node::start(empty()).unwrap();
     let (snapshot, file) = leaders_snapshot(&region("", ""), 30, 8);
     node.receive(&snapshot, &file).unwrap();
-    let tell = |node: &mut Node, millis: u64| {
+    let files_after_gc = |node: &mut Node, millis: u64| {
         let now = Micros::default().plus_millis(millis);
-        node.order(SnapshotTask::DeleteStale { now, keep_ms: 1000 });
-        node.make().unwrap();
+        node.schedule_snapshot_task(SnapshotTask::DeleteStale { now, keep_ms: 1000 });
+        node.run_snapshot_tasks().unwrap();
         node.disk.files.names().len()
     };
-    assert_eq!(tell(&mut node, 0), 1);
-    assert_eq!(tell(&mut node, 5000), 1, "a peer has pinned it");
+    assert_eq!(files_after_gc(&mut node, 0), 1);
+    assert_eq!(files_after_gc(&mut node, 5000), 1, "a peer has pinned it");
     node.unpin();
-    assert_eq!(tell(&mut node, 6000), 1);
-    assert_eq!(tell(&mut node, 6999), 1);
-    assert_eq!(tell(&mut node, 7000), 0);
+    assert_eq!(files_after_gc(&mut node, 6000), 1);
+    assert_eq!(files_after_gc(&mut node, 6999), 1);
+    assert_eq!(files_after_gc(&mut node, 7000), 0);
 }

@@ -19,7 +19,7 @@ use raft::Role;
 
 use crate::raftstore::common::{Cluster, REGION, config, take};
 
-fn checked(read_mode: ReadMode) -> RaftStoreConfig {
+fn config_with_checks(read_mode: ReadMode) -> RaftStoreConfig {
     RaftStoreConfig {
         consistency_check_ticks: 20,
         consistency_check_bytes_per_second: 0,
@@ -58,7 +58,7 @@ fn assert_halts(cluster: &mut Cluster, stores: &[u64]) {
     assert_eq!(halted(cluster), expected);
 }
 
-fn unresolved(cluster: &Cluster, id: u64) -> u64 {
+fn unresolved_mismatches(cluster: &Cluster, id: u64) -> u64 {
     cluster.nodes[&id].store.as_ref().unwrap().stats().unresolved_mismatches()
 }
 
@@ -66,7 +66,7 @@ fn unresolved(cluster: &Cluster, id: u64) -> u64 {
 fn watch_admin_entries(cluster: &Cluster) -> Arc<Mutex<BTreeMap<(u64, u64), RaftCmdRequest>>> {
     let entries = Arc::new(Mutex::new(BTreeMap::new()));
     let seen = entries.clone();
-    *cluster.wire.watch.lock().unwrap() = Some(Box::new(move |message| {
+    *cluster.network.watch.lock().unwrap() = Some(Box::new(move |message| {
         for entry in message.message.iter().flat_map(|message| &message.entries) {
             let request = RaftCmdRequest::decode(entry.data.clone()).unwrap_or_default();
             if request.admin_request.is_some() {
@@ -80,7 +80,7 @@ fn watch_admin_entries(cluster: &Cluster) -> Arc<Mutex<BTreeMap<(u64, u64), Raft
 #[test]
 fn a_corrupt_leader_halts_and_the_healthy_followers_take_over() {
     for read_mode in [ReadMode::Log, ReadMode::Index, ReadMode::Lease] {
-        let (mut cluster, leader, _) = start(3, checked(read_mode));
+        let (mut cluster, leader, _) = start(3, config_with_checks(read_mode));
         corrupt(&cluster, leader, "wrong");
         cluster.must_get(leader, "a");
         cluster.until("a replica halts", |cluster| !halted(cluster).is_empty());
@@ -99,7 +99,7 @@ fn a_corrupt_leader_halts_and_the_healthy_followers_take_over() {
 #[test]
 fn two_of_five_replicas_halt_whether_or_not_they_agree_with_each_other() {
     for other in ["wrong", "also wrong"] {
-        let (mut cluster, leader, followers) = start(5, checked(ReadMode::Index));
+        let (mut cluster, leader, followers) = start(5, config_with_checks(ReadMode::Index));
         corrupt(&cluster, leader, "wrong");
         corrupt(&cluster, followers[0], other);
         assert_halts(&mut cluster, &[leader, followers[0]]);
@@ -110,29 +110,29 @@ fn two_of_five_replicas_halt_whether_or_not_they_agree_with_each_other() {
 #[test]
 fn without_a_majority_no_replica_halts_and_the_mismatch_is_reported() {
     for stores in [2, 3] {
-        let (mut cluster, leader, followers) = start(stores, checked(ReadMode::Index));
+        let (mut cluster, leader, followers) = start(stores, config_with_checks(ReadMode::Index));
         followers.iter().for_each(|id| corrupt(&cluster, *id, &format!("wrong on {id}")));
         assert_halts(&mut cluster, &[]);
-        assert!(unresolved(&cluster, leader) > 0);
+        assert!(unresolved_mismatches(&cluster, leader) > 0);
         cluster.must_put(leader, "b", "2");
     }
 }
 
 #[test]
-fn a_tie_is_decided_when_the_absent_replica_returns() {
-    let (mut cluster, leader, followers) = start(3, checked(ReadMode::Index));
+fn checksum_tie_is_resolved_when_the_absent_replica_returns() {
+    let (mut cluster, leader, followers) = start(3, config_with_checks(ReadMode::Index));
     cluster.stop(followers[0]);
     corrupt(&cluster, leader, "wrong");
     assert_halts(&mut cluster, &[]);
-    assert!(unresolved(&cluster, leader) > 0);
+    assert!(unresolved_mismatches(&cluster, leader) > 0);
     cluster.start(followers[0]);
     assert_halts(&mut cluster, &[leader]);
 }
 
 #[test]
-fn a_learner_can_halt_but_has_no_vote() {
+fn corrupt_learner_halts_but_its_checksum_does_not_count() {
     for is_voter_corrupt in [false, true] {
-        let (mut cluster, _, followers) = start(2, checked(ReadMode::Index));
+        let (mut cluster, _, followers) = start(2, config_with_checks(ReadMode::Index));
         cluster.add_store(3);
         cluster.must_change(REGION, AddLearnerNode, Peer::learner(30, 3));
         cluster.until("the learner has the data", |cluster| cluster.on_disk(3, "a").is_some());
@@ -145,8 +145,8 @@ fn a_learner_can_halt_but_has_no_vote() {
 }
 
 #[test]
-fn a_halt_is_reported_only_after_the_mark_is_written() {
-    let (mut cluster, _, followers) = start(3, checked(ReadMode::Index));
+fn replica_halt_is_reported_only_after_it_is_persisted() {
+    let (mut cluster, _, followers) = start(3, config_with_checks(ReadMode::Index));
     corrupt(&cluster, followers[0], "wrong");
     for _ in 0..10_000 {
         if !cluster.step() {
@@ -162,13 +162,16 @@ fn a_halt_is_reported_only_after_the_mark_is_written() {
 
 #[test]
 fn a_hibernating_region_is_checked_and_hibernates_again() {
-    let config =
-        RaftStoreConfig { hibernate_ticks: 5, consistency_check_ticks: 200, ..checked(ReadMode::Index) };
+    let config = RaftStoreConfig {
+        hibernate_ticks: 5,
+        consistency_check_ticks: 200,
+        ..config_with_checks(ReadMode::Index)
+    };
     let (mut cluster, leader, _) = start(3, config);
     cluster.ticks(300);
-    *cluster.wire.watch.lock().unwrap() = Some(Box::new(|message| panic!("it is awake: {message:?}")));
+    *cluster.network.watch.lock().unwrap() = Some(Box::new(|message| panic!("it is awake: {message:?}")));
     cluster.ticks(20);
-    *cluster.wire.watch.lock().unwrap() = None;
+    *cluster.network.watch.lock().unwrap() = None;
     corrupt(&cluster, leader, "wrong");
     assert_halts(&mut cluster, &[leader]);
     let next = cluster.elect();
@@ -176,7 +179,7 @@ fn a_hibernating_region_is_checked_and_hibernates_again() {
 }
 
 #[test]
-fn the_check_is_on_by_default() {
+fn consistency_check_is_enabled_by_default() {
     let (mut cluster, leader, _) = start(3, config(ReadMode::Index));
     corrupt(&cluster, leader, "wrong");
     cluster.ticks(RaftStoreConfig::default().consistency_check_ticks.into());
@@ -190,8 +193,10 @@ fn the_check_is_on_by_default() {
 /// counts as 5 MiB, and the limit is 10 MiB per second.
 #[test]
 fn all_regions_are_checked_within_the_budget_of_each_store() {
-    let limited =
-        RaftStoreConfig { consistency_check_bytes_per_second: 10 << 20, ..checked(ReadMode::Index) };
+    let limited = RaftStoreConfig {
+        consistency_check_bytes_per_second: 10 << 20,
+        ..config_with_checks(ReadMode::Index)
+    };
     let (mut cluster, ..) = start(3, limited);
     for id in 2..=6 {
         cluster.split(REGION, &format!("k{id}"), id, true).unwrap();
@@ -225,8 +230,8 @@ fn all_regions_are_checked_within_the_budget_of_each_store() {
 /// checksum when it applied the entry, and could then fail the check and stop. Without the entry, it skips
 /// the check and keeps running.
 #[test]
-fn no_entry_makes_an_older_store_compute_a_checksum() {
-    let (mut cluster, _, followers) = start(3, checked(ReadMode::Index));
+fn consistency_check_appends_no_compute_hash_entry() {
+    let (mut cluster, _, followers) = start(3, config_with_checks(ReadMode::Index));
     let entries = watch_admin_entries(&cluster);
     cluster.admin(REGION, AdminCommand::ComputeHash).unwrap();
     corrupt(&cluster, followers[0], "wrong");
@@ -278,7 +283,7 @@ fn the_checksum_of_an_older_leader_halts_no_follower() {
 }
 
 #[test]
-fn a_client_cannot_announce_a_checksum() {
+fn client_cannot_propose_verify_hash() {
     let (mut cluster, leader, _) = start(3, config(ReadMode::Index));
     cluster.admin(REGION, AdminCommand::ComputeHash).unwrap();
     let index = cluster.status(leader).unwrap().raft.last.index;

@@ -42,7 +42,7 @@ fn set_free(cluster: &mut Cluster, id: u64, bytes: Option<u64>) {
 }
 
 /// Sends a write to store `id`, and returns the error with which it is immediately rejected.
-fn refusal(cluster: &mut Cluster, id: u64) -> errorpb::Error {
+fn write_rejection(cluster: &mut Cluster, id: u64) -> errorpb::Error {
     let slot = cluster.put(id, "more", "x");
     cluster.settle();
     match take(&slot) {
@@ -56,7 +56,7 @@ fn last_index(cluster: &Cluster, id: u64) -> u64 {
 }
 
 #[test]
-fn writes_are_refused_while_most_followers_have_no_room_and_reads_go_on() {
+fn writes_are_rejected_but_reads_succeed_while_most_followers_are_full() {
     for mode in [ReadMode::Log, ReadMode::Index] {
         let (mut cluster, leader, others) = start(with_reserve(mode));
         let term = cluster.status(leader).unwrap().raft.term;
@@ -65,9 +65,9 @@ fn writes_are_refused_while_most_followers_have_no_room_and_reads_go_on() {
         cluster.must_put(leader, "b", "one of three is no harm");
         set_free(&mut cluster, others[1], ALMOST_FULL);
         cluster.ticks(5);
-        let told = refusal(&mut cluster, leader);
-        assert!(told.message.contains("`tinykv-ctl status`"), "{told:?}");
-        assert_eq!(told.disk_full.unwrap().store_id, others);
+        let error = write_rejection(&mut cluster, leader);
+        assert!(error.message.contains("`tinykv-ctl status`"), "{error:?}");
+        assert_eq!(error.disk_full.unwrap().store_id, others);
         assert_eq!(cluster.must_get(leader, "a").unwrap(), "1");
         cluster.ticks(50);
         assert_eq!(cluster.leader(), Some(leader));
@@ -81,12 +81,12 @@ fn writes_are_refused_while_most_followers_have_no_room_and_reads_go_on() {
 }
 
 #[test]
-fn a_silent_follower_does_not_count_as_one_with_room() {
+fn unresponsive_follower_does_not_count_as_having_disk_space() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
     cluster.stop(others[0]);
     set_free(&mut cluster, others[1], ALMOST_FULL);
     cluster.ticks(30);
-    assert_eq!(refusal(&mut cluster, leader).disk_full.unwrap().store_id, [others[1]]);
+    assert_eq!(write_rejection(&mut cluster, leader).disk_full.unwrap().store_id, [others[1]]);
     cluster.start(others[0]);
     cluster.ticks(10);
     let leader = cluster.elect();
@@ -94,7 +94,7 @@ fn a_silent_follower_does_not_count_as_one_with_room() {
 }
 
 #[test]
-fn a_full_follower_takes_no_entries_stops_nobody_and_catches_up() {
+fn full_follower_drops_entries_without_blocking_writes_and_catches_up() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
     let full = others[0];
     cluster.ticks(5);
@@ -116,32 +116,32 @@ fn a_full_follower_takes_no_entries_stops_nobody_and_catches_up() {
 }
 
 #[test]
-fn a_full_follower_votes() {
+fn follower_with_a_full_disk_still_votes() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
     set_free(&mut cluster, others[0], FULL);
     cluster.ticks(3);
     cluster.must_put(leader, "b", "2");
     cluster.stop(leader);
     cluster.until("another one leads", |cluster| cluster.leader() == Some(others[1]));
-    assert_eq!(refusal(&mut cluster, others[1]).disk_full.unwrap().store_id, [others[0]]);
+    assert_eq!(write_rejection(&mut cluster, others[1]).disk_full.unwrap().store_id, [others[0]]);
 }
 
 #[test]
-fn a_full_follower_takes_no_snapshot_and_keeps_no_file_of_one() {
+fn full_follower_rejects_snapshots_and_keeps_no_file() {
     let mut config = with_reserve(ReadMode::Log);
     (config.raft_log_gc_count_limit, config.raft_log_gc_threshold) = (20, 10);
     // The disk has enough space for the snapshot file itself, but not for the reserve.
     config.disk_reserve_bytes = 1 << 30;
     let (mut cluster, leader, others) = start(config);
     let full = others[0];
-    cluster.cut.insert(full);
+    cluster.partitioned.insert(full);
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
     cluster.until("the log is compacted", |cluster| cluster.truncated(leader) > 30);
     set_free(&mut cluster, full, Some((1 << 29) - 1));
     cluster.tick();
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     cluster.ticks(60);
     assert_eq!(cluster.snapshots_delivered, 0, "it is refused before its first byte");
     assert_eq!(cluster.on_disk(full, "k59"), None);
@@ -151,15 +151,15 @@ fn a_full_follower_takes_no_snapshot_and_keeps_no_file_of_one() {
 }
 
 #[test]
-fn a_leader_without_room_hands_over_to_one_that_has_some() {
+fn almost_full_leader_transfers_leadership_to_a_peer_with_space() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
     cluster.ticks(5);
     set_free(&mut cluster, leader, ALMOST_FULL);
     set_free(&mut cluster, others[0], ALMOST_FULL);
     cluster.until("one with room leads", |cluster| cluster.leader() == Some(others[1]));
     // Only one of the three stores has free space now, which is not a majority.
-    let told = refusal(&mut cluster, others[1]).disk_full.unwrap();
-    assert_eq!(told.store_id.len(), 2, "{told:?}");
+    let error = write_rejection(&mut cluster, others[1]).disk_full.unwrap();
+    assert_eq!(error.store_id.len(), 2, "{error:?}");
     set_free(&mut cluster, others[0], None);
     cluster.ticks(5);
     cluster.must_put(others[1], "b", "2");
@@ -168,7 +168,7 @@ fn a_leader_without_room_hands_over_to_one_that_has_some() {
 }
 
 #[test]
-fn a_leader_notices_without_a_tick_what_it_has_written() {
+fn leader_rechecks_disk_space_after_a_large_write_without_a_tick() {
     let mut cluster = Cluster::new(1, with_reserve(ReadMode::Log));
     cluster.settle();
     cluster.must_put(1, "a", "1");
@@ -176,16 +176,16 @@ fn a_leader_notices_without_a_tick_what_it_has_written() {
     let big = cluster.put(1, "b", &"x".repeat(100));
     cluster.settle();
     take(&big).unwrap();
-    assert_eq!(refusal(&mut cluster, 1).disk_full.unwrap().store_id, [1]);
+    assert_eq!(write_rejection(&mut cluster, 1).disk_full.unwrap().store_id, [1]);
 }
 
 /// A simulated disk of a fixed size that holds only snapshot files.
-struct Small {
+struct FixedSizeDisk {
     files: MemFiles,
     bytes: u64,
 }
 
-impl SnapFiles for Small {
+impl SnapFiles for FixedSizeDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn SnapFile>> {
         self.files.create(name)
     }
@@ -214,7 +214,7 @@ impl SnapFiles for Small {
 /// Checks that generating or receiving a snapshot fails before its file fills the disk, because a database
 /// write on a full disk stops the store.
 #[test]
-fn no_snapshot_takes_the_room_that_the_databases_need() {
+fn snapshots_cannot_use_the_disk_reserve() {
     const MIB: usize = 1 << 20;
     let data = MemEngine::new();
     let mut batch = WriteBatch::new();
@@ -222,19 +222,19 @@ fn no_snapshot_takes_the_room_that_the_databases_need() {
     data.write(batch).unwrap();
     let (region, key) = (first_region(1), SnapKey { region_id: REGION, term: 5, index: 9 });
     let config = RaftStoreConfig { disk_reserve_bytes: 8 * MIB as u64, ..config(ReadMode::Log) };
-    let on = |mib: usize| {
-        let small = Arc::new(Small { files: MemFiles::default(), bytes: (mib * MIB) as u64 });
-        let snaps = SnapManager::open(small.clone(), config.snap_limits(), &BTreeSet::new()).unwrap();
-        (small, snaps)
+    let open_with_mib = |mib: usize| {
+        let disk = Arc::new(FixedSizeDisk { files: MemFiles::default(), bytes: (mib * MIB) as u64 });
+        let snaps = SnapManager::open(disk.clone(), config.snap_limits(), &BTreeSet::new()).unwrap();
+        (disk, snaps)
     };
-    let (small, snaps) = on(13);
-    let refused = snaps.build(&key, &region, &data).unwrap_err();
-    assert!(matches!(refused, snap::Error::NoSpace { free, .. } if free > 2 * MIB as u64), "{refused}");
-    assert_eq!(small.list().unwrap(), [], "what was made of it stays");
-    let refused = snaps.admit(&key, 5 * MIB as u64).map(drop).unwrap_err();
-    assert!(matches!(refused, snap::Error::NoSpace { .. }), "{refused}");
+    let (disk, snaps) = open_with_mib(13);
+    let error = snaps.build(&key, &region, &data).unwrap_err();
+    assert!(matches!(error, snap::Error::NoSpace { free, .. } if free > 2 * MIB as u64), "{error}");
+    assert_eq!(disk.list().unwrap(), [], "what was made of it stays");
+    let error = snaps.admit(&key, 5 * MIB as u64).map(drop).unwrap_err();
+    assert!(matches!(error, snap::Error::NoSpace { .. }), "{error}");
     snaps.admit(&key, 4 * MIB as u64).map(drop).unwrap();
-    on(17).1.build(&key, &region, &data).unwrap();
+    open_with_mib(17).1.build(&key, &region, &data).unwrap();
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn deletions_are_accepted_until_half_of_the_reserve_is_used() {
     (1..=3).for_each(|id| set_free(&mut cluster, id, ALMOST_FULL));
     cluster.ticks(30);
     let leader = cluster.leader().unwrap_or(leader);
-    assert!(refusal(&mut cluster, leader).disk_full.is_some());
+    assert!(write_rejection(&mut cluster, leader).disk_full.is_some());
     let write = |cluster: &mut Cluster, modifies: Vec<Modify>| {
         let slot = cluster.write(leader, modifies);
         cluster.settle();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::raftstore::common::traced::{Log, Traced};
-use crate::raftstore::common::{Cluster, REGION, Wire, config, take};
+use crate::raftstore::common::{Cluster, Network, REGION, config, take};
 use kv::config::ReadMode;
 use kv::engine::{Cf, Engines, WriteBatch};
 use kv::raftstore::context::StoreEvent;
@@ -17,21 +17,21 @@ use proto::raft_serverpb::PeerState;
 
 /// Creates a cluster whose engines log their operations. Returns it with the log, and with a switch per store
 /// that makes its fsyncs fail.
-fn watched(config: kv::config::RaftStoreConfig) -> (Cluster, Log, BTreeMap<u64, Arc<AtomicBool>>) {
-    let wire = Arc::new(Wire::default());
-    let log = wire.log.clone();
-    let mut switches = BTreeMap::new();
-    let cluster = Cluster::on(3, config, wire, |id| {
+fn traced_cluster(config: kv::config::RaftStoreConfig) -> (Cluster, Log, BTreeMap<u64, Arc<AtomicBool>>) {
+    let network = Arc::new(Network::default());
+    let log = network.log.clone();
+    let mut fail_switches = BTreeMap::new();
+    let cluster = Cluster::on(3, config, network, |id| {
         let raft = Traced::new(id, ("raft write", "raft sync"), &log);
-        switches.insert(id, raft.fails.clone());
+        fail_switches.insert(id, raft.fails.clone());
         Engines { raft: Arc::new(raft), kv: Arc::new(Traced::new(id, ("kv write", "kv sync"), &log)) }
     });
-    (cluster, log, switches)
+    (cluster, log, fail_switches)
 }
 
 #[test]
-fn only_a_leader_sends_before_the_round_is_durable() {
-    let (mut cluster, log, _) = watched(config(ReadMode::Log));
+fn only_a_leader_sends_messages_before_its_fsync() {
+    let (mut cluster, log, _) = traced_cluster(config(ReadMode::Log));
     let leader = cluster.elect();
     cluster.settle();
     for store in 1..=3 {
@@ -39,35 +39,35 @@ fn only_a_leader_sends_before_the_round_is_durable() {
     }
     let _slots: Vec<_> = (0..5).map(|i| cluster.put(leader, &format!("k{i}"), "x")).collect();
     cluster.run_raft(leader);
-    let happened = log.take(leader);
+    let operations = log.take(leader);
     assert_eq!(
-        happened,
+        operations,
         ["send", "send", "raft write", "raft sync"],
         "its appends go ahead of its own write"
     );
 
     cluster.settle();
     for follower in (1..=3).filter(|id| *id != leader) {
-        let happened = log.take(follower);
-        let first_send = happened.iter().position(|what| *what == "send").unwrap();
-        assert_eq!(happened[..first_send], ["raft write", "raft sync"], "{happened:?}");
+        let operations = log.take(follower);
+        let first_send = operations.iter().position(|operation| *operation == "send").unwrap();
+        assert_eq!(operations[..first_send], ["raft write", "raft sync"], "{operations:?}");
     }
 }
 
 #[test]
-fn a_store_whose_sync_fails_falls_silent() {
-    let (mut cluster, log, switches) = watched(config(ReadMode::Log));
+fn store_sends_no_messages_after_a_failed_fsync() {
+    let (mut cluster, log, fail_switches) = traced_cluster(config(ReadMode::Log));
     let leader = cluster.elect();
     cluster.must_put(leader, "a", "1");
     cluster.tick();
-    switches[&leader].store(true, Ordering::SeqCst);
+    fail_switches[&leader].store(true, Ordering::SeqCst);
     log.take(leader);
     let write = cluster.put(leader, "a", "2");
     cluster.run_alone(leader);
     cluster.ticks(50);
-    let happened = log.take(leader);
+    let operations = log.take(leader);
     assert_eq!(
-        happened,
+        operations,
         ["send", "send", "raft write"],
         "a message left a store that does not know what is on its disk"
     );
@@ -78,28 +78,28 @@ fn a_store_whose_sync_fails_falls_silent() {
     assert!(matches!(events.last(), Some(StoreEvent::Fatal { .. })), "{events:?}");
 
     // The other stores continue without the stopped leader.
-    cluster.cut.insert(leader);
-    let new = cluster.elect();
-    cluster.must_put(new, "a", "3");
+    cluster.partitioned.insert(leader);
+    let new_leader = cluster.elect();
+    cluster.must_put(new_leader, "a", "3");
 }
 
 /// Checks that a leader which cannot read a log entry stops its store, so that another peer takes over.
 /// Otherwise the follower that needs the entry would wait forever, without any error.
 #[test]
-fn a_leader_that_cannot_read_its_log_stops_and_makes_room_for_another() {
+fn leader_with_an_unreadable_log_stops_and_is_replaced() {
     let config = kv::config::RaftStoreConfig { entry_cache_bytes_max: 1, ..config(ReadMode::Log) };
     let mut cluster = Cluster::new(3, config);
     let leader = cluster.elect();
-    let behind = (1..=3).find(|id| *id != leader).unwrap();
+    let lagging = (1..=3).find(|id| *id != leader).unwrap();
     cluster.must_put(leader, "a", "1");
-    cluster.cut.insert(behind);
+    cluster.partitioned.insert(lagging);
     (0..5).for_each(|i| cluster.must_put(leader, &format!("k{i}"), "x"));
     let damaged = cluster.status(leader).unwrap().raft.last.index - 2;
     let mut batch = WriteBatch::new();
     batch.put(Cf::Raft, raft_log_key(REGION, damaged), "no entry");
     cluster.nodes[&leader].engines.raft.write(batch).unwrap();
 
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     cluster.until("the leader stops", |cluster| cluster.nodes[&leader].store.as_ref().unwrap().is_stopped());
     let events = cluster.nodes[&leader].observer.events.lock().unwrap().clone();
     let Some(StoreEvent::Fatal { reason }) = events.last() else { panic!("{events:?}") };
@@ -107,29 +107,29 @@ fn a_leader_that_cannot_read_its_log_stops_and_makes_room_for_another() {
         reason.contains("cannot read its Raft log") && reason.contains(&format!("entry {damaged}")),
         "{reason}"
     );
-    cluster.cut.insert(leader);
-    let new = cluster.elect();
-    cluster.must_put(new, "b", "2");
-    cluster.until("the straggler is up to date", |cluster| cluster.on_disk(behind, "b").is_some());
+    cluster.partitioned.insert(leader);
+    let new_leader = cluster.elect();
+    cluster.must_put(new_leader, "b", "2");
+    cluster.until("the straggler is up to date", |cluster| cluster.on_disk(lagging, "b").is_some());
 }
 
 /// Partitions a follower until it needs a snapshot, lets it receive one, and returns just before the
 /// snapshot's data is installed. Returns the store ids of the leader and of that follower.
 fn until_installing(cluster: &mut Cluster) -> (u64, u64) {
     let leader = cluster.elect();
-    let behind = (1..=3).find(|id| *id != leader).unwrap();
+    let lagging = (1..=3).find(|id| *id != leader).unwrap();
     cluster.must_put(leader, "old", "1");
-    cluster.cut.insert(behind);
+    cluster.partitioned.insert(lagging);
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
     cluster.until("the log is compacted", |cluster| cluster.truncated(leader) > 40);
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     for _ in 0..20_000 {
-        let store = cluster.nodes.get_mut(&behind).unwrap().store.as_mut().unwrap();
+        let store = cluster.nodes.get_mut(&lagging).unwrap().store.as_mut().unwrap();
         let installing = store.jobs().first() == Some(&Job::Region);
-        if installing && cluster.status(behind).unwrap().applying_snapshot {
-            return (leader, behind);
+        if installing && cluster.status(lagging).unwrap().applying_snapshot {
+            return (leader, lagging);
         }
         if !cluster.step() {
             cluster.tick_only();
@@ -138,95 +138,95 @@ fn until_installing(cluster: &mut Cluster) -> (u64, u64) {
     panic!("no snapshot came");
 }
 
-fn small_log() -> kv::config::RaftStoreConfig {
+fn small_log_config() -> kv::config::RaftStoreConfig {
     let mut config = config(ReadMode::Log);
     config.raft_log_gc_count_limit = 40;
     config
 }
 
 #[test]
-fn an_installation_writes_kvdb_first_and_answers_when_the_data_is_there() {
-    let (mut cluster, log, _) = watched(small_log());
-    let (leader, behind) = until_installing(&mut cluster);
-    let happened = log.take(behind);
-    assert!(happened.ends_with(&["kv write", "kv sync", "raft write", "raft sync"]), "{happened:?}");
-    assert_eq!(cluster.on_disk(behind, "k59"), None, "the data is not there yet");
+fn snapshot_installation_syncs_kvdb_before_raftdb_and_then_responds() {
+    let (mut cluster, log, _) = traced_cluster(small_log_config());
+    let (leader, lagging) = until_installing(&mut cluster);
+    let operations = log.take(lagging);
+    assert!(operations.ends_with(&["kv write", "kv sync", "raft write", "raft sync"]), "{operations:?}");
+    assert_eq!(cluster.on_disk(lagging, "k59"), None, "the data is not there yet");
     let applied = cluster.status(leader).unwrap().apply_state.applied_index;
     cluster.until("the straggler is up to date", |cluster| {
-        cluster.status(behind).unwrap().apply_state.applied_index >= applied
-            && cluster.on_disk(behind, "k59").is_some()
+        cluster.status(lagging).unwrap().apply_state.applied_index >= applied
+            && cluster.on_disk(lagging, "k59").is_some()
     });
-    assert!(log.take(behind).contains(&"send"));
+    assert!(log.take(lagging).contains(&"send"));
 }
 
 #[test]
 fn a_peer_does_not_tick_while_it_installs_a_snapshot() {
-    let (mut cluster, _, _) = watched(small_log());
-    let (_, behind) = until_installing(&mut cluster);
-    let before = cluster.status(behind).unwrap();
-    cluster.cut.insert(behind);
+    let (mut cluster, _, _) = traced_cluster(small_log_config());
+    let (_, lagging) = until_installing(&mut cluster);
+    let before = cluster.status(lagging).unwrap();
+    cluster.partitioned.insert(lagging);
     for _ in 0..50 {
         cluster.tick_only();
-        cluster.run_raft(behind);
+        cluster.run_raft(lagging);
     }
-    assert_eq!(cluster.status(behind).unwrap(), before, "it campaigned, or did something else");
-    cluster.cut.clear();
-    cluster.until("the straggler is up to date", |cluster| cluster.on_disk(behind, "k59").is_some());
+    assert_eq!(cluster.status(lagging).unwrap(), before, "it campaigned, or did something else");
+    cluster.partitioned.clear();
+    cluster.until("the straggler is up to date", |cluster| cluster.on_disk(lagging, "k59").is_some());
 }
 
 #[test]
-fn a_snapshot_waits_until_all_that_was_handed_on_is_applied() {
-    let (mut cluster, _, _) = watched(small_log());
+fn snapshot_installation_waits_for_pending_applies() {
+    let (mut cluster, _, _) = traced_cluster(small_log_config());
     let leader = cluster.elect();
-    let behind = (1..=3).find(|id| *id != leader).unwrap();
+    let lagging = (1..=3).find(|id| *id != leader).unwrap();
     cluster.must_put(leader, "old", "1");
     cluster.tick();
-    cluster.lazy.insert(behind);
+    cluster.apply_paused.insert(lagging);
     for i in 0..5 {
         cluster.must_put(leader, &format!("late{i}"), "x");
     }
     cluster.until("the entries are handed on", |cluster| {
-        cluster.status(behind).unwrap().raft.commit == cluster.status(leader).unwrap().raft.commit
+        cluster.status(lagging).unwrap().raft.commit == cluster.status(leader).unwrap().raft.commit
     });
-    cluster.cut.insert(behind);
+    cluster.partitioned.insert(lagging);
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
     cluster.until("the log is compacted", |cluster| cluster.truncated(leader) > 40);
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     cluster.until("the snapshot has come", |cluster| cluster.snapshots_delivered > 0);
     cluster.ticks(20);
-    assert!(!cluster.status(behind).unwrap().applying_snapshot);
-    assert!(cluster.on_disk(behind, "k59").is_none());
+    assert!(!cluster.status(lagging).unwrap().applying_snapshot);
+    assert!(cluster.on_disk(lagging, "k59").is_none());
 
-    cluster.lazy.clear();
-    cluster.until("the straggler is up to date", |cluster| cluster.on_disk(behind, "k59").is_some());
-    assert!(cluster.on_disk(behind, "late4").is_some());
+    cluster.apply_paused.clear();
+    cluster.until("the straggler is up to date", |cluster| cluster.on_disk(lagging, "k59").is_some());
+    assert!(cluster.on_disk(lagging, "late4").is_some());
 }
 
 #[test]
-fn an_installation_that_a_restart_interrupts_is_finished_first() {
-    let (mut cluster, _, _) = watched(small_log());
-    let (leader, behind) = until_installing(&mut cluster);
-    cluster.stop(behind);
+fn interrupted_snapshot_installation_finishes_first_after_a_restart() {
+    let (mut cluster, _, _) = traced_cluster(small_log_config());
+    let (leader, lagging) = until_installing(&mut cluster);
+    cluster.stop(lagging);
     let state = |cluster: &Cluster| {
-        load_region_state(&*cluster.nodes[&behind].engines.kv, 1).unwrap().unwrap().state()
+        load_region_state(&*cluster.nodes[&lagging].engines.kv, 1).unwrap().unwrap().state()
     };
     assert_eq!(state(&cluster), PeerState::Applying);
-    cluster.start(behind);
-    let jobs = cluster.nodes.get_mut(&behind).unwrap().store.as_mut().unwrap().jobs();
+    cluster.start(lagging);
+    let jobs = cluster.nodes.get_mut(&lagging).unwrap().store.as_mut().unwrap().jobs();
     assert!(jobs.contains(&Job::Region), "{jobs:?}");
-    cluster.run_alone(behind);
+    cluster.run_alone(lagging);
     assert_eq!(state(&cluster), PeerState::Normal);
-    assert!(cluster.nodes[&behind].engines.kv.get(Cf::Default, b"k40").unwrap().is_some());
+    assert!(cluster.nodes[&lagging].engines.kv.get(Cf::Default, b"k40").unwrap().is_some());
 
     cluster.must_put(leader, "more", "y");
-    cluster.until("the straggler follows", |cluster| cluster.on_disk(behind, "more").is_some());
+    cluster.until("the straggler follows", |cluster| cluster.on_disk(lagging, "more").is_some());
 }
 
 #[test]
-fn a_leader_that_is_stopped_in_the_middle_loses_nothing_that_it_acknowledged() {
-    let (mut cluster, _, _) = watched(config(ReadMode::Log));
+fn leader_crash_loses_no_acknowledged_write() {
+    let (mut cluster, _, _) = traced_cluster(config(ReadMode::Log));
     for round in 0..10 {
         let leader = cluster.elect();
         let slots: Vec<_> = (0..10).map(|i| (i, cluster.put(leader, &format!("{round}-{i}"), "x"))).collect();
@@ -240,16 +240,18 @@ fn a_leader_that_is_stopped_in_the_middle_loses_nothing_that_it_acknowledged() {
             .map(|(i, _)| *i)
             .collect();
         let other = (1..=3).find(|id| *id != leader).unwrap();
-        cluster.until("another leader", |cluster| cluster.leader().is_some_and(|new| new != leader));
-        let new = cluster.leader().unwrap();
-        cluster.must_put(new, "done", "x");
+        cluster.until("another leader", |cluster| {
+            cluster.leader().is_some_and(|new_leader| new_leader != leader)
+        });
+        let new_leader = cluster.leader().unwrap();
+        cluster.must_put(new_leader, "done", "x");
         for i in acknowledged {
-            assert!(cluster.must_get(new, &format!("{round}-{i}")).is_some(), "{round}-{i}");
+            assert!(cluster.must_get(new_leader, &format!("{round}-{i}")).is_some(), "{round}-{i}");
         }
         cluster.start(leader);
         cluster.until("it has caught up", |cluster| {
             let applied = |id| cluster.status(id).map_or(0, |peer| peer.apply_state.applied_index);
-            applied(leader) == applied(new) && applied(other) == applied(new)
+            applied(leader) == applied(new_leader) && applied(other) == applied(new_leader)
         });
         for (_, slot) in slots {
             assert!(slot.lock().unwrap().is_some());

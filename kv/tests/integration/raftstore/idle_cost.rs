@@ -10,22 +10,22 @@ use kv::raftstore::command::{AdminCommand, Cut, Split};
 use kv::raftstore::meta::region::is_vote_msg;
 use proto::raft_serverpb::RaftMessage;
 
-use crate::raftstore::common::{Asked, Cluster, REGION, take};
+use crate::raftstore::common::{Cluster, REGION, RecordingScheduler, take};
 
 /// Enough ticks for an idle region to hibernate.
 const IDLE_TICKS: u64 = 60;
 
-/// Returns how many of the messages that are sent during `act` satisfy `is_counted`.
+/// Returns how many of the messages that are sent during `action` satisfy `is_counted`.
 fn count(
     cluster: &mut Cluster,
     is_counted: fn(&RaftMessage) -> bool,
-    act: impl FnOnce(&mut Cluster),
+    action: impl FnOnce(&mut Cluster),
 ) -> usize {
     let count = Arc::new(AtomicUsize::new(0));
     let counter = count.clone();
-    *cluster.wire.watch.lock().unwrap() =
+    *cluster.network.watch.lock().unwrap() =
         Some(Box::new(move |sent| _ = counter.fetch_add(is_counted(sent).into(), Ordering::Relaxed)));
-    act(cluster);
+    action(cluster);
     count.load(Ordering::Relaxed)
 }
 
@@ -46,7 +46,7 @@ fn idle_regions_send_no_messages() {
 
 #[test]
 fn only_the_leader_of_a_healthy_hibernating_region_queries_the_scheduler() {
-    let scheduler = Arc::new(Asked::default());
+    let scheduler = Arc::new(RecordingScheduler::default());
     let mut cluster = Cluster::new(3, RaftStoreConfig { leader_missing_ticks: 100, ..Default::default() });
     cluster.placement = scheduler.clone();
     for id in 1..=3 {
@@ -94,7 +94,7 @@ fn a_leader_that_was_replaced_during_its_hibernation_serves_no_read() {
     let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
     cluster.must_get(leader, "a");
     cluster.ticks(IDLE_TICKS);
-    (cluster.cut, cluster.cut_silently) = ([leader].into(), true);
+    (cluster.partitioned, cluster.drops_silently) = ([leader].into(), true);
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.nodes[&id].store.as_ref().unwrap().router().report_store_unreachable(leader);
     }
@@ -106,7 +106,7 @@ fn a_leader_that_was_replaced_during_its_hibernation_serves_no_read() {
 }
 
 #[test]
-fn a_proposed_split_ends_reads_on_other_threads() {
+fn proposed_split_disables_local_reads() {
     let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
     cluster.ticks(2);
     cluster.must_get(leader, "a");

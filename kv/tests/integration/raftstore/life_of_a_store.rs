@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
 
-use crate::raftstore::common::apply::Nowhere;
+use crate::raftstore::common::apply::NoopTransport;
 use crate::raftstore::common::{Cluster, REGION, config, first_region, memory, put, take};
 use bytes::Bytes;
 use kv::clock::ManualClock;
@@ -34,7 +34,7 @@ fn bootstrap(engines: &Engines) -> kv::raftstore::Result<()> {
 }
 
 #[test]
-fn a_bootstrapped_store_knows_who_it_is_and_has_its_region() {
+fn bootstrap_persists_the_store_ident_and_first_region() {
     let engines = memory();
     assert_eq!(check_store_ident(&engines).unwrap(), None);
     bootstrap(&engines).unwrap();
@@ -45,7 +45,7 @@ fn a_bootstrapped_store_knows_who_it_is_and_has_its_region() {
 }
 
 #[test]
-fn databases_of_another_store_or_of_nobody_are_refused() {
+fn bootstrap_rejects_databases_of_another_or_unknown_store() {
     let engines = memory();
     bootstrap_store(&engines, 7, 1).unwrap();
     for (cluster, store) in [(8, 1), (7, 2)] {
@@ -57,8 +57,8 @@ fn databases_of_another_store_or_of_nobody_are_refused() {
     assert!(check_store_ident(&mixed).unwrap_err().to_string().contains("store 2"));
 
     let lost = Engines { raft: memory().raft, kv: engines.kv };
-    let refused = bootstrap_store(&lost, 7, 1).unwrap_err().to_string();
-    assert!(refused.contains("raftdb is empty"), "it would vote again: {refused}");
+    let error = bootstrap_store(&lost, 7, 1).unwrap_err().to_string();
+    assert!(error.contains("raftdb is empty"), "it would vote again: {error}");
 
     let foreign = memory();
     let mut batch = WriteBatch::new();
@@ -68,7 +68,7 @@ fn databases_of_another_store_or_of_nobody_are_refused() {
 }
 
 #[test]
-fn a_region_that_is_at_work_is_not_bootstrapped_again() {
+fn repeated_bootstrap_leaves_an_active_region_unchanged() {
     let mut cluster = Cluster::new(1, config(ReadMode::Log));
     cluster.settle();
     cluster.must_put(1, "a", "1");
@@ -83,7 +83,7 @@ fn a_region_that_is_at_work_is_not_bootstrapped_again() {
 }
 
 #[test]
-fn a_region_that_the_cluster_did_not_take_can_be_taken_back() {
+fn prepared_bootstrap_can_be_undone() {
     let engines = memory();
     bootstrap_store(&engines, 7, 1).unwrap();
     prepare_bootstrap(&engines, &first_region(1)).unwrap();
@@ -96,7 +96,7 @@ fn a_region_that_the_cluster_did_not_take_can_be_taken_back() {
 /// Checks that a store can install a snapshot of a region whose bootstrap it left incomplete. The store loses
 /// power between the bootstrap's writes to the two databases, and the region starts on other stores.
 #[test]
-fn a_region_that_was_half_bootstrapped_comes_by_a_snapshot() {
+fn half_bootstrapped_region_is_restored_by_a_snapshot() {
     let engines = memory();
     bootstrap_store(&engines, 1, 4).unwrap();
     let kv = Arc::new(MemEngine::new());
@@ -107,24 +107,24 @@ fn a_region_that_was_half_bootstrapped_comes_by_a_snapshot() {
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
 }
 
-/// A test engine that simulates a power loss. `fuse` counts down the calls that may still succeed, and is
-/// shared with the store's other engine. When it runs out, all writes and fsyncs fail, and unsynced data is
-/// lost.
-struct Fused {
+/// A test engine that simulates a power loss. `calls_left` counts down the calls that may still succeed, and
+/// is shared with the store's other engine. When it runs out, all writes and fsyncs fail, and unsynced data
+/// is lost.
+struct PowerLossEngine {
     synced: MemEngine,
     unsynced: std::sync::Mutex<Vec<WriteBatch>>,
-    fuse: Arc<AtomicUsize>,
+    calls_left: Arc<AtomicUsize>,
 }
 
-impl Fused {
-    fn burn(&self) -> engine::Result<()> {
-        let left = self.fuse.load(Ordering::SeqCst);
-        self.fuse.store(left.saturating_sub(1), Ordering::SeqCst);
+impl PowerLossEngine {
+    fn consume_call(&self) -> engine::Result<()> {
+        let left = self.calls_left.load(Ordering::SeqCst);
+        self.calls_left.store(left.saturating_sub(1), Ordering::SeqCst);
         if left == 0 { Err(engine::Error::Poisoned) } else { Ok(()) }
     }
 }
 
-impl Read for Fused {
+impl Read for PowerLossEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> engine::Result<Option<Bytes>> {
         self.synced.get(cf, key)
     }
@@ -134,15 +134,15 @@ impl Read for Fused {
     }
 }
 
-impl Engine for Fused {
+impl Engine for PowerLossEngine {
     fn write(&self, batch: WriteBatch) -> engine::Result<()> {
-        self.burn()?;
+        self.consume_call()?;
         self.unsynced.lock().unwrap().push(batch);
         Ok(())
     }
 
     fn sync(&self) -> engine::Result<()> {
-        self.burn()?;
+        self.consume_call()?;
         let batches = std::mem::take(&mut *self.unsynced.lock().unwrap());
         batches.into_iter().try_for_each(|batch| self.synced.write(batch))
     }
@@ -153,12 +153,12 @@ impl Engine for Fused {
 }
 
 #[test]
-fn a_bootstrap_that_is_stopped_anywhere_can_be_taken_again() {
+fn bootstrap_interrupted_at_any_call_can_be_retried() {
     for cut in 0.. {
-        let fuse = Arc::new(AtomicUsize::new(cut));
+        let calls_left = Arc::new(AtomicUsize::new(cut));
         let engine = || {
             let (synced, unsynced) = (MemEngine::new(), std::sync::Mutex::default());
-            Arc::new(Fused { synced, unsynced, fuse: fuse.clone() })
+            Arc::new(PowerLossEngine { synced, unsynced, calls_left: calls_left.clone() })
         };
         let (raft, kv) = (engine(), engine());
         let engines = Engines { raft: raft.clone(), kv: kv.clone() };
@@ -166,7 +166,7 @@ fn a_bootstrap_that_is_stopped_anywhere_can_be_taken_again() {
         // Power returns, and unsynced data is lost.
         raft.unsynced.lock().unwrap().clear();
         kv.unsynced.lock().unwrap().clear();
-        fuse.store(usize::MAX, Ordering::SeqCst);
+        calls_left.store(usize::MAX, Ordering::SeqCst);
         check_store_ident(&engines).unwrap();
         bootstrap(&engines).unwrap_or_else(|error| panic!("cut at {cut}: {error}"));
         RestoreGuard::open(&engines).unwrap_or_else(|error| panic!("cut at {cut}: {error}"));
@@ -180,9 +180,9 @@ fn a_bootstrap_that_is_stopped_anywhere_can_be_taken_again() {
 }
 
 /// An observer that signals when the peer has become the leader.
-struct Elected(std::sync::Mutex<Sender<()>>);
+struct ElectionObserver(std::sync::Mutex<Sender<()>>);
 
-impl Observer for Elected {
+impl Observer for ElectionObserver {
     fn on_event(&self, event: StoreEvent) {
         if let StoreEvent::RoleChanged { role: raft::Role::Leader, .. } = event {
             self.0.lock().unwrap().send(()).unwrap();
@@ -199,7 +199,7 @@ fn builder(engines: Engines, files: MemFiles, observer: Arc<dyn Observer>) -> St
         store: Store { id: 1, ..Store::default() },
         engines,
         snap_files: Arc::new(files),
-        transport: Arc::new(Nowhere),
+        transport: Arc::new(NoopTransport),
         placement: Arc::new(NoPlacement),
         clock: Arc::new(ManualClock::default()),
         observer,
@@ -208,10 +208,10 @@ fn builder(engines: Engines, files: MemFiles, observer: Arc<dyn Observer>) -> St
 
 /// Starts one store on its own threads, and waits until it leads its region.
 fn start_threads(engines: Engines, files: &MemFiles) -> ThreadStore {
-    let (elected, is_elected) = channel();
-    let observer = Arc::new(Elected(std::sync::Mutex::new(elected)));
+    let (sender, receiver) = channel();
+    let observer = Arc::new(ElectionObserver(std::sync::Mutex::new(sender)));
     let store = builder(engines, files.clone(), observer).start_threads().unwrap();
-    is_elected.recv().unwrap();
+    receiver.recv().unwrap();
     store
 }
 
@@ -222,7 +222,7 @@ fn context() -> Context {
 }
 
 #[test]
-fn a_store_on_threads_serves_and_lets_go_of_everything_when_dropped() {
+fn threaded_store_serves_requests_and_releases_its_databases_on_drop() {
     let dir = tempfile::tempdir().unwrap();
     let files = MemFiles::default();
     for round in 0..3 {
@@ -233,15 +233,15 @@ fn a_store_on_threads_serves_and_lets_go_of_everything_when_dropped() {
         let store = start_threads(engines, &files);
         let storage = RaftStorage::new(Arc::new(store.router()));
         let write = |key: &str| {
-            let (answered, answer) = channel();
-            let callback: Callback<()> = Box::new(move |result| answered.send(result).unwrap());
+            let (sender, receiver) = channel();
+            let callback: Callback<()> = Box::new(move |result| sender.send(result).unwrap());
             storage.async_write(&context(), 0, vec![put(key, "x")], callback);
-            answer.recv().unwrap()
+            receiver.recv().unwrap()
         };
         write(&format!("k{round}")).unwrap();
-        let (answered, answer) = channel();
-        storage.async_snapshot(&context(), Box::new(move |result| answered.send(result).unwrap()));
-        let reader = answer.recv().unwrap().unwrap();
+        let (sender, receiver) = channel();
+        storage.async_snapshot(&context(), Box::new(move |result| sender.send(result).unwrap()));
+        let reader = receiver.recv().unwrap().unwrap();
         for earlier in 0..=round {
             let key = format!("k{earlier}");
             assert_eq!(reader.get_cf(Cf::Default, key.as_bytes()).unwrap().unwrap(), "x");
@@ -254,7 +254,7 @@ fn a_store_on_threads_serves_and_lets_go_of_everything_when_dropped() {
 }
 
 #[test]
-fn a_store_does_not_start_on_data_that_is_not_its_own() {
+fn store_does_not_start_on_empty_or_foreign_databases() {
     let start = |engines: &Engines| {
         let observer = Arc::new(crate::raftstore::common::Recorder::default());
         let started = builder(engines.clone(), MemFiles::default(), observer).start_manual();
@@ -267,7 +267,7 @@ fn a_store_does_not_start_on_data_that_is_not_its_own() {
 }
 
 #[test]
-fn data_that_no_region_holds_goes_at_the_start() {
+fn data_outside_all_regions_is_deleted_at_startup() {
     let mut cluster = Cluster::new(1, config(ReadMode::Log));
     cluster.settle();
     cluster.must_put(1, "a", "1");

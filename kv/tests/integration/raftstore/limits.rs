@@ -13,22 +13,22 @@ use crate::raftstore::common::{Cluster, REGION, Slot, config, first_region, take
 
 const VALUE_BYTES: usize = 100_000;
 
-fn small() -> RaftStoreConfig {
+fn small_limits() -> RaftStoreConfig {
     RaftStoreConfig { mailbox_bytes_max: 1_000_000, raft_round_bytes_max: 500_000, ..config(ReadMode::Log) }
 }
 
-fn put_many(cluster: &Cluster, count: usize) -> Vec<Slot<kv::storage::Result<()>>> {
+fn put_large_values(cluster: &Cluster, count: usize) -> Vec<Slot<kv::storage::Result<()>>> {
     let value = "x".repeat(VALUE_BYTES);
     (0..count).map(|i| cluster.put(1, &format!("k{i}"), &value)).collect()
 }
 
 #[test]
-fn commands_are_refused_as_busy_when_their_bytes_fill_the_mailbox() {
-    let mut cluster = Cluster::new(1, small());
+fn commands_are_rejected_as_busy_when_their_bytes_fill_the_mailbox() {
+    let mut cluster = Cluster::new(1, small_limits());
     cluster.settle();
-    let slots = put_many(&cluster, 40);
-    let refused = slots.iter().filter(|slot| slot.lock().unwrap().is_some()).count();
-    assert_eq!(refused, 31, "nine of them fit, with what they take beside");
+    let slots = put_large_values(&cluster, 40);
+    let rejected = slots.iter().filter(|slot| slot.lock().unwrap().is_some()).count();
+    assert_eq!(rejected, 31, "nine of them fit, with what they take beside");
     cluster.settle();
     let (mut done, mut busy) = (0, 0);
     for slot in &slots {
@@ -39,16 +39,16 @@ fn commands_are_refused_as_busy_when_their_bytes_fill_the_mailbox() {
         }
     }
     assert_eq!((done, busy), (9, 31));
-    put_many(&cluster, 1);
+    put_large_values(&cluster, 1);
     cluster.settle();
 }
 
 #[test]
-fn a_round_takes_so_many_bytes_and_the_rest_waits() {
-    let mut cluster = Cluster::new(1, small());
+fn raft_round_is_limited_in_bytes_and_defers_the_rest() {
+    let mut cluster = Cluster::new(1, small_limits());
     cluster.settle();
     let before = cluster.status(1).unwrap().raft.last.index;
-    let slots = put_many(&cluster, 9);
+    let slots = put_large_values(&cluster, 9);
     let mut last = before;
     let mut rounds = Vec::new();
     while last < before + 9 {
@@ -56,9 +56,9 @@ fn a_round_takes_so_many_bytes_and_the_rest_waits() {
         let job =
             store.jobs().into_iter().find(|job| matches!(job, Job::Raft(_))).expect("it has more to do");
         store.run(&job);
-        let now = cluster.status(1).unwrap().raft.last.index;
-        rounds.push(now - last);
-        last = now;
+        let new_last = cluster.status(1).unwrap().raft.last.index;
+        rounds.push(new_last - last);
+        last = new_last;
     }
     assert_eq!(rounds, [5, 4], "entries of each round");
     cluster.settle();
@@ -82,12 +82,12 @@ fn message(kind: MessageType, bytes: usize) -> Box<PeerMessage> {
 }
 
 #[test]
-fn heartbeats_and_votes_come_in_where_entries_do_not() {
-    let cluster = Cluster::new(3, small());
+fn full_mailbox_accepts_heartbeats_and_votes_but_not_appends() {
+    let cluster = Cluster::new(3, small_limits());
     let router = cluster.nodes[&1].store.as_ref().unwrap().router();
     let append = || message(MessageType::MsgAppend, VALUE_BYTES);
-    let taken = (0..100).take_while(|_| router.try_send_raft_message(append()).is_ok()).count();
-    assert_eq!(taken, 9);
+    let accepted = (0..100).take_while(|_| router.try_send_raft_message(append()).is_ok()).count();
+    assert_eq!(accepted, 9);
     for kind in [MessageType::MsgHeartbeat, MessageType::MsgRequestVote, MessageType::MsgAppendResponse] {
         router.try_send_raft_message(message(kind, 0)).unwrap_or_else(|_| panic!("no room for {kind:?}"));
     }

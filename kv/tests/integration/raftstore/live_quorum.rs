@@ -7,7 +7,7 @@ use proto::eraftpb::ConfChangeType::{self, AddLearnerNode, AddNode, RemoveNode};
 use proto::errorpb;
 use proto::metapb::Peer;
 
-use crate::raftstore::common::regions::is_passing;
+use crate::raftstore::common::regions::is_retryable;
 use crate::raftstore::common::{Cluster, REGION, config, take};
 
 /// Starts a cluster of `voters` stores that hold the region, plus one empty store. Returns the cluster, the
@@ -16,7 +16,7 @@ fn start_with(voters: u64, config: RaftStoreConfig) -> (Cluster, u64, Vec<u64>) 
     let (mut cluster, leader) = Cluster::with_data(voters, config);
     cluster.add_store(voters + 1);
     // The transport gives the leader no hint that a store is dead.
-    cluster.cut_silently = true;
+    cluster.drops_silently = true;
     (cluster, leader, (1..=voters).filter(|id| *id != leader).collect())
 }
 
@@ -45,7 +45,7 @@ fn assert_rejected_for(cluster: &mut Cluster, change: AdminCommand, dead: u64) {
     let error = rejection(cluster, change);
     assert!(error.message.contains(&format!("store {dead} does not respond")), "{error:?}");
     assert!(error.message.contains(&format!("remove-peer {REGION} {dead}")), "{error:?}");
-    assert!(!is_passing(&error), "{error:?}");
+    assert!(!is_retryable(&error), "{error:?}");
 }
 
 #[test]
@@ -63,20 +63,20 @@ fn only_the_dead_one_of_three_voters_can_be_removed() {
 }
 
 #[test]
-fn a_response_sent_before_the_change_arrived_proves_nothing() {
+fn response_sent_before_a_conf_change_does_not_prove_liveness() {
     let (mut cluster, leader, followers) = start(3);
     let region = cluster.region(REGION);
     cluster.put(leader, "b", "1");
     cluster.run_alone(leader);
-    cluster.asleep = [leader].into();
+    cluster.paused = [leader].into();
     cluster.step();
     // The change enters the leader's mailbox ahead of the follower's last response.
-    let answer = cluster.admin_at(leader, &region, change(RemoveNode, followers[1]));
+    let response = cluster.admin_at(leader, &region, change(RemoveNode, followers[1]));
     cluster.settle();
     cluster.stop(followers[0]);
-    cluster.asleep.clear();
-    cluster.until("it is answered", |_| answer.lock().unwrap().is_some());
-    assert!(take(&answer).unwrap_err().message.contains("without a live quorum"));
+    cluster.paused.clear();
+    cluster.until("it is answered", |_| response.lock().unwrap().is_some());
+    assert!(take(&response).unwrap_err().message.contains("without a live quorum"));
 }
 
 #[test]
@@ -156,21 +156,21 @@ fn a_voter_counts_only_after_its_snapshot() {
     cluster.must_change(REGION, AddNode, voter(4));
     cluster.must_change(REGION, RemoveNode, voter(followers[0]));
     let error = rejection(&mut cluster, change(RemoveNode, followers[1]));
-    assert!(error.message.contains("store 4 is still catching up") && is_passing(&error), "{error:?}");
+    assert!(error.message.contains("store 4 is still catching up") && is_retryable(&error), "{error:?}");
     cluster.makes_no_snapshots.clear();
     cluster.admin(REGION, change(RemoveNode, followers[1])).unwrap();
 }
 
 #[test]
-fn writes_continue_during_a_probe_and_a_deposed_leader_answers_the_change() {
+fn writes_continue_during_a_probe_and_a_deposed_leader_rejects_the_change() {
     let config = RaftStoreConfig { change_peer_probe_ticks: 1000, ..config(ReadMode::Index) };
     let (mut cluster, leader, followers) = start_with(3, config);
     let region = cluster.region(REGION);
     cluster.stop(followers[0]);
-    let answer = cluster.admin_at(leader, &region, change(RemoveNode, followers[1]));
+    let response = cluster.admin_at(leader, &region, change(RemoveNode, followers[1]));
     cluster.must_put(leader, "b", "2");
     assert!(cluster.admin(REGION, change(AddLearnerNode, 4)).unwrap_err().server_is_busy.is_some());
     cluster.admin(REGION, AdminCommand::TransferLeader { to: voter(followers[1]) }).unwrap();
-    cluster.until("it is answered", |_| answer.lock().unwrap().is_some());
-    assert!(take(&answer).unwrap_err().not_leader.is_some());
+    cluster.until("it is answered", |_| response.lock().unwrap().is_some());
+    assert!(take(&response).unwrap_err().not_leader.is_some());
 }

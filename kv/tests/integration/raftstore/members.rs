@@ -14,10 +14,10 @@ use proto::metapb::{Peer, RegionEpoch};
 use proto::raft_serverpb::{PeerState, RaftMessage};
 use raft::Role;
 
-use crate::raftstore::common::{Asked, Cluster, REGION, config};
+use crate::raftstore::common::{Cluster, REGION, RecordingScheduler, config};
 
 /// Returns a cluster with some data, in which three stores hold the region and a fourth is empty.
-fn four() -> Cluster {
+fn four_stores() -> Cluster {
     let mut cluster = Cluster::new(3, config(ReadMode::Index));
     cluster.add_store(4);
     let leader = cluster.elect();
@@ -25,22 +25,22 @@ fn four() -> Cluster {
     cluster
 }
 
-fn is_gone(cluster: &Cluster, id: u64) -> bool {
+fn is_destroyed(cluster: &Cluster, id: u64) -> bool {
     let tombstone = cluster.state_on_disk(id, REGION).is_some_and(|(state, _)| state == PeerState::Tombstone);
     let router = cluster.nodes[&id].store.as_ref().unwrap().router();
     tombstone && cluster.status(id).is_none() && router.regions().is_empty()
 }
 
 #[test]
-fn a_peer_that_is_added_gets_the_data_and_counts() {
-    let mut cluster = four();
+fn added_peer_receives_the_data_and_counts_towards_the_quorum() {
+    let mut cluster = four_stores();
     cluster.must_change(REGION, AddNode, Peer::voter(40, 4));
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
     let region = cluster.region(REGION);
     assert_eq!((region.peers.len(), region.region_epoch.unwrap().conf_ver), (4, 2));
     // Two of four voters are not a majority.
     let leader = cluster.leader_of(REGION).unwrap();
-    cluster.cut = (1..4).filter(|id| *id != leader).take(1).collect();
+    cluster.partitioned = (1..4).filter(|id| *id != leader).take(1).collect();
     cluster.must_put_in(REGION, "b", "2");
     cluster.until("it holds what was written since", |cluster| cluster.on_disk(4, "b").is_some());
     cluster.restart(4);
@@ -50,66 +50,67 @@ fn a_peer_that_is_added_gets_the_data_and_counts() {
 }
 
 #[test]
-fn a_peer_that_is_removed_goes_with_all_that_it_has() {
-    let mut cluster = four();
+fn removed_peer_is_destroyed_with_its_data() {
+    let mut cluster = four_stores();
     let leader = cluster.elect();
     let leaving = (1..4).find(|id| *id != leader).unwrap();
     cluster.must_change(REGION, RemoveNode, Peer::voter(leaving * 10, leaving));
-    cluster
-        .until("it is gone", |cluster| is_gone(cluster, leaving) && cluster.on_disk(leaving, "a").is_none());
+    cluster.until("it is gone", |cluster| {
+        is_destroyed(cluster, leaving) && cluster.on_disk(leaving, "a").is_none()
+    });
     assert!(cluster.has_event(leaving, |event| matches!(event, StoreEvent::PeerDestroyed { .. })));
     cluster.must_put_in(REGION, "b", "2");
     cluster.restart(leaving);
     cluster.ticks(50);
-    assert!(is_gone(&cluster, leaving), "it does not come back");
+    assert!(is_destroyed(&cluster, leaving), "it does not come back");
 }
 
 #[test]
-fn a_peer_that_was_away_is_told_that_it_is_gone() {
-    let mut cluster = four();
+fn partitioned_peer_learns_of_its_removal_after_reconnecting() {
+    let mut cluster = four_stores();
     let leader = cluster.elect();
-    let away = (1..4).find(|id| *id != leader).unwrap();
-    cluster.cut = [away].into();
-    cluster.must_change(REGION, RemoveNode, Peer::voter(away * 10, away));
+    let isolated = (1..4).find(|id| *id != leader).unwrap();
+    cluster.partitioned = [isolated].into();
+    cluster.must_change(REGION, RemoveNode, Peer::voter(isolated * 10, isolated));
     cluster.ticks(50);
-    assert!(!is_gone(&cluster, away));
-    cluster.cut.clear();
-    cluster.until("it is told", |cluster| is_gone(cluster, away));
+    assert!(!is_destroyed(&cluster, isolated));
+    cluster.partitioned.clear();
+    cluster.until("it is told", |cluster| is_destroyed(cluster, isolated));
 }
 
 #[test]
-fn a_store_may_get_a_later_peer_of_a_region_that_it_had() {
-    let mut cluster = four();
+fn store_can_host_a_new_peer_of_a_region_it_was_removed_from() {
+    let mut cluster = four_stores();
     let leader = cluster.elect();
-    let away = (1..4).find(|id| *id != leader).unwrap();
-    for (is_away, id) in [(false, 50), (true, 60)] {
-        let old = cluster.region(REGION).peers.into_iter().find(|peer| peer.store_id == away).unwrap();
-        cluster.cut = is_away.then_some(away).into_iter().collect();
+    let store_id = (1..4).find(|id| *id != leader).unwrap();
+    for (is_partitioned, id) in [(false, 50), (true, 60)] {
+        let old = cluster.region(REGION).peers.into_iter().find(|peer| peer.store_id == store_id).unwrap();
+        cluster.partitioned = is_partitioned.then_some(store_id).into_iter().collect();
         cluster.must_change(REGION, RemoveNode, old);
-        cluster.must_change(REGION, AddNode, Peer::voter(id, away));
-        cluster.cut.clear();
+        cluster.must_change(REGION, AddNode, Peer::voter(id, store_id));
+        cluster.partitioned.clear();
         cluster.until("the new peer is there", |cluster| {
-            let status = cluster.status(away);
+            let status = cluster.status(store_id);
             status.is_some_and(|peer| peer.peer.id == id && !peer.region.peers.is_empty())
         });
-        cluster.until("with the data", |cluster| cluster.on_disk(away, "a").is_some());
+        cluster.until("with the data", |cluster| cluster.on_disk(store_id, "a").is_some());
     }
 }
 
 #[test]
-fn a_leader_that_removes_itself_leaves_a_region_that_works() {
-    let mut cluster = four();
+fn region_stays_available_after_its_leader_removes_itself() {
+    let mut cluster = four_stores();
     let leader = cluster.elect();
     cluster.must_change(REGION, RemoveNode, Peer::voter(leader * 10, leader));
-    cluster.until("it is gone", |cluster| is_gone(cluster, leader));
+    cluster.until("it is gone", |cluster| is_destroyed(cluster, leader));
     cluster.must_put_in(REGION, "b", "2");
     let region = cluster.region(REGION);
     assert!(region.peers.iter().all(|peer| peer.store_id != leader) && region.peers.len() == 2);
 }
 
 #[test]
-fn a_write_behind_the_removal_of_its_leader_is_not_refused_if_it_takes_effect() {
-    let mut cluster = four();
+fn write_committed_after_its_leaders_removal_is_reported_as_undetermined() {
+    let mut cluster = four_stores();
     let region = cluster.region(REGION);
     let leader = cluster.elect();
     let removal = change(RemoveNode, Peer::voter(leader * 10, leader));
@@ -121,31 +122,31 @@ fn a_write_behind_the_removal_of_its_leader_is_not_refused_if_it_takes_effect() 
         assert!(cluster.step(), "the removal is never proposed");
     }
     let write = cluster.put(leader, "behind", "1");
-    cluster.until("it is gone", |cluster| is_gone(cluster, leader));
+    cluster.until("it is gone", |cluster| is_destroyed(cluster, leader));
     assert!(crate::raftstore::common::take(&removed).is_ok());
     let next = cluster.elect();
     cluster.must_put_in(REGION, "b", "2");
     assert!(cluster.on_disk(next, "behind").is_some(), "it was in the log of the others");
-    let told = crate::raftstore::common::take(&write);
-    assert!(matches!(told, Err(kv::storage::Error::Undetermined(_))), "{told:?}");
+    let result = crate::raftstore::common::take(&write);
+    assert!(matches!(result, Err(kv::storage::Error::Undetermined(_))), "{result:?}");
 }
 
 #[test]
-fn two_members_become_one_whichever_of_them_leads() {
-    for leads in [false, true] {
-        let mut cluster = four();
+fn two_member_region_shrinks_to_one_by_removing_leader_or_follower() {
+    for removes_leader in [false, true] {
+        let mut cluster = four_stores();
         let leader = cluster.elect();
         let others: Vec<u64> = (1..4).filter(|id| *id != leader).collect();
         cluster.must_change(REGION, RemoveNode, Peer::voter(others[0] * 10, others[0]));
-        let leaving = if leads { cluster.elect() } else { others[1] };
+        let leaving = if removes_leader { cluster.elect() } else { others[1] };
         cluster.must_change(REGION, RemoveNode, Peer::voter(leaving * 10, leaving));
-        cluster.until("it is gone", |cluster| is_gone(cluster, leaving));
+        cluster.until("it is gone", |cluster| is_destroyed(cluster, leaving));
         cluster.must_put_in(REGION, "b", "2");
         let region = cluster.region(REGION);
         let last = region.peers[0];
         assert_eq!(region.peers.len(), 1);
-        let refused = cluster.admin(REGION, change(RemoveNode, last)).unwrap_err();
-        assert!(refused.message.contains("last voter"), "{refused:?}");
+        let error = cluster.admin(REGION, change(RemoveNode, last)).unwrap_err();
+        assert!(error.message.contains("last voter"), "{error:?}");
     }
 }
 
@@ -155,37 +156,40 @@ fn change(change_type: ConfChangeType, peer: Peer) -> AdminCommand {
 
 #[test]
 fn a_learner_gets_the_data_and_counts_when_it_is_promoted() {
-    let mut cluster = four();
+    let mut cluster = four_stores();
     cluster.must_change(REGION, AddLearnerNode, Peer::learner(40, 4));
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
     let voters =
         |cluster: &mut Cluster| cluster.region(REGION).peers.iter().filter(|peer| !peer.is_learner()).count();
     assert_eq!(voters(&mut cluster), 3);
-    let refused =
-        cluster.admin(REGION, AdminCommand::TransferLeader { to: Peer::learner(40, 4) }).unwrap_err();
-    assert!(refused.message.contains("not a voter"), "{refused:?}");
+    let error = cluster.admin(REGION, AdminCommand::TransferLeader { to: Peer::learner(40, 4) }).unwrap_err();
+    assert!(error.message.contains("not a voter"), "{error:?}");
     cluster.must_change(REGION, AddNode, Peer::voter(40, 4));
     assert_eq!(voters(&mut cluster), 4);
     cluster.until("it knows", |cluster| cluster.status(4).is_some_and(|peer| !peer.peer.is_learner()));
 }
 
 #[test]
-fn a_change_that_is_made_already_says_so() {
-    let mut cluster = four();
+fn repeated_conf_change_is_rejected_as_already_applied() {
+    let mut cluster = four_stores();
     let region = cluster.region(REGION);
     let leader = cluster.leader_of(REGION).unwrap();
     cluster.must_change(REGION, AddNode, Peer::voter(40, 4));
-    let again = cluster.admin(REGION, change(AddNode, Peer::voter(40, 4))).unwrap_err();
-    assert!(again.message.contains("already a member"), "{again:?}");
-    let late = cluster.admin_at(leader, &region, change(AddNode, Peer::voter(50, 4)));
+    let error = cluster.admin(REGION, change(AddNode, Peer::voter(40, 4))).unwrap_err();
+    assert!(error.message.contains("already a member"), "{error:?}");
+    let stale_change = cluster.admin_at(leader, &region, change(AddNode, Peer::voter(50, 4)));
     cluster.settle();
-    let late = crate::raftstore::common::take(&late).unwrap_err().epoch_not_match.unwrap();
-    assert_eq!(late.current_regions[0].peers.len(), 4, "whoever knows old members learns the new ones");
+    let stale_change = crate::raftstore::common::take(&stale_change).unwrap_err().epoch_not_match.unwrap();
+    assert_eq!(
+        stale_change.current_regions[0].peers.len(),
+        4,
+        "whoever knows old members learns the new ones"
+    );
 }
 
 #[test]
-fn changes_wait_for_each_other() {
-    let mut cluster = four();
+fn concurrent_conf_change_is_rejected_as_busy() {
+    let mut cluster = four_stores();
     cluster.add_store(5);
     let region = cluster.region(REGION);
     let leader = cluster.leader_of(REGION).unwrap();
@@ -198,7 +202,7 @@ fn changes_wait_for_each_other() {
 
 /// Adds a peer with the id `id` on store 4. The peer stays uninitialized, because no store generates a
 /// snapshot for it.
-fn with_newcomer(cluster: &mut Cluster, id: u64) {
+fn add_uninitialized_peer(cluster: &mut Cluster, id: u64) {
     cluster.makes_no_snapshots = (1..4).collect();
     cluster.must_change(REGION, AddNode, Peer::voter(id, 4));
     cluster.until("the new peer waits", |cluster| cluster.status(4).is_some_and(|peer| peer.peer.id == id));
@@ -211,15 +215,15 @@ fn vote_on_disk(cluster: &Cluster, id: u64) -> (u64, u64) {
 }
 
 #[test]
-fn a_later_peer_that_waits_for_its_snapshot_remembers_its_vote() {
-    let mut cluster = four();
+fn uninitialized_peer_keeps_its_vote_across_a_restart() {
+    let mut cluster = four_stores();
     cluster.must_change(REGION, AddNode, Peer::voter(40, 4));
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
     cluster.must_change(REGION, RemoveNode, Peer::voter(40, 4));
-    cluster.until("it is gone", |cluster| is_gone(cluster, 4));
-    with_newcomer(&mut cluster, 50);
+    cluster.until("it is gone", |cluster| is_destroyed(cluster, 4));
+    add_uninitialized_peer(&mut cluster, 50);
     let leader = cluster.leader_of(REGION).unwrap();
-    cluster.cut = [leader].into();
+    cluster.partitioned = [leader].into();
     cluster.until("it has voted", |cluster| vote_on_disk(cluster, 4).1 != 0);
     let voted = vote_on_disk(&cluster, 4);
     cluster.restart(4);
@@ -229,15 +233,15 @@ fn a_later_peer_that_waits_for_its_snapshot_remembers_its_vote() {
 /// Checks that destroying an older peer keeps the persisted vote of a newer peer of the same region. The
 /// newer peer votes, the store restarts, and the first message to arrive is for the older peer.
 #[test]
-fn the_end_of_an_earlier_peer_does_not_take_the_vote_of_a_later_one_away() {
-    let mut cluster = four();
-    with_newcomer(&mut cluster, 50);
+fn destroying_an_older_peer_keeps_the_vote_of_a_newer_one() {
+    let mut cluster = four_stores();
+    add_uninitialized_peer(&mut cluster, 50);
     let leader = cluster.leader_of(REGION).unwrap();
-    cluster.cut = [leader].into();
+    cluster.partitioned = [leader].into();
     cluster.until("it has voted", |cluster| vote_on_disk(cluster, 4).1 != 0);
     let (term, vote) = vote_on_disk(&cluster, 4);
     cluster.stop(4);
-    cluster.cut = [4].into();
+    cluster.partitioned = [4].into();
     cluster.start(4);
     for id in [45, 50] {
         let heartbeat = Message {
@@ -247,7 +251,7 @@ fn the_end_of_an_earlier_peer_does_not_take_the_vote_of_a_later_one_away() {
             term,
             ..Message::default()
         };
-        let told = RaftMessage {
+        let raft_message = RaftMessage {
             region_id: REGION,
             from_peer: Some(Peer::voter(10, 1)),
             to_peer: Some(Peer::voter(id, 4)),
@@ -257,7 +261,7 @@ fn the_end_of_an_earlier_peer_does_not_take_the_vote_of_a_later_one_away() {
         };
         cluster.until("the peer is there", |cluster| {
             let router = cluster.nodes[&4].store.as_ref().unwrap().router();
-            router.send_raft_message(PeerMessage::parse(told.clone(), 4).unwrap());
+            router.send_raft_message(PeerMessage::parse(raft_message.clone(), 4).unwrap());
             cluster.status(4).is_some_and(|peer| peer.peer.id == id)
         });
     }
@@ -265,36 +269,36 @@ fn the_end_of_an_earlier_peer_does_not_take_the_vote_of_a_later_one_away() {
 }
 
 #[test]
-fn a_new_peer_does_not_believe_who_has_not_heard_of_it_yet() {
-    let mut cluster = four();
-    with_newcomer(&mut cluster, 40);
-    let before = RegionEpoch { conf_ver: 1, version: 1 };
-    cluster.nodes[&4].store.as_ref().unwrap().router().report_peer_removed(REGION, 40, before);
+fn new_peer_ignores_a_removal_notice_with_an_older_epoch() {
+    let mut cluster = four_stores();
+    add_uninitialized_peer(&mut cluster, 40);
+    let old_epoch = RegionEpoch { conf_ver: 1, version: 1 };
+    cluster.nodes[&4].store.as_ref().unwrap().router().report_peer_removed(REGION, 40, old_epoch);
     cluster.ticks(20);
-    assert!(!is_gone(&cluster, 4));
+    assert!(!is_destroyed(&cluster, 4));
     cluster.makes_no_snapshots.clear();
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
 }
 
 #[test]
-fn who_was_told_that_it_is_gone_tells_nobody_else() {
-    let mut cluster = four();
+fn store_of_a_removed_peer_sends_no_tombstone_to_a_current_member() {
+    let mut cluster = four_stores();
     cluster.add_store(5);
     let leader = cluster.elect();
-    let away = (1..4).find(|id| *id != leader).unwrap();
-    cluster.cut = [away].into();
+    let isolated = (1..4).find(|id| *id != leader).unwrap();
+    cluster.partitioned = [isolated].into();
     for id in [5, 4] {
         cluster.must_change(REGION, AddNode, Peer::voter(id * 10, id));
         cluster.until("the data is there", |cluster| cluster.on_disk(id, "a").is_some());
     }
     // Store 4 is partitioned during the removal, so it still lists the removed peer as a member.
-    cluster.cut = [away, 4].into();
-    cluster.must_change(REGION, RemoveNode, Peer::voter(away * 10, away));
-    cluster.cut = [4].into();
-    cluster.until("it is told", |cluster| is_gone(cluster, away));
-    cluster.cut = [1, 2, 3, 5].into_iter().filter(|id| *id != away).collect();
+    cluster.partitioned = [isolated, 4].into();
+    cluster.must_change(REGION, RemoveNode, Peer::voter(isolated * 10, isolated));
+    cluster.partitioned = [4].into();
+    cluster.until("it is told", |cluster| is_destroyed(cluster, isolated));
+    cluster.partitioned = [1, 2, 3, 5].into_iter().filter(|id| *id != isolated).collect();
     cluster.ticks(100);
-    assert!(!is_gone(&cluster, 4), "it is a member, and asks a store that is none for its vote");
+    assert!(!is_destroyed(&cluster, 4), "it is a member, and asks a store that is none for its vote");
 }
 
 /// Checks that a region can be removed from a store and then added to it again. The store destroys the old
@@ -303,15 +307,15 @@ fn who_was_told_that_it_is_gone_tells_nobody_else() {
 /// The tombstone message carries the region's latest epoch, which already includes the new peer. The store
 /// must not conclude from this epoch that the new peer was removed too.
 #[test]
-fn a_later_peer_comes_though_the_earlier_one_has_just_been_told_that_it_is_gone() {
-    let mut cluster = four();
+fn new_peer_is_created_after_its_predecessor_gets_a_tombstone_message() {
+    let mut cluster = four_stores();
     let leader = cluster.elect();
-    let away = (1..4).find(|id| *id != leader).unwrap();
-    let old = Peer::voter(away * 10, away);
-    cluster.cut = [away].into();
+    let isolated = (1..4).find(|id| *id != leader).unwrap();
+    let old = Peer::voter(isolated * 10, isolated);
+    cluster.partitioned = [isolated].into();
     cluster.must_change(REGION, RemoveNode, old);
-    cluster.must_change(REGION, AddNode, Peer::voter(60, away));
-    let told = RaftMessage {
+    cluster.must_change(REGION, AddNode, Peer::voter(60, isolated));
+    let tombstone = RaftMessage {
         region_id: REGION,
         from_peer: Some(Peer::voter(leader * 10, leader)),
         to_peer: Some(old),
@@ -319,32 +323,33 @@ fn a_later_peer_comes_though_the_earlier_one_has_just_been_told_that_it_is_gone(
         is_tombstone: true,
         ..RaftMessage::default()
     };
-    let router = cluster.nodes[&away].store.as_ref().unwrap().router();
-    router.send_raft_message(PeerMessage::parse(told, away).unwrap());
-    cluster.until("the old one is gone", |cluster| is_gone(cluster, away));
-    cluster.cut.clear();
-    cluster
-        .until("the new one is there", |cluster| cluster.status(away).is_some_and(|peer| peer.peer.id == 60));
-    cluster.until("with the data", |cluster| cluster.on_disk(away, "a").is_some());
+    let router = cluster.nodes[&isolated].store.as_ref().unwrap().router();
+    router.send_raft_message(PeerMessage::parse(tombstone, isolated).unwrap());
+    cluster.until("the old one is gone", |cluster| is_destroyed(cluster, isolated));
+    cluster.partitioned.clear();
+    cluster.until("the new one is there", |cluster| {
+        cluster.status(isolated).is_some_and(|peer| peer.peer.id == 60)
+    });
+    cluster.until("with the data", |cluster| cluster.on_disk(isolated, "a").is_some());
 }
 
 /// Checks that an uninitialized peer asks the scheduler whether it is still a member once its leader is
 /// silent. Like a learner, such a peer has no election timeout in Raft, so the raftstore must notice that the
 /// leader's messages have stopped.
 #[test]
-fn a_peer_without_a_vote_asks_whether_it_is_a_member_when_its_leader_is_silent() {
-    let patient = RaftStoreConfig { leader_missing_ticks: 60, ..config(ReadMode::Index) };
-    let mut cluster = Cluster::new(3, patient);
-    let asked = Arc::new(Asked::default());
-    cluster.placement = asked.clone();
+fn uninitialized_peer_validates_its_membership_when_its_leader_is_silent() {
+    let config = RaftStoreConfig { leader_missing_ticks: 60, ..config(ReadMode::Index) };
+    let mut cluster = Cluster::new(3, config);
+    let scheduler = Arc::new(RecordingScheduler::default());
+    cluster.placement = scheduler.clone();
     cluster.add_store(4);
-    with_newcomer(&mut cluster, 40);
+    add_uninitialized_peer(&mut cluster, 40);
     cluster.ticks(100);
-    assert!(asked.0.lock().unwrap().is_empty(), "its leader speaks to it");
-    cluster.cut = [4].into();
+    assert!(scheduler.0.lock().unwrap().is_empty(), "its leader speaks to it");
+    cluster.partitioned = [4].into();
     cluster.must_change(REGION, RemoveNode, Peer::voter(40, 4));
-    cluster.cut.clear();
-    cluster.until("it asks", |_| asked.0.lock().unwrap().contains(&Peer::voter(40, 4)));
+    cluster.partitioned.clear();
+    cluster.until("it asks", |_| scheduler.0.lock().unwrap().contains(&Peer::voter(40, 4)));
 }
 
 /// Runs the cluster in single steps, with a tick whenever it is idle, and stops as soon as `done` returns
@@ -369,49 +374,49 @@ fn step_until(cluster: &mut Cluster, done: impl Fn(&Cluster) -> bool) {
 /// 3. B is elected with A's vote, commits its own removal and is destroyed. Its last messages to A are lost.
 /// 4. A still believes that it needs B's vote. The tombstone message from B's store corrects that.
 #[test]
-fn the_last_member_learns_from_a_tombstone_that_it_is_alone() {
+fn last_voter_becomes_leader_after_a_tombstone_message() {
     let mut cluster = Cluster::new(2, config(ReadMode::Log));
-    let stays = cluster.elect();
-    let goes = 3 - stays;
+    let remaining_store = cluster.elect();
+    let removed_store = 3 - remaining_store;
     let region = cluster.region(REGION);
-    let gone = *region.peers.iter().find(|peer| peer.store_id == goes).unwrap();
+    let removed_peer = *region.peers.iter().find(|peer| peer.store_id == removed_store).unwrap();
     let last = |cluster: &Cluster, id: u64| cluster.status(id).map_or(0, |peer| peer.raft.last.index);
-    let before = last(&cluster, stays);
+    let before = last(&cluster, remaining_store);
     drop(cluster.admin_at(
-        stays,
+        remaining_store,
         &region,
-        AdminCommand::ChangePeer(ChangePeer { change_type: RemoveNode, peer: gone }),
+        AdminCommand::ChangePeer(ChangePeer { change_type: RemoveNode, peer: removed_peer }),
     ));
-    step_until(&mut cluster, |cluster| last(cluster, goes) > before);
-    cluster.stop(stays);
+    step_until(&mut cluster, |cluster| last(cluster, removed_store) > before);
+    cluster.stop(remaining_store);
     cluster.ticks(30);
-    cluster.start(stays);
+    cluster.start(remaining_store);
     let leads =
         |cluster: &Cluster, id: u64| cluster.status(id).is_some_and(|peer| peer.raft.role == Role::Leader);
-    step_until(&mut cluster, |cluster| leads(cluster, goes));
-    step_until(&mut cluster, |cluster| last(cluster, stays) == before + 2);
-    cluster.cut = [stays].into();
-    cluster.until("it has gone", |cluster| is_gone(cluster, goes));
-    cluster.cut.clear();
-    cluster.until("the other leads", |cluster| leads(cluster, stays));
+    step_until(&mut cluster, |cluster| leads(cluster, removed_store));
+    step_until(&mut cluster, |cluster| last(cluster, remaining_store) == before + 2);
+    cluster.partitioned = [remaining_store].into();
+    cluster.until("it has gone", |cluster| is_destroyed(cluster, removed_store));
+    cluster.partitioned.clear();
+    cluster.until("the other leads", |cluster| leads(cluster, remaining_store));
     assert_eq!(cluster.region(REGION).peers.len(), 1);
-    cluster.must_put(stays, "a", "1");
+    cluster.must_put(remaining_store, "a", "1");
 }
 
 #[test]
-fn a_member_is_down_while_its_leader_has_not_heard_it_for_long() {
+fn leader_reports_a_silent_follower_as_down() {
     let mut cluster = Cluster::new(3, RaftStoreConfig { peer_down_ticks: 30, ..config(ReadMode::Index) });
     let leader = cluster.elect();
-    let away = (1..4).find(|id| *id != leader).unwrap();
+    let isolated = (1..4).find(|id| *id != leader).unwrap();
     let down_after = |cluster: &mut Cluster, ticks| {
         cluster.ticks(ticks);
-        assert!(cluster.status(away).unwrap().down.is_empty(), "a follower misses nobody");
+        assert!(cluster.status(isolated).unwrap().down.is_empty(), "a follower misses nobody");
         cluster.status(leader).unwrap().down
     };
     assert!(down_after(&mut cluster, 40).is_empty());
-    cluster.cut = [away].into();
+    cluster.partitioned = [isolated].into();
     assert!(down_after(&mut cluster, 25).is_empty());
-    assert_eq!(down_after(&mut cluster, 10), [cluster.status(away).unwrap().peer.id]);
-    cluster.cut.clear();
+    assert_eq!(down_after(&mut cluster, 10), [cluster.status(isolated).unwrap().peer.id]);
+    cluster.partitioned.clear();
     assert!(down_after(&mut cluster, 5).is_empty());
 }

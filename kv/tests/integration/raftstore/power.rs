@@ -14,46 +14,46 @@ use proto::metapb::{Peer, Region};
 use proto::raft_serverpb::PeerState;
 
 use crate::peer_storage::disk::Disk;
-use crate::raftstore::common::regions::is_passing;
+use crate::raftstore::common::regions::is_retryable;
 use crate::raftstore::common::{Cluster, REGION, config, memory, put, slot, take};
 
 /// A scenario in which one store of a cluster may lose power once.
-struct Story {
+struct Scenario {
     cluster: Cluster,
     /// The writes that were acknowledged.
     written: BTreeMap<String, String>,
 }
 
-impl Story {
+impl Scenario {
     /// Creates a cluster in which one store will lose power. Stores 1 to 3 hold the cluster's only region,
     /// and store 4 is empty. Returns the test scenario and the disk of the failing store.
     ///
     /// - `victim` is the id of the store that loses power.
     /// - `calls` is the number of operations that modify its disk before the power fails.
     /// - `loss` chooses which writes survive among those that were not fsynced. It is an index into the
-    ///   possible outcomes that `Disk::losses` lists, and wraps around.
-    fn begin(victim: u64, calls: usize, loss: usize) -> (Story, Rc<RefCell<Disk>>) {
+    ///   possible outcomes that `Disk::power_loss_outcomes` lists, and wraps around.
+    fn begin(victim: u64, calls: usize, loss: usize) -> (Scenario, Rc<RefCell<Disk>>) {
         let disk = Rc::new(RefCell::new(Disk::new(usize::MAX)));
-        let of = |id: u64| match id {
+        let engines_of = |id: u64| match id {
             _ if id == victim => disk.borrow().engines(),
             _ => memory(),
         };
         // Keep the log short, so that a store that is offline for long needs a snapshot.
         let config = RaftStoreConfig { raft_log_gc_count_limit: 20, ..config(ReadMode::Index) };
-        let mut cluster = Cluster::on(3, config, Arc::default(), of);
-        cluster.add_store_on(4, of(4));
-        disk.borrow().fuse.blow_after(calls);
-        let left = disk.clone();
-        cluster.revive = Some(Box::new(move |id| {
+        let mut cluster = Cluster::on(3, config, Arc::default(), engines_of);
+        cluster.add_store_on(4, engines_of(4));
+        disk.borrow().countdown.fail_after(calls);
+        let shared_disk = disk.clone();
+        cluster.restart_hook = Some(Box::new(move |id| {
             assert_eq!(id, victim, "only one store has lost its power");
-            let mut disk = left.borrow_mut();
-            let losses = disk.losses();
-            let (raft, kv) = losses[loss % losses.len()];
+            let mut disk = shared_disk.borrow_mut();
+            let power_loss_outcomes = disk.power_loss_outcomes();
+            let (raft, kv) = power_loss_outcomes[loss % power_loss_outcomes.len()];
             let after = disk.after_power_loss(raft, kv, usize::MAX);
             *disk = after;
             disk.engines()
         }));
-        (Story { cluster, written: BTreeMap::new() }, disk)
+        (Scenario { cluster, written: BTreeMap::new() }, disk)
     }
 
     /// Writes a key to the region that contains it, and retries until the write is acknowledged.
@@ -61,7 +61,7 @@ impl Story {
         for _ in 0..200 {
             let region = self.region_of(key);
             let leader = self.cluster.elect_in(region.id);
-            let (told, callback) = slot();
+            let (result, callback) = slot();
             let context = self.cluster.context_of(leader, &region);
             let storage = self.cluster.storage(leader);
             kv::storage::Storage::async_write(
@@ -71,8 +71,8 @@ impl Story {
                 vec![put(key, value)],
                 Box::new(callback),
             );
-            self.cluster.until("the write is answered", |_| told.lock().unwrap().is_some());
-            if take::<kv::storage::Result<()>>(&told).is_ok() {
+            self.cluster.until("the write is answered", |_| result.lock().unwrap().is_some());
+            if take::<kv::storage::Result<()>>(&result).is_ok() {
                 self.written.insert(key.to_owned(), value.to_owned());
                 return;
             }
@@ -83,18 +83,18 @@ impl Story {
 
     /// Returns the region that contains `key`, as one of the leaders knows it.
     fn region_of(&mut self, key: &str) -> Region {
-        let holds = |region: &Region| {
+        let contains_key = |region: &Region| {
             let key = key.as_bytes();
             region.start_key <= key && (region.end_key.is_empty() || region.end_key > key)
         };
         let found = std::cell::Cell::new(0);
         self.cluster.until("a region holds the key", |cluster| {
-            let leads = [REGION, 2].into_iter().find(|id| {
+            let region_id = [REGION, 2].into_iter().find(|id| {
                 let leader = cluster.leader_of(*id);
-                leader.is_some_and(|leader| holds(&cluster.status_of(leader, *id).unwrap().region))
+                leader.is_some_and(|leader| contains_key(&cluster.status_of(leader, *id).unwrap().region))
             });
-            found.set(leads.unwrap_or(0));
-            leads.is_some()
+            found.set(region_id.unwrap_or(0));
+            region_id.is_some()
         });
         self.cluster.region(found.get())
     }
@@ -106,14 +106,14 @@ impl Story {
             }
             if let Err(error) = self.cluster.split(REGION, "m", 2, false) {
                 // The split may already have been applied, with its response lost in a store that crashed.
-                assert!(is_passing(&error) || error.key_not_in_region.is_some(), "{error:?}");
+                assert!(is_retryable(&error) || error.key_not_in_region.is_some(), "{error:?}");
             }
             self.cluster.ticks(5);
         }
         panic!("it is never split");
     }
 
-    fn go_on(&mut self) {
+    fn run_workload(&mut self) {
         for key in ["a", "h", "p"] {
             self.write(key, "1");
         }
@@ -130,13 +130,13 @@ impl Story {
     }
 
     /// Checks that each store holds exactly the data of its regions, and has the correct region metadata.
-    fn end(mut self) {
-        let homes = [(REGION, [1, 2, 3]), (2, [2, 3, 4])];
+    fn check_final_state(mut self) {
+        let placements = [(REGION, [1, 2, 3]), (2, [2, 3, 4])];
         let written = self.written.clone();
         let region_of = |key: &str| if key < "m" { REGION } else { 2 };
         self.cluster.until("everything is where it should be", |cluster| {
             written.iter().all(|(key, value)| {
-                let (_, stores) = homes.iter().find(|(id, _)| *id == region_of(key)).unwrap();
+                let (_, stores) = placements.iter().find(|(id, _)| *id == region_of(key)).unwrap();
                 (1..=4).all(|id| {
                     let found = cluster.on_disk(id, key);
                     if stores.contains(&id) {
@@ -149,72 +149,75 @@ impl Story {
         });
         for (id, node) in &self.cluster.nodes {
             let states = load_region_states(&*node.engines.kv).unwrap();
-            let here: Vec<u64> = states
+            let hosted_regions: Vec<u64> = states
                 .iter()
                 .filter(|state| state.state() == PeerState::Normal)
                 .map(|state| state.region.as_ref().unwrap().id)
                 .collect();
-            let expected: Vec<u64> =
-                homes.iter().filter(|(_, stores)| stores.contains(id)).map(|(region, _)| *region).collect();
-            assert_eq!(here, expected, "store {id}");
+            let expected: Vec<u64> = placements
+                .iter()
+                .filter(|(_, stores)| stores.contains(id))
+                .map(|(region, _)| *region)
+                .collect();
+            assert_eq!(hosted_regions, expected, "store {id}");
         }
         let replaced = self.cluster.region(REGION).peers.into_iter().find(|peer| peer.store_id == 2);
         assert_eq!(replaced, Some(Peer::voter(55, 2)));
     }
 }
 
-fn cut_at_every_call_of(victim: u64) {
-    let (mut story, disk) = Story::begin(victim, usize::MAX, 0);
-    story.go_on();
-    let calls = usize::MAX - disk.borrow().fuse.left();
-    story.end();
+fn lose_power_at_every_call(victim: u64) {
+    let (mut scenario, disk) = Scenario::begin(victim, usize::MAX, 0);
+    scenario.run_workload();
+    let calls = usize::MAX - disk.borrow().countdown.calls_left();
+    scenario.check_final_state();
     assert!(calls > 10, "store {victim} has written {calls} times");
     for cut in 0..calls {
         // A prime multiplier cycles through all combinations of surviving unsynced batches.
-        let (mut story, _) = Story::begin(victim, cut, cut * 7);
-        story.go_on();
-        story.end();
+        let (mut scenario, _) = Scenario::begin(victim, cut, cut * 7);
+        scenario.run_workload();
+        scenario.check_final_state();
     }
 }
 
 #[test]
-fn a_store_whose_peers_come_by_a_split_and_leave_may_lose_its_power_at_any_time() {
-    cut_at_every_call_of(1);
+fn store_with_split_and_removed_peers_survives_power_loss_at_any_call() {
+    lose_power_at_every_call(1);
 }
 
 #[test]
-fn a_store_whose_peer_is_replaced_may_lose_its_power_at_any_time() {
-    cut_at_every_call_of(2);
+fn store_with_a_replaced_peer_survives_power_loss_at_any_call() {
+    lose_power_at_every_call(2);
 }
 
 #[test]
-fn a_store_that_gets_its_first_peer_may_lose_its_power_at_any_time() {
-    cut_at_every_call_of(4);
+fn store_receiving_its_first_peer_survives_power_loss_at_any_call() {
+    lose_power_at_every_call(4);
 }
 
 /// Checks that a store which loses power after a split catches up in both resulting regions. While it is
 /// down, the other stores accept many more writes, so that they can compact the original region's log.
 #[test]
-fn a_store_that_is_away_after_a_split_finds_both_regions_again() {
+fn store_that_is_down_after_a_split_catches_up_in_both_regions() {
     for victim in 1..=3 {
-        let (mut story, disk) = Story::begin(victim, usize::MAX, 0);
-        story.write("a", "1");
-        story.split();
-        story.write("q", "1");
-        story.cluster.ticks(5);
-        story.cluster.stop(victim);
+        let (mut scenario, disk) = Scenario::begin(victim, usize::MAX, 0);
+        scenario.write("a", "1");
+        scenario.split();
+        scenario.write("q", "1");
+        scenario.cluster.ticks(5);
+        scenario.cluster.stop(victim);
         for n in 0..40 {
-            story.write("b", &n.to_string());
+            scenario.write("b", &n.to_string());
         }
-        story.cluster.ticks(40);
+        scenario.cluster.ticks(40);
         // The only unsynced part of its Raft state is the commit index.
         let after = disk.borrow().after_power_loss(0, 0, usize::MAX);
-        story.cluster.nodes.get_mut(&victim).unwrap().engines = after.engines();
-        story.cluster.start(victim);
-        story.cluster.until("it has caught up", |cluster| {
+        scenario.cluster.nodes.get_mut(&victim).unwrap().engines = after.engines();
+        scenario.cluster.start(victim);
+        scenario.cluster.until("it has caught up", |cluster| {
             cluster.on_disk(victim, "b").is_some_and(|value| value == "39")
                 && cluster.on_disk(victim, "q").is_some()
         });
-        assert!(!story.cluster.nodes[&victim].store.as_ref().unwrap().is_stopped());
+        assert!(!scenario.cluster.nodes[&victim].store.as_ref().unwrap().is_stopped());
     }
 }

@@ -42,21 +42,21 @@ fn a_split_that_repeats_a_region_id_stops_the_store_and_deletes_nothing() {
 }
 
 #[test]
-fn a_leader_admits_only_ids_above_those_it_has_seen_and_remembers_them() {
+fn leader_admits_only_split_ids_above_its_persisted_maximum() {
     let mut cluster = cluster();
     cluster.split(REGION, "f", 200, true).unwrap();
     let (leader, region) = (cluster.elect_in(REGION), cluster.region(REGION));
     let engines = &cluster.nodes[&leader].engines;
     let mut guard = RestoreGuard::open(engines).unwrap();
-    let seen = guard.observe(&region);
-    assert_eq!(seen, 2003);
-    assert!(guard.admit_split(&split_at("p", 2003), seen).is_err());
-    guard.admit_split(&split_at("p", 2004), seen).unwrap();
+    let highest_id = guard.observe(&region);
+    assert_eq!(highest_id, 2003);
+    assert!(guard.admit_split(&split_at("p", 2003), highest_id).is_err());
+    guard.admit_split(&split_at("p", 2004), highest_id).unwrap();
     assert_eq!(RestoreGuard::open(engines).unwrap().observe(&region), 20_043);
 }
 
 #[test]
-fn a_kvdb_that_lacks_a_region_of_raftdb_is_an_older_copy() {
+fn kvdb_lacking_a_region_of_raftdb_is_rejected_as_outdated() {
     let mut cluster = cluster();
     cluster.split(REGION, "f", 20, true).unwrap();
     cluster.must_put_in(20, "b", "b");
@@ -72,18 +72,18 @@ fn a_kvdb_that_lacks_a_region_of_raftdb_is_an_older_copy() {
 }
 
 #[test]
-fn a_survivor_does_not_commit_its_own_removal() {
+fn forced_recovery_does_not_commit_the_survivors_own_removal() {
     let mut cluster = cluster();
-    let (leading, region) = (cluster.elect(), cluster.region(REGION));
+    let (leader_store, region) = (cluster.elect(), cluster.region(REGION));
     let (leaders, followers): (Vec<Peer>, Vec<Peer>) =
-        region.peers.iter().partition(|peer| peer.store_id == leading);
+        region.peers.iter().partition(|peer| peer.store_id == leader_store);
     // The leader's removal of a follower reaches only that follower, which is the one that survives.
     let (leader, survivor, other) = (leaders[0], followers[0], followers[1]);
     cluster.stop(other.store_id);
     let removal = |peer| AdminCommand::ChangePeer(ChangePeer { change_type: RemoveNode, peer });
     cluster.admin_at(leader.store_id, &region, removal(survivor));
     cluster.run_raft(leader.store_id);
-    cluster.asleep.insert(leader.store_id);
+    cluster.paused.insert(leader.store_id);
     cluster.settle();
     cluster.stop(leader.store_id);
 

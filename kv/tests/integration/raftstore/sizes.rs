@@ -9,7 +9,7 @@ use kv::service::KvService;
 use kv::storage::Modify;
 use proto::kvrpcpb::RawDeleteRangeRequest;
 
-use crate::raftstore::common::{Asked, Cluster, config, delete, slot};
+use crate::raftstore::common::{Cluster, RecordingScheduler, config, delete, slot};
 
 const KEYS: u64 = 40;
 const VALUE_BYTES: u64 = 50_000;
@@ -27,9 +27,9 @@ fn configs() -> [RaftStoreConfig; 3] {
 
 /// Writes about 2 MB, and waits until the leader includes them in the region's reported size. Returns the
 /// cluster and the leader's store.
-fn filled(config: RaftStoreConfig) -> (Cluster, u64) {
+fn cluster_with_data(config: RaftStoreConfig) -> (Cluster, u64) {
     let mut cluster = Cluster::new(3, config);
-    cluster.placement = Arc::new(Asked::default());
+    cluster.placement = Arc::new(RecordingScheduler::default());
     (1..=3).for_each(|id| cluster.restart(id));
     let leader = cluster.elect();
     let value = "v".repeat(VALUE_BYTES as usize);
@@ -48,7 +48,7 @@ fn the_size_of_an_idle_region_falls_after_deletions() {
     let one_by_one: Vec<Modify> = (0..KEYS).map(|n| delete(&format!("k{n}"))).collect();
     for config in configs() {
         for deletions in [vec![range.clone()], one_by_one.clone()] {
-            let (mut cluster, leader) = filled(config.clone());
+            let (mut cluster, leader) = cluster_with_data(config.clone());
             cluster.write(leader, deletions);
             cluster.until("the region is reported as empty", |cluster| size(cluster, leader) == 1);
         }
@@ -69,12 +69,12 @@ fn delete_range(cluster: &mut Cluster, leader: u64, start: &str, end: &str) {
 }
 
 #[test]
-fn the_size_follows_small_deletions() {
+fn region_size_reflects_small_deletions() {
     for config in configs() {
-        let (mut cluster, leader) = filled(config);
-        for (start, end, left) in [("k1", "k2", 29), ("k5", "k6", 28), ("k2", "k4", 6)] {
+        let (mut cluster, leader) = cluster_with_data(config);
+        for (start, end, remaining_keys) in [("k1", "k2", 29), ("k5", "k6", 28), ("k2", "k4", 6)] {
             delete_range(&mut cluster, leader, start, end);
-            cluster.until("the size falls", |cluster| size(cluster, leader) / VALUE_BYTES == left);
+            cluster.until("the size falls", |cluster| size(cluster, leader) / VALUE_BYTES == remaining_keys);
         }
         cluster.write(leader, vec![delete("k0")]);
         cluster.until("a small region's size falls", |cluster| size(cluster, leader) / VALUE_BYTES == 5);
@@ -83,7 +83,8 @@ fn the_size_follows_small_deletions() {
 
 #[test]
 fn a_region_is_not_scanned_until_its_range_deletions_have_ended() {
-    let (mut cluster, leader) = filled(RaftStoreConfig { split_check_ticks: 4, ..config(ReadMode::Index) });
+    let (mut cluster, leader) =
+        cluster_with_data(RaftStoreConfig { split_check_ticks: 4, ..config(ReadMode::Index) });
     for n in 10..22 {
         delete_range(&mut cluster, leader, &format!("k{n}"), &format!("k{n}!"));
         cluster.tick();
@@ -93,8 +94,8 @@ fn a_region_is_not_scanned_until_its_range_deletions_have_ended() {
 }
 
 #[test]
-fn a_former_leader_measures_what_another_one_has_deleted() {
-    let (mut cluster, first) = filled(config(ReadMode::Index));
+fn returning_leader_reports_the_size_after_deletions_under_another_leader() {
+    let (mut cluster, first) = cluster_with_data(config(ReadMode::Index));
     let second = first % 3 + 1;
     let transfer = |cluster: &mut Cluster, store_id: u64| {
         let status = cluster.status(store_id).unwrap();
@@ -110,7 +111,7 @@ fn a_former_leader_measures_what_another_one_has_deleted() {
 #[test]
 fn a_new_leader_measures_an_idle_region() {
     for config in configs() {
-        let (mut cluster, leader) = filled(config);
+        let (mut cluster, leader) = cluster_with_data(config);
         (1..=3).for_each(|id| cluster.stop(id));
         (1..=3).filter(|id| *id != leader).for_each(|id| cluster.start(id));
         let next = cluster.elect();

@@ -29,13 +29,13 @@ fn cluster(regions: u64) -> Cluster {
 fn heartbeats(cluster: &mut Cluster) -> usize {
     let count = Arc::new(AtomicUsize::new(0));
     let counter = count.clone();
-    *cluster.wire.watch.lock().unwrap() = Some(Box::new(move |sent| {
+    *cluster.network.watch.lock().unwrap() = Some(Box::new(move |sent| {
         let message = sent.message.as_ref().unwrap();
         assert!(!is_vote_msg(message), "{sent:?}");
         counter.fetch_add((message.msg_type() == MessageType::MsgHeartbeat).into(), Ordering::Relaxed);
     }));
     cluster.ticks(60);
-    *cluster.wire.watch.lock().unwrap() = None;
+    *cluster.network.watch.lock().unwrap() = None;
     count.load(Ordering::Relaxed)
 }
 
@@ -67,7 +67,7 @@ fn many_regions_send_a_third_of_the_heartbeats_and_stay_available() {
     heartbeats(&mut cluster);
 
     cluster.bounded_ticks = [1, 2, 3].into();
-    (cluster.cut, cluster.cut_silently) = ([leader].into(), true);
+    (cluster.partitioned, cluster.drops_silently) = ([leader].into(), true);
     let has_new_leader = |cluster: &Cluster, region_id| {
         (1..=3).any(|id| id != leader && cluster.status_of(id, region_id).unwrap().raft.role == Role::Leader)
     };

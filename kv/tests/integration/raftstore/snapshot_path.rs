@@ -14,18 +14,18 @@ use kv::snap::SnapFiles;
 use proto::raft_serverpb::PeerState;
 
 /// Returns a configuration that compacts the log early, even if a follower still needs the entries.
-fn short_logs() -> RaftStoreConfig {
+fn small_log_config() -> RaftStoreConfig {
     RaftStoreConfig { raft_log_gc_count_limit: 40, ..config(ReadMode::Log) }
 }
 
-/// Creates a cluster in which `behind` stores are partitioned and need a snapshot. Returns the cluster, the
+/// Creates a cluster in which `lagging` stores are partitioned and need a snapshot. Returns the cluster, the
 /// leader and those stores.
-fn with_stragglers(stores: u64, behind: usize, config: RaftStoreConfig) -> (Cluster, u64, Vec<u64>) {
+fn with_stragglers(stores: u64, lagging: usize, config: RaftStoreConfig) -> (Cluster, u64, Vec<u64>) {
     let mut cluster = Cluster::new(stores, config);
     let leader = cluster.elect();
-    let behind: Vec<u64> = (1..=stores).filter(|id| *id != leader).take(behind).collect();
+    let lagging: Vec<u64> = (1..=stores).filter(|id| *id != leader).take(lagging).collect();
     cluster.must_put(leader, "old", "1");
-    cluster.cut.extend(&behind);
+    cluster.partitioned.extend(&lagging);
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
@@ -34,7 +34,7 @@ fn with_stragglers(stores: u64, behind: usize, config: RaftStoreConfig) -> (Clus
         cluster.truncated(leader) > 40 && slot.lock().unwrap().is_some()
     });
     take(&slot).unwrap();
-    (cluster, leader, behind)
+    (cluster, leader, lagging)
 }
 
 fn applied(cluster: &Cluster, id: u64) -> u64 {
@@ -76,24 +76,24 @@ fn events(cluster: &Cluster, id: u64) -> Vec<StoreEvent> {
 }
 
 #[test]
-fn a_file_that_is_damaged_on_its_way_is_sent_again() {
-    let (mut cluster, _, behind) = with_stragglers(3, 1, short_logs());
-    cluster.snapshots_to_spoil = 3;
-    cluster.cut.clear();
+fn snapshot_corrupted_in_transit_is_sent_again() {
+    let (mut cluster, _, lagging) = with_stragglers(3, 1, small_log_config());
+    cluster.snapshots_to_corrupt = 3;
+    cluster.partitioned.clear();
     converge(&mut cluster);
-    assert_eq!(cluster.snapshots_to_spoil, 0);
+    assert_eq!(cluster.snapshots_to_corrupt, 0);
     let installed = |event: &&StoreEvent| matches!(event, StoreEvent::SnapshotInstalled { .. });
-    assert_eq!(events(&cluster, behind[0]).iter().filter(installed).count(), 1);
+    assert_eq!(events(&cluster, lagging[0]).iter().filter(installed).count(), 1);
 }
 
 #[test]
-fn two_stragglers_share_a_leader_that_sends_one_at_a_time() {
+fn two_lagging_followers_catch_up_under_a_snapshot_send_limit() {
     for sending in [1, 16] {
-        let config = RaftStoreConfig { snap_sending_max: sending, ..short_logs() };
-        let (mut cluster, _, behind) = with_stragglers(5, 2, config);
-        cluster.cut.clear();
+        let config = RaftStoreConfig { snap_sending_max: sending, ..small_log_config() };
+        let (mut cluster, _, lagging) = with_stragglers(5, 2, config);
+        cluster.partitioned.clear();
         converge(&mut cluster);
-        for id in behind {
+        for id in lagging {
             assert!(has_installed(&cluster, id), "store {id}");
         }
     }
@@ -125,14 +125,14 @@ fn run_steps(cluster: &mut Cluster, id: u64, steps: usize) {
 /// Checks that a follower which needs a snapshot catches up even if it crashes at any step. It is killed
 /// after each possible number of steps, counted from the end of its partition.
 #[test]
-fn a_follower_may_die_at_every_step() {
+fn follower_catches_up_after_a_crash_at_any_snapshot_step() {
     let mut finished = 0;
     for steps in 0..500 {
-        let (mut cluster, _, behind) = with_stragglers(3, 1, short_logs());
-        cluster.cut.clear();
-        run_steps(&mut cluster, behind[0], steps);
-        finished += usize::from(has_installed(&cluster, behind[0]));
-        cluster.restart(behind[0]);
+        let (mut cluster, _, lagging) = with_stragglers(3, 1, small_log_config());
+        cluster.partitioned.clear();
+        run_steps(&mut cluster, lagging[0], steps);
+        finished += usize::from(has_installed(&cluster, lagging[0]));
+        cluster.restart(lagging[0]);
         converge(&mut cluster);
         if finished == 3 {
             assert!(steps > 5, "{steps}");
@@ -145,19 +145,19 @@ fn a_follower_may_die_at_every_step() {
 /// Checks that a follower catches up even if the leader crashes just before or just after it generates the
 /// snapshot.
 #[test]
-fn a_leader_may_die_over_a_snapshot() {
+fn follower_catches_up_after_a_leader_crash_around_snapshot_generation() {
     for generated in [false, true] {
-        let (mut cluster, leader, _) = with_stragglers(3, 1, short_logs());
-        cluster.cut.clear();
-        let made = |cluster: &Cluster| {
+        let (mut cluster, leader, _) = with_stragglers(3, 1, small_log_config());
+        cluster.partitioned.clear();
+        let has_generated = |cluster: &Cluster| {
             events(cluster, leader).iter().any(|event| matches!(event, StoreEvent::SnapshotGenerated { .. }))
         };
-        while !(made(&cluster) || (!generated && jobs(&mut cluster, leader) == [Job::Snapshot])) {
+        while !(has_generated(&cluster) || (!generated && jobs(&mut cluster, leader) == [Job::Snapshot])) {
             if !cluster.step() {
                 cluster.tick_only();
             }
         }
-        assert_eq!(made(&cluster), generated);
+        assert_eq!(has_generated(&cluster), generated);
         cluster.restart(leader);
         assert_eq!(
             cluster.nodes[&leader].files.list().unwrap(),
@@ -170,19 +170,19 @@ fn a_leader_may_die_over_a_snapshot() {
 }
 
 #[test]
-fn a_file_that_nobody_came_for_goes() {
-    let config = RaftStoreConfig { snap_gc_ticks: 5, snap_keep_ms: 1000, ..short_logs() };
+fn unused_snapshot_file_is_deleted_after_keep_ms() {
+    let config = RaftStoreConfig { snap_gc_ticks: 5, snap_keep_ms: 1000, ..small_log_config() };
     let (mut cluster, leader, _) = with_stragglers(3, 1, config);
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     converge(&mut cluster);
     assert_eq!(cluster.nodes[&leader].files.list().unwrap().len(), 1);
     cluster.until("it is stale", |cluster| cluster.nodes[&leader].files.list().unwrap().is_empty());
 }
 
 #[test]
-fn a_file_goes_when_the_log_has_left_it_behind() {
-    let (mut cluster, leader, _) = with_stragglers(3, 1, short_logs());
-    cluster.cut.clear();
+fn snapshot_file_is_deleted_when_the_log_is_compacted_past_it() {
+    let (mut cluster, leader, _) = with_stragglers(3, 1, small_log_config());
+    cluster.partitioned.clear();
     converge(&mut cluster);
     for i in 0..30 {
         cluster.must_put(leader, &format!("more{i}"), "x");

@@ -28,11 +28,11 @@ fn range(region: &Region) -> String {
 }
 
 #[test]
-fn both_halves_go_on_with_their_keys_and_their_data() {
+fn both_halves_of_a_split_keep_their_data_and_accept_writes() {
     for right_derive in [false, true] {
         let mut cluster = cluster();
-        let told = cluster.split(REGION, "m", 2, right_derive).unwrap();
-        assert_eq!(told.splits.unwrap().regions.len(), 2);
+        let response = cluster.split(REGION, "m", 2, right_derive).unwrap();
+        assert_eq!(response.splits.unwrap().regions.len(), 2);
         let (old, new) = (cluster.region(REGION), cluster.region(2));
         let ranges = if right_derive { ["m-", "-m"] } else { ["-m", "m-"] };
         assert_eq!([range(&old), range(&new)], ranges);
@@ -53,7 +53,7 @@ fn both_halves_go_on_with_their_keys_and_their_data() {
 }
 
 #[test]
-fn the_new_region_is_led_at_once_from_where_the_old_one_is() {
+fn new_region_elects_its_leader_at_once_on_the_parent_leaders_store() {
     let mut cluster = cluster();
     let leader = cluster.elect();
     cluster.split(REGION, "m", 2, false).unwrap();
@@ -63,7 +63,7 @@ fn the_new_region_is_led_at_once_from_where_the_old_one_is() {
 }
 
 #[test]
-fn a_region_may_become_more_than_two() {
+fn batch_split_creates_more_than_two_regions() {
     let mut cluster = cluster();
     let cut = |key: &'static str, id: u64| Cut {
         key: key.into(),
@@ -78,24 +78,24 @@ fn a_region_may_become_more_than_two() {
 }
 
 #[test]
-fn whoever_knows_the_old_region_learns_both() {
+fn request_with_a_pre_split_epoch_returns_both_regions() {
     let mut cluster = cluster();
     let old = cluster.region(REGION);
     cluster.split(REGION, "m", 2, false).unwrap();
     let leader = cluster.elect_in(REGION);
-    let late = cluster.admin_at(leader, &old, AdminCommand::TransferLeader { to: old.peers[0] });
+    let stale_request = cluster.admin_at(leader, &old, AdminCommand::TransferLeader { to: old.peers[0] });
     cluster.settle();
-    let told = take(&late).unwrap_err().epoch_not_match.unwrap().current_regions;
-    assert_eq!(told.iter().map(|region| region.id).collect::<Vec<u64>>(), [REGION, 2]);
+    let current_regions = take(&stale_request).unwrap_err().epoch_not_match.unwrap().current_regions;
+    assert_eq!(current_regions.iter().map(|region| region.id).collect::<Vec<u64>>(), [REGION, 2]);
 }
 
 #[test]
-fn a_key_that_leaves_nothing_on_one_side_splits_nothing() {
+fn split_key_at_the_boundary_or_outside_the_region_is_rejected() {
     let mut cluster = cluster();
     cluster.split(REGION, "m", 2, false).unwrap();
     for (region, key) in [(REGION, "m"), (REGION, "z"), (2, "m"), (2, "a")] {
-        let refused = cluster.split(region, key, 3, false).unwrap_err();
-        assert!(refused.key_not_in_region.is_some(), "{region} at {key}: {refused:?}");
+        let error = cluster.split(region, key, 3, false).unwrap_err();
+        assert!(error.key_not_in_region.is_some(), "{region} at {key}: {error:?}");
     }
     assert_eq!(cluster.region(REGION).region_epoch.unwrap().version, 2);
 }
@@ -121,17 +121,17 @@ fn a_split_that_reuses_the_id_of_another_region_stops_the_store_and_deletes_noth
 }
 
 #[test]
-fn a_store_that_applies_late_takes_its_new_peer_over_when_it_gets_there() {
+fn lagging_store_creates_the_split_peer_without_a_snapshot() {
     let mut cluster = cluster();
     let leader = cluster.elect();
-    let late = (1..4).find(|id| *id != leader).unwrap();
-    cluster.lazy = [late].into();
+    let lagging = (1..4).find(|id| *id != leader).unwrap();
+    cluster.apply_paused = [lagging].into();
     cluster.split(REGION, "m", 2, false).unwrap();
     cluster.must_put_in(2, "q", "2");
-    assert!(cluster.status_of(late, 2).is_none());
-    cluster.lazy.clear();
-    cluster.until("it has both", |cluster| cluster.on_disk(late, "q").is_some());
-    assert!(!cluster.has_event(late, |event| matches!(event, StoreEvent::SnapshotInstalled { .. })));
+    assert!(cluster.status_of(lagging, 2).is_none());
+    cluster.apply_paused.clear();
+    cluster.until("it has both", |cluster| cluster.on_disk(lagging, "q").is_some());
+    assert!(!cluster.has_event(lagging, |event| matches!(event, StoreEvent::SnapshotInstalled { .. })));
 }
 
 /// Checks that a split reuses a peer of the new region that already exists on the store:
@@ -140,17 +140,17 @@ fn a_store_that_applies_late_takes_its_new_peer_over_when_it_gets_there() {
 /// 2. A Raft message for the new region arrives, so the store creates an uninitialized peer for it.
 /// 3. The store applies the split, which must initialize that same peer.
 #[test]
-fn a_peer_that_a_message_has_created_is_the_one_that_the_split_creates() {
+fn split_initializes_the_peer_that_a_message_created() {
     let mut cluster = cluster();
     cluster.add_store(4);
     let leader = cluster.elect();
     // The snapshot is generated, but is not delivered yet.
-    cluster.asleep = [4].into();
+    cluster.paused = [4].into();
     cluster.must_change(REGION, AddNode, Peer::voter(40, 4));
     cluster.ticks(20);
     cluster.split(REGION, "m", 2, false).unwrap();
     cluster.must_put_in(2, "q", "2");
-    cluster.asleep.clear();
+    cluster.paused.clear();
     cluster.until("both halves are there", |cluster| {
         ["a", "p", "q"].iter().all(|key| cluster.on_disk(4, key).is_some())
     });
@@ -170,13 +170,13 @@ fn a_region_is_removed_from_a_store_while_its_sibling_stays() {
 }
 
 /// A split request to the scheduler: the region, its leader and the split keys.
-type Question = (Arc<Region>, Peer, Vec<Bytes>);
+type SplitRequest = (Arc<Region>, Peer, Vec<Bytes>);
 
 /// A mock scheduler that records split requests.
 #[derive(Default)]
-struct Asked(Mutex<Vec<Question>>);
+struct RecordingScheduler(Mutex<Vec<SplitRequest>>);
 
-impl Placement for Asked {
+impl Placement for RecordingScheduler {
     fn ask_split(&self, region: Arc<Region>, leader: Peer, split_keys: Vec<Bytes>) {
         self.0.lock().unwrap().push((region, leader, split_keys));
     }
@@ -193,8 +193,8 @@ fn a_region_that_has_grown_too_large_asks_for_a_split() {
         ..config(ReadMode::Index)
     };
     let mut cluster = Cluster::new(3, small);
-    let asked = Arc::new(Asked::default());
-    cluster.placement = asked.clone();
+    let scheduler = Arc::new(RecordingScheduler::default());
+    cluster.placement = scheduler.clone();
     for id in 1..4 {
         cluster.restart(id);
     }
@@ -203,44 +203,48 @@ fn a_region_that_has_grown_too_large_asks_for_a_split() {
         cluster.must_put(leader, &format!("k{n}"), &"v".repeat(97));
     }
     cluster.ticks(20);
-    assert!(asked.0.lock().unwrap().is_empty(), "2000 bytes are not too much");
+    assert!(scheduler.0.lock().unwrap().is_empty(), "2000 bytes are not too much");
     cluster.must_put(leader, "k30", &"v".repeat(997));
-    cluster.until("it asks", |_| !asked.0.lock().unwrap().is_empty());
-    let (region, peer, keys) = asked.0.lock().unwrap()[0].clone();
+    cluster.until("it asks", |_| !scheduler.0.lock().unwrap().is_empty());
+    let (region, peer, keys) = scheduler.0.lock().unwrap()[0].clone();
     assert_eq!((region.id, peer.store_id), (REGION, cluster.leader_of(REGION).unwrap()));
     assert_eq!(keys, ["k20", "k30"]);
 }
 
 #[test]
-fn a_replica_with_other_data_than_its_leader_stops() {
-    let checked =
+fn replica_whose_data_differs_from_the_leaders_halts() {
+    let config =
         RaftStoreConfig { consistency_check_ticks: 20, leader_missing_ticks: 60, ..config(ReadMode::Index) };
-    let mut cluster = Cluster::new(3, checked);
-    let asked = Arc::new(common::Asked::default());
-    cluster.placement = asked.clone();
+    let mut cluster = Cluster::new(3, config);
+    let scheduler = Arc::new(common::RecordingScheduler::default());
+    cluster.placement = scheduler.clone();
     let leader = cluster.elect();
     cluster.must_put(leader, "a", "1");
     cluster.ticks(60);
     let differs = |event: &StoreEvent| matches!(event, StoreEvent::ReplicaDiffers { .. });
     assert!((1..4).all(|id| !cluster.has_event(id, differs)));
-    let wrong = (1..4).find(|id| *id != leader).unwrap();
+    let corrupt_store = (1..4).find(|id| *id != leader).unwrap();
     let mut batch = kv::engine::WriteBatch::new();
     batch.put(Cf::Default, "a", "2");
-    cluster.nodes[&wrong].engines.kv.write(batch).unwrap();
-    cluster.until("it is found", |cluster| cluster.has_event(wrong, differs));
-    assert!((1..4).all(|id| id == wrong || !cluster.has_event(id, differs)));
+    cluster.nodes[&corrupt_store].engines.kv.write(batch).unwrap();
+    cluster.until("it is found", |cluster| cluster.has_event(corrupt_store, differs));
+    assert!((1..4).all(|id| id == corrupt_store || !cluster.has_event(id, differs)));
     cluster.must_put_in(REGION, "b", "2");
     cluster.ticks(20);
-    assert!(cluster.on_disk(wrong, "b").is_none(), "it takes no part any more");
-    cluster.restart(wrong);
+    assert!(cluster.on_disk(corrupt_store, "b").is_none(), "it takes no part any more");
+    cluster.restart(corrupt_store);
     cluster.must_put_in(REGION, "c", "3");
     cluster.ticks(40);
-    assert!(cluster.on_disk(wrong, "c").is_none(), "nor after a restart");
-    cluster.must_change(REGION, RemoveNode, Peer::voter(wrong * 10, wrong));
-    cluster.until("it asks", |_| !asked.0.lock().unwrap().is_empty());
+    assert!(cluster.on_disk(corrupt_store, "c").is_none(), "nor after a restart");
+    cluster.must_change(REGION, RemoveNode, Peer::voter(corrupt_store * 10, corrupt_store));
+    cluster.until("it asks", |_| !scheduler.0.lock().unwrap().is_empty());
     let epoch = cluster.region(REGION).region_epoch.unwrap();
-    cluster.nodes[&wrong].store.as_ref().unwrap().router().report_peer_removed(REGION, wrong * 10, epoch);
-    cluster.until("it is gone", |cluster| cluster.on_disk(wrong, "a").is_none());
+    cluster.nodes[&corrupt_store].store.as_ref().unwrap().router().report_peer_removed(
+        REGION,
+        corrupt_store * 10,
+        epoch,
+    );
+    cluster.until("it is gone", |cluster| cluster.on_disk(corrupt_store, "a").is_none());
 }
 
 /// Checks that concurrent reads and writes, in one region or in several, complete without a tick of the
@@ -251,19 +255,19 @@ fn no_request_waits_for_a_tick() {
     cluster.split(REGION, "m", 2, false).unwrap();
     let regions = [cluster.region(REGION), cluster.region(2)];
     cluster.ticks(10);
-    let mut draws = 1_u64;
-    let mut draw = |below: u64| {
-        draws = draws.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (draws >> 33) % below
+    let mut rng_state = 1_u64;
+    let mut random_below = |bound: u64| {
+        rng_state = rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (rng_state >> 33) % bound
     };
     for turn in 0..300 {
         let (mut writes, mut reads) = (Vec::new(), Vec::new());
-        for n in 0..=draw(5) {
-            let region = &regions[draw(2) as usize];
+        for n in 0..=random_below(5) {
+            let region = &regions[random_below(2) as usize];
             let leader = cluster.leader_of(region.id).unwrap();
             let (context, storage) = (cluster.context_of(leader, region), cluster.storage(leader));
             let key = if region.id == REGION { "a" } else { "p" };
-            if draw(2) == 0 {
+            if random_below(2) == 0 {
                 let (slot, callback) = slot::<kv::storage::Result<()>>();
                 storage.async_write(&context, 0, vec![put(key, &format!("{turn}.{n}"))], Box::new(callback));
                 writes.push(slot);
@@ -272,7 +276,7 @@ fn no_request_waits_for_a_tick() {
                 storage.async_snapshot(&context, Box::new(callback));
                 reads.push(slot);
             }
-            for _ in 0..draw(12) {
+            for _ in 0..random_below(12) {
                 cluster.step();
             }
         }

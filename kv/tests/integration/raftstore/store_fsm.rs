@@ -19,12 +19,12 @@ use crate::raftstore::common::{REGION, first_region, memory};
 /// Mock mailboxes that record the messages to peers and the peers that are created. Only one region has a
 /// peer.
 #[derive(Default)]
-struct Told {
+struct RecordingMailboxes {
     messages: Mutex<Vec<PeerMsg>>,
     created: Mutex<Vec<(u64, u64)>>,
 }
 
-impl Mailboxes for Told {
+impl Mailboxes for RecordingMailboxes {
     fn send_peer(&self, region_id: u64, message: PeerMsg) -> Result<(), SendError<PeerMsg>> {
         if region_id != REGION {
             return Err(SendError::Disconnected(message));
@@ -54,19 +54,19 @@ impl Mailboxes for Told {
 struct Fixture {
     ctx: StoreContext,
     clock: Arc<ManualClock>,
-    told: Arc<Told>,
+    mailboxes: Arc<RecordingMailboxes>,
     tasks: Arc<Tasks<SnapshotTask>>,
     store: StoreFsm,
 }
 
 impl Fixture {
     fn new() -> Fixture {
-        let (told, tasks, clock) =
-            (Arc::new(Told::default()), Arc::new(Tasks(Mutex::default())), Arc::default());
-        let mut ctx = context(memory(), told.clone(), Arc::default(), tasks.clone());
+        let (mailboxes, tasks, clock) =
+            (Arc::new(RecordingMailboxes::default()), Arc::new(Tasks(Mutex::default())), Arc::default());
+        let mut ctx = context(memory(), mailboxes.clone(), Arc::default(), tasks.clone());
         ctx.clock = Arc::<ManualClock>::clone(&clock);
         ctx.lock_meta().set_region(first_region(3));
-        let mut fixture = Fixture { ctx, clock, told, tasks, store: StoreFsm::default() };
+        let mut fixture = Fixture { ctx, clock, mailboxes, tasks, store: StoreFsm::default() };
         fixture.on_msg(StoreMsg::Start { store: Store::default() });
         fixture
     }
@@ -75,34 +75,34 @@ impl Fixture {
         self.store.on_msg(&self.ctx, message);
     }
 
-    fn told(&self) -> Vec<PeerMsg> {
-        std::mem::take(&mut self.told.messages.lock().unwrap())
+    fn take_messages(&self) -> Vec<PeerMsg> {
+        std::mem::take(&mut self.mailboxes.messages.lock().unwrap())
     }
 }
 
 #[test]
-fn peers_hear_of_an_unreachable_store_once_an_election_timeout() {
+fn unreachable_store_is_reported_to_peers_once_per_election_timeout() {
     let mut fixture = Fixture::new();
     let timeout =
         u64::from(fixture.ctx.config.raft_election_timeout_ticks) * fixture.ctx.config.raft_base_tick_ms;
     for (at, expected) in [(0, 1), (1, 0), (timeout - 1, 0), (timeout, 1), (timeout + 1, 0)] {
         fixture.clock.set(Micros(0).plus_millis(at));
         fixture.on_msg(StoreMsg::StoreUnreachable { store_id: 2 });
-        let told = fixture.told();
-        assert_eq!(told.len(), expected, "at {at} ms");
+        let messages = fixture.take_messages();
+        assert_eq!(messages.len(), expected, "at {at} ms");
         let unreachable = |message: &PeerMsg| {
             matches!(message, PeerMsg::SignificantMsg(SignificantMsg::Unreachable { to_peer_id: 20 }))
         };
-        assert!(told.iter().all(unreachable), "{told:?}");
+        assert!(messages.iter().all(unreachable), "{messages:?}");
     }
     fixture.on_msg(StoreMsg::StoreUnreachable { store_id: 3 });
-    assert_eq!(fixture.told().len(), 1, "another store has a pause of its own");
+    assert_eq!(fixture.take_messages().len(), 1, "another store has a pause of its own");
     fixture.on_msg(StoreMsg::StoreUnreachable { store_id: 9 });
-    assert!(fixture.told().is_empty(), "nobody has a mate there");
+    assert!(fixture.take_messages().is_empty(), "nobody has a mate there");
 }
 
 #[test]
-fn a_message_goes_to_a_peer_that_has_come_meanwhile_and_otherwise_nowhere() {
+fn raft_message_is_forwarded_only_if_its_peer_exists() {
     let mut fixture = Fixture::new();
     let message = |region_id: u64| {
         StoreMsg::RaftMessage(Box::new(PeerMessage {
@@ -117,13 +117,13 @@ fn a_message_goes_to_a_peer_that_has_come_meanwhile_and_otherwise_nowhere() {
         }))
     };
     fixture.on_msg(message(REGION));
-    assert!(matches!(&fixture.told()[..], [PeerMsg::RaftMessage(_)]));
+    assert!(matches!(&fixture.take_messages()[..], [PeerMsg::RaftMessage(_)]));
     fixture.on_msg(message(77));
-    assert!(fixture.told().is_empty());
+    assert!(fixture.take_messages().is_empty());
 }
 
 #[test]
-fn snapshot_files_are_looked_at_now_and_then() {
+fn snapshot_gc_is_scheduled_periodically() {
     let mut fixture = Fixture::new();
     for _ in 0..2 {
         for _ in 0..fixture.ctx.config.snap_gc_ticks {

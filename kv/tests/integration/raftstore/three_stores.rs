@@ -38,7 +38,7 @@ fn a_lone_store_leads_at_once() {
 }
 
 #[test]
-fn more_than_one_ready_takes_is_applied_without_waiting_for_a_tick() {
+fn backlog_larger_than_one_ready_is_applied_without_a_tick() {
     let mut cluster = Cluster::new(1, config(ReadMode::Log));
     cluster.settle();
     let big = "x".repeat(7 << 20);
@@ -48,7 +48,7 @@ fn more_than_one_ready_takes_is_applied_without_waiting_for_a_tick() {
 }
 
 #[test]
-fn a_peer_is_woken_up_for_what_was_applied_only_if_that_waits() {
+fn apply_result_wakes_the_peer_only_if_a_read_is_waiting() {
     let mut cluster = Cluster::new(1, config(ReadMode::Index));
     cluster.settle();
     let applied = |cluster: &Cluster| cluster.status(1).unwrap().apply_state.applied_index;
@@ -72,7 +72,7 @@ fn a_peer_is_woken_up_for_what_was_applied_only_if_that_waits() {
 }
 
 #[test]
-fn a_follower_names_the_leader() {
+fn follower_rejects_a_write_with_a_leader_hint() {
     let mut cluster = Cluster::new(3, config(ReadMode::Log));
     let leader = cluster.elect();
     cluster.tick();
@@ -107,9 +107,9 @@ fn all_stores_restart_and_nothing_acknowledged_is_lost() {
 }
 
 #[test]
-fn a_deposed_leader_answers_no_read_and_its_write_is_stale() {
+fn deposed_leader_fails_reads_and_writes_as_stale() {
     let (mut cluster, old) = Cluster::with_data(3, config(ReadMode::Log));
-    cluster.cut.insert(old);
+    cluster.partitioned.insert(old);
     let write = cluster.put(old, "a", "old");
     let read = cluster.read(old);
     let new = cluster.elect();
@@ -117,7 +117,7 @@ fn a_deposed_leader_answers_no_read_and_its_write_is_stale() {
     cluster.must_put(new, "a", "2");
     assert!(read.lock().unwrap().is_none() && write.lock().unwrap().is_none());
 
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     cluster.until("both are answered", |_| read.lock().unwrap().is_some() && write.lock().unwrap().is_some());
     for error in [take(&write).err(), take(&read).err()] {
         let Some(Error::Region(error)) = error else { panic!("{error:?}") };
@@ -129,14 +129,14 @@ fn a_deposed_leader_answers_no_read_and_its_write_is_stale() {
 /// Checks that a pending write ends with an undetermined outcome once its region has had no leader for a long
 /// time. The write's latches and memory must be released, because other regions need them.
 #[test]
-fn a_write_is_given_up_when_nobody_has_led_for_long() {
+fn write_ends_as_undetermined_after_a_long_time_without_a_leader() {
     let (mut cluster, leader) = Cluster::with_data(3, config(ReadMode::Index));
-    cluster.cut = (1..4).collect();
+    cluster.partitioned = (1..4).collect();
     let (written, read) = (cluster.put(leader, "a", "2"), cluster.read(leader));
     cluster.until("the write is answered", |_| written.lock().unwrap().is_some());
     assert!(matches!(take(&written), Err(kv::storage::Error::Undetermined(_))));
     assert!(take(&read).is_err());
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     let leader = cluster.elect();
     let value = cluster.must_get(leader, "a");
     assert!(value == self::value("1") || value == self::value("2"), "{value:?}");
@@ -146,9 +146,9 @@ fn a_write_is_given_up_when_nobody_has_led_for_long() {
 /// needs. Returns the store ids of the leader and of the follower.
 fn straggler(cluster: &mut Cluster) -> (u64, u64) {
     let leader = cluster.elect();
-    let behind = (1..=3).find(|id| *id != leader).unwrap();
+    let lagging = (1..=3).find(|id| *id != leader).unwrap();
     cluster.must_put(leader, "old", "1");
-    cluster.cut.insert(behind);
+    cluster.partitioned.insert(lagging);
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
@@ -156,7 +156,7 @@ fn straggler(cluster: &mut Cluster) -> (u64, u64) {
     cluster.settle();
     cluster.until("the log is compacted", |cluster| cluster.truncated(leader) > 40);
     take(&slot).unwrap();
-    (leader, behind)
+    (leader, lagging)
 }
 
 #[test]
@@ -164,18 +164,18 @@ fn a_straggler_gets_a_snapshot_and_then_the_log() {
     let mut config = config(ReadMode::Log);
     config.raft_log_gc_count_limit = 40;
     let mut cluster = Cluster::new(3, config);
-    let (leader, behind) = straggler(&mut cluster);
-    cluster.cut.clear();
-    cluster.until("the straggler is up to date", |cluster| is_up_to_date(cluster, behind, leader));
+    let (leader, lagging) = straggler(&mut cluster);
+    cluster.partitioned.clear();
+    cluster.until("the straggler is up to date", |cluster| is_up_to_date(cluster, lagging, leader));
     assert!(cluster.snapshots_delivered > 0);
-    assert_eq!(cluster.on_disk(behind, "k59"), value("x"));
-    assert_eq!(cluster.on_disk(behind, "old"), None, "what the snapshot does not hold is gone");
+    assert_eq!(cluster.on_disk(lagging, "k59"), value("x"));
+    assert_eq!(cluster.on_disk(lagging, "old"), None, "what the snapshot does not hold is gone");
 
     // The follower takes part in Raft again, even after a restart, and can become the leader.
     for id in 1..=3 {
         cluster.stop(id);
     }
-    for id in [leader, behind] {
+    for id in [leader, lagging] {
         cluster.start(id);
     }
     let new = cluster.elect();
@@ -184,7 +184,7 @@ fn a_straggler_gets_a_snapshot_and_then_the_log() {
 }
 
 /// Writes far more entries than the log limit, and lets the leader run many log compaction checks.
-fn write_much(cluster: &mut Cluster, leader: u64) {
+fn write_many_entries(cluster: &mut Cluster, leader: u64) {
     for i in 0..120 {
         cluster.must_put(leader, &format!("m{i}"), "some ten bytes or more");
         cluster.tick();
@@ -192,12 +192,12 @@ fn write_much(cluster: &mut Cluster, leader: u64) {
 }
 
 /// Runs the cluster until a snapshot is delivered to store `id`, and then pauses that store.
-fn sleep_on_delivery(cluster: &mut Cluster, id: u64) {
+fn pause_on_delivery(cluster: &mut Cluster, id: u64) {
     for _ in 0..1000 {
         cluster.tick_only();
         while cluster.step() {
             if cluster.snapshots_delivered > 0 {
-                cluster.asleep.insert(id);
+                cluster.paused.insert(id);
                 return;
             }
         }
@@ -211,24 +211,27 @@ fn is_up_to_date(cluster: &Cluster, id: u64, leader: u64) -> bool {
 }
 
 #[test]
-fn the_log_behind_a_snapshot_is_there_when_it_is_installed() {
+fn entries_after_a_snapshot_are_kept_until_it_is_installed() {
     let mut config = config(ReadMode::Log);
     config.raft_log_gc_count_limit = 40;
     let mut cluster = Cluster::new(3, config);
-    let (leader, behind) = straggler(&mut cluster);
+    let (leader, lagging) = straggler(&mut cluster);
     // Delay first the generation of the snapshot, and then its installation.
     cluster.makes_no_snapshots.insert(leader);
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     cluster.ticks(20);
-    let wanted_at = cluster.status(leader).unwrap().apply_state.applied_index;
-    write_much(&mut cluster, leader);
+    let applied_at_request = cluster.status(leader).unwrap().apply_state.applied_index;
+    write_many_entries(&mut cluster, leader);
     assert_eq!(cluster.snapshots_delivered, 0);
-    assert!(cluster.truncated(leader) <= wanted_at, "the log has moved past the snapshot that is being made");
+    assert!(
+        cluster.truncated(leader) <= applied_at_request,
+        "the log has moved past the snapshot that is being made"
+    );
     cluster.makes_no_snapshots.clear();
-    sleep_on_delivery(&mut cluster, behind);
-    write_much(&mut cluster, leader);
-    cluster.asleep.clear();
-    cluster.until("the straggler is up to date", |cluster| is_up_to_date(cluster, behind, leader));
+    pause_on_delivery(&mut cluster, lagging);
+    write_many_entries(&mut cluster, leader);
+    cluster.paused.clear();
+    cluster.until("the straggler is up to date", |cluster| is_up_to_date(cluster, lagging, leader));
     assert_eq!(cluster.snapshots_delivered, 1, "the log has moved on meanwhile");
     cluster.until("the log is short again", |cluster| {
         cluster.truncated(leader) + 60 > cluster.status(leader).unwrap().apply_state.applied_index
@@ -236,29 +239,29 @@ fn the_log_behind_a_snapshot_is_there_when_it_is_installed() {
 }
 
 #[test]
-fn a_receiver_that_never_comes_back_does_not_keep_the_log_for_ever() {
+fn stalled_snapshot_receiver_does_not_block_log_compaction_forever() {
     let mut config = config(ReadMode::Log);
     config.raft_log_gc_count_limit = 40;
     (config.raft_log_gc_bytes_limit, config.raft_log_bytes_max) = (4_000, 8_000);
     let mut cluster = Cluster::new(3, config);
-    let (leader, behind) = straggler(&mut cluster);
-    cluster.cut.clear();
-    sleep_on_delivery(&mut cluster, behind);
+    let (leader, lagging) = straggler(&mut cluster);
+    cluster.partitioned.clear();
+    pause_on_delivery(&mut cluster, lagging);
     let before = cluster.truncated(leader);
     for _ in 0..5 {
-        write_much(&mut cluster, leader);
+        write_many_entries(&mut cluster, leader);
     }
     assert!(cluster.truncated(leader) > before + 300, "the log is kept");
 }
 
 #[test]
-fn the_length_of_the_log_is_known_after_a_restart() {
+fn log_size_limit_triggers_compaction_after_a_restart() {
     let mut config = config(ReadMode::Log);
     config.raft_log_gc_ticks = 1;
     let mut cluster = Cluster::new(3, config);
     let leader = cluster.elect();
-    let away = (1..=3).find(|id| *id != leader).unwrap();
-    cluster.cut.insert(away);
+    let isolated = (1..=3).find(|id| *id != leader).unwrap();
+    cluster.partitioned.insert(isolated);
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "some ten bytes or more");
     }
@@ -275,21 +278,21 @@ fn the_length_of_the_log_is_known_after_a_restart() {
 }
 
 #[test]
-fn compacting_the_log_does_not_make_it_longer_for_ever() {
+fn log_compaction_proposals_do_not_pile_up() {
     let mut config = config(ReadMode::Log);
     (config.raft_log_gc_ticks, config.raft_log_gc_threshold) = (1, 3);
     let mut cluster = Cluster::new(3, config);
     let leader = cluster.elect();
     // Entries are replicated but not applied, during many log compaction checks.
-    cluster.lazy.extend(1..=3);
+    cluster.apply_paused.extend(1..=3);
     let slots: Vec<_> = (0..20).map(|i| cluster.put(leader, &format!("k{i}"), "x")).collect();
     cluster.tick();
-    cluster.lazy.clear();
+    cluster.apply_paused.clear();
     cluster.step();
-    cluster.lazy.extend(1..=3);
+    cluster.apply_paused.extend(1..=3);
     let before = cluster.status(leader).unwrap().raft.last.index;
     cluster.ticks(30);
-    cluster.lazy.clear();
+    cluster.apply_paused.clear();
     cluster.ticks(30);
     slots.iter().for_each(|slot| take(slot).unwrap());
     let status = cluster.status(leader).unwrap();
@@ -302,12 +305,12 @@ fn a_follower_that_was_cut_off_does_not_depose_the_leader() {
     let (mut cluster, leader) = Cluster::with_data(3, config(ReadMode::Index));
     cluster.tick();
     let term = cluster.status(leader).unwrap().raft.term;
-    let away = (1..=3).find(|id| *id != leader).unwrap();
-    cluster.cut.insert(away);
+    let isolated = (1..=3).find(|id| *id != leader).unwrap();
+    cluster.partitioned.insert(isolated);
     // Run long enough for many elections.
     cluster.ticks(200);
     cluster.must_put(leader, "b", "2");
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     cluster.ticks(100);
     for id in 1..=3 {
         let raft = cluster.status(id).unwrap().raft;

@@ -14,15 +14,15 @@ use kv::storage::StandaloneStorage;
 
 /// A timestamp oracle that counts from 1. Its physical time stays 0, so no lock expires.
 #[derive(Default)]
-struct Counter(AtomicU64);
+struct CountingOracle(AtomicU64);
 
-impl Counter {
+impl CountingOracle {
     fn next(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed) + 1
     }
 }
 
-impl TimestampOracle for Counter {
+impl TimestampOracle for CountingOracle {
     fn timestamp(&self, done: Box<dyn FnOnce(Option<u64>) + Send>) {
         done(Some(self.next()));
     }
@@ -33,7 +33,7 @@ impl TimestampOracle for Counter {
 #[derive(Clone)]
 pub struct LocalLink {
     service: KvService,
-    oracle: Arc<Counter>,
+    oracle: Arc<CountingOracle>,
     /// The number of requests that the client may send at once.
     pub concurrency: usize,
     /// The client's waits so far: its backoffs, and its round trips with the number of requests in each.
@@ -48,7 +48,7 @@ impl LocalLink {
     /// Returns a link to a new, empty store.
     pub fn new() -> LocalLink {
         let (storage, oracle) =
-            (StandaloneStorage::new(Arc::new(MemEngine::new())), Arc::new(Counter::default()));
+            (StandaloneStorage::new(Arc::new(MemEngine::new())), Arc::new(CountingOracle::default()));
         let service = KvService::new(Arc::new(storage)).with_oracle(oracle.clone());
         LocalLink {
             service,

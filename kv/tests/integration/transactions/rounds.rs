@@ -79,12 +79,12 @@ fn a_transaction_has_no_effect_if_any_one_prewrite_keeps_failing() {
 #[test]
 fn a_prewrite_does_not_wait_for_a_younger_transaction() {
     let (mut link, keys) = (LocalLink::new(), keys(2));
-    let mut rival = link.clone();
+    let mut other_client = link.clone();
     let mut txn = run(Transaction::begin(&mut link)).unwrap();
     keys.iter().for_each(|key| txn.put(key.clone(), "value"));
-    let (start_version, key) = (run(rival.timestamp()).unwrap(), keys[3].clone());
+    let (start_version, key) = (run(other_client.timestamp()).unwrap(), keys[3].clone());
     let mutations = vec![Mutation { key: key.clone(), ..Default::default() }];
-    rival.serve(PrewriteRequest {
+    other_client.serve(PrewriteRequest {
         mutations,
         primary_lock: key,
         start_version,

@@ -21,7 +21,7 @@ enum Step {
     /// Locks another key, which makes the transaction pessimistic, and may become its primary key.
     LockOtherKey,
     /// Another transaction writes the key and commits, unless the key is locked.
-    Rival,
+    ConcurrentWrite,
 }
 
 const CALLS: [Step; 7] =
@@ -100,7 +100,7 @@ fn check(steps: &[Step], is_one_phase: bool) {
                 model.written = Some(None);
             }
             Step::LockOtherKey => assert_eq!(run(txn.get_for_update(b"other")), Ok(None)),
-            Step::Rival => {
+            Step::ConcurrentWrite => {
                 assert_eq!(try_write(store.clone(), "rival"), !model.is_locked, "{steps:?}");
                 model.newest = if model.is_locked { model.newest } else { Some("rival".into()) };
             }
@@ -124,7 +124,7 @@ fn check(steps: &[Step], is_one_phase: bool) {
 
 fn check_all_that_start_with(calls: &[Step]) {
     for position in 0..=calls.len() {
-        let steps = [&calls[..position], &[Step::Rival], &calls[position..]].concat();
+        let steps = [&calls[..position], &[Step::ConcurrentWrite], &calls[position..]].concat();
         check(&steps, false);
         check(&steps, true);
     }

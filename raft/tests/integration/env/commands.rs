@@ -11,13 +11,13 @@ use super::{App, Cluster, Result, disk_with, format, snapshot_at};
 
 /// A filter for the messages in flight. A message is selected if it matches every field that is set.
 #[derive(Debug)]
-struct Which {
+struct MessageFilter {
     from: Option<PeerId>,
     to: Option<PeerId>,
     kind: Option<String>,
 }
 
-impl Which {
+impl MessageFilter {
     fn matches(&self, message: &Message) -> bool {
         self.from.is_none_or(|from| from == message.from)
             && self.to.is_none_or(|to| to == message.to)
@@ -58,7 +58,7 @@ impl Cluster {
             Command::Restart(id) => self.restart(*id),
             Command::Campaign(id) => {
                 self.raw(*id)?.campaign()?;
-                self.pump(*id)
+                self.auto_process_readies(*id)
             }
             Command::Tick(ids, ticks) => self.tick(ids, ticks.unwrap_or(1)),
             Command::Propose(id, commands) => self.propose(*id, commands),
@@ -67,55 +67,57 @@ impl Cluster {
             }
             Command::Transfer(id, target) => {
                 self.raw(*id)?.transfer_leader(*target);
-                self.pump(*id)
+                self.auto_process_readies(*id)
             }
             Command::Read(id, context) => {
                 self.raw(*id)?.read_index(context.clone().into_bytes());
-                self.pump(*id)
+                self.auto_process_readies(*id)
             }
             Command::Report { id, unreachable, snapshot, failed } => {
                 self.report(*id, *unreachable, *snapshot, *failed)
             }
             Command::Compact(id, index) => self.compact(*id, *index),
-            Command::Deliver { from, to, kind, copy, last } => {
-                self.deliver_some(&Which { from: *from, to: *to, kind: kind.clone() }, *copy, *last)
-            }
+            Command::Deliver { from, to, kind, copy, last } => self.deliver_matching(
+                &MessageFilter { from: *from, to: *to, kind: kind.clone() },
+                *copy,
+                *last,
+            ),
             Command::Drop { from, to, kind } => {
-                for message in self.take(&Which { from: *from, to: *to, kind: kind.clone() }) {
-                    self.say(format::lost(&message));
+                for message in self.take(&MessageFilter { from: *from, to: *to, kind: kind.clone() }) {
+                    self.print_line(format::lost(&message));
                 }
                 Ok(())
             }
             Command::Stabilize(ids) => self.stabilize(ids.as_ref()),
             Command::Partition(ids) => {
-                self.side = ids.0.iter().copied().collect();
+                self.partition_side = ids.0.iter().copied().collect();
                 Ok(())
             }
             Command::Heal => {
-                self.side.clear();
+                self.partition_side.clear();
                 Ok(())
             }
-            Command::Step { .. } => self.step_made_up(command),
-            _ => self.show_or_work(command),
+            Command::Step { .. } => self.step_scripted_message(command),
+            _ => self.show_or_run_ready_step(command),
         }
     }
 
     /// Executes a script command of one of two kinds: it prints the state of a peer or of the network, or it
     /// runs a single step of processing a `Ready`, such as persisting or sending.
-    fn show_or_work(&mut self, command: &Command) -> Result<()> {
+    fn show_or_run_ready_step(&mut self, command: &Command) -> Result<()> {
         match command {
             Command::Status(ids) => {
-                self.each(ids.as_ref(), |cluster, id| Ok(cluster.raw(id)?.status().to_string()))
+                self.print_for_each(ids.as_ref(), |cluster, id| Ok(cluster.raw(id)?.status().to_string()))
             }
-            Command::Log(ids) => self.each(Some(ids), |cluster, id| cluster.show_log(id)),
-            Command::App(ids) => self.each(Some(ids), |cluster, id| {
+            Command::Log(ids) => self.print_for_each(Some(ids), |cluster, id| cluster.show_log(id)),
+            Command::App(ids) => self.print_for_each(Some(ids), |cluster, id| {
                 let app = &cluster.node(id)?.app;
                 Ok(format!("n{id} applied={} [{}]", app.applied, app.data(Index::MAX)))
             }),
             Command::Progress(id) => self.show_progress(*id),
             Command::Members(id) => {
                 let conf_state = self.raw(*id)?.conf_state();
-                self.say(format!("n{id} {}", brief(&conf_state)));
+                self.print_line(format!("n{id} {}", brief(&conf_state)));
                 Ok(())
             }
             Command::Messages => {
@@ -124,18 +126,18 @@ impl Cluster {
             }
             Command::Ready(id) => {
                 if !self.raw(*id)?.has_ready() {
-                    self.say(format!("n{id} nothing to do"));
+                    self.print_line(format!("n{id} nothing to do"));
                     return Ok(());
                 }
                 let ready = self.raw(*id)?.ready();
                 self.out.extend(format::ready(*id, &ready));
                 let node = self.node(*id)?;
                 node.to_apply.extend(ready.committed_entries.iter().cloned());
-                node.held = Some(ready);
+                node.pending_ready = Some(ready);
                 Ok(())
             }
-            Command::Write(id) => self.with_held(*id, |cluster, ready| cluster.write(*id, ready)),
-            Command::Send(id) => self.with_held(*id, |cluster, ready| {
+            Command::Write(id) => self.with_pending_ready(*id, |cluster, ready| cluster.write(*id, ready)),
+            Command::Send(id) => self.with_pending_ready(*id, |cluster, ready| {
                 cluster.send(ready);
                 Ok(())
             }),
@@ -144,7 +146,7 @@ impl Cluster {
                 self.apply(*id, &entries)
             }
             Command::Advance(id) => {
-                let ready = self.node(*id)?.held.take().ok_or("no ready in hand")?;
+                let ready = self.node(*id)?.pending_ready.take().ok_or("no ready in hand")?;
                 self.raw(*id)?.advance(ready);
                 Ok(())
             }
@@ -226,14 +228,14 @@ impl Cluster {
         let hard_state = HardState { term, vote: *vote, commit: *commit };
         let disk: MemStorage = disk_with(&self.first_members, &terms.0, fill, hard_state);
         self.boot(*id, disk, App::default())?;
-        self.pump(*id)
+        self.auto_process_readies(*id)
     }
 
     fn tick(&mut self, ids: &Ids, ticks: u32) -> Result<()> {
         for _ in 0..ticks {
             for id in self.ids(Some(ids)) {
                 self.raw(id)?.tick();
-                self.pump(id)?;
+                self.auto_process_readies(id)?;
             }
         }
         Ok(())
@@ -243,7 +245,7 @@ impl Cluster {
         for command in commands {
             self.raw(id)?.propose(command.clone().into_bytes())?;
         }
-        self.pump(id)
+        self.auto_process_readies(id)
     }
 
     fn propose_conf_change(
@@ -264,40 +266,40 @@ impl Cluster {
                 self.raw(id)?.propose_conf_change(&change)?;
             }
         }
-        self.pump(id)
+        self.auto_process_readies(id)
     }
 
     fn report(
         &mut self,
         id: PeerId,
-        lost: Option<PeerId>,
+        unreachable: Option<PeerId>,
         snapshot: Option<PeerId>,
         failed: bool,
     ) -> Result<()> {
-        if let Some(peer) = lost {
+        if let Some(peer) = unreachable {
             self.raw(id)?.report_unreachable(peer);
         }
         if let Some(peer) = snapshot {
             let status = if failed { SnapshotStatus::Failure } else { SnapshotStatus::Finish };
             self.raw(id)?.report_snapshot(peer, status);
         }
-        self.pump(id)
+        self.auto_process_readies(id)
     }
 
-    /// Removes and returns the messages in flight that match `which`.
-    fn take(&mut self, which: &Which) -> Vec<Message> {
-        let (taken, left) =
-            std::mem::take(&mut self.network).into_iter().partition(|message| which.matches(message));
-        self.network = left;
+    /// Removes and returns the messages in flight that match `filter`.
+    fn take(&mut self, filter: &MessageFilter) -> Vec<Message> {
+        let (taken, remaining) =
+            std::mem::take(&mut self.network).into_iter().partition(|message| filter.matches(message));
+        self.network = remaining;
         taken
     }
 
-    fn deliver_some(&mut self, which: &Which, copy: bool, last: bool) -> Result<()> {
-        let mut taken = self.take(which);
+    fn deliver_matching(&mut self, filter: &MessageFilter, copy: bool, last: bool) -> Result<()> {
+        let mut taken = self.take(filter);
         if last {
-            let youngest = taken.pop().ok_or("nothing to deliver")?;
+            let newest = taken.pop().ok_or("nothing to deliver")?;
             self.network.append(&mut taken);
-            taken = vec![youngest];
+            taken = vec![newest];
         }
         if copy {
             self.network.extend(taken.iter().cloned());
@@ -319,7 +321,7 @@ impl Cluster {
         Err("still not stable after 10000 messages".into())
     }
 
-    fn step_made_up(&mut self, command: &Command) -> Result<()> {
+    fn step_scripted_message(&mut self, command: &Command) -> Result<()> {
         let Command::Step {
             id,
             kind,
@@ -359,7 +361,7 @@ impl Cluster {
             ..Message::default()
         };
         self.raw(*id)?.step(message)?;
-        self.pump(*id)
+        self.auto_process_readies(*id)
     }
 
     /// Returns the peer ids in `ids`, or the ids of all running peers if `ids` is absent or empty.
@@ -370,14 +372,14 @@ impl Cluster {
         }
     }
 
-    fn each(
+    fn print_for_each(
         &mut self,
         ids: Option<&Ids>,
         text: impl Fn(&mut Cluster, PeerId) -> Result<String>,
     ) -> Result<()> {
         for id in self.ids(ids) {
             let line = text(self, id)?;
-            self.say(line);
+            self.print_line(line);
         }
         Ok(())
     }
@@ -393,19 +395,19 @@ impl Cluster {
         let conf_state = self.raw(id)?.conf_state();
         for peer in conf_state.voters.into_iter().chain(conf_state.learners).filter(|&peer| peer != id) {
             let progress = self.raw(id)?.progress(peer).ok_or_else(|| format!("n{id} does not lead"))?;
-            self.say(format::progress(peer, &progress));
+            self.print_line(format::progress(peer, &progress));
         }
         Ok(())
     }
 
-    fn with_held(
+    fn with_pending_ready(
         &mut self,
         id: PeerId,
         run: impl FnOnce(&mut Cluster, &raft::Ready) -> Result<()>,
     ) -> Result<()> {
-        let ready = self.node(id)?.held.take().ok_or("no ready in hand")?;
+        let ready = self.node(id)?.pending_ready.take().ok_or("no ready in hand")?;
         run(self, &ready)?;
-        self.node(id)?.held = Some(ready);
+        self.node(id)?.pending_ready = Some(ready);
         Ok(())
     }
 }

@@ -26,9 +26,9 @@ pub fn lost(message: &Message) -> String {
     brief(message).to_string().replacen('→', "↛", 1)
 }
 
-/// Formats the leader's replication progress for the peer `of`.
-pub fn progress(of: u64, progress: &ProgressStatus) -> String {
-    format!("n{of} {progress}")
+/// Formats the leader's replication progress for the peer `peer_id`.
+pub fn progress(peer_id: u64, progress: &ProgressStatus) -> String {
+    format!("n{peer_id} {progress}")
 }
 
 /// Formats a `Ready` of peer `id`, with one line for each of its parts.

@@ -30,7 +30,7 @@ pub struct Cluster {
     network: Vec<Message>,
     /// The peers on one side of a network partition. All other peers are on the other side. Empty if there is
     /// no partition.
-    side: BTreeSet<PeerId>,
+    partition_side: BTreeSet<PeerId>,
     /// Whether the test script controls how each `Ready` is processed, with separate commands to persist,
     /// send and apply it. If false, peers process their `Ready`s automatically.
     manual: bool,
@@ -54,7 +54,7 @@ struct Node {
     /// The `Ready` that the peer is processing: it has been taken from Raft, and not yet passed to `advance`.
     /// Used only in `manual` mode, in which the test script has separate commands to persist, send and apply
     /// a `Ready`.
-    held: Option<Ready>,
+    pending_ready: Option<Ready>,
     /// The committed entries that a `Ready` has returned and that are not applied yet. Used only in `manual`
     /// mode, in which the test script has separate commands to persist, send and apply a `Ready`.
     to_apply: Vec<Entry>,
@@ -76,7 +76,7 @@ impl App {
 }
 
 impl Cluster {
-    fn say(&mut self, line: String) {
+    fn print_line(&mut self, line: String) {
         self.out.push(line);
     }
 
@@ -95,7 +95,10 @@ impl Cluster {
         let config = Config { id, applied: app.applied, ..template };
         let raw = RawNode::new(&config, disk.clone())?;
         let written = disk.initial_state()?.hard_state;
-        self.nodes.insert(id, Node { raw: Some(raw), disk, written, held: None, to_apply: Vec::new(), app });
+        self.nodes.insert(
+            id,
+            Node { raw: Some(raw), disk, written, pending_ready: None, to_apply: Vec::new(), app },
+        );
         Ok(())
     }
 
@@ -103,9 +106,9 @@ impl Cluster {
     fn crash(&mut self, id: PeerId) -> Result<()> {
         let disk = self.raw(id)?.storage().clone();
         let node = self.node(id)?;
-        (node.raw, node.held, node.disk) = (None, None, disk);
+        (node.raw, node.pending_ready, node.disk) = (None, None, disk);
         node.to_apply.clear();
-        self.say(format!("n{id} crashes"));
+        self.print_line(format!("n{id} crashes"));
         Ok(())
     }
 
@@ -113,30 +116,30 @@ impl Cluster {
         let node = self.nodes.remove(&id).ok_or("no such peer")?;
         self.boot(id, node.disk, node.app)?;
         let status = self.raw(id)?.status();
-        self.say(format!("{status}"));
-        self.pump(id)
+        self.print_line(format!("{status}"));
+        self.auto_process_readies(id)
     }
 
     /// Delivers a message to its receiver. The message is lost if the receiver is down or partitioned from
     /// the sender.
     fn deliver(&mut self, message: Message) -> Result<()> {
-        let cut =
-            !self.side.is_empty() && self.side.contains(&message.from) != self.side.contains(&message.to);
-        let down = self.nodes.get(&message.to).is_none_or(|node| node.raw.is_none());
-        if cut || down {
-            self.say(format::lost(&message));
+        let is_partitioned = !self.partition_side.is_empty()
+            && self.partition_side.contains(&message.from) != self.partition_side.contains(&message.to);
+        let is_down = self.nodes.get(&message.to).is_none_or(|node| node.raw.is_none());
+        if is_partitioned || is_down {
+            self.print_line(format::lost(&message));
             return Ok(());
         }
         let to = message.to;
-        if let Err(why) = self.raw(to)?.step(message) {
-            self.say(format!("n{to} refuses: {why}"));
+        if let Err(error) = self.raw(to)?.step(message) {
+            self.print_line(format!("n{to} refuses: {error}"));
         }
-        self.pump(to)
+        self.auto_process_readies(to)
     }
 
     /// Processes all `Ready`s of peer `id`, unless the script runs each step of a `Ready` with a command
     /// (`manual`).
-    fn pump(&mut self, id: PeerId) -> Result<()> {
+    fn auto_process_readies(&mut self, id: PeerId) -> Result<()> {
         if !self.manual {
             self.work(id)?;
         }
@@ -164,24 +167,24 @@ impl Cluster {
     fn write(&mut self, id: PeerId, ready: &Ready) -> Result<()> {
         let status = self.raw(id)?.status();
         if let Some(soft_state) = ready.soft_state {
-            self.say(format::role(&status, soft_state));
+            self.print_line(format::role(&status, soft_state));
         }
         if let Some(snapshot) = &ready.snapshot {
             self.install(id, snapshot)?;
         }
         if !ready.entries.is_empty() {
             self.raw(id)?.storage_mut().append(&ready.entries);
-            self.say(format!("n{id} append {}", brief(ready.entries.as_slice())));
+            self.print_line(format!("n{id} append {}", brief(ready.entries.as_slice())));
         }
         if let Some(hard_state) = ready.hard_state {
             self.raw(id)?.storage_mut().set_hard_state(hard_state);
             let before = std::mem::replace(&mut self.node(id)?.written, hard_state);
             if (before.term, before.vote) != (hard_state.term, hard_state.vote) {
-                self.say(format::vote(id, hard_state));
+                self.print_line(format::vote(id, hard_state));
             }
             if before.commit != hard_state.commit {
                 let term = self.raw(id)?.storage().term(hard_state.commit)?;
-                self.say(format!("n{id} commit {}@{term}", hard_state.commit));
+                self.print_line(format!("n{id} commit {}@{term}", hard_state.commit));
             }
         }
         Ok(())
@@ -190,7 +193,7 @@ impl Cluster {
     fn install(&mut self, id: PeerId, snapshot: &Snapshot) -> Result<()> {
         self.raw(id)?.storage_mut().apply_snapshot(snapshot.clone());
         let data = snapshot.data.escape_ascii().to_string();
-        self.say(format!("n{id} install {} [{data}]", brief(snapshot)));
+        self.print_line(format!("n{id} install {} [{data}]", brief(snapshot)));
         let meta = snapshot.metadata.clone().unwrap_or_default();
         self.node(id)?.app = App { applied: meta.index, commands: vec![(meta.index, data)] };
         Ok(())
@@ -199,7 +202,7 @@ impl Cluster {
     /// Queues the messages of `ready` in the simulated network.
     fn send(&mut self, ready: &Ready) {
         for message in &ready.messages {
-            self.say(brief(message).to_string());
+            self.print_line(brief(message).to_string());
             self.network.push(message.clone());
         }
     }
@@ -208,7 +211,7 @@ impl Cluster {
     fn apply(&mut self, id: PeerId, entries: &[Entry]) -> Result<()> {
         for entry in entries {
             self.safety.on_apply(id, self.nodes.get(&id).map_or(0, |node| node.app.applied), entry)?;
-            self.say(format!("n{id} apply {}", brief(entry)));
+            self.print_line(format!("n{id} apply {}", brief(entry)));
             if entry.entry_type() == EntryType::EntryConfChange {
                 self.apply_conf_change(id, entry)?;
             }
@@ -223,14 +226,14 @@ impl Cluster {
 
     fn read(&mut self, id: PeerId, ready: &Ready) {
         for read in &ready.read_states {
-            self.say(format!("n{id} read {} at {}", read.context.escape_ascii(), read.index));
+            self.print_line(format!("n{id} read {} at {}", read.context.escape_ascii(), read.index));
         }
     }
 
     fn apply_conf_change(&mut self, id: PeerId, entry: &Entry) -> Result<()> {
         let change = ConfChange::decode(entry.data.clone())?;
         let conf_state = self.raw(id)?.apply_conf_change(entry.index, &change);
-        self.say(format!("n{id} members {}", brief(&conf_state)));
+        self.print_line(format!("n{id} members {}", brief(&conf_state)));
         self.raw(id)?.storage_mut().set_conf_state(conf_state);
         Ok(())
     }
@@ -242,7 +245,7 @@ impl Cluster {
         let index = index.unwrap_or(app.applied);
         let data = app.data(index);
         self.raw(id)?.storage_mut().compact(index, data.clone().into_bytes().into())?;
-        self.say(format!("n{id} compact {index} [{data}]"));
+        self.print_line(format!("n{id} compact {index} [{data}]"));
         Ok(())
     }
 

@@ -26,13 +26,13 @@ pub struct Positions(pub Vec<(Index, Term)>);
 impl FromStr for Positions {
     type Err = String;
     fn from_str(text: &str) -> std::result::Result<Positions, String> {
-        let one = |part: &str| {
+        let parse_position = |part: &str| {
             let (index, term) = part.split_once('@')?;
             Some((index.parse().ok()?, term.parse().ok()?))
         };
         let parts = text.split('/').filter(|part| !part.is_empty());
         parts
-            .map(|part| one(part).ok_or(format!("'{part}' is not index@term")))
+            .map(|part| parse_position(part).ok_or(format!("'{part}' is not index@term")))
             .collect::<std::result::Result<_, _>>()
             .map(Positions)
     }

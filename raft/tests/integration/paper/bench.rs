@@ -68,16 +68,16 @@ impl Peer {
         let mut peer = Peer::on(1, disk(voters, terms, HardState { term: term - 1, ..HardState::default() }));
         peer.raw.campaign().expect("nothing is refused");
         for &voter in &voters[1..] {
-            peer.give(message(MessageType::MsgRequestVoteResponse, voter, term));
+            peer.receive(message(MessageType::MsgRequestVoteResponse, voter, term));
         }
         assert_eq!(peer.raw.status().role, Role::Leader);
         peer
     }
 
     /// Passes a message to the peer, and returns the messages that the peer then sends.
-    pub fn give(&mut self, message: Message) -> Vec<Message> {
+    pub fn receive(&mut self, message: Message) -> Vec<Message> {
         self.raw.step(Message { to: self.raw.id(), ..message }).expect("messages from peers do not fail");
-        self.work()
+        self.process_readies()
     }
 
     /// Advances the peer's clock by `ticks` ticks, and returns the messages that it sends.
@@ -85,13 +85,13 @@ impl Peer {
         let mut sent = Vec::new();
         for _ in 0..ticks {
             self.raw.tick();
-            sent.extend(self.work());
+            sent.extend(self.process_readies());
         }
         sent
     }
 
     /// Processes `Ready`s until the peer has no more, and returns their messages.
-    pub fn work(&mut self) -> Vec<Message> {
+    pub fn process_readies(&mut self) -> Vec<Message> {
         let mut sent = Vec::new();
         while self.raw.has_ready() {
             let mut ready = self.raw.ready();
@@ -173,7 +173,7 @@ impl Cluster {
     /// Processes `Ready`s and delivers their messages until none is in flight.
     pub fn settle(&mut self) {
         loop {
-            let mut sent: Vec<Message> = self.peers.values_mut().flat_map(Peer::work).collect();
+            let mut sent: Vec<Message> = self.peers.values_mut().flat_map(Peer::process_readies).collect();
             sent.retain(|message| {
                 !self.cut_off.contains(&message.from) && !self.cut_off.contains(&message.to)
             });

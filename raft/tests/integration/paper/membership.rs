@@ -5,7 +5,7 @@ use raft::{Config, Error, MemStorage, Role};
 
 use crate::paper::bench::{Peer, message, of_kind, vote_request};
 
-const THREE: &[u64] = &[1, 2, 3];
+const THREE_VOTERS: &[u64] = &[1, 2, 3];
 
 fn change(kind: ConfChangeType, node_id: u64) -> ConfChange {
     ConfChange { change_type: kind as i32, node_id, ..ConfChange::default() }
@@ -17,9 +17,9 @@ fn accepted(from: u64, index: u64) -> Message {
 
 /// Returns the leader of a group of three in term 1. Both followers have acknowledged its first entry.
 fn leader() -> Peer {
-    let mut leader = Peer::leader(THREE, &[], 1);
-    leader.give(accepted(2, 1));
-    leader.give(accepted(3, 1));
+    let mut leader = Peer::leader(THREE_VOTERS, &[], 1);
+    leader.receive(accepted(2, 1));
+    leader.receive(accepted(3, 1));
     leader
 }
 
@@ -28,10 +28,10 @@ fn leader() -> Peer {
 /// The Raft thesis says (§4.1): "the cluster configuration is stored and communicated using special entries
 /// in the replicated log".
 #[test]
-fn changes_are_log_entries() {
+fn conf_changes_are_replicated_as_log_entries() {
     let mut leader = leader();
     leader.raw.propose_conf_change(&change(ConfChangeType::AddNode, 4)).expect("none is pending");
-    let sent = leader.work();
+    let sent = leader.process_readies();
     let entry = &of_kind(&sent, MessageType::MsgAppend)[0].entries[0];
     assert_eq!((entry.entry_type(), entry.index), (EntryType::EntryConfChange, 2));
 }
@@ -39,19 +39,19 @@ fn changes_are_log_entries() {
 /// "a leader ... must not begin a new one [configuration change] until its previous configuration change has
 /// committed". In this implementation, the previous change must also have been applied. (thesis §4.1)
 #[test]
-fn one_change_at_a_time() {
+fn only_one_conf_change_may_be_pending() {
     let mut leader = leader();
     leader.raw.propose_conf_change(&change(ConfChangeType::AddNode, 4)).expect("none is pending");
-    leader.work();
-    let refused = leader.raw.propose_conf_change(&change(ConfChangeType::AddNode, 5));
-    assert_eq!(refused, Err(Error::ConfChangePending(2)));
+    leader.process_readies();
+    let result = leader.raw.propose_conf_change(&change(ConfChangeType::AddNode, 5));
+    assert_eq!(result, Err(Error::ConfChangePending(2)));
 
     leader.raw.step(Message { to: 1, ..accepted(2, 2) }).expect("messages from peers do not fail");
     let ready = leader.raw.ready();
     assert_eq!(ready.committed_entries.len(), 1);
     leader.raw.advance(ready);
-    let refused = leader.raw.propose_conf_change(&change(ConfChangeType::AddNode, 5));
-    assert_eq!(refused, Err(Error::ConfChangePending(2)), "committed, and not yet applied");
+    let result = leader.raw.propose_conf_change(&change(ConfChangeType::AddNode, 5));
+    assert_eq!(result, Err(Error::ConfChangePending(2)), "committed, and not yet applied");
 
     leader.raw.apply_conf_change(2, &change(ConfChangeType::AddNode, 4));
     leader.raw.advance_apply(2);
@@ -62,12 +62,12 @@ fn one_change_at_a_time() {
 /// quorum by at most one, so "any majority of the old configuration overlaps with any majority of the new
 /// configuration". (thesis §4.1)
 #[test]
-fn majorities_follow_the_group() {
+fn quorum_size_follows_applied_conf_changes() {
     let mut leader = leader();
     leader.raw.apply_conf_change(2, &change(ConfChangeType::AddNode, 4));
     leader.raw.propose("x").expect("it leads");
-    leader.work();
-    leader.give(accepted(2, 2));
+    leader.process_readies();
+    leader.receive(accepted(2, 2));
     assert_eq!(leader.raw.status().commit, 1, "two of four");
     leader.raw.apply_conf_change(3, &change(ConfChangeType::RemoveNode, 3));
     assert_eq!(leader.raw.status().commit, 2, "two of three, without another message");
@@ -88,32 +88,32 @@ fn a_removed_leader_steps_down() {
 /// a new server joins the cluster as a non-voting member. The leader replicates log entries to it, but it is
 /// not yet counted towards majorities for voting or commitment purposes." (thesis §4.2.1)
 #[test]
-fn learners_receive_and_do_not_count() {
+fn learners_receive_entries_but_do_not_count_towards_the_quorum() {
     let mut leader = leader();
     leader.raw.apply_conf_change(2, &change(ConfChangeType::AddLearnerNode, 4));
     leader.raw.propose("x").expect("it leads");
-    leader.work();
-    let sent = leader.give(message(MessageType::MsgHeartbeatResponse, 4, 1));
+    leader.process_readies();
+    let sent = leader.receive(message(MessageType::MsgHeartbeatResponse, 4, 1));
     assert!(of_kind(&sent, MessageType::MsgAppend).iter().any(|append| append.to == 4));
-    leader.give(accepted(4, 2));
+    leader.receive(accepted(4, 2));
     assert_eq!(leader.raw.status().commit, 1);
-    leader.give(accepted(2, 2));
+    leader.receive(accepted(2, 2));
     assert_eq!(leader.raw.status().commit, 2);
 }
 
 /// Checks that a learner's entries count towards the quorum once it is promoted: "Once the new server has
 /// caught up with the rest of the cluster, the reconfiguration can proceed". (thesis §4.2.1)
 #[test]
-fn a_promoted_learner_counts() {
+fn promoted_learner_counts_towards_the_quorum() {
     let mut leader = leader();
     leader.raw.apply_conf_change(2, &change(ConfChangeType::AddLearnerNode, 4));
     leader.raw.propose("x").expect("it leads");
-    leader.work();
-    leader.give(accepted(4, 2));
+    leader.process_readies();
+    leader.receive(accepted(4, 2));
     leader.raw.apply_conf_change(3, &change(ConfChangeType::AddNode, 4));
     let before = leader.raw.progress(4).expect("a member");
     assert_eq!(before.matched, 2, "what is known of its log stays");
-    leader.give(accepted(2, 2));
+    leader.receive(accepted(2, 2));
     assert_eq!(leader.raw.status().commit, 2, "1, 2 and 4 of four");
 }
 
@@ -121,15 +121,15 @@ fn a_promoted_learner_counts() {
 /// election timeout of hearing from a current leader, it does not update its term or grant its vote." (thesis
 /// §4.2.3)
 #[test]
-fn campaigns_are_ignored_while_a_leader_is_heard() {
+fn vote_requests_are_ignored_while_the_leader_is_active() {
     let config = Config { check_quorum: true, ..Config::new(2) };
-    let mut follower = Peer::with(&config, MemStorage::new(THREE));
-    follower.give(message(MessageType::MsgHeartbeat, 1, 1));
+    let mut follower = Peer::with(&config, MemStorage::new(THREE_VOTERS));
+    follower.receive(message(MessageType::MsgHeartbeat, 1, 1));
     follower.tick(9);
-    assert_eq!(follower.give(vote_request(3, 9, (5, 5))), []);
+    assert_eq!(follower.receive(vote_request(3, 9, (5, 5))), []);
     assert_eq!((follower.raw.status().term, follower.raw.status().leader_id), (1, 1));
     follower.tick(1);
-    let sent = follower.give(vote_request(3, 9, (5, 5)));
+    let sent = follower.receive(vote_request(3, 9, (5, 5)));
     assert!(
         sent.iter().any(|message| message.to == 3 && message.term == 9),
         "after the minimum timeout it listens"
@@ -140,8 +140,8 @@ fn campaigns_are_ignored_while_a_leader_is_heard() {
 /// otherwise win with the votes of a membership that is two changes old. This rule is this implementation's
 /// counterpart of "a server always uses the latest configuration in its log". (thesis §4.1)
 #[test]
-fn no_campaign_with_an_unapplied_change() {
-    let mut follower = Peer::new(2, THREE);
+fn peer_does_not_campaign_with_an_unapplied_conf_change() {
+    let mut follower = Peer::new(2, THREE_VOTERS);
     let mut entry = crate::paper::bench::entries(1, &[1]).remove(0);
     entry.set_entry_type(EntryType::EntryConfChange);
     entry.data = prost::Message::encode_to_vec(&change(ConfChangeType::AddNode, 4)).into();

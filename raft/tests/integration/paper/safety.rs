@@ -6,7 +6,7 @@ use raft::Role;
 
 use crate::paper::bench::{Cluster, Peer, append, disk, entries, message, of_kind, vote_request};
 
-const THREE: &[u64] = &[1, 2, 3];
+const THREE_VOTERS: &[u64] = &[1, 2, 3];
 
 /// "Raft determines which of two logs is more up-to-date by comparing the index and term of the last entries
 /// in the logs. If the logs have last entries with different terms, then the log with the later term is more
@@ -19,19 +19,20 @@ fn outdated_candidates_get_no_vote() {
     let cases =
         [((3, 2), true), ((4, 2), true), ((2, 2), false), ((9, 1), false), ((1, 3), true), ((0, 0), false)];
     for (last, granted) in cases {
-        let mut peer = Peer::on(1, disk(THREE, &[1, 2, 2], HardState { term: 3, ..HardState::default() }));
-        let answer = peer.give(vote_request(2, 4, last));
-        assert_eq!(!answer[0].reject, granted, "last entry {last:?}");
+        let mut peer =
+            Peer::on(1, disk(THREE_VOTERS, &[1, 2, 2], HardState { term: 3, ..HardState::default() }));
+        let responses = peer.receive(vote_request(2, 4, last));
+        assert_eq!(!responses[0].reject, granted, "last entry {last:?}");
     }
 }
 
 /// Checks that a vote request carries the index and term of the candidate's last entry: "the RPC includes
 /// information about the candidate's log". (§5.4.1)
 #[test]
-fn vote_requests_name_the_last_entry() {
-    let mut peer = Peer::on(1, disk(THREE, &[1, 2, 2], HardState { term: 3, ..HardState::default() }));
+fn vote_requests_carry_the_last_log_index_and_term() {
+    let mut peer = Peer::on(1, disk(THREE_VOTERS, &[1, 2, 2], HardState { term: 3, ..HardState::default() }));
     peer.raw.campaign().expect("nothing is refused");
-    let sent = peer.work();
+    let sent = peer.process_readies();
     assert!(sent.iter().all(|request| (request.index, request.log_term) == (3, 2)));
 }
 
@@ -40,22 +41,22 @@ fn vote_requests_name_the_last_entry() {
 /// committed in this way, then all prior entries are committed indirectly because of the Log Matching
 /// Property." (§5.4.2, figure 8)
 #[test]
-fn old_entries_are_not_committed_by_counting() {
-    let mut leader = Peer::leader(THREE, &[1, 2], 4);
+fn entries_of_earlier_terms_are_not_committed_by_counting_replicas() {
+    let mut leader = Peer::leader(THREE_VOTERS, &[1, 2], 4);
     for index in 0..3 {
         for follower in [2, 3] {
-            leader.give(Message { index, ..message(MessageType::MsgAppendResponse, follower, 4) });
+            leader.receive(Message { index, ..message(MessageType::MsgAppendResponse, follower, 4) });
         }
         assert_eq!(leader.raw.status().commit, 0, "all hold {index}, of an old term");
     }
-    leader.give(Message { index: 3, ..message(MessageType::MsgAppendResponse, 2, 4) });
+    leader.receive(Message { index: 3, ..message(MessageType::MsgAppendResponse, 2, 4) });
     assert_eq!(leader.raw.status().commit, 3);
 }
 
 /// "Leader Completeness: if a log entry is committed in a given term, then that entry will be present in the
 /// logs of the leaders for all higher-numbered terms." (Figure 3)
 #[test]
-fn leaders_hold_what_is_committed() {
+fn later_leaders_have_all_committed_entries() {
     let mut cluster = Cluster::new(5);
     cluster.campaign(1);
     cluster.cut_off = vec![4, 5];
@@ -97,13 +98,13 @@ fn an_uncommitted_entry_is_not_applied_anywhere() {
 
 /// "If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)." (Figure 2)
 #[test]
-fn followers_commit_only_what_is_known_to_match() {
+fn follower_commit_index_is_capped_at_the_last_new_entry() {
     let cases =
         [((1, 1), 0, 3, 1), ((1, 1), 1, 3, 2), ((0, 0), 0, 3, 0), ((3, 1), 0, 3, 3), ((3, 1), 1, 3, 3)];
     for (prev, new, leader_commit, commit) in cases {
         let mut follower =
-            Peer::on(2, disk(THREE, &[1, 1, 1], HardState { term: 1, ..HardState::default() }));
-        follower.give(append(1, 2, prev, entries(prev.0 + 1, &vec![1; new]), leader_commit));
+            Peer::on(2, disk(THREE_VOTERS, &[1, 1, 1], HardState { term: 1, ..HardState::default() }));
+        follower.receive(append(1, 2, prev, entries(prev.0 + 1, &vec![1; new]), leader_commit));
         assert_eq!(
             follower.raw.status().commit,
             commit,
@@ -116,10 +117,10 @@ fn followers_commit_only_what_is_known_to_match() {
 /// figure 2)
 #[test]
 fn the_commit_index_increases_monotonically() {
-    let mut follower = Peer::new(2, THREE);
-    follower.give(append(1, 1, (0, 0), entries(1, &[1, 1, 1]), 3));
-    follower.give(append(1, 1, (0, 0), entries(1, &[1]), 1));
-    follower.give(Message { commit: 2, ..message(MessageType::MsgHeartbeat, 1, 1) });
+    let mut follower = Peer::new(2, THREE_VOTERS);
+    follower.receive(append(1, 1, (0, 0), entries(1, &[1, 1, 1]), 3));
+    follower.receive(append(1, 1, (0, 0), entries(1, &[1]), 1));
+    follower.receive(Message { commit: 2, ..message(MessageType::MsgHeartbeat, 1, 1) });
     assert_eq!(follower.raw.status().commit, 3);
 }
 
@@ -127,10 +128,10 @@ fn the_commit_index_increases_monotonically() {
 /// handles this by having each leader commit a blank no-op entry into the log at the start of its term." (§8)
 #[test]
 fn a_leader_starts_with_an_empty_entry() {
-    let mut peer = Peer::on(1, disk(THREE, &[1], HardState { term: 1, ..HardState::default() }));
+    let mut peer = Peer::on(1, disk(THREE_VOTERS, &[1], HardState { term: 1, ..HardState::default() }));
     peer.raw.campaign().expect("nothing is refused");
-    peer.work();
-    let sent = peer.give(message(MessageType::MsgRequestVoteResponse, 2, 2));
+    peer.process_readies();
+    let sent = peer.receive(message(MessageType::MsgRequestVoteResponse, 2, 2));
     for append in of_kind(&sent, MessageType::MsgAppend) {
         assert_eq!(append.entries.len(), 1);
         assert_eq!((append.entries[0].term, append.entries[0].index), (2, 2));
@@ -142,9 +143,9 @@ fn a_leader_starts_with_an_empty_entry() {
 /// currentTerm, votedFor, log[]". (Figure 2)
 #[test]
 fn a_restart_keeps_term_vote_and_log() {
-    let mut leader = Peer::leader(THREE, &[1, 2], 4);
+    let mut leader = Peer::leader(THREE_VOTERS, &[1, 2], 4);
     leader.raw.propose("x").expect("it leads");
-    leader.work();
+    leader.process_readies();
     let (before, log) = (leader.raw.status(), leader.log());
     let after = leader.restart();
     let status = after.raw.status();

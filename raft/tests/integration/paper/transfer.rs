@@ -5,12 +5,12 @@ use raft::{Config, Error, NONE, Role};
 
 use crate::paper::bench::{Cluster, Peer, disk, message, of_kind};
 
-const THREE: &[u64] = &[1, 2, 3];
+const THREE_VOTERS: &[u64] = &[1, 2, 3];
 
 /// "The prior leader stops accepting new client requests." (thesis §3.10, step 1)
 #[test]
-fn no_proposals_during_a_transfer() {
-    let mut leader = Peer::leader(THREE, &[], 1);
+fn leader_drops_proposals_during_a_transfer() {
+    let mut leader = Peer::leader(THREE_VOTERS, &[], 1);
     leader.raw.transfer_leader(2);
     assert_eq!(leader.raw.propose("x"), Err(Error::ProposalDropped));
     assert_eq!(leader.raw.status().transferee, 2);
@@ -19,12 +19,12 @@ fn no_proposals_during_a_transfer() {
 /// "The prior leader fully updates the target server's log to match its own, using the normal log replication
 /// mechanism ... [and] sends a TimeoutNow request to the target server." (thesis §3.10, steps 2 and 3)
 #[test]
-fn the_target_is_brought_up_to_date_first() {
-    let mut leader = Peer::leader(THREE, &[], 1);
+fn transfer_target_catches_up_before_timeout_now_is_sent() {
+    let mut leader = Peer::leader(THREE_VOTERS, &[], 1);
     leader.raw.transfer_leader(2);
-    assert_eq!(of_kind(&leader.work(), MessageType::MsgTimeoutNow), []);
-    let answer = proto::eraftpb::Message { index: 1, ..message(MessageType::MsgAppendResponse, 2, 1) };
-    let sent = leader.give(answer);
+    assert_eq!(of_kind(&leader.process_readies(), MessageType::MsgTimeoutNow), []);
+    let response = proto::eraftpb::Message { index: 1, ..message(MessageType::MsgAppendResponse, 2, 1) };
+    let sent = leader.receive(response);
     assert_eq!(of_kind(&sent, MessageType::MsgTimeoutNow).len(), 1);
 }
 
@@ -32,13 +32,13 @@ fn the_target_is_brought_up_to_date_first() {
 /// the target server's election timer firing: the target server starts a new election (incrementing its term
 /// and becoming a candidate)." (thesis §3.10)
 #[test]
-fn the_order_starts_an_election() {
+fn timeout_now_starts_an_election_without_pre_vote() {
     for pre_vote in [false, true] {
         let config = Config { check_quorum: pre_vote, pre_vote, ..Config::new(2) };
         let mut target =
-            Peer::with(&config, disk(THREE, &[1], HardState { term: 1, ..HardState::default() }));
-        target.give(message(MessageType::MsgHeartbeat, 1, 1));
-        let sent = target.give(message(MessageType::MsgTimeoutNow, 1, 1));
+            Peer::with(&config, disk(THREE_VOTERS, &[1], HardState { term: 1, ..HardState::default() }));
+        target.receive(message(MessageType::MsgHeartbeat, 1, 1));
+        let sent = target.receive(message(MessageType::MsgTimeoutNow, 1, 1));
         assert_eq!((target.raw.status().role, target.raw.status().term), (Role::Candidate, 2));
         assert_eq!(of_kind(&sent, MessageType::MsgRequestVote).len(), 2);
     }
@@ -48,7 +48,7 @@ fn the_order_starts_an_election() {
 /// number, causing the prior leader to step down. At this point, leadership transfer is complete." (thesis
 /// §3.10)
 #[test]
-fn the_prior_leader_steps_down() {
+fn old_leader_steps_down_after_a_transfer() {
     let mut cluster = Cluster::new(3);
     cluster.campaign(1);
     cluster.peer(1).raw.transfer_leader(3);
@@ -61,7 +61,7 @@ fn the_prior_leader_steps_down() {
 /// transfer and resumes accepting client requests." (thesis §3.10)
 #[test]
 fn a_transfer_ends_after_an_election_timeout() {
-    let mut leader = Peer::leader(THREE, &[], 1);
+    let mut leader = Peer::leader(THREE_VOTERS, &[], 1);
     leader.raw.transfer_leader(2);
     leader.tick(9);
     assert_eq!(leader.raw.status().transferee, 2);
@@ -74,10 +74,10 @@ fn a_transfer_ends_after_an_election_timeout() {
 /// Voters that have a live leader normally ignore vote requests. The target's requests therefore carry a
 /// special flag that overrides this rule (Raft thesis, §4.2.3).
 #[test]
-fn a_transfer_overrides_what_keeps_campaigns_down() {
+fn transfer_election_bypasses_the_active_leader_check() {
     let start = |id| {
         let config = Config { check_quorum: true, ..Config::new(id) };
-        Peer::with(&config, disk(THREE, &[], HardState::default()))
+        Peer::with(&config, disk(THREE_VOTERS, &[], HardState::default()))
     };
     let mut cluster = Cluster::of(vec![start(1), start(2), start(3)]);
     cluster.campaign(1);

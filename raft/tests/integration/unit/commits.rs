@@ -4,15 +4,15 @@ use prost::Message as _;
 use proto::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Message, MessageType};
 use raft::{Config, MemStorage, RawNode, Role};
 
-use crate::unit::work;
+use crate::unit::process_ready;
 use MessageType::{MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse};
 
 /// Returns peer 1 of a group of three, in term 2. Its log has two entries of term 1, and its commit index is
-/// 0. If `changes` is set, the second entry is a membership change.
-fn peer(config: &Config, changes: bool) -> RawNode<MemStorage> {
+/// 0. If `has_conf_change` is set, the second entry is a membership change.
+fn peer(config: &Config, has_conf_change: bool) -> RawNode<MemStorage> {
     let mut disk = MemStorage::new(&[1, 2, 3]);
     let mut entries = [1, 2].map(|index| Entry { index, term: 1, ..Entry::default() });
-    if changes {
+    if has_conf_change {
         let add =
             ConfChange { change_type: ConfChangeType::AddNode as i32, node_id: 4, ..ConfChange::default() };
         entries[1].entry_type = EntryType::EntryConfChange as i32;
@@ -28,7 +28,7 @@ fn peer(config: &Config, changes: bool) -> RawNode<MemStorage> {
     node
 }
 
-fn asking() -> Config {
+fn pre_vote_config() -> Config {
     Config { check_quorum: true, pre_vote: true, seed: 1, ..Config::new(1) }
 }
 
@@ -50,8 +50,8 @@ fn message(kind: MessageType, term: u64, commit: u64, commit_term: u64) -> Messa
 }
 
 #[test]
-fn requests_of_both_kinds_commit_what_is_held() {
-    for (kind, config) in [(MsgRequestVote, Config::new(1)), (MsgRequestPreVote, asking())] {
+fn vote_and_pre_vote_requests_advance_the_commit_index() {
+    for (kind, config) in [(MsgRequestVote, Config::new(1)), (MsgRequestPreVote, pre_vote_config())] {
         let mut node = peer(&config, false);
         node.step(message(kind, 3, 1, 1)).expect("no failure");
         assert_eq!(node.commit_index(), 1, "{kind:?}");
@@ -59,7 +59,7 @@ fn requests_of_both_kinds_commit_what_is_held() {
 }
 
 #[test]
-fn what_is_not_held_is_not_committed() {
+fn commit_index_in_a_vote_request_is_ignored_without_a_matching_entry() {
     let mut node = peer(&Config::new(1), false);
     for (commit, commit_term) in [(2, 2), (3, 1), (9, 2), (1, 0), (0, 0)] {
         node.step(message(MsgRequestVote, 3, commit, commit_term)).expect("no failure");
@@ -71,24 +71,25 @@ fn what_is_not_held_is_not_committed() {
 }
 
 #[test]
-fn refusals_commit_what_is_held() {
+fn vote_rejection_advances_the_commit_index() {
     let mut node = peer(&Config::new(1), false);
     node.campaign().expect("nothing is refused");
-    let refusal = Message { reject: true, ..message(MsgRequestVoteResponse, 3, 2, 1) };
-    node.step(refusal).expect("no failure");
+    let rejection = Message { reject: true, ..message(MsgRequestVoteResponse, 3, 2, 1) };
+    node.step(rejection).expect("no failure");
     assert_eq!((node.commit_index(), node.role()), (2, Role::Candidate), "no change among them: it goes on");
-    let ready = work(&mut node);
-    let asked = ready.messages.iter().find(|asked| asked.msg_type() == MsgRequestVote).expect("it asked");
-    assert_eq!((asked.commit, asked.commit_term), (0, 0), "when it asked it did not know");
+    let ready = process_ready(&mut node);
+    let request =
+        ready.messages.iter().find(|request| request.msg_type() == MsgRequestVote).expect("it asked");
+    assert_eq!((request.commit, request.commit_term), (0, 0), "when it asked it did not know");
 }
 
 /// Checks that a candidate becomes a follower when it learns that a membership change is committed, because
 /// the voters that it is counting may be two membership changes out of date. It must not campaign again until
 /// it has applied the change.
 #[test]
-fn a_candidate_gives_up_over_a_change() {
+fn candidate_steps_down_on_learning_of_a_committed_conf_change() {
     for pre_vote in [false, true] {
-        let config = if pre_vote { asking() } else { Config::new(1) };
+        let config = if pre_vote { pre_vote_config() } else { Config::new(1) };
         let mut node = peer(&config, true);
         node.campaign().expect("nothing is refused");
         let kind = if pre_vote { MsgRequestPreVoteResponse } else { MsgRequestVoteResponse };
@@ -101,7 +102,7 @@ fn a_candidate_gives_up_over_a_change() {
 }
 
 #[test]
-fn a_leader_is_told_nothing() {
+fn leader_ignores_the_commit_index_in_vote_responses() {
     let mut node = peer(&Config::new(1), false);
     node.campaign().expect("nothing is refused");
     node.step(message(MsgRequestVoteResponse, 3, 0, 0)).expect("no failure");
@@ -114,14 +115,14 @@ fn a_leader_is_told_nothing() {
 /// Checks that the rejection of a vote or pre-vote request carries the index and term of the last committed
 /// entry. A granted vote need not carry them.
 #[test]
-fn who_refuses_tells() {
-    for (kind, config) in [(MsgRequestVote, Config::new(1)), (MsgRequestPreVote, asking())] {
+fn vote_rejection_carries_the_commit_index_and_term() {
+    for (kind, config) in [(MsgRequestVote, Config::new(1)), (MsgRequestPreVote, pre_vote_config())] {
         let mut node = peer(&config, false);
         node.step(message(kind, 3, 2, 1)).expect("no failure");
-        let behind = Message { index: 1, log_term: 1, ..message(kind, 4, 0, 0) };
-        node.step(behind).expect("no failure");
-        let answers = work(&mut node).messages;
-        let refused = answers.iter().rfind(|answer| answer.reject).expect("its log is behind");
-        assert_eq!((refused.commit, refused.commit_term), (2, 1), "{kind:?}");
+        let outdated_request = Message { index: 1, log_term: 1, ..message(kind, 4, 0, 0) };
+        node.step(outdated_request).expect("no failure");
+        let responses = process_ready(&mut node).messages;
+        let rejection = responses.iter().rfind(|response| response.reject).expect("its log is behind");
+        assert_eq!((rejection.commit, rejection.commit_term), (2, 1), "{kind:?}");
     }
 }

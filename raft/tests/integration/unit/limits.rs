@@ -4,15 +4,15 @@ use bytes::Bytes;
 use proto::eraftpb::{Entry, HardState, Message, MessageType};
 use raft::{Config, Error, MemStorage, RawNode};
 
-use crate::unit::{answer, leader, work};
+use crate::unit::{leader, message_from, process_ready};
 
 /// Returns a leader that allows at most 30 bytes of uncommitted entries.
-fn tight() -> RawNode<MemStorage> {
+fn leader_with_small_limit() -> RawNode<MemStorage> {
     leader(&Config { max_uncommitted_bytes: 30, ..Config::new(1) }, &[1, 2, 3])
 }
 
 fn accept(node: &mut RawNode<MemStorage>, index: u64) {
-    node.step(Message { index, ..answer(MessageType::MsgAppendResponse, 2) }).expect("no failure");
+    node.step(Message { index, ..message_from(MessageType::MsgAppendResponse, 2) }).expect("no failure");
 }
 
 fn data(bytes: usize) -> Bytes {
@@ -20,8 +20,8 @@ fn data(bytes: usize) -> Bytes {
 }
 
 #[test]
-fn a_leader_takes_so_much_and_more_once_that_is_committed() {
-    let mut node = tight();
+fn proposals_over_the_uncommitted_limit_are_rejected_until_entries_commit() {
+    let mut node = leader_with_small_limit();
     for _ in 0..3 {
         assert_eq!(node.propose(data(10)), Ok(()));
     }
@@ -36,8 +36,8 @@ fn a_leader_takes_so_much_and_more_once_that_is_committed() {
 
 /// Checks that a proposal of any size is accepted while no other entry is uncommitted.
 #[test]
-fn one_proposal_always_goes() {
-    let mut node = tight();
+fn proposal_of_any_size_is_accepted_when_nothing_is_uncommitted() {
+    let mut node = leader_with_small_limit();
     assert_eq!(node.propose(data(1000)), Ok(()));
     assert_eq!(node.propose(data(1)), Err(Error::TooMuchUncommitted(1000)));
     let last = node.last_index();
@@ -48,14 +48,14 @@ fn one_proposal_always_goes() {
 /// Checks that an entry without data counts as one byte towards the limit on uncommitted bytes, because it
 /// takes memory too.
 #[test]
-fn empty_proposals_are_limited() {
-    let mut node = tight();
-    let taken = (0..100).take_while(|_| node.propose(Bytes::new()).is_ok()).count();
-    assert_eq!(taken, 30);
+fn empty_proposals_count_towards_the_uncommitted_limit() {
+    let mut node = leader_with_small_limit();
+    let accepted = (0..100).take_while(|_| node.propose(Bytes::new()).is_ok()).count();
+    assert_eq!(accepted, 30);
 }
 
 #[test]
-fn followers_and_strangers_are_told_who_they_are_first() {
+fn follower_drops_a_proposal_before_checking_the_uncommitted_limit() {
     let config = Config { max_uncommitted_bytes: 0, ..Config::new(1) };
     let mut node = RawNode::new(&config, MemStorage::new(&[1, 2])).expect("a good configuration");
     assert_eq!(node.propose("x"), Err(Error::ProposalDropped));
@@ -64,7 +64,7 @@ fn followers_and_strangers_are_told_who_they_are_first() {
 /// Checks that the uncommitted entries of earlier leaders count towards a new leader's limit on uncommitted
 /// bytes. Its own empty entry does not count, because no client proposed it.
 #[test]
-fn a_new_leader_counts_what_it_took_over() {
+fn inherited_entries_count_towards_a_new_leaders_uncommitted_limit() {
     let start = |bytes: usize| {
         let mut disk = MemStorage::new(&[1, 2, 3]);
         disk.append(&[1, 2, 3].map(|index| Entry { index, term: 1, data: data(bytes), ..Entry::default() }));
@@ -72,15 +72,16 @@ fn a_new_leader_counts_what_it_took_over() {
         let config = Config { max_uncommitted_bytes: 30, ..Config::new(1) };
         let mut node = RawNode::new(&config, disk).expect("a good configuration");
         node.campaign().expect("nothing is refused");
-        node.step(Message { term: 2, ..answer(MessageType::MsgRequestVoteResponse, 2) }).expect("no failure");
+        node.step(Message { term: 2, ..message_from(MessageType::MsgRequestVoteResponse, 2) })
+            .expect("no failure");
         assert!(node.is_leader());
-        work(&mut node);
+        process_ready(&mut node);
         node
     };
     let mut node = start(10);
     assert_eq!(node.propose(data(11)), Err(Error::TooMuchUncommitted(20)), "two of three are not committed");
     assert_eq!(node.propose(data(10)), Ok(()));
-    node.step(Message { term: 2, index: 4, ..answer(MessageType::MsgAppendResponse, 2) })
+    node.step(Message { term: 2, index: 4, ..message_from(MessageType::MsgAppendResponse, 2) })
         .expect("no failure");
     assert_eq!(node.propose(data(20)), Ok(()), "all that was taken over is committed");
 
@@ -89,7 +90,7 @@ fn a_new_leader_counts_what_it_took_over() {
 }
 
 #[test]
-fn without_a_limit_all_is_taken() {
+fn all_proposals_are_accepted_without_an_uncommitted_limit() {
     let mut node = leader(&Config { max_uncommitted_bytes: u64::MAX, ..Config::new(1) }, &[1, 2, 3]);
     for _ in 0..10_000 {
         assert_eq!(node.propose(data(100_000)), Ok(()));
@@ -98,7 +99,7 @@ fn without_a_limit_all_is_taken() {
 
 /// Returns the leader of a one-member group, with ten committed but unapplied entries of 10 bytes each.
 /// `max_unapplied_bytes` becomes the leader's configured limit on the size of unapplied entries.
-fn slow(max_unapplied_bytes: u64) -> RawNode<MemStorage> {
+fn leader_with_apply_backlog(max_unapplied_bytes: u64) -> RawNode<MemStorage> {
     let mut node = leader(&Config { max_unapplied_bytes, ..Config::new(1) }, &[1]);
     for _ in 0..10 {
         node.propose(data(10)).expect("it leads");
@@ -117,8 +118,8 @@ fn take(node: &mut RawNode<MemStorage>) -> Option<u64> {
 }
 
 #[test]
-fn nothing_is_handed_out_while_too_much_is_not_applied() {
-    let mut node = slow(25);
+fn ready_withholds_committed_entries_at_the_unapplied_limit() {
+    let mut node = leader_with_apply_backlog(25);
     assert_eq!(take(&mut node), Some(3), "20 bytes; the next entry does not fit");
     assert_eq!(node.unapplied_bytes(), 20);
     assert_eq!(take(&mut node), Some(4), "there is room for some, so one goes");
@@ -135,8 +136,8 @@ fn nothing_is_handed_out_while_too_much_is_not_applied() {
 
 /// Checks that a `Ready` returns a committed entry of any size if all earlier entries are applied.
 #[test]
-fn one_entry_is_always_handed_out() {
-    let mut node = slow(1);
+fn ready_returns_one_entry_even_above_the_unapplied_limit() {
+    let mut node = leader_with_apply_backlog(1);
     for index in 2..=11 {
         assert_eq!(take(&mut node), Some(index));
         assert_eq!(take(&mut node), None);

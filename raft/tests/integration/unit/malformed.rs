@@ -6,7 +6,7 @@ use prost::Message as _;
 use proto::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata};
 use raft::{Config, Error, MemStorage, RawNode};
 
-use crate::unit::{answer, leader, work};
+use crate::unit::{leader, message_from, process_ready};
 use MessageType::*;
 
 fn snapshot(index: u64, term: u64, voters: &[u64]) -> Option<Snapshot> {
@@ -24,24 +24,24 @@ fn follower() -> RawNode<MemStorage> {
     let mut node = RawNode::new(&Config::new(1), MemStorage::new(&[1, 2, 3])).expect("a good configuration");
     let append = Message { entries: entries(&[(1, 2)]), commit: 1, ..from_leader(MsgAppend) };
     node.step(append).expect("no failure");
-    work(&mut node);
+    process_ready(&mut node);
     node
 }
 
 fn from_leader(kind: MessageType) -> Message {
-    Message { term: 3, ..answer(kind, 2) }
+    Message { term: 3, ..message_from(kind, 2) }
 }
 
-fn is_refused(node: &mut RawNode<MemStorage>, message: Message) {
+fn assert_rejected(node: &mut RawNode<MemStorage>, message: Message) {
     let (before, members) = (node.status(), node.conf_state());
-    let refused = node.step(message.clone());
-    assert!(matches!(refused, Err(Error::Malformed(..))), "{refused:?} for {message:?}");
+    let result = node.step(message.clone());
+    assert!(matches!(result, Err(Error::Malformed(..))), "{result:?} for {message:?}");
     assert_eq!((node.status(), node.conf_state()), (before, members), "{message:?}");
     assert!(!node.has_ready(), "{message:?}");
 }
 
 #[test]
-fn followers_refuse() {
+fn follower_rejects_malformed_messages() {
     let mut node = follower();
     let append = |index, log_term, ids: &[(u64, u64)]| Message {
         index,
@@ -49,17 +49,17 @@ fn followers_refuse() {
         entries: entries(ids),
         ..from_leader(MsgAppend)
     };
-    let heard = from_leader(MsgHeartbeat);
+    let heartbeat = from_leader(MsgHeartbeat);
     let install = from_leader(MsgSnapshot);
     let vote = Message { term: 4, index: 9, log_term: 3, ..from_leader(MsgRequestVote) };
     for message in [
-        Message { from: 0, ..heard.clone() },
-        Message { from: 1, ..heard.clone() },
-        Message { to: 2, ..heard.clone() },
-        Message { to: 0, ..heard.clone() },
-        Message { term: u64::MAX, ..heard.clone() },
-        Message { commit: 2, ..heard.clone() },
-        Message { commit: 9, term: 9, ..heard.clone() },
+        Message { from: 0, ..heartbeat.clone() },
+        Message { from: 1, ..heartbeat.clone() },
+        Message { to: 2, ..heartbeat.clone() },
+        Message { to: 0, ..heartbeat.clone() },
+        Message { term: u64::MAX, ..heartbeat.clone() },
+        Message { commit: 2, ..heartbeat.clone() },
+        Message { commit: 9, term: 9, ..heartbeat.clone() },
         append(1, 2, &[(3, 3)]),
         append(1, 2, &[(2, 3), (4, 3)]),
         append(1, 2, &[(2, 3), (2, 3)]),
@@ -86,32 +86,32 @@ fn followers_refuse() {
         from_leader(MsgReadIndex),
         Message { entries: entries(&[(1, 1), (2, 2)]), ..from_leader(MsgReadIndexResp) },
     ] {
-        is_refused(&mut node, message);
+        assert_rejected(&mut node, message);
     }
 }
 
 #[test]
-fn leaders_refuse() {
+fn leader_rejects_append_responses_beyond_its_log() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     node.propose("x").expect("it leads");
-    work(&mut node);
+    process_ready(&mut node);
     for index in [3, 9, u64::MAX] {
-        is_refused(&mut node, Message { index, ..answer(MsgAppendResponse, 2) });
-        is_refused(&mut node, Message { index, reject: true, ..answer(MsgAppendResponse, 2) });
+        assert_rejected(&mut node, Message { index, ..message_from(MsgAppendResponse, 2) });
+        assert_rejected(&mut node, Message { index, reject: true, ..message_from(MsgAppendResponse, 2) });
     }
     assert_eq!(node.commit_index(), 1);
     // A rejection's hint is not validated: even one beyond the end of the log is no error, and commits
     // nothing.
     for reject_hint in [0, 7, u64::MAX / 4] {
-        let refusal = Message { index: 2, reject: true, reject_hint, ..answer(MsgAppendResponse, 2) };
-        node.step(refusal).expect("no failure");
-        work(&mut node);
+        let rejection = Message { index: 2, reject: true, reject_hint, ..message_from(MsgAppendResponse, 2) };
+        node.step(rejection).expect("no failure");
+        process_ready(&mut node);
     }
     assert_eq!(node.commit_index(), 1);
 }
 
 #[test]
-fn no_peer_sends_what_is_local() {
+fn local_and_unknown_message_types_are_rejected() {
     let mut node = follower();
     for kind in [MsgHup, MsgBeat, MsgPropose, MsgUnreachable, MsgSnapStatus, MsgCheckQuorum] {
         assert!(matches!(node.step(from_leader(kind)), Err(Error::LocalMessage(_))));
@@ -126,16 +126,16 @@ fn no_peer_sends_what_is_local() {
 /// Checks that a heartbeat response with a timestamp in the future gives the leader no lease. A valid
 /// response echoes the time at which the leader sent the heartbeat, so a time in the future must be false.
 #[test]
-fn answers_from_the_future_give_no_lease() {
+fn heartbeat_response_with_a_future_timestamp_grants_no_lease() {
     let config = Config { check_quorum: true, read_mode: raft::ReadMode::Lease, ..Config::new(1) };
     let mut node = leader(&config, &[1, 2, 3]);
     for stamp in [7_u32, u32::MAX] {
         let context = stamp.to_be_bytes().to_vec().into();
-        node.step(Message { context, ..answer(MsgHeartbeatResponse, 2) }).expect("no failure");
+        node.step(Message { context, ..message_from(MsgHeartbeatResponse, 2) }).expect("no failure");
         assert_eq!(node.lease_age(), None);
     }
     let context = 0_u32.to_be_bytes().to_vec().into();
-    node.step(Message { context, ..answer(MsgHeartbeatResponse, 2) }).expect("no failure");
+    node.step(Message { context, ..message_from(MsgHeartbeatResponse, 2) }).expect("no failure");
     assert_eq!(node.lease_age(), Some(raft::Ticks(0)));
     node.tick();
     assert_eq!(node.lease_age(), Some(raft::Ticks(1)));
@@ -147,20 +147,21 @@ struct Group {
 }
 
 impl Group {
-    fn new(careful: bool) -> Group {
+    fn new(with_pre_vote: bool) -> Group {
         let start = |id| {
-            let config = Config { check_quorum: careful, pre_vote: careful, seed: 3, ..Config::new(id) };
+            let config =
+                Config { check_quorum: with_pre_vote, pre_vote: with_pre_vote, seed: 3, ..Config::new(id) };
             RawNode::new(&config, MemStorage::new(&[1, 2, 3])).expect("a good configuration")
         };
         Group { nodes: (1..=3).map(start).collect() }
     }
 
     /// Processes all `Ready`s of all peers, and returns their messages.
-    fn work(&mut self) -> Vec<Message> {
+    fn process_ready(&mut self) -> Vec<Message> {
         let mut sent = Vec::new();
         for node in &mut self.nodes {
             while node.has_ready() {
-                sent.append(&mut work(node).messages);
+                sent.append(&mut process_ready(node).messages);
             }
             assert!(node.commit_index() <= node.last_index());
         }
@@ -181,7 +182,7 @@ enum Damage {
     /// Replaces the byte at the given position in the encoded message.
     Byte(usize, u8),
     /// Inverts the message's `reject` flag.
-    Refused,
+    FlipReject,
     /// Corrupts a Raft message by changing its list of log entries. `true` duplicates the last entry, and
     /// `false` removes it.
     Entries(bool),
@@ -194,14 +195,14 @@ fn damage() -> impl Strategy<Value = Damage> {
         4 => (0..8_usize, number).prop_map(|(field, value)| Damage::Number(field, value)),
         1 => (0..20_i32).prop_map(Damage::Kind),
         2 => (any::<usize>(), any::<u8>()).prop_map(|(at, byte)| Damage::Byte(at, byte)),
-        1 => Just(Damage::Refused),
+        1 => Just(Damage::FlipReject),
         1 => any::<bool>().prop_map(Damage::Entries),
     ]
 }
 
 /// Applies `damage` to `message`. Returns `None` if the result cannot be decoded, or if the message lacks the
 /// part to damage.
-fn spoil(mut message: Message, damage: &Damage) -> Option<Message> {
+fn corrupt(mut message: Message, damage: &Damage) -> Option<Message> {
     match *damage {
         Damage::None => {}
         Damage::Number(field, value) => {
@@ -216,10 +217,10 @@ fn spoil(mut message: Message, damage: &Damage) -> Option<Message> {
             *wire.get_mut(at)? = byte;
             message = Message::decode(wire.as_slice()).ok()?;
         }
-        Damage::Refused => message.reject = !message.reject,
-        Damage::Entries(doubled) => {
+        Damage::FlipReject => message.reject = !message.reject,
+        Damage::Entries(is_duplicated) => {
             let entry = message.entries.pop()?;
-            message.entries.extend(std::iter::repeat_n(entry, if doubled { 2 } else { 0 }));
+            message.entries.extend(std::iter::repeat_n(entry, if is_duplicated { 2 } else { 0 }));
         }
     }
     Some(message)
@@ -231,33 +232,33 @@ proptest! {
     /// Checks that randomly corrupted messages never make a peer panic, or commit an entry that is not in its
     /// log.
     #[test]
-    fn damaged_messages_do_no_harm(
-        careful in any::<bool>(),
+    fn corrupted_messages_cause_no_panic_or_invalid_commit(
+        with_pre_vote in any::<bool>(),
         damages in prop::collection::vec((damage(), 0..4_usize), 20..200),
     ) {
-        let mut group = Group::new(careful);
+        let mut group = Group::new(with_pre_vote);
         group.nodes[0].campaign().expect("nothing is refused");
-        let mut flying = group.work();
-        for (damage, act) in damages {
-            match act {
+        let mut in_flight = group.process_ready();
+        for (damage, action) in damages {
+            match action {
                 0 => group.nodes.iter_mut().for_each(RawNode::tick),
                 1 => group.nodes.iter_mut().for_each(|node| {
                     let _ = node.propose("x");
                 }),
                 _ => {}
             }
-            flying.append(&mut group.work());
-            if flying.is_empty() {
+            in_flight.append(&mut group.process_ready());
+            if in_flight.is_empty() {
                 continue;
             }
-            let message = flying.remove(0);
+            let message = in_flight.remove(0);
             let to = message.to;
-            if let Some(message) = spoil(message, &damage)
+            if let Some(message) = corrupt(message, &damage)
                 && let Some(node) = group.nodes.get_mut(to as usize - 1)
             {
                 let _ = node.step(message);
             }
-            flying.append(&mut group.work());
+            in_flight.append(&mut group.process_ready());
         }
     }
 }

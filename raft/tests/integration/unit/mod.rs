@@ -27,19 +27,20 @@ fn leader_on<S: Storage + Writable>(config: &Config, disk: S, voters: &[u64]) ->
     let mut node = RawNode::new(config, disk).expect("a good configuration");
     node.campaign().expect("nothing is refused");
     for &voter in voters.iter().filter(|&&voter| voter != config.id) {
-        node.step(answer(MessageType::MsgRequestVoteResponse, voter))
+        node.step(message_from(MessageType::MsgRequestVoteResponse, voter))
             .expect("messages from peers do not fail");
     }
-    work(&mut node);
+    process_ready(&mut node);
     for &voter in voters.iter().filter(|&&voter| voter != config.id) {
-        node.step(Message { index: 1, ..answer(MessageType::MsgAppendResponse, voter) }).expect("no failure");
+        node.step(Message { index: 1, ..message_from(MessageType::MsgAppendResponse, voter) })
+            .expect("no failure");
     }
-    work(&mut node);
+    process_ready(&mut node);
     node
 }
 
 /// Returns a message of type `kind` from peer `from` to peer 1, in term 1.
-fn answer(kind: MessageType, from: u64) -> Message {
+fn message_from(kind: MessageType, from: u64) -> Message {
     Message { msg_type: kind as i32, to: 1, from, term: 1, ..Message::default() }
 }
 
@@ -56,7 +57,7 @@ impl Writable for MemStorage {
 
 /// Takes one `Ready`, persists it, and reports it as done and its committed entries as applied. Returns that
 /// `Ready`.
-fn work<S: Storage + Writable>(node: &mut RawNode<S>) -> Ready {
+fn process_ready<S: Storage + Writable>(node: &mut RawNode<S>) -> Ready {
     let ready = node.ready();
     let disk = node.storage_mut().memory();
     if let Some(snapshot) = &ready.snapshot {

@@ -4,26 +4,27 @@ use bytes::Bytes;
 use proto::eraftpb::{Message, MessageType};
 use raft::{Config, MemStorage, RawNode};
 
-use crate::unit::{answer, leader, work};
+use crate::unit::{leader, message_from, process_ready};
 
 /// Processes the leader's next `Ready`, and returns the context of the heartbeats in it.
 fn round(node: &mut RawNode<MemStorage>) -> Bytes {
-    let ready = work(node);
+    let ready = process_ready(node);
     let heartbeat = ready.messages.iter().find(|message| message.msg_type() == MessageType::MsgHeartbeat);
     heartbeat.expect("a round of heartbeats").context.clone()
 }
 
 fn acknowledge(node: &mut RawNode<MemStorage>, from: u64, context: &Bytes) -> Vec<(u64, Bytes)> {
-    let answer = Message { context: context.clone(), ..answer(MessageType::MsgHeartbeatResponse, from) };
-    node.step(answer).expect("messages from peers do not fail");
-    work(node).read_states.into_iter().map(|read| (read.index, read.context)).collect()
+    let response =
+        Message { context: context.clone(), ..message_from(MessageType::MsgHeartbeatResponse, from) };
+    node.step(response).expect("messages from peers do not fail");
+    process_ready(node).read_states.into_iter().map(|read| (read.index, read.context)).collect()
 }
 
-const FIVE: &[u64] = &[1, 2, 3, 4, 5];
+const FIVE_VOTERS: &[u64] = &[1, 2, 3, 4, 5];
 
 #[test]
-fn a_quorum_confirms() {
-    let mut node = leader(&Config::new(1), FIVE);
+fn read_is_confirmed_by_a_quorum_of_distinct_voters() {
+    let mut node = leader(&Config::new(1), FIVE_VOTERS);
     node.read_index("a");
     let first = round(&mut node);
     assert_eq!(acknowledge(&mut node, 2, &first), []);
@@ -34,8 +35,8 @@ fn a_quorum_confirms() {
 }
 
 #[test]
-fn the_youngest_confirms_all() {
-    let mut node = leader(&Config::new(1), FIVE);
+fn confirming_a_read_confirms_all_earlier_reads() {
+    let mut node = leader(&Config::new(1), FIVE_VOTERS);
     node.read_index("a");
     let first = round(&mut node);
     node.read_index("b");
@@ -46,7 +47,7 @@ fn the_youngest_confirms_all() {
 }
 
 #[test]
-fn the_older_leaves_the_younger() {
+fn confirming_a_read_leaves_later_reads_pending() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     node.read_index("a");
     let first = round(&mut node);
@@ -59,7 +60,7 @@ fn the_older_leaves_the_younger() {
 /// Checks that a read which reuses the context of a finished read gets its own round of heartbeats. Responses
 /// to the first round must not confirm the second read.
 #[test]
-fn names_may_be_used_again() {
+fn reused_read_context_needs_a_new_heartbeat_round() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     node.read_index("a");
     let first = round(&mut node);
@@ -74,13 +75,13 @@ fn names_may_be_used_again() {
 /// Checks that repeating a pending read restarts it with the current commit index. The caller cannot tell
 /// which of the two requests a response belongs to, so the response must be valid for the later one.
 #[test]
-fn asked_again_a_read_sees_what_is_committed_by_then() {
+fn repeated_read_uses_the_current_commit_index() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     node.read_index("a");
     let first = round(&mut node);
     node.propose("x").expect("it leads");
-    work(&mut node);
-    node.step(Message { index: 2, ..answer(MessageType::MsgAppendResponse, 2) }).expect("no failure");
+    process_ready(&mut node);
+    node.step(Message { index: 2, ..message_from(MessageType::MsgAppendResponse, 2) }).expect("no failure");
     node.read_index("a");
     let second = round(&mut node);
     assert_eq!(acknowledge(&mut node, 2, &first), [], "a round that is older than the second asking");
@@ -94,8 +95,8 @@ fn a_deposed_leader_forgets_its_reads() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     node.read_index("a");
     let context = round(&mut node);
-    let heartbeat = Message { term: 2, ..answer(MessageType::MsgHeartbeat, 2) };
+    let heartbeat = Message { term: 2, ..message_from(MessageType::MsgHeartbeat, 2) };
     node.step(heartbeat).expect("messages from peers do not fail");
-    work(&mut node);
+    process_ready(&mut node);
     assert_eq!(acknowledge(&mut node, 3, &context), []);
 }

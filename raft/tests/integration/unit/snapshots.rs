@@ -7,14 +7,14 @@ use proto::eraftpb::{
 };
 use raft::{Config, MemStorage, RawNode, SnapshotStatus};
 
-use crate::unit::{answer, leader, work};
+use crate::unit::{leader, message_from, process_ready};
 
 fn change(kind: ConfChangeType, peer: u64) -> ConfChange {
     ConfChange { change_type: kind as i32, node_id: peer, ..ConfChange::default() }
 }
 
-fn of_leader(kind: MessageType) -> Message {
-    Message { to: 2, ..answer(kind, 1) }
+fn from_leader(kind: MessageType) -> Message {
+    Message { to: 2, ..message_from(kind, 1) }
 }
 
 /// Returns a follower, and a membership change that a snapshot has made obsolete. The follower is set up in
@@ -23,7 +23,7 @@ fn of_leader(kind: MessageType) -> Message {
 /// 1. It commits a change that adds peer 4.
 /// 2. It hands the change out in a `Ready`, but the change is not applied yet.
 /// 3. It receives a newer snapshot, in which peer 4 is not a member.
-fn overtaken() -> (RawNode<MemStorage>, ConfChange) {
+fn follower_with_obsolete_change() -> (RawNode<MemStorage>, ConfChange) {
     let mut node = RawNode::new(&Config::new(2), MemStorage::new(&[1, 2, 3])).expect("a good configuration");
     let add = change(ConfChangeType::AddNode, 4);
     let entry = Entry {
@@ -32,7 +32,7 @@ fn overtaken() -> (RawNode<MemStorage>, ConfChange) {
         term: 1,
         data: add.encode_to_vec().into(),
     };
-    node.step(Message { entries: vec![entry], commit: 1, ..of_leader(MessageType::MsgAppend) })
+    node.step(Message { entries: vec![entry], commit: 1, ..from_leader(MessageType::MsgAppend) })
         .expect("no failure");
     let ready = node.ready();
     node.storage_mut().append(&ready.entries);
@@ -41,18 +41,18 @@ fn overtaken() -> (RawNode<MemStorage>, ConfChange) {
     let conf_state = ConfState { voters: vec![1, 2, 3], learners: vec![5] };
     let metadata = SnapshotMetadata { conf_state: Some(conf_state), index: 9, term: 1 };
     let snapshot = Snapshot { metadata: Some(metadata), ..Snapshot::default() };
-    node.step(Message { snapshot: Some(snapshot), ..of_leader(MessageType::MsgSnapshot) })
+    node.step(Message { snapshot: Some(snapshot), ..from_leader(MessageType::MsgSnapshot) })
         .expect("no failure");
     (node, add)
 }
 
 #[test]
-fn a_change_that_a_snapshot_has_overtaken_does_nothing() {
-    let (mut node, add) = overtaken();
+fn conf_change_older_than_a_snapshot_has_no_effect() {
+    let (mut node, add) = follower_with_obsolete_change();
     let members = node.conf_state();
     assert_eq!((members.voters.as_slice(), members.learners.as_slice()), (&[1, 2, 3][..], &[5][..]));
     assert_eq!(node.apply_conf_change(1, &add), members, "while the snapshot waits");
-    work(&mut node);
+    process_ready(&mut node);
     node.advance_apply(9);
     assert_eq!(node.apply_conf_change(1, &add), members, "once it is installed");
     assert_eq!(node.conf_state(), members);
@@ -61,7 +61,7 @@ fn a_change_that_a_snapshot_has_overtaken_does_nothing() {
 }
 
 #[test]
-fn a_change_counts_once() {
+fn conf_change_applied_twice_takes_effect_once() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     node.apply_conf_change(5, &change(ConfChangeType::RemoveNode, 3));
     node.apply_conf_change(6, &change(ConfChangeType::AddNode, 3));
@@ -72,7 +72,7 @@ fn a_change_counts_once() {
 /// Checks that a voter cannot become a learner in one step. Proposing such a change fails, and applying one
 /// from the log of an earlier leader has no effect.
 #[test]
-fn a_voter_stays_a_voter() {
+fn voter_cannot_be_demoted_to_learner() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     let demotion = change(ConfChangeType::AddLearnerNode, 2);
     assert_eq!(node.propose_conf_change(&demotion), Err(raft::Error::InvalidConfChange(2)));
@@ -85,38 +85,39 @@ fn a_voter_stays_a_voter() {
 /// responses. This holds however often the transport reports a delivery and the follower acknowledges its old
 /// index.
 #[test]
-fn a_peer_that_does_not_take_its_snapshot_is_not_flooded() {
+fn follower_that_never_installs_its_snapshot_is_not_flooded() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     node.propose("x").expect("it leads");
-    work(&mut node);
-    node.step(Message { index: 2, ..answer(MessageType::MsgAppendResponse, 2) }).expect("no failure");
-    work(&mut node);
+    process_ready(&mut node);
+    node.step(Message { index: 2, ..message_from(MessageType::MsgAppendResponse, 2) }).expect("no failure");
+    process_ready(&mut node);
     node.storage_mut().compact(2, "state".into()).expect("applied");
-    let answers_old = Message { index: 1, ..answer(MessageType::MsgAppendResponse, 3) };
-    let refuses = |index| Message { index, reject: true, ..answer(MessageType::MsgAppendResponse, 3) };
-    let alive = answer(MessageType::MsgHeartbeatResponse, 3);
+    let stale_ack = Message { index: 1, ..message_from(MessageType::MsgAppendResponse, 3) };
+    let rejection =
+        |index| Message { index, reject: true, ..message_from(MessageType::MsgAppendResponse, 3) };
+    let heartbeat_response = message_from(MessageType::MsgHeartbeatResponse, 3);
     let snapshots = |node: &mut RawNode<MemStorage>| {
-        let sent = work(node).messages;
+        let sent = process_ready(node).messages;
         sent.iter().filter(|message| message.msg_type() == MessageType::MsgSnapshot).count()
     };
     node.report_unreachable(3);
-    node.step(refuses(1)).expect("no failure");
+    node.step(rejection(1)).expect("no failure");
     let mut total = snapshots(&mut node);
     for _ in 0..5 {
-        node.step(alive.clone()).expect("no failure");
-        let mut between = snapshots(&mut node);
+        node.step(heartbeat_response.clone()).expect("no failure");
+        let mut sent_in_round = snapshots(&mut node);
         // The follower rejects the append after index 2, because it has not installed the snapshot that was
         // reported as delivered.
-        node.step(refuses(2)).expect("no failure");
-        between += snapshots(&mut node);
+        node.step(rejection(2)).expect("no failure");
+        sent_in_round += snapshots(&mut node);
         for _ in 0..50 {
             node.report_snapshot(3, SnapshotStatus::Finish);
-            between += snapshots(&mut node);
-            node.step(answers_old.clone()).expect("no failure");
-            between += snapshots(&mut node);
+            sent_in_round += snapshots(&mut node);
+            node.step(stale_ack.clone()).expect("no failure");
+            sent_in_round += snapshots(&mut node);
         }
-        assert!(between <= 1, "{between} snapshots between two signs of life");
-        total += between;
+        assert!(sent_in_round <= 1, "{sent_in_round} snapshots between two signs of life");
+        total += sent_in_round;
     }
     assert!(total >= 5, "but it is tried again");
 }

@@ -10,28 +10,28 @@ fn disk(hard_state: HardState) -> MemStorage {
     disk
 }
 
-fn refusal(storage: impl Storage) -> String {
+fn start_error(storage: impl Storage) -> String {
     match RawNode::new(&Config::new(1), storage).map(|node| node.term()) {
-        Err(Error::CorruptState(why)) => why,
+        Err(Error::CorruptState(reason)) => reason,
         other => panic!("not refused: {other:?}"),
     }
 }
 
 #[test]
-fn what_is_committed_is_in_the_log() {
+fn start_fails_if_the_commit_index_is_beyond_the_log() {
     assert!(RawNode::new(&Config::new(1), disk(HardState { term: 3, vote: 1, commit: 2 })).is_ok());
-    assert!(refusal(disk(HardState { term: 3, vote: 1, commit: 3 })).contains("the commit index is 3"));
+    assert!(start_error(disk(HardState { term: 3, vote: 1, commit: 3 })).contains("the commit index is 3"));
 }
 
 #[test]
-fn no_entry_is_of_a_later_term() {
-    assert!(refusal(disk(HardState { term: 2, vote: 1, commit: 2 })).contains("the current term is 2"));
+fn start_fails_if_an_entry_has_a_term_above_the_current_term() {
+    assert!(start_error(disk(HardState { term: 2, vote: 1, commit: 2 })).contains("the current term is 2"));
 }
 
 /// A storage that reports the given first and last index, even if they are inconsistent.
-struct Ends(u64, u64);
+struct FixedBounds(u64, u64);
 
-impl Storage for Ends {
+impl Storage for FixedBounds {
     fn initial_state(&self) -> Result<RaftState> {
         Ok(RaftState::default())
     }
@@ -53,8 +53,8 @@ impl Storage for Ends {
 }
 
 #[test]
-fn a_log_ends_behind_its_start() {
-    assert!(RawNode::new(&Config::new(1), Ends(1, 0)).is_ok());
-    assert!(refusal(Ends(0, 0)).contains("first index 0"));
-    assert!(refusal(Ends(5, 3)).contains("first index 5 and last index 3"));
+fn start_fails_if_first_and_last_index_are_inconsistent() {
+    assert!(RawNode::new(&Config::new(1), FixedBounds(1, 0)).is_ok());
+    assert!(start_error(FixedBounds(0, 0)).contains("first index 0"));
+    assert!(start_error(FixedBounds(5, 3)).contains("first index 5 and last index 3"));
 }

@@ -6,7 +6,7 @@ use raft::{
     limit_bytes,
 };
 
-use crate::unit::{Writable, answer, leader_on, work};
+use crate::unit::{Writable, leader_on, message_from, process_ready};
 
 const COMPACTED: Error = Error::Storage(StorageError::Compacted);
 const UNAVAILABLE: Error = Error::Storage(StorageError::Unavailable);
@@ -25,7 +25,7 @@ fn disk() -> MemStorage {
 }
 
 #[test]
-fn empty() {
+fn empty_storage_has_no_entries() {
     let disk = MemStorage::new(&[1, 2]);
     assert_eq!((disk.first_index(), disk.last_index()), (Ok(1), Ok(0)));
     assert_eq!((disk.term(0), disk.term(1)), (Ok(0), Err(UNAVAILABLE)));
@@ -35,7 +35,7 @@ fn empty() {
 }
 
 #[test]
-fn bounds() {
+fn reads_outside_the_log_return_compacted_or_unavailable() {
     let disk = disk();
     assert_eq!((disk.first_index(), disk.last_index()), (Ok(3), Ok(6)));
     let terms: Vec<Result<u64>> = (1..=7).map(|index| disk.term(index)).collect();
@@ -47,7 +47,7 @@ fn bounds() {
 }
 
 #[test]
-fn byte_limits() {
+fn entries_respects_the_byte_limit_but_returns_at_least_one() {
     let disk = disk();
     for (bytes, count) in [(0, 1), (1, 1), (2, 1), (3, 1), (4, 2), (5, 2), (6, 3), (8, 4), (u64::MAX, 4)] {
         assert_eq!(disk.entries(3, 7, bytes).expect("inside").len(), count, "{bytes} bytes");
@@ -57,7 +57,7 @@ fn byte_limits() {
 }
 
 #[test]
-fn append_replaces_what_follows() {
+fn append_replaces_the_conflicting_suffix() {
     let mut disk = disk();
     disk.append(&[entry(4, 9, "new")]);
     assert_eq!(disk.entries(3, 5, u64::MAX), Ok(vec![entry(3, 2, "cc"), entry(4, 9, "new")]));
@@ -68,18 +68,18 @@ fn append_replaces_what_follows() {
 
 #[test]
 #[should_panic(expected = "gap")]
-fn append_refuses_a_gap() {
+fn append_panics_on_a_gap() {
     disk().append(&[entry(8, 3, "")]);
 }
 
 #[test]
 #[should_panic(expected = "the snapshot already covers")]
-fn append_refuses_to_overwrite_the_snapshot() {
+fn append_panics_on_an_index_covered_by_the_snapshot() {
     disk().append(&[entry(2, 3, "")]);
 }
 
 #[test]
-fn compact() {
+fn compact_replaces_a_log_prefix_with_a_snapshot() {
     let mut disk = disk();
     assert_eq!(disk.compact(1, "".into()), Err(COMPACTED));
     assert_eq!(disk.compact(7, "".into()), Err(UNAVAILABLE));
@@ -92,7 +92,7 @@ fn compact() {
 }
 
 #[test]
-fn snapshots_replace_everything() {
+fn apply_snapshot_replaces_the_log_and_the_membership() {
     let mut disk = disk();
     let conf_state = ConfState { voters: vec![4, 5], learners: vec![6] };
     let metadata = SnapshotMetadata { conf_state: Some(conf_state.clone()), index: 9, term: 7 };
@@ -103,18 +103,18 @@ fn snapshots_replace_everything() {
 }
 
 /// A storage that reports its snapshot as temporarily unavailable while `busy` is set.
-struct Busy {
+struct BusyStorage {
     memory: MemStorage,
     busy: bool,
 }
 
-impl Writable for Busy {
+impl Writable for BusyStorage {
     fn memory(&mut self) -> &mut MemStorage {
         &mut self.memory
     }
 }
 
-impl Storage for Busy {
+impl Storage for BusyStorage {
     fn initial_state(&self) -> Result<RaftState> {
         self.memory.initial_state()
     }
@@ -141,32 +141,32 @@ impl Storage for Busy {
 
 /// A storage whose log reads fail while `fails` is set. It also records the size of its largest read, in
 /// bytes.
-struct Failing {
+struct FailingStorage {
     memory: MemStorage,
     fails: bool,
-    most_bytes: std::cell::Cell<u64>,
+    largest_read_bytes: std::cell::Cell<u64>,
 }
 
-impl Failing {
+impl FailingStorage {
     fn ok(&self) -> Result<()> {
         if self.fails { Err(StorageError::Failed("worn out".to_owned()).into()) } else { Ok(()) }
     }
 }
 
-impl Writable for Failing {
+impl Writable for FailingStorage {
     fn memory(&mut self) -> &mut MemStorage {
         &mut self.memory
     }
 }
 
-impl Storage for Failing {
+impl Storage for FailingStorage {
     fn initial_state(&self) -> Result<RaftState> {
         self.memory.initial_state()
     }
     fn entries(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<Entry>> {
         self.ok()?;
         let entries = self.memory.entries(low, high, max_bytes)?;
-        self.most_bytes.set(self.most_bytes.get().max(raft::data_bytes(&entries)));
+        self.largest_read_bytes.set(self.largest_read_bytes.get().max(raft::data_bytes(&entries)));
         Ok(entries)
     }
     fn term(&self, index: u64) -> Result<u64> {
@@ -185,20 +185,20 @@ impl Storage for Failing {
 }
 
 /// Returns a peer with 40 committed but unapplied entries of 100 KiB each.
-fn backlog() -> RawNode<Failing> {
+fn peer_with_apply_backlog() -> RawNode<FailingStorage> {
     let mut memory = MemStorage::new(&[1, 2, 3]);
     let entry = |index| Entry { index, term: 1, data: vec![0; 100 << 10].into(), ..Entry::default() };
     memory.append(&(1..=40).map(entry).collect::<Vec<Entry>>());
     memory.set_hard_state(HardState { term: 1, vote: 0, commit: 40 });
-    let disk = Failing { memory, fails: false, most_bytes: std::cell::Cell::new(0) };
+    let disk = FailingStorage { memory, fails: false, largest_read_bytes: std::cell::Cell::new(0) };
     RawNode::new(&Config::new(1), disk).expect("a good configuration")
 }
 
 /// Checks that a peer does not campaign while it cannot read its log, because the unapplied entries might
 /// change the membership.
 #[test]
-fn an_unreadable_log_is_no_reason_to_campaign() {
-    let mut node = backlog();
+fn peer_with_an_unreadable_log_does_not_campaign() {
+    let mut node = peer_with_apply_backlog();
     node.storage_mut().fails = true;
     let failed = Err(Error::Storage(StorageError::Failed("worn out".to_owned())));
     assert_eq!(node.campaign(), failed);
@@ -212,30 +212,33 @@ fn an_unreadable_log_is_no_reason_to_campaign() {
 }
 
 #[test]
-fn a_backlog_is_looked_through_page_by_page() {
-    let mut node = backlog();
+fn campaign_scans_unapplied_entries_in_bounded_pages() {
+    let mut node = peer_with_apply_backlog();
     node.campaign().expect("nothing is refused");
     assert_eq!(node.role(), Role::Candidate);
-    let most = node.storage().most_bytes.get();
-    assert!(most <= 1 << 20, "{most} bytes at once");
+    let largest = node.storage().largest_read_bytes.get();
+    assert!(largest <= 1 << 20, "{largest} bytes at once");
 }
 
 /// Checks that a leader does not treat an unreadable entry as compacted. It sends no snapshot, and sends the
 /// entry once it can be read.
 #[test]
 fn an_unreadable_entry_is_not_replaced_by_a_snapshot() {
-    let disk =
-        Failing { memory: MemStorage::new(&[1, 2]), fails: false, most_bytes: std::cell::Cell::new(0) };
+    let disk = FailingStorage {
+        memory: MemStorage::new(&[1, 2]),
+        fails: false,
+        largest_read_bytes: std::cell::Cell::new(0),
+    };
     let mut node = leader_on(&Config::new(1), disk, &[1, 2]);
     node.propose("x").expect("it leads");
-    work(&mut node);
+    process_ready(&mut node);
     node.report_unreachable(2);
     node.storage_mut().fails = true;
-    node.step(answer(MessageType::MsgHeartbeatResponse, 2)).expect("no failure");
+    node.step(message_from(MessageType::MsgHeartbeatResponse, 2)).expect("no failure");
     assert!(!node.has_ready(), "nothing can be sent");
     node.storage_mut().fails = false;
-    node.step(answer(MessageType::MsgHeartbeatResponse, 2)).expect("no failure");
-    let sent = work(&mut node).messages;
+    node.step(message_from(MessageType::MsgHeartbeatResponse, 2)).expect("no failure");
+    let sent = process_ready(&mut node).messages;
     assert_eq!(
         sent.iter().map(proto::eraftpb::Message::msg_type).collect::<Vec<_>>(),
         [MessageType::MsgAppend]
@@ -245,34 +248,34 @@ fn an_unreadable_entry_is_not_replaced_by_a_snapshot() {
 /// Checks that if the storage has no snapshot ready, the leader requests it again at the follower's next
 /// heartbeat response.
 #[test]
-fn a_snapshot_may_take_its_time() {
+fn temporarily_unavailable_snapshot_is_requested_again() {
     let config = Config::new(1);
-    let mut node = leader_on(&config, Busy { memory: MemStorage::new(&[1, 2]), busy: true }, &[1, 2]);
+    let mut node = leader_on(&config, BusyStorage { memory: MemStorage::new(&[1, 2]), busy: true }, &[1, 2]);
     node.propose("x").expect("it leads");
-    work(&mut node);
-    node.step(proto::eraftpb::Message { index: 2, ..answer(MessageType::MsgAppendResponse, 2) })
+    process_ready(&mut node);
+    node.step(proto::eraftpb::Message { index: 2, ..message_from(MessageType::MsgAppendResponse, 2) })
         .expect("no failure");
-    work(&mut node);
+    process_ready(&mut node);
     node.storage_mut().memory.compact(2, "state".into()).expect("applied");
-    let lost = proto::eraftpb::ConfChange {
+    let add_node = proto::eraftpb::ConfChange {
         change_type: proto::eraftpb::ConfChangeType::AddNode as i32,
         node_id: 3,
         ..Default::default()
     };
-    node.apply_conf_change(3, &lost);
-    let heartbeat = answer(MessageType::MsgHeartbeatResponse, 3);
+    node.apply_conf_change(3, &add_node);
+    let heartbeat = message_from(MessageType::MsgHeartbeatResponse, 3);
     let rejection =
-        proto::eraftpb::Message { reject: true, index: 2, ..answer(MessageType::MsgAppendResponse, 3) };
+        proto::eraftpb::Message { reject: true, index: 2, ..message_from(MessageType::MsgAppendResponse, 3) };
 
     node.step(heartbeat.clone()).expect("no failure");
     node.step(rejection).expect("no failure");
-    let sent = work(&mut node).messages;
+    let sent = process_ready(&mut node).messages;
     assert!(sent.iter().all(|message| message.msg_type() != MessageType::MsgSnapshot));
     assert_eq!(node.progress(3).expect("a member").state, ProgressState::Probe);
 
     node.storage_mut().busy = false;
     node.step(heartbeat).expect("no failure");
-    let sent = work(&mut node).messages;
+    let sent = process_ready(&mut node).messages;
     assert!(sent.iter().any(|message| message.msg_type() == MessageType::MsgSnapshot && message.to == 3));
     assert_eq!(node.progress(3).expect("a member").state, ProgressState::Snapshot);
 }

@@ -27,7 +27,7 @@ fn entry(index: u64, term: u64, data: &'static str) -> Entry {
 }
 
 #[test]
-fn messages() {
+fn messages_are_formatted_on_one_line() {
     use MessageType::*;
     let text = |message: &Message| brief(message).to_string();
     let entries = vec![entry(6, 2, "a"), entry(7, 3, "b")];
@@ -37,10 +37,10 @@ fn messages() {
     let rejection = Message { reject: true, reject_hint: 3, ..message(MsgAppendResponse) };
     assert_eq!(text(&rejection), "n1@3 → n2 MsgAppendResponse rejected=5 hint=3@2");
     assert_eq!(text(&message(MsgRequestVote)), "n1@3 → n2 MsgRequestVote last=5@2");
-    let told = Message { commit_term: 2, ..message(MsgRequestVote) };
-    assert_eq!(text(&told), "n1@3 → n2 MsgRequestVote last=5@2 commit=4@2");
-    let refused = Message { commit_term: 2, reject: true, ..message(MsgRequestVoteResponse) };
-    assert_eq!(text(&refused), "n1@3 → n2 MsgRequestVoteResponse refused commit=4@2");
+    let request_with_commit = Message { commit_term: 2, ..message(MsgRequestVote) };
+    assert_eq!(text(&request_with_commit), "n1@3 → n2 MsgRequestVote last=5@2 commit=4@2");
+    let vote_rejection = Message { commit_term: 2, reject: true, ..message(MsgRequestVoteResponse) };
+    assert_eq!(text(&vote_rejection), "n1@3 → n2 MsgRequestVoteResponse refused commit=4@2");
     assert_eq!(text(&message(MsgRequestVoteResponse)), "n1@3 → n2 MsgRequestVoteResponse granted");
     assert_eq!(text(&message(MsgHeartbeat)), "n1@3 → n2 MsgHeartbeat commit=4");
     assert_eq!(text(&message(MsgTimeoutNow)), "n1@3 → n2 MsgTimeoutNow");
@@ -55,7 +55,7 @@ fn messages() {
 /// Checks the formatting of a heartbeat's context: four bytes are a lease timestamp, eight bytes are the
 /// sequence number of a pending read, and twelve are both. Any other context is printed unchanged.
 #[test]
-fn contexts() {
+fn heartbeat_context_is_formatted_as_lease_and_round() {
     let text = |context: &[u8]| {
         let heartbeat =
             Message { context: context.to_vec().into(), ..message(MessageType::MsgHeartbeatResponse) };
@@ -70,7 +70,7 @@ fn contexts() {
 }
 
 #[test]
-fn entries() {
+fn entries_are_formatted_with_index_term_and_data() {
     let change =
         ConfChange { change_type: ConfChangeType::RemoveNode as i32, node_id: 4, ..ConfChange::default() };
     let mut conf = Entry { data: change.encode_to_vec().into(), ..entry(3, 1, "") };
@@ -83,7 +83,7 @@ fn entries() {
 }
 
 #[test]
-fn states() {
+fn raft_states_are_formatted_on_one_line() {
     let conf_state = ConfState { voters: vec![1, 2], learners: vec![3] };
     assert_eq!(brief(&conf_state).to_string(), "voters={n1 n2} learners={n3}");
     let metadata = SnapshotMetadata { conf_state: Some(conf_state), index: 5, term: 2 };
@@ -97,7 +97,7 @@ fn states() {
 }
 
 #[test]
-fn status() {
+fn status_is_formatted_on_one_line() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     let text = node.status().to_string();
     assert_eq!(text, "n1@1 leader vote=n1 first=1 last=1@1 commit=1 applied=1");

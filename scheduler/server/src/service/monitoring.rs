@@ -94,7 +94,7 @@ impl Monitoring for Service {
                 stores: health
                     .stores
                     .iter()
-                    .map(|it| store_health_to_proto(cluster, it, health.leaders_on(it.id)))
+                    .map(|store| store_health_to_proto(cluster, store, health.leaders_on(store.id)))
                     .collect(),
                 unhealthy_regions: unhealthy
                     .filter_map(|health| region_health_to_proto(cluster, health))

@@ -28,19 +28,19 @@ const REGION_BYTES_MAX: u64 = 1 << 40;
 /// Limits the size of a response: returns the regions of `found` in order, and stops after the region with
 /// which their total encoded size reaches `bytes`.
 fn limit_by_size(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = &RegionInfo> {
-    let mut taken = 0;
+    let mut used_bytes = 0;
     found.into_iter().take_while(move |info| {
-        let is_room = taken < bytes;
+        let fits = used_bytes < bytes;
         // A response contains each region twice: in the fields for old clients and in those for new ones.
-        taken += 2 * info.region.encoded_len();
-        is_room
+        used_bytes += 2 * info.region.encoded_len();
+        fits
     })
 }
 
-/// Returns how many regions a scan may return if the client asked for at most `asked`. The result never
-/// exceeds `SCAN_LIMIT`. As in PD, zero or a negative number asks for that maximum.
-fn scan_limit(asked: i32) -> usize {
-    usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(SCAN_LIMIT).min(SCAN_LIMIT)
+/// Returns how many regions a scan may return if the client asked for at most `requested_limit`. The result
+/// never exceeds `SCAN_LIMIT`. As in PD, zero or a negative number asks for that maximum.
+fn scan_limit(requested_limit: i32) -> usize {
+    usize::try_from(requested_limit).ok().filter(|limit| *limit > 0).unwrap_or(SCAN_LIMIT).min(SCAN_LIMIT)
 }
 
 fn region(info: RegionInfo) -> Region {
@@ -101,8 +101,8 @@ impl Service {
         self.decide(DependsOn::Time, |cluster, now| {
             check_ready(cluster, now)?;
             let time_ms = self.time_ms(cluster, now);
-            let given = cluster.client_timestamp(count, time_ms);
-            let timestamp = given.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let allocated = cluster.client_timestamp(count, time_ms);
+            let timestamp = allocated.map_err(|error| Status::invalid_argument(error.to_string()))?;
             Ok(TsoResponse { header, count, timestamp: Some(timestamp) })
         })
     }
@@ -123,8 +123,8 @@ impl Service {
             bytes: request.approximate_size.min(REGION_BYTES_MAX),
         };
         let result = self.decide(DependsOn::Decisions, |cluster, now_ms| {
-            let is_informed = cluster.check_ready(now_ms).is_ok();
-            if is_informed {
+            let is_ready = cluster.check_ready(now_ms).is_ok();
+            if is_ready {
                 let ids = info.region.peers.iter().map(|peer| peer.id);
                 let epoch = region_epoch.unwrap_or_default();
                 cluster
@@ -132,7 +132,7 @@ impl Service {
             }
             cluster.region_heartbeat(info)?;
             cluster.record_region_heartbeat(region_id, request.interval_ms, now_ms);
-            Ok(if is_informed { cluster.instruct(region_id, now_ms) } else { None })
+            Ok(if is_ready { cluster.instruct(region_id, now_ms) } else { None })
         })?;
         Ok(result.map(|result| {
             if let Err(error) = &result {
@@ -157,20 +157,20 @@ impl Service {
 impl Pd for Service {
     // Clients learn the cluster id from this call, so the request's header is not checked.
     async fn get_members(&self, _: Request<GetMembersRequest>) -> Reply<GetMembersResponse> {
-        let known = self.members();
-        if known.leader.as_ref().is_none_or(|leader| leader.address == self.address()) {
+        let members = self.members();
+        if members.leader.as_ref().is_none_or(|leader| leader.address == self.address()) {
             // This empty question fails unless this scheduler is really the leader.
             self.with_cluster(|_| ()).await?;
-        } else if known.cluster_id.is_none() {
+        } else if members.cluster_id.is_none() {
             return Err(Status::unavailable(
                 "the cluster is new, and the leading scheduler has not chosen its cluster id yet: retry \
                  later",
             ));
         }
-        let leader = known.leader.map(|one| member_to_proto(self, one));
+        let leader = members.leader.map(|member| member_to_proto(self, member));
         Ok(Response::new(GetMembersResponse {
             header: self.header(),
-            members: known.all.into_iter().map(|one| member_to_proto(self, one)).collect(),
+            members: members.all.into_iter().map(|member| member_to_proto(self, member)).collect(),
             leader: leader.clone(),
             etcd_leader: leader,
         }))
@@ -254,13 +254,13 @@ impl Pd for Service {
         &self,
         request: Request<BatchScanRegionsRequest>,
     ) -> Reply<BatchScanRegionsResponse> {
-        let BatchScanRegionsRequest { header, ranges, limit: asked, contain_all_key_range } =
+        let BatchScanRegionsRequest { header, ranges, limit: requested_limit, contain_all_key_range } =
             request.into_inner();
         self.check_header(header.as_ref())?;
         let ranges: Vec<(&[u8], &[u8])> =
             ranges.iter().map(|range| (range.start_key.as_ref(), range.end_key.as_ref())).collect();
         let found = self.with_cluster(|cluster| {
-            let found = cluster.scan_ranges(&ranges, scan_limit(asked), contain_all_key_range)?;
+            let found = cluster.scan_ranges(&ranges, scan_limit(requested_limit), contain_all_key_range)?;
             Ok(limit_by_size(found, SCAN_BYTES).cloned().collect::<Vec<RegionInfo>>())
         });
         let found = found.await?;

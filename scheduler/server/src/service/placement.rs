@@ -19,8 +19,8 @@ impl Placement for Service {
         let SetLeavingRequest { store_id, leaving } = *request.get_ref();
         let change = if leaving { Cluster::leave } else { Cluster::stay };
         self.with_ready_cluster(|cluster, _| change(cluster, store_id)).await?.map_err(rejected)?;
-        let what = if leaving { "has started" } else { "is cancelled" };
-        log_change(&request, format_args!("the decommissioning of store {store_id} {what}"));
+        let progress = if leaving { "has started" } else { "is cancelled" };
+        log_change(&request, format_args!("the decommissioning of store {store_id} {progress}"));
         Ok(Response::new(SetLeavingResponse {}))
     }
 
@@ -55,14 +55,14 @@ impl Service {
     pub(super) async fn operator_status(&self, region_id: u64) -> Result<GetOperatorResponse, Status> {
         let found = self.with_cluster(|cluster| {
             let placement = cluster.placement();
-            let under_way = placement.operator(region_id).map(|operator| (operator, None));
+            let running = placement.operator(region_id).map(|operator| (operator, None));
             let mut ended = placement.ended().filter(|(operator, _)| operator.region_id == region_id);
             let found =
-                under_way.or_else(|| ended.next().map(|(operator, outcome)| (operator, Some(*outcome))));
+                running.or_else(|| ended.next().map(|(operator, outcome)| (operator, Some(*outcome))));
             found.map(|(operator, outcome)| (describe_operator(operator, outcome), outcome))
         });
         let found = found.await?;
-        let (told, outcome) = found.ok_or_else(|| {
+        let (description, outcome) = found.ok_or_else(|| {
             Status::not_found(format!("region {region_id} has no running or recent operator"))
         })?;
         let status = match outcome {
@@ -75,9 +75,9 @@ impl Service {
         Ok(GetOperatorResponse {
             header: self.header(),
             region_id,
-            desc: told.steps.into(),
+            desc: description.steps.into(),
             status: status.into(),
-            kind: told.kind.into(),
+            kind: description.kind.into(),
         })
     }
 }

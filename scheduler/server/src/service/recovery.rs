@@ -17,7 +17,7 @@ impl SchedulerRecovery for Service {
     async fn report(&self, request: Request<ReportRequest>) -> Reply<ReportResponse> {
         let report = request.into_inner();
         let store_id = report.store.as_ref().map_or(0, |store| store.id);
-        let early = self.with_cluster_and_time(|cluster, now| {
+        let early_response = self.with_cluster_and_time(|cluster, now| {
             let needs_decisions = !cluster.on_report(&report, now)?;
             // A store that was declared lost must stop, however long a rebuild waits for other stores.
             let is_tombstone =
@@ -28,9 +28,9 @@ impl SchedulerRecovery for Service {
                 ..ReportResponse::default()
             })
         });
-        let early = early.await?.map_err(rejected)?;
-        if early.needs_decisions || early.is_tombstone {
-            return Ok(Response::new(early));
+        let early_response = early_response.await?.map_err(rejected)?;
+        if early_response.needs_decisions || early_response.is_tombstone {
+            return Ok(Response::new(early_response));
         }
         let response = self.with_ready_cluster(|cluster, now| {
             // Another leadership may have begun during the wait, and must learn from the report too.
@@ -80,14 +80,14 @@ impl SchedulerRecovery for Service {
 
     async fn hold_safe_point(&self, request: Request<HoldSafePointRequest>) -> Reply<HoldSafePointResponse> {
         let HoldSafePointRequest { name, safe_point, ttl_ms } = request.get_ref();
-        let held = self.with_ready_cluster(|cluster, now| {
+        let result = self.with_ready_cluster(|cluster, now| {
             let time_ms = self.time_ms(cluster, now);
             let holds = cluster.gc_status(time_ms).holds;
             let is_renewal =
                 *ttl_ms > 0 && holds.iter().any(|hold| hold.name == *name && hold.safe_point == *safe_point);
             cluster.hold_gc_safe_point(name, *safe_point, *ttl_ms, time_ms).map(|()| is_renewal)
         });
-        let is_renewal = held.await?.map_err(rejected)?;
+        let is_renewal = result.await?.map_err(rejected)?;
         if !is_renewal {
             log_change(
                 &request,

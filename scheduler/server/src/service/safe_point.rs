@@ -21,13 +21,13 @@ impl Service {
     ) -> Reply<UpdateGcSafePointResponse> {
         let UpdateGcSafePointRequest { header, safe_point } = request.get_ref();
         self.check_header(header.as_ref())?;
-        let moved = self.with_ready_cluster(|cluster, now| {
+        let result = self.with_ready_cluster(|cluster, now| {
             let (before, time_ms) = (cluster.gc_safe_point(), self.time_ms(cluster, now));
             (before, cluster.advance_gc_safe_point(*safe_point, time_ms))
         });
-        let (before, moved) = moved.await?;
-        let header = self.header_for_result(&moved);
-        let new_safe_point = moved.unwrap_or(before);
+        let (before, result) = result.await?;
+        let header = self.header_for_result(&result);
+        let new_safe_point = result.unwrap_or(before);
         if new_safe_point != before {
             log_change(request, format_args!("set the GC safe point to {new_safe_point}"));
         }
@@ -44,20 +44,22 @@ impl Service {
         let name = request.service_id.escape_ascii().to_string();
         let ttl_ms = 1000 * u64::try_from(request.ttl).unwrap_or(0).min(SERVICE_TTL_S_MAX);
         let oldest = self.with_ready_cluster(|cluster, now| {
-            let (time_ms, reached) = (self.time_ms(cluster, now), cluster.gc_safe_point());
+            let (time_ms, current) = (self.time_ms(cluster, now), cluster.gc_safe_point());
             // As in PD, a hold that comes too late is no error: the client compares the safe points.
-            let is_late = request.safe_point < reached;
+            let is_late = request.safe_point < current;
             // A client that collects garbage asks under this name how far it may go. That must not stop the
             // stores' own collection.
-            let is_question = name == GC_WORKER;
-            if ttl_ms == 0 || !(is_late || is_question) {
+            let is_query = name == GC_WORKER;
+            if ttl_ms == 0 || !(is_late || is_query) {
                 cluster.hold_gc_safe_point(&name, request.safe_point, ttl_ms, time_ms)?;
             }
-            let wanted = if is_question { reached.max(request.safe_point) } else { reached };
+            let wanted = if is_query { current.max(request.safe_point) } else { current };
             let mut holds = cluster.gc_status(time_ms).holds.into_iter();
-            let hold = holds.next().filter(|hold| !is_question || hold.safe_point < wanted);
-            let of_worker = (GC_WORKER.to_owned(), i64::MAX, wanted);
-            Ok(hold.map_or(of_worker, |hold| (hold.name, hold.expires_in_ms as i64 / 1000, hold.safe_point)))
+            let hold = holds.next().filter(|hold| !is_query || hold.safe_point < wanted);
+            let gc_worker_entry = (GC_WORKER.to_owned(), i64::MAX, wanted);
+            Ok(hold.map_or(gc_worker_entry, |hold| {
+                (hold.name, hold.expires_in_ms as i64 / 1000, hold.safe_point)
+            }))
         });
         let oldest = oldest.await?;
         let header = self.header_for_result(&oldest);

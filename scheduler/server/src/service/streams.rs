@@ -40,7 +40,7 @@ impl Service {
         let busy = requests.extensions().get::<Arc<RequestGuard>>().cloned();
         let mut requests = requests.into_inner();
         tokio::spawn(async move {
-            let last = responses.clone();
+            let error_sender = responses.clone();
             let reply = async move {
                 while let Some(Ok(request)) = requests.next().await {
                     let decided = decide(&service, request);
@@ -52,15 +52,16 @@ impl Service {
             };
             tokio::select! {
                 // If the buffer is full, the responses in it report the same error.
-                why = leadership.ended() => drop(last.try_send(Err(stopping_status(why)))),
+                reason = leadership.ended() => drop(error_sender.try_send(Err(stopping_status(reason)))),
                 () = reply => {}
             }
             drop(busy);
         });
-        let settled = ReceiverStream::new(receiver).then(async |decided: Result<Decided<_>, Status>| {
-            decided?.wait_durable().await.map_err(stopping_status)?
-        });
-        Ok(Response::new(Box::pin(settled)))
+        let durable_responses =
+            ReceiverStream::new(receiver).then(async |decided: Result<Decided<_>, Status>| {
+                decided?.wait_durable().await.map_err(stopping_status)?
+            });
+        Ok(Response::new(Box::pin(durable_responses)))
     }
 }
 

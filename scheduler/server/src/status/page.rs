@@ -16,7 +16,7 @@ const ENDED_SHOWN: usize = 10;
 /// Renders the state of the cluster.
 pub fn render(snapshot: &Snapshot) -> String {
     let Snapshot { overview, health, .. } = snapshot;
-    let (tone, headline) = match health.state {
+    let (severity, headline) = match health.state {
         ClusterState::Healthy => (Severity::Good, "The cluster is healthy"),
         ClusterState::Degraded => (Severity::Warn, "The cluster is degraded"),
         ClusterState::Unavailable => (Severity::Bad, "Some keys are unavailable"),
@@ -27,10 +27,10 @@ pub fn render(snapshot: &Snapshot) -> String {
     let body = html! {
         header {
             h1 { "Scheduler" }
-            span.pill.(tone.class()) { (health.state.name()) }
+            span.pill.(severity.class()) { (health.state.name()) }
             p { (overview.address) " · cluster " (overview.cluster_id) " · leader for " (age_ms(overview.up_ms)) }
         }
-        (page::summary(tone, headline, &snapshot.problems))
+        (page::summary(severity, headline, &snapshot.problems))
         (page::tiles(&[
             ("stores running", format!("{running} of {}", health.stores.len())),
             ("regions", count(health.regions)),
@@ -56,7 +56,7 @@ fn stores(snapshot: &Snapshot) -> Markup {
     };
     let rows = html! {
         @for (view, health) in snapshot.stores() {
-            @let tone = match health.condition {
+            @let severity = match health.condition {
                 StoreCondition::Up => Severity::Good,
                 StoreCondition::Down | StoreCondition::Full => Severity::Bad,
                 _ => Severity::Warn,
@@ -64,7 +64,7 @@ fn stores(snapshot: &Snapshot) -> Markup {
             tr {
                 td.n { (view.store.id) }
                 td {
-                    span.pill.(tone.class()) { (health.condition.name()) }
+                    span.pill.(severity.class()) { (health.condition.name()) }
                     @if health.is_leaving { " " span.pill { "leaving" } }
                 }
                 td { (page::link(&view.store.address, &view.store.status_address)) }
@@ -131,7 +131,7 @@ fn regions(Snapshot { overview, health, .. }: &Snapshot) -> Markup {
 fn region(RegionInfo { region, leader, bytes, .. }: &RegionInfo, health: Option<&RegionHealth>) -> Markup {
     let epoch = region.region_epoch.unwrap_or_default();
     let state = health.map(|health| health.state);
-    let tone = match state {
+    let severity = match state {
         None => Severity::Good,
         Some(state) if state.is_unavailable() => Severity::Bad,
         Some(_) => Severity::Warn,
@@ -141,7 +141,7 @@ fn region(RegionInfo { region, leader, bytes, .. }: &RegionInfo, health: Option<
     html! {
         tr {
             td.n { (region.id) }
-            td { span.pill.(tone.class()) { (state.map_or("healthy", RegionState::name)) } }
+            td { span.pill.(severity.class()) { (state.map_or("healthy", RegionState::name)) } }
             td.keys { (key_range(&region.start_key, &region.end_key)) }
             td.n { (size(*bytes)) }
             td.n { (epoch.version) "." (epoch.conf_ver) }

@@ -164,7 +164,7 @@ async fn timestamps_advance_after_the_clock_has_stepped_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn impossible_ids_epochs_and_sizes_do_no_harm() {
+async fn impossible_ids_and_epochs_are_rejected_and_huge_sizes_tolerated() {
     let mut scheduler = Scheduler::start(|_| {}).await;
     let id = scheduler.pd.alloc_id(AllocIdRequest { header: HEADER }).await.unwrap().into_inner().id;
     for (id, is_accepted) in [(u64::MAX, false), (id, true)] {

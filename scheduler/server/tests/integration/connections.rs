@@ -10,8 +10,10 @@ use tokio::net::TcpStream;
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 
-async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(|_| panic!("it never happens that {what}"))
+async fn with_timeout<T>(description: &str, step: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, step)
+        .await
+        .unwrap_or_else(|_| panic!("it never happens that {description}"))
 }
 
 /// Connects a client, and returns it with the request header for the cluster that it found.
@@ -23,7 +25,7 @@ async fn client(addr: &str) -> (PdClient<Channel>, Option<RequestHeader>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_lock_nobody_out_and_streams_go_on() {
+async fn idle_connections_block_neither_new_clients_nor_open_streams() {
     let dir = tempfile::tempdir().unwrap();
     // Set the soft and the hard limit, so that the scheduler cannot raise its limit.
     let mut command = Command::new("sh");
@@ -35,24 +37,24 @@ async fn idle_connections_lock_nobody_out_and_streams_go_on() {
     let addr = scheduler.wait_for_line("scheduler listens on ").unwrap();
 
     let (mut pd, header) = client(&addr).await;
-    let (ask, questions) = tokio::sync::mpsc::unbounded_channel();
-    let questions = tokio_stream::wrappers::UnboundedReceiverStream::new(questions);
-    ask.send(TsoRequest { header, count: 1 }).unwrap();
-    let mut timestamps = pd.tso(questions).await.unwrap().into_inner();
-    in_time("a timestamp comes", timestamps.next()).await.unwrap().unwrap();
+    let (sender, requests) = tokio::sync::mpsc::unbounded_channel();
+    let requests = tokio_stream::wrappers::UnboundedReceiverStream::new(requests);
+    sender.send(TsoRequest { header, count: 1 }).unwrap();
+    let mut timestamps = pd.tso(requests).await.unwrap().into_inner();
+    with_timeout("a timestamp comes", timestamps.next()).await.unwrap().unwrap();
 
     let mut idle = Vec::new();
     for _ in 0..140 {
-        idle.push(in_time("a client is heard", client(&addr)).await);
+        idle.push(with_timeout("a client is heard", client(&addr)).await);
     }
     let mut silent = Vec::new();
     for _ in 0..20 {
-        silent.push(in_time("a connection is accepted", TcpStream::connect(&addr)).await.unwrap());
+        silent.push(with_timeout("a connection is accepted", TcpStream::connect(&addr)).await.unwrap());
     }
-    let (mut newcomer, header) = in_time("a newcomer is heard", client(&addr)).await;
-    newcomer.alloc_id(AllocIdRequest { header }).await.unwrap();
-    ask.send(TsoRequest { header, count: 1 }).unwrap();
-    in_time("the stream goes on", timestamps.next()).await.unwrap().unwrap();
+    let (mut new_client, header) = with_timeout("a newcomer is heard", client(&addr)).await;
+    new_client.alloc_id(AllocIdRequest { header }).await.unwrap();
+    sender.send(TsoRequest { header, count: 1 }).unwrap();
+    with_timeout("the stream goes on", timestamps.next()).await.unwrap().unwrap();
     scheduler.check_running().unwrap();
     drop((idle, silent));
 }

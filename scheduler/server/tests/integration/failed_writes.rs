@@ -31,23 +31,24 @@ use tonic::{Request, Status};
 const CONFIG: ClusterConfig = ClusterConfig { cluster_id: 7, replicas: 1 };
 /// How much of a failed write reaches the disk anyway.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Left {
+enum Persisted {
     Nothing,
     Everything,
 }
 
-/// A disk that fails exactly one write. The first `good` writes succeed, and the next one fails. Later writes
-/// succeed again, so that the test can detect a scheduler that wrongly keeps writing after a failure.
-struct Faulty {
+/// A disk that fails exactly one write. The first `successful_writes` writes succeed, and the next one fails.
+/// Later writes succeed again, so that the test can detect a scheduler that wrongly keeps writing after a
+/// failure.
+struct FaultyDisk {
     disk: Disk,
-    good: u64,
-    left: Left,
+    successful_writes: u64,
+    persisted: Persisted,
     has_failed: Arc<AtomicBool>,
     /// Announces the start of each write.
     writes: watch::Sender<()>,
 }
 
-impl Durable for Faulty {
+impl Durable for FaultyDisk {
     fn read(&mut self) -> Result<Vec<Pair>> {
         self.disk.read()
     }
@@ -58,12 +59,12 @@ impl Durable for Faulty {
         }
         assert!(!self.has_failed.load(Ordering::SeqCst), "a write after one that failed: {changes:?}");
         self.writes.send_replace(());
-        if self.good > 0 {
-            self.good -= 1;
+        if self.successful_writes > 0 {
+            self.successful_writes -= 1;
             return self.disk.write(changes);
         }
         self.has_failed.store(true, Ordering::SeqCst);
-        if self.left == Left::Everything {
+        if self.persisted == Persisted::Everything {
             self.disk.write(changes)?;
         }
         bail!("the disk is gone")
@@ -73,7 +74,7 @@ impl Durable for Faulty {
 /// The scheduler's gRPC service under test, with a client for it. The real server shuts down after a disk
 /// failure, which closes all streams. This one keeps running, so the test can check that the service itself
 /// closes its streams.
-struct Served {
+struct TestServer {
     pd: PdClient<Channel>,
     service: Service,
     leadership: Arc<Leadership>,
@@ -83,12 +84,13 @@ struct Served {
     server: JoinHandle<()>,
 }
 
-async fn serve(path: &Path, good: u64, left: Left) -> Served {
+async fn serve(path: &Path, successful_writes: u64, persisted: Persisted) -> TestServer {
     let mut disk = Disk::open(path).unwrap();
     let cluster = load(&mut disk, CONFIG).unwrap();
     let has_failed = Arc::new(AtomicBool::new(false));
     let (announce, writes) = watch::channel(());
-    let disk = Faulty { disk, good, left, has_failed: has_failed.clone(), writes: announce };
+    let disk =
+        FaultyDisk { disk, successful_writes, persisted, has_failed: has_failed.clone(), writes: announce };
     let service = Service::new("here".to_owned(), Duration::ZERO);
     let leadership = service.lead_alone(cluster, Box::new(disk));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -100,7 +102,7 @@ async fn serve(path: &Path, good: u64, left: Left) -> Served {
     });
     let server = tokio::spawn(async move { server.await.unwrap() });
     let pd = PdClient::connect(format!("http://{addr}")).await.unwrap();
-    Served { pd, service, leadership, has_failed, writes, stop, server }
+    TestServer { pd, service, leadership, has_failed, writes, stop, server }
 }
 
 const HEADER: Option<RequestHeader> = Some(RequestHeader { cluster_id: CONFIG.cluster_id });
@@ -108,7 +110,7 @@ const HEADER: Option<RequestHeader> = Some(RequestHeader { cluster_id: CONFIG.cl
 /// The highest id and the highest timestamp that the test has received from the scheduler so far. They are
 /// kept across restarts of the scheduler, to check that no value is allocated twice.
 #[derive(Debug, Default)]
-struct LeftBefore {
+struct HighestSeen {
     id: u64,
     version: u64,
 }
@@ -116,53 +118,53 @@ struct LeftBefore {
 /// The test's end of a bidirectional gRPC stream, on which it requests timestamps from the scheduler.
 struct Timestamps {
     requests: mpsc::Sender<TsoRequest>,
-    answers: tonic::Streaming<TsoResponse>,
+    responses: tonic::Streaming<TsoResponse>,
 }
 
 impl Timestamps {
     async fn open(pd: &mut PdClient<Channel>) -> Result<Timestamps, Status> {
         let (requests, receiver) = mpsc::channel(1);
-        let answers = pd.tso(ReceiverStream::new(receiver)).await?.into_inner();
-        Ok(Timestamps { requests, answers })
+        let responses = pd.tso(ReceiverStream::new(receiver)).await?.into_inner();
+        Ok(Timestamps { requests, responses })
     }
 
-    async fn ask(&mut self, count: u32, before: &mut LeftBefore) -> Result<(), Status> {
+    async fn request_and_check(&mut self, count: u32, highest: &mut HighestSeen) -> Result<(), Status> {
         // A stream that has ended accepts no request. The response reports the reason.
         let _ = self.requests.send(TsoRequest { header: HEADER, count }).await;
-        check_timestamp(self.answers.message().await?, before)
+        check_timestamp(self.responses.message().await?, highest)
     }
 }
 
-fn check_timestamp(answer: Option<TsoResponse>, before: &mut LeftBefore) -> Result<(), Status> {
-    let answer = answer.ok_or_else(|| Status::unavailable("the stream has ended"))?;
-    let (count, timestamp) = (u64::from(answer.count), answer.timestamp.unwrap());
+fn check_timestamp(response: Option<TsoResponse>, highest: &mut HighestSeen) -> Result<(), Status> {
+    let response = response.ok_or_else(|| Status::unavailable("the stream has ended"))?;
+    let (count, timestamp) = (u64::from(response.count), response.timestamp.unwrap());
     let version = ((timestamp.physical as u64) << 18) + timestamp.logical as u64;
-    assert!(version - count >= before.version, "{version} less {count} after {before:?}");
-    before.version = version;
+    assert!(version - count >= highest.version, "{version} less {count} after {highest:?}");
+    highest.version = version;
     Ok(())
 }
 
-async fn id(pd: &mut PdClient<Channel>, before: &mut LeftBefore) -> Result<u64, Status> {
+async fn id(pd: &mut PdClient<Channel>, highest: &mut HighestSeen) -> Result<u64, Status> {
     let id = pd.alloc_id(AllocIdRequest { header: HEADER }).await?.into_inner().id;
-    check_id(id, before);
+    check_id(id, highest);
     Ok(id)
 }
 
-fn check_id(id: u64, before: &mut LeftBefore) {
-    assert!(id > before.id, "id {id} after {before:?}");
-    before.id = id;
+fn check_id(id: u64, highest: &mut HighestSeen) {
+    assert!(id > highest.id, "id {id} after {highest:?}");
+    highest.id = id;
 }
 
 /// Sends the scheduler a series of requests that make it write to its disk many times. Stops at the first
 /// rejected request, and returns its error.
 ///
 /// - `round` is the number of times that the scheduler has been restarted.
-/// - `before` holds the highest id and timestamp received so far. New ones must be higher.
-async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result<(), Status> {
-    let Served { pd, service, writes, .. } = served;
-    let store_id = id(pd, before).await?;
+/// - `highest` holds the highest id and timestamp received so far. New ones must be higher.
+async fn run(served: &mut TestServer, round: u64, highest: &mut HighestSeen) -> Result<(), Status> {
+    let TestServer { pd, service, writes, .. } = served;
+    let store_id = id(pd, highest).await?;
     let mut timestamps = Timestamps::open(pd).await?;
-    timestamps.ask(10, before).await?;
+    timestamps.request_and_check(10, highest).await?;
     let store = Store { id: store_id, address: format!("a:{round}"), ..Store::default() };
     pd.put_store(PutStoreRequest { header: HEADER, store: Some(store) }).await?;
     let request = GetRegionRequest { header: HEADER, region_key: "k".into() };
@@ -171,18 +173,18 @@ async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result
     writes.mark_unchanged();
     heartbeat(pd, region).await?;
     writes.changed().await.unwrap();
-    timestamps.ask(10, before).await?;
+    timestamps.request_and_check(10, highest).await?;
     let safe_point = 100 + round;
     pd.update_gc_safe_point(UpdateGcSafePointRequest { header: HEADER, safe_point }).await?;
     // Use up a block of ids and the reserved time.
     for _ in 0..1000 {
-        let answer = service.alloc_id(Request::new(AllocIdRequest { header: HEADER })).await?;
-        check_id(answer.into_inner().id, before);
+        let response = service.alloc_id(Request::new(AllocIdRequest { header: HEADER })).await?;
+        check_id(response.into_inner().id, highest);
     }
     let requests = (0..3100).map(|_| TsoRequest { header: HEADER, count: (1 << 18) - 1 });
-    let mut answers = pd.tso(tokio_stream::iter(requests)).await?.into_inner();
+    let mut responses = pd.tso(tokio_stream::iter(requests)).await?.into_inner();
     for _ in 0..3100 {
-        check_timestamp(answers.message().await?, before)?;
+        check_timestamp(responses.message().await?, highest)?;
     }
     Ok(())
 }
@@ -201,18 +203,18 @@ async fn heartbeat(pd: &mut PdClient<Channel>, mut region: Region) -> Result<(),
         term: 6,
         ..RegionHeartbeatRequest::default()
     };
-    let mut answers = pd.region_heartbeat(tokio_stream::once(heartbeat)).await?.into_inner();
-    let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
-    assert_eq!(answer.header.unwrap().error, None);
+    let mut responses = pd.region_heartbeat(tokio_stream::once(heartbeat)).await?.into_inner();
+    let response = responses.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
+    assert_eq!(response.header.unwrap().error, None);
     Ok(())
 }
 
 /// Checks that the scheduler rejects every kind of request.
-async fn refuses_everything(pd: &mut PdClient<Channel>) {
+async fn assert_rejects_everything(pd: &mut PdClient<Channel>) {
     let header = HEADER;
     let stats = Some(StoreStats { store_id: 1, ..StoreStats::default() });
     let region = || GetRegionRequest { header, region_key: "k".into() };
-    let refusals = [
+    let errors = [
         pd.get_members(GetMembersRequest { header }).await.err(),
         pd.alloc_id(AllocIdRequest { header }).await.err(),
         pd.is_bootstrapped(IsBootstrappedRequest { header }).await.err(),
@@ -229,56 +231,56 @@ async fn refuses_everything(pd: &mut PdClient<Channel>) {
         pd.get_cluster_config(GetClusterConfigRequest { header }).await.err(),
         heartbeat(pd, Region::default()).await.err(),
     ];
-    for (number, refusal) in refusals.into_iter().enumerate() {
-        let told = refusal.unwrap_or_else(|| panic!("question {number} is answered after a failed write"));
-        assert!(!told.message().is_empty());
+    for (number, error) in errors.into_iter().enumerate() {
+        let status = error.unwrap_or_else(|| panic!("question {number} is answered after a failed write"));
+        assert!(!status.message().is_empty());
     }
-    let asked = async {
+    let tso_result = async {
         let mut timestamps = Timestamps::open(pd).await?;
-        timestamps.ask(1, &mut LeftBefore::default()).await
+        timestamps.request_and_check(1, &mut HighestSeen::default()).await
     };
-    assert!(asked.await.is_err(), "a timestamp after a failed write");
+    assert!(tso_result.await.is_err(), "a timestamp after a failed write");
 }
 
-/// Runs a series of requests on a scheduler whose disk fails after `good` writes, then restarts the scheduler
-/// on a working disk and runs them again. `left` says whether the failed write reaches the disk anyway.
-/// Returns whether a write failed.
-async fn fail_at(good: u64, left: Left) -> bool {
+/// Runs a series of requests on a scheduler whose disk fails after `successful_writes` writes, then restarts
+/// the scheduler on a working disk and runs them again. `persisted` says whether the failed write reaches the
+/// disk anyway. Returns whether a write failed.
+async fn fail_at(successful_writes: u64, persisted: Persisted) -> bool {
     let dir = tempfile::tempdir().unwrap();
-    let mut before = LeftBefore::default();
-    let mut served = serve(dir.path(), good, left).await;
+    let mut highest = HighestSeen::default();
+    let mut served = serve(dir.path(), successful_writes, persisted).await;
     // Open two streams that send no request.
     let mut idle = Timestamps::open(&mut served.pd).await.unwrap();
     let (heartbeats, receiver) = mpsc::channel(1);
-    let told = served.pd.region_heartbeat(ReceiverStream::new(receiver)).await.unwrap();
-    let outcome = run(&mut served, 0, &mut before).await;
+    let heartbeat_responses = served.pd.region_heartbeat(ReceiverStream::new(receiver)).await.unwrap();
+    let outcome = run(&mut served, 0, &mut highest).await;
     let has_failed = served.has_failed.load(Ordering::SeqCst);
-    assert_eq!(outcome.is_err(), has_failed, "write {good}: {outcome:?}");
+    assert_eq!(outcome.is_err(), has_failed, "write {successful_writes}: {outcome:?}");
     if has_failed {
-        refuses_everything(&mut served.pd).await;
-        assert!(!matches!(idle.answers.message().await, Ok(Some(_))));
-        assert!(!matches!(told.into_inner().next().await, Some(Ok(_))));
-        let why = served.leadership.ended().await;
-        assert!(why.contains("the disk is gone"), "{why}");
+        assert_rejects_everything(&mut served.pd).await;
+        assert!(!matches!(idle.responses.message().await, Ok(Some(_))));
+        assert!(!matches!(heartbeat_responses.into_inner().next().await, Some(Ok(_))));
+        let reason = served.leadership.ended().await;
+        assert!(reason.contains("the disk is gone"), "{reason}");
     } else {
-        drop((idle, told));
+        drop((idle, heartbeat_responses));
     }
     served.leadership.close("the test is over").await;
     drop((served.pd, served.service, served.stop, heartbeats));
     served.server.await.unwrap();
 
-    let mut served = serve(dir.path(), u64::MAX, left).await;
-    run(&mut served, 1, &mut before).await.unwrap();
+    let mut served = serve(dir.path(), u64::MAX, persisted).await;
+    run(&mut served, 1, &mut highest).await.unwrap();
     has_failed
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_leaves_after_a_failed_write_and_a_restart_repeats_nothing() {
-    for left in [Left::Nothing, Left::Everything] {
-        let mut good = 0;
-        while fail_at(good, left).await {
-            good += 1;
+async fn failed_write_stops_responses_and_a_restart_repeats_no_id_or_timestamp() {
+    for persisted in [Persisted::Nothing, Persisted::Everything] {
+        let mut successful_writes = 0;
+        while fail_at(successful_writes, persisted).await {
+            successful_writes += 1;
         }
-        assert!(good >= 7, "the run has {good} writes only");
+        assert!(successful_writes >= 7, "the run has {successful_writes} writes only");
     }
 }

@@ -40,19 +40,19 @@ async fn start(path: &Path, replicas: usize) -> (Running, Client) {
 impl Client {
     async fn timestamp(&mut self, count: u32) -> u64 {
         let request = TsoRequest { header: self.header, count };
-        let mut answers = self.pd.tso(tokio_stream::once(request)).await.unwrap().into_inner();
-        let answer = answers.message().await.unwrap().unwrap();
-        assert_eq!(answer.count, count);
-        let timestamp = answer.timestamp.unwrap();
+        let mut responses = self.pd.tso(tokio_stream::once(request)).await.unwrap().into_inner();
+        let response = responses.message().await.unwrap().unwrap();
+        assert_eq!(response.count, count);
+        let timestamp = response.timestamp.unwrap();
         ((timestamp.physical as u64) << 18) + timestamp.logical as u64
     }
 
     async fn register(&mut self, address: &str) -> u64 {
         let id = self.pd.alloc_id(AllocIdRequest { header: self.header }).await.unwrap().into_inner().id;
         let store = Store { id, address: address.to_owned(), ..Store::default() };
-        let answer =
+        let response =
             self.pd.put_store(PutStoreRequest { header: self.header, store: Some(store) }).await.unwrap();
-        assert_eq!(answer.into_inner().header.unwrap().error, None);
+        assert_eq!(response.into_inner().header.unwrap().error, None);
         id
     }
 
@@ -69,8 +69,8 @@ impl Client {
             term,
             ..RegionHeartbeatRequest::default()
         };
-        let mut answers = self.pd.region_heartbeat(tokio_stream::once(request)).await.unwrap().into_inner();
-        answers.message().await.unwrap().unwrap()
+        let mut responses = self.pd.region_heartbeat(tokio_stream::once(request)).await.unwrap().into_inner();
+        responses.message().await.unwrap().unwrap()
     }
 }
 
@@ -87,8 +87,8 @@ async fn three_stores_get_the_same_first_region_and_its_leader_is_found() {
     client.register("127.0.0.1:3").await;
     let region = client.region("k").await.region.unwrap();
     assert_eq!(region.peers.len(), 3);
-    let told = client.heartbeat(region.clone(), region.peers[2], 6).await;
-    assert_eq!((told.region_id, told.header.unwrap().error), (region.id, None));
+    let response = client.heartbeat(region.clone(), region.peers[2], 6).await;
+    assert_eq!((response.region_id, response.header.unwrap().error), (region.id, None));
     assert_eq!(client.region("k").await.leader, Some(region.peers[2]));
     let stale = client.heartbeat(region.clone(), region.peers[0], 5).await;
     assert!(stale.header.unwrap().error.unwrap().message.contains("stale"));
@@ -99,59 +99,59 @@ async fn three_stores_get_the_same_first_region_and_its_leader_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_split_gets_ids_for_all_that_is_new() {
+async fn split_gets_distinct_ids_for_new_regions_and_peers() {
     let dir = tempfile::tempdir().unwrap();
     let (running, mut client) = start(dir.path(), 2).await;
     client.register("127.0.0.1:1").await;
     client.register("127.0.0.1:2").await;
     let (header, region) = (client.header, client.region("k").await.region.unwrap());
-    let mut ask = async |region: Region, split_count| {
+    let mut ask_split = async |region: Region, split_count| {
         let request = AskBatchSplitRequest { header, region: Some(region), split_count };
         client.pd.ask_batch_split(request).await.unwrap().into_inner()
     };
-    let ids = ask(region.clone(), 3).await.ids;
-    let mut all: Vec<u64> =
+    let ids = ask_split(region.clone(), 3).await.ids;
+    let mut all_ids: Vec<u64> =
         ids.iter().flat_map(|id| id.new_peer_ids.iter().copied().chain([id.new_region_id])).collect();
-    all.extend(region.peers.iter().map(|peer| peer.id).chain([region.id]));
-    assert_eq!(all.len(), 3 * 3 + 3);
-    all.sort_unstable();
-    all.dedup();
-    assert_eq!(all.len(), 3 * 3 + 3, "none is given twice");
+    all_ids.extend(region.peers.iter().map(|peer| peer.id).chain([region.id]));
+    assert_eq!(all_ids.len(), 3 * 3 + 3);
+    all_ids.sort_unstable();
+    all_ids.dedup();
+    assert_eq!(all_ids.len(), 3 * 3 + 3, "none is given twice");
     for (region, count) in
         [(region.clone(), 0), (region.clone(), 1_000_000), (Region { id: 999, ..region.clone() }, 1)]
     {
-        let refused = ask(region, count).await;
-        assert!(refused.header.unwrap().error.is_some() && refused.ids.is_empty());
+        let response = ask_split(region, count).await;
+        assert!(response.header.unwrap().error.is_some() && response.ids.is_empty());
     }
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_for_another_cluster_are_refused() {
+async fn requests_for_another_cluster_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let (running, mut client) = start(dir.path(), 1).await;
     for header in [None, Some(RequestHeader { cluster_id: 1 })] {
-        let refused = client.pd.alloc_id(AllocIdRequest { header }).await.unwrap_err();
-        assert_eq!(refused.code(), Code::FailedPrecondition);
-        let mut answers =
+        let error = client.pd.alloc_id(AllocIdRequest { header }).await.unwrap_err();
+        assert_eq!(error.code(), Code::FailedPrecondition);
+        let mut responses =
             client.pd.tso(tokio_stream::once(TsoRequest { header, count: 1 })).await.unwrap().into_inner();
-        assert_eq!(answers.message().await.unwrap_err().code(), Code::FailedPrecondition);
+        assert_eq!(responses.message().await.unwrap_err().code(), Code::FailedPrecondition);
     }
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_count_of_no_timestamps_is_refused() {
+async fn request_for_zero_timestamps_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let (running, mut client) = start(dir.path(), 1).await;
-    let refused = client.pd.tso(tokio_stream::once(TsoRequest { header: client.header, count: 0 })).await;
-    let refused = refused.unwrap().into_inner().message().await.unwrap_err();
-    assert_eq!(refused.code(), Code::InvalidArgument);
+    let result = client.pd.tso(tokio_stream::once(TsoRequest { header: client.header, count: 0 })).await;
+    let result = result.unwrap().into_inner().message().await.unwrap_err();
+    assert_eq!(result.code(), Code::InvalidArgument);
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_region_is_scattered_and_its_operator_is_told() {
+async fn scatter_region_starts_an_operator_that_get_operator_reports() {
     let dir = tempfile::tempdir().unwrap();
     let (running, mut client) = start(dir.path(), 1).await;
     client.register("127.0.0.1:1").await;
@@ -159,29 +159,29 @@ async fn a_region_is_scattered_and_its_operator_is_told() {
     let (region_id, leader) = (region.id, region.peers[0]);
     let scatter = ScatterRegionRequest { header, region_id, ..ScatterRegionRequest::default() };
     let early = client.pd.scatter_region(scatter.clone()).await.unwrap().into_inner();
-    let told = early.header.unwrap().error.unwrap().message;
-    assert!(told.contains("retry later"), "nobody leads it yet: {told}");
+    let message = early.header.unwrap().error.unwrap().message;
+    assert!(message.contains("retry later"), "nobody leads it yet: {message}");
     let epoch = Some(RegionEpoch { conf_ver: 1, version: 2 });
     let left = Region { id: 77, end_key: "m".into(), region_epoch: epoch, ..region.clone() };
     let region = Region { start_key: "m".into(), region_epoch: epoch, ..region };
     client.heartbeat(left, leader, 6).await;
     client.heartbeat(region.clone(), leader, 6).await;
-    let nothing = client.pd.get_operator(GetOperatorRequest { header, region_id }).await.unwrap_err();
-    assert_eq!(nothing.code(), Code::NotFound);
+    let not_found = client.pd.get_operator(GetOperatorRequest { header, region_id }).await.unwrap_err();
+    assert_eq!(not_found.code(), Code::NotFound);
 
-    let empty = client.register("127.0.0.1:2").await;
-    let begun = client.pd.scatter_region(scatter).await.unwrap().into_inner();
-    assert_eq!(begun.header.unwrap().error, None);
+    let empty_store = client.register("127.0.0.1:2").await;
+    let started = client.pd.scatter_region(scatter).await.unwrap().into_inner();
+    assert_eq!(started.header.unwrap().error, None);
     let operator = client.pd.get_operator(GetOperatorRequest { header, region_id }).await.unwrap();
     let operator = operator.into_inner();
     assert_eq!((operator.status(), &operator.kind[..]), (OperatorStatus::Running, &b"scatter"[..]));
-    let told = client.heartbeat(region, leader, 6).await;
-    assert_eq!(told.change_peer.unwrap().peer.unwrap().store_id, empty);
+    let response = client.heartbeat(region, leader, 6).await;
+    assert_eq!(response.change_peer.unwrap().peer.unwrap().store_id, empty_store);
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_number_of_replicas_changes_and_stays() {
+async fn changed_replica_count_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (running, mut client) = start(dir.path(), 1).await;
     client.register("127.0.0.1:1").await;
@@ -191,8 +191,8 @@ async fn the_number_of_replicas_changes_and_stays() {
         let cluster = Some(Cluster { id: 0, max_peer_count });
         PutClusterConfigRequest { header, cluster }
     };
-    let refused = client.pd.put_cluster_config(put(3)).await.unwrap().into_inner();
-    assert!(refused.header.unwrap().error.unwrap().message.contains("start more stores"));
+    let rejected = client.pd.put_cluster_config(put(3)).await.unwrap().into_inner();
+    assert!(rejected.header.unwrap().error.unwrap().message.contains("start more stores"));
     let changed = client.pd.put_cluster_config(put(2)).await.unwrap().into_inner();
     assert_eq!(changed.header.unwrap().error, None);
     running.stop().await.unwrap();
@@ -203,7 +203,7 @@ async fn the_number_of_replicas_changes_and_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_ranges_are_looked_up_at_once() {
+async fn batch_scan_returns_the_regions_of_several_ranges() {
     let dir = tempfile::tempdir().unwrap();
     let (running, mut client) = start(dir.path(), 1).await;
     client.register("127.0.0.1:1").await;
@@ -225,7 +225,7 @@ async fn many_ranges_are_looked_up_at_once() {
         client.pd.batch_scan_regions(request).await.unwrap().into_inner()
     };
     let found = scan(false).await;
-    assert_eq!(found.regions.iter().map(|one| one.region.as_ref().unwrap().id).collect::<Vec<_>>(), [77]);
+    assert_eq!(found.regions.iter().map(|entry| entry.region.as_ref().unwrap().id).collect::<Vec<_>>(), [77]);
     let error = scan(true).await.header.unwrap().error.unwrap();
     assert_eq!(error.r#type(), ErrorType::RegionsNotContainAllKeyRange);
     running.stop().await.unwrap();
@@ -255,32 +255,32 @@ async fn restarts_repeat_no_id_and_no_timestamp() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_start_that_was_cut_short_is_taken_again_and_no_later_one() {
+async fn interrupted_first_start_is_redone_and_later_starts_keep_the_cluster() {
     let dir = tempfile::tempdir().unwrap();
     // Imitate a database whose creation was interrupted: it has lock files and a journal, but no version
     // file.
-    for half in ["making", "lock", "0.jnl"] {
-        std::fs::write(dir.path().join(half), "").unwrap();
+    for leftover in ["making", "lock", "0.jnl"] {
+        std::fs::write(dir.path().join(leftover), "").unwrap();
     }
     let (running, client) = start(dir.path(), 3).await;
     running.stop().await.unwrap();
-    let (running, again) = start(dir.path(), 3).await;
-    assert_eq!(again.header, client.header, "another cluster");
+    let (running, restarted_client) = start(dir.path(), 3).await;
+    assert_eq!(restarted_client.header, client.header, "another cluster");
     running.stop().await.unwrap();
 }
 
 /// Returns the HTTP response to a browser's request for `path`.
 async fn browse(addr: std::net::SocketAddr, path: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
-    let question = format!("GET {path} HTTP/1.1\r\nhost: scheduler\r\nconnection: close\r\n\r\n");
-    stream.write_all(question.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    let request = format!("GET {path} HTTP/1.1\r\nhost: scheduler\r\nconnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_finds_stores_and_regions_at_the_same_address() {
+async fn status_page_and_metrics_are_served_on_the_grpc_address() {
     let dir = tempfile::tempdir().unwrap();
     let (running, mut client) = start(dir.path(), 2).await;
     client.register("127.0.0.1:1").await;

@@ -13,7 +13,7 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 /// The pause between two attempts.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One etcd and three schedulers.
 pub struct Schedulers {
@@ -31,41 +31,41 @@ impl Schedulers {
         let etcd = Etcd::start(dir.path()).unwrap();
         let addresses = free_addresses(3).unwrap().iter().map(ToString::to_string).collect();
         let mut schedulers = Schedulers { etcd, addresses, processes: vec![None, None, None], dir };
-        (0..3).for_each(|place| schedulers.start_scheduler(place));
+        (0..3).for_each(|index| schedulers.start_scheduler(index));
         schedulers.leader().await;
         schedulers
     }
 
-    /// Starts the scheduler with index `place`.
-    pub fn start_scheduler(&mut self, place: usize) {
+    /// Starts the scheduler with index `index`.
+    pub fn start_scheduler(&mut self, index: usize) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tinyscheduler-server"));
-        command.args(["--addr", &self.addresses[place], "--replicas", "1"]);
+        command.args(["--addr", &self.addresses[index], "--replicas", "1"]);
         // One member is down.
         command.args(["--etcd", &format!("http://127.0.0.1:1,{}", self.etcd.url)]);
-        self.processes[place] = Some(Process::spawn(&mut command, &self.log(place)).unwrap());
+        self.processes[index] = Some(Process::spawn(&mut command, &self.log(index)).unwrap());
     }
 
-    /// Kills the scheduler with index `place`.
-    pub fn kill_scheduler(&mut self, place: usize) {
-        self.processes[place] = None;
+    /// Kills the scheduler with index `index`.
+    pub fn kill_scheduler(&mut self, index: usize) {
+        self.processes[index] = None;
     }
 
-    fn log(&self, place: usize) -> PathBuf {
-        self.dir.path().join(format!("scheduler{place}.log"))
+    fn log(&self, index: usize) -> PathBuf {
+        self.dir.path().join(format!("scheduler{index}.log"))
     }
 
     /// Returns the index of the scheduler that reports itself as the leader.
     pub async fn leader(&self) -> usize {
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             if let Ok(leader) = Leader::find(&self.addresses).await {
                 return self.addresses.iter().position(|address| *address == leader.address).unwrap();
             }
-            if began.elapsed() > TIMEOUT {
-                let log = |place| std::fs::read_to_string(self.log(place)).unwrap_or_default();
+            if started.elapsed() > TIMEOUT {
+                let log = |index| std::fs::read_to_string(self.log(index)).unwrap_or_default();
                 panic!("no scheduler leads:\n{}\n{}\n{}", log(0), log(1), log(2));
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 }
@@ -94,16 +94,16 @@ impl Leader {
     }
 
     async fn find_by(address: &str) -> Result<Leader, Status> {
-        let told = connect(address).get_members(GetMembersRequest { header: None }).await?.into_inner();
-        let urls = told.leader.ok_or_else(|| Status::unavailable("nobody leads"))?.client_urls;
+        let members = connect(address).get_members(GetMembersRequest { header: None }).await?.into_inner();
+        let urls = members.leader.ok_or_else(|| Status::unavailable("nobody leads"))?.client_urls;
         let address = urls[0].strip_prefix("http://").unwrap().to_owned();
         let mut pd = connect(&address);
         // Only the leader itself can confirm that it leads.
-        let told = pd.get_members(GetMembersRequest { header: None }).await?.into_inner();
-        if told.leader.is_none_or(|leader| leader.client_urls != urls) {
+        let members = pd.get_members(GetMembersRequest { header: None }).await?.into_inner();
+        if members.leader.is_none_or(|leader| leader.client_urls != urls) {
             return Err(Status::unavailable("it leads no more"));
         }
-        let cluster_id = told.header.unwrap().cluster_id;
+        let cluster_id = members.header.unwrap().cluster_id;
         Ok(Leader { pd, header: Some(RequestHeader { cluster_id }), address })
     }
 }

@@ -44,7 +44,7 @@ pub struct WatchedEngine {
     pub batches_left: AtomicUsize,
     /// Whether this test engine accepts a write batch that has only deletes and no apply state. Normally it
     /// asserts that every batch includes the apply state. Deleting a large key range needs this exception.
-    pub deletes_ahead: AtomicBool,
+    pub allows_delete_only_batches: AtomicBool,
     pub deleted_bytes_max: AtomicUsize,
 }
 
@@ -63,13 +63,13 @@ impl Engine for WatchedEngine {
         if self.fails.load(Ordering::SeqCst) {
             return Err(engine::Error::Poisoned);
         }
-        let take_one = |left: usize| left.checked_sub(1);
-        if self.batches_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_one).is_err() {
+        let decrement = |left: usize| left.checked_sub(1);
+        if self.batches_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_err() {
             return Err(engine::Error::Poisoned);
         }
         self.batches.fetch_add(1, Ordering::SeqCst);
-        let deletes = batch.ops().iter().all(|op| matches!(op, Op::Delete { .. }));
-        if self.deletes_ahead.load(Ordering::SeqCst) && deletes {
+        let has_only_deletes = batch.ops().iter().all(|op| matches!(op, Op::Delete { .. }));
+        if self.allows_delete_only_batches.load(Ordering::SeqCst) && has_only_deletes {
             self.deleted_bytes_max.fetch_max(batch.bytes(), Ordering::SeqCst);
             return self.engine.write(batch);
         }
@@ -116,9 +116,9 @@ impl Mailboxes for Reports {
 }
 
 /// A transport that drops every message.
-pub struct Nowhere;
+pub struct NoopTransport;
 
-impl Transport for Nowhere {
+impl Transport for NoopTransport {
     fn send(&self, _: RaftMessage) {}
 }
 
@@ -145,7 +145,7 @@ pub fn context(
         config,
         store_id: 1,
         engines,
-        transport: Arc::new(Nowhere),
+        transport: Arc::new(NoopTransport),
         mailboxes,
         placement: Arc::new(NoPlacement),
         clock: Arc::new(ManualClock::default()),
@@ -164,7 +164,7 @@ pub fn context(
     }
 }
 
-pub struct ApplySide {
+pub struct ApplyFixture {
     pub engine: Arc<WatchedEngine>,
     pub observer: Arc<Recorder>,
     pub snapshot_tasks: Arc<Tasks<SnapshotTask>>,
@@ -176,26 +176,26 @@ pub struct ApplySide {
     pub term: u64,
 }
 
-pub type Answer = Slot<Result<CmdResult, Dropped>>;
+pub type ResponseSlot = Slot<Result<CmdResult, Dropped>>;
 
-impl ApplySide {
+impl ApplyFixture {
     /// Creates a test fixture with an apply FSM and an in-memory engine, for a newly bootstrapped region. The
     /// log entries that the fixture creates start at index 6, in term 6.
-    pub fn new() -> ApplySide {
+    pub fn new() -> ApplyFixture {
         let engine = WatchedEngine {
             engine: MemEngine::new(),
             fails: AtomicBool::new(false),
             batches: AtomicUsize::new(0),
             batches_left: AtomicUsize::new(usize::MAX),
-            deletes_ahead: AtomicBool::new(false),
+            allows_delete_only_batches: AtomicBool::new(false),
             deleted_bytes_max: AtomicUsize::new(0),
         };
-        ApplySide::on(Arc::new(engine), 5, RaftStoreConfig::default())
+        ApplyFixture::on(Arc::new(engine), 5, RaftStoreConfig::default())
     }
 
     /// Creates a test fixture with an apply FSM that writes to an existing `engine`. The FSM starts with
     /// `applied` as its applied index.
-    pub fn on(engine: Arc<WatchedEngine>, applied: u64, config: RaftStoreConfig) -> ApplySide {
+    pub fn on(engine: Arc<WatchedEngine>, applied: u64, config: RaftStoreConfig) -> ApplyFixture {
         let (observer, reports) = (Arc::new(Recorder::default()), Arc::new(Reports::default()));
         let snapshot_tasks = Arc::new(Tasks(Mutex::default()));
         let engines = Engines { raft: Arc::new(MemEngine::new()), kv: engine.clone() };
@@ -203,7 +203,7 @@ impl ApplySide {
         let ctx = StoreContext { config, ..ctx };
         let fsm = Box::new(ApplyFsm::new(registration(applied, first_region(1))));
         let poller = ApplyPoller::new(Arc::new(ctx));
-        ApplySide { engine, observer, snapshot_tasks, reports, poller, fsm, next: applied + 1, term: 6 }
+        ApplyFixture { engine, observer, snapshot_tasks, reports, poller, fsm, next: applied + 1, term: 6 }
     }
 
     /// Polls the apply FSM once with `messages`, and asserts that it handles all of them.
@@ -215,9 +215,9 @@ impl ApplySide {
     /// Polls the apply FSM once with `messages`, and returns those that it has left unhandled.
     pub fn round_with(&mut self, mut messages: Vec<ApplyMsg>) -> Vec<ApplyMsg> {
         self.poller.begin(1);
-        let wish = self.poller.handle_normal(&mut self.fsm, &mut messages);
+        let reschedule = self.poller.handle_normal(&mut self.fsm, &mut messages);
         assert_eq!(
-            wish.is_none(),
+            reschedule.is_none(),
             !messages.is_empty(),
             "it must be polled again exactly if there is more to do"
         );
@@ -227,26 +227,26 @@ impl ApplySide {
 
     /// Prepares `request` as if it had been proposed at the next log index. Returns the cell that will
     /// receive its response, its proposal and its log entry.
-    pub fn proposed(&mut self, request: &RaftCmdRequest) -> (Answer, Proposal, Entry) {
-        let (answer, callback) = slot();
+    pub fn proposed(&mut self, request: &RaftCmdRequest) -> (ResponseSlot, Proposal, Entry) {
+        let (slot, callback) = slot();
         let (index, term) = (self.next, self.term);
         self.next += 1;
         let entry = Entry { index, term, data: request.encode_to_vec().into(), ..Entry::default() };
-        (answer, Proposal { index, term, callback: Callback::new(callback) }, entry)
+        (slot, Proposal { index, term, callback: Callback::new(callback) }, entry)
     }
 
     /// Applies `requests` as committed entries in one poll of the apply FSM, and returns their responses.
-    pub fn apply(&mut self, requests: &[RaftCmdRequest]) -> Vec<Answer> {
-        let mut answers = Vec::new();
+    pub fn apply(&mut self, requests: &[RaftCmdRequest]) -> Vec<ResponseSlot> {
+        let mut slots = Vec::new();
         let (mut proposals, mut entries) = (Vec::new(), Vec::new());
         for request in requests {
-            let (answer, proposal, entry) = self.proposed(request);
-            answers.push(answer);
+            let (slot, proposal, entry) = self.proposed(request);
+            slots.push(slot);
             proposals.push(proposal);
             entries.push(entry);
         }
         self.round(vec![ApplyMsg::Proposals(proposals), ApplyMsg::Apply { term: self.term, entries }]);
-        answers
+        slots
     }
 
     pub fn reports(&self) -> Vec<ApplyRes> {

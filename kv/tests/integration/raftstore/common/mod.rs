@@ -34,7 +34,7 @@ const ROUNDS_MAX: usize = 20_000;
 
 /// The test network, which holds the messages that were sent but are not delivered yet.
 #[derive(Default)]
-pub struct Wire {
+pub struct Network {
     waiting: Mutex<Vec<RaftMessage>>,
     /// The log in which each sent message is recorded.
     pub log: traced::Log,
@@ -42,10 +42,10 @@ pub struct Wire {
     pub watch: Mutex<Option<Watch>>,
 }
 
-/// A hook that sees each Raft message before the test network queues it ([`Wire::watch`]).
+/// A hook that sees each Raft message before the test network queues it ([`Network::watch`]).
 pub type Watch = Box<dyn FnMut(&RaftMessage) + Send>;
 
-impl Transport for Wire {
+impl Transport for Network {
     fn send(&self, message: RaftMessage) {
         self.log.add(message.from_peer.unwrap().store_id, "send");
         if let Some(watch) = &mut *self.watch.lock().unwrap() {
@@ -78,9 +78,9 @@ impl Observer for Recorder {
 
 /// A mock scheduler that records the peers that ask whether they are still members, and never responds.
 #[derive(Default)]
-pub struct Asked(pub Mutex<Vec<Peer>>);
+pub struct RecordingScheduler(pub Mutex<Vec<Peer>>);
 
-impl Placement for Asked {
+impl Placement for RecordingScheduler {
     fn ask_split(&self, _: Arc<Region>, _: Peer, _: Vec<Bytes>) {}
 
     fn validate_peer(&self, _: Arc<Region>, peer: Peer) {
@@ -101,39 +101,39 @@ pub struct Node {
 
 /// A hook that restarts a store which has stopped after a fatal error. It takes the store's id, and returns
 /// the engines to restart with.
-pub type Revive = Box<dyn FnMut(u64) -> Engines>;
+pub type RestartHook = Box<dyn FnMut(u64) -> Engines>;
 
 /// A cell that holds a callback's result once the callback has been invoked.
 pub type Slot<T> = Arc<Mutex<Option<T>>>;
 
 pub struct Cluster {
     pub nodes: BTreeMap<u64, Node>,
-    pub wire: Arc<Wire>,
+    pub network: Arc<Network>,
     pub clock: Arc<ManualClock>,
     pub config: RaftStoreConfig,
     now: u64,
     /// The stores that are partitioned from all other stores.
-    pub cut: BTreeSet<u64>,
+    pub partitioned: BTreeSet<u64>,
     /// Whether a message to a partitioned store is dropped silently. If `false`, the sender is told that the
     /// store is unreachable.
-    pub cut_silently: bool,
+    pub drops_silently: bool,
     pub snapshots_delivered: usize,
     /// The stores that do not apply committed entries, because the test does not run their apply pollers.
-    pub lazy: BTreeSet<u64>,
+    pub apply_paused: BTreeSet<u64>,
     /// The stores that get their ticks from `RaftRouter::tick_bounded`, as in a server.
     pub bounded_ticks: BTreeSet<u64>,
     /// The stores that are paused completely.
-    pub asleep: BTreeSet<u64>,
+    pub paused: BTreeSet<u64>,
     /// The stores whose snapshot workers do not run.
     pub makes_no_snapshots: BTreeSet<u64>,
     /// If set, a store that has stopped after a fatal error is restarted on the engines that this hook
     /// returns.
-    pub revive: Option<Revive>,
+    pub restart_hook: Option<RestartHook>,
     /// The stand-in for the scheduler in this test cluster. Each store receives it at startup, and sends its
     /// scheduler requests to it.
     pub placement: Arc<dyn Placement>,
     /// The number of upcoming snapshot transfers in which a bit of the file is flipped.
-    pub snapshots_to_spoil: usize,
+    pub snapshots_to_corrupt: usize,
     /// By store id: the number of ticks by which messages to that store are delayed.
     pub delays: BTreeMap<u64, u64>,
     /// The delayed messages, each with the time at which it is due.
@@ -180,30 +180,30 @@ impl Cluster {
         (cluster, leader)
     }
 
-    /// Creates and starts a cluster of `stores` stores that send their messages over the test network `wire`.
+    /// Creates and starts a cluster of `stores` stores that send their messages over `network`.
     /// `engines` takes a store's id, and returns the databases for that store.
     pub fn on(
         stores: u64,
         config: RaftStoreConfig,
-        wire: Arc<Wire>,
+        network: Arc<Network>,
         mut engines: impl FnMut(u64) -> Engines,
     ) -> Cluster {
         let mut cluster = Cluster {
             nodes: BTreeMap::new(),
-            wire,
+            network,
             clock: Arc::default(),
             config,
             now: 0,
-            cut: BTreeSet::new(),
-            cut_silently: false,
+            partitioned: BTreeSet::new(),
+            drops_silently: false,
             snapshots_delivered: 0,
-            lazy: BTreeSet::new(),
+            apply_paused: BTreeSet::new(),
             bounded_ticks: BTreeSet::new(),
-            asleep: BTreeSet::new(),
+            paused: BTreeSet::new(),
             makes_no_snapshots: BTreeSet::new(),
             placement: Arc::new(NoPlacement),
-            revive: None,
-            snapshots_to_spoil: 0,
+            restart_hook: None,
+            snapshots_to_corrupt: 0,
             delays: BTreeMap::new(),
             delayed: Vec::new(),
         };
@@ -227,7 +227,7 @@ impl Cluster {
             store: Store { id, ..Store::default() },
             engines: node.engines.clone(),
             snap_files: Arc::new(node.files.clone()),
-            transport: self.wire.clone(),
+            transport: self.network.clone(),
             placement: self.placement.clone(),
             clock: self.clock.clone(),
             observer: node.observer.clone(),
@@ -273,19 +273,19 @@ impl Cluster {
         let mut busy = false;
         for (id, node) in &mut self.nodes {
             let Some(store) = &mut node.store else { continue };
-            let (is_lazy, is_asleep) = (self.lazy.contains(id), self.asleep.contains(id));
-            let makes_none = self.makes_no_snapshots.contains(id);
+            let (is_apply_paused, is_paused) = (self.apply_paused.contains(id), self.paused.contains(id));
+            let skips_snapshots = self.makes_no_snapshots.contains(id);
             let may_run = |job: &Job| match job {
-                Job::Apply(_) => !is_lazy && !is_asleep,
-                Job::Snapshot => !makes_none && !is_asleep,
-                _ => !is_asleep,
+                Job::Apply(_) => !is_apply_paused && !is_paused,
+                Job::Snapshot => !skips_snapshots && !is_paused,
+                _ => !is_paused,
             };
             if let Some(job) = store.jobs().into_iter().find(may_run) {
                 store.run(&job);
                 busy = true;
             }
         }
-        for message in std::mem::take(&mut *self.wire.waiting.lock().unwrap()) {
+        for message in std::mem::take(&mut *self.network.waiting.lock().unwrap()) {
             let ticks = self.delays.get(&message.to_peer.unwrap().store_id).copied().unwrap_or_default();
             self.delayed.push((self.now + ticks * self.config.raft_base_tick_ms * 1000, message));
         }
@@ -298,13 +298,15 @@ impl Cluster {
     fn deliver(&mut self, message: RaftMessage) {
         let (from, to) = (message.from_peer.unwrap(), message.to_peer.unwrap());
         let region_id = message.region_id;
-        let is_cut = self.cut.contains(&from.store_id) || self.cut.contains(&to.store_id);
-        let reached = !is_cut && self.nodes[&to.store_id].store.is_some();
+        let is_partitioned =
+            self.partitioned.contains(&from.store_id) || self.partitioned.contains(&to.store_id);
+        let is_reachable = !is_partitioned && self.nodes[&to.store_id].store.is_some();
         let snapshot = message.message.as_ref().and_then(|inner| inner.snapshot.clone());
         if let Some(snapshot) = snapshot {
-            let status = if reached && self.carry(from.store_id, to.store_id, &snapshot) {
+            let status = if is_reachable && self.transfer_snapshot_file(from.store_id, to.store_id, &snapshot)
+            {
                 self.snapshots_delivered += 1;
-                self.hand_over(message);
+                self.send_to_router(message);
                 SnapshotStatus::Finish
             } else {
                 SnapshotStatus::Failure
@@ -312,29 +314,29 @@ impl Cluster {
             if let Some(sender) = &self.nodes[&from.store_id].store {
                 sender.router().report_snapshot(region_id, to.id, status);
             }
-        } else if reached {
-            self.hand_over(message);
+        } else if is_reachable {
+            self.send_to_router(message);
         } else if let Some(sender) = &self.nodes[&from.store_id].store
-            && !self.cut_silently
+            && !self.drops_silently
         {
             sender.router().report_unreachable(region_id, to.id);
         }
     }
 
-    fn hand_over(&self, message: RaftMessage) {
+    fn send_to_router(&self, message: RaftMessage) {
         let to = message.to_peer.unwrap().store_id;
         let message = PeerMessage::parse(message, to).unwrap();
         self.nodes[&to].store.as_ref().unwrap().router().send_raft_message(message);
     }
 
-    fn carry(&mut self, from: u64, to: u64, snapshot: &proto::eraftpb::Snapshot) -> bool {
+    fn transfer_snapshot_file(&mut self, from: u64, to: u64, snapshot: &proto::eraftpb::Snapshot) -> bool {
         let Some(sender) = &self.nodes[&from].store else { return false };
         let receiver = self.nodes[&to].store.as_ref().unwrap();
         let Ok(key) = SnapKey::of(snapshot) else { return false };
         let Ok(mut sending) = sender.snap_manager().open_for_sending(&key) else { return false };
         let Ok(mut receiving) = receiver.snap_manager().begin_receiving(snapshot) else { return false };
-        let mut flip = u8::from(self.snapshots_to_spoil > 0);
-        self.snapshots_to_spoil -= usize::from(flip);
+        let mut flip = u8::from(self.snapshots_to_corrupt > 0);
+        self.snapshots_to_corrupt -= usize::from(flip);
         while let Some(chunk) = sending.next_chunk(64).unwrap() {
             let mut chunk = chunk.to_vec();
             chunk[0] ^= std::mem::take(&mut flip);
@@ -373,36 +375,36 @@ impl Cluster {
         self.clock.set(Micros(self.now + millis * 1000));
     }
 
-    /// Ticks the cluster until `done` returns `true`. Panics with `what` if that takes too long.
-    pub fn until(&mut self, what: &str, mut done: impl FnMut(&Cluster) -> bool) {
+    /// Ticks the cluster until `done` returns `true`. Panics with `description` if that takes too long.
+    pub fn until(&mut self, description: &str, mut done: impl FnMut(&Cluster) -> bool) {
         for _ in 0..2000 {
             if done(self) {
                 return;
             }
             self.tick();
-            self.revive_stopped();
+            self.restart_stopped();
         }
-        panic!("never: {what}");
+        panic!("never: {description}");
     }
 
-    /// Ticks the cluster until `slot` is filled, and takes its value. Panics with `what` if that takes too
-    /// long.
-    pub fn wait_for<T>(&mut self, what: &str, slot: &Slot<T>) -> T {
-        self.until(what, |_| slot.lock().unwrap().is_some());
+    /// Ticks the cluster until `slot` is filled, and takes its value. Panics with `description` if that takes
+    /// too long.
+    pub fn wait_for<T>(&mut self, description: &str, slot: &Slot<T>) -> T {
+        self.until(description, |_| slot.lock().unwrap().is_some());
         take(slot)
     }
 
-    fn revive_stopped(&mut self) {
-        let Some(mut revive) = self.revive.take() else { return };
+    fn restart_stopped(&mut self) {
+        let Some(mut restart_hook) = self.restart_hook.take() else { return };
         let has_stopped = |node: &Node| node.store.as_ref().is_some_and(|store| store.is_stopped());
         let stopped: Vec<u64> =
             self.nodes.iter().filter(|(_, node)| has_stopped(node)).map(|(id, _)| *id).collect();
         for id in stopped {
             self.stop(id);
-            self.nodes.get_mut(&id).unwrap().engines = revive(id);
+            self.nodes.get_mut(&id).unwrap().engines = restart_hook(id);
             self.start(id);
         }
-        self.revive = Some(revive);
+        self.restart_hook = Some(restart_hook);
     }
 
     pub fn status(&self, id: u64) -> Option<PeerStatus> {
@@ -480,9 +482,9 @@ impl Cluster {
 
     /// Sends an arbitrary command to store `id`.
     pub fn command(&self, id: u64, request: RaftCmdRequest) -> Slot<Result<RaftCmdResponse, Dropped>> {
-        let (slot, answer) = slot();
+        let (slot, fill_slot) = slot();
         let callback = Callback::new(move |result: Result<CmdResult, Dropped>| {
-            answer(result.map(|result| result.response));
+            fill_slot(result.map(|result| result.response));
         });
         let command = RaftCommand { command: Command::parse(request).unwrap(), guard_term: 0, callback };
         self.nodes[&id].store.as_ref().unwrap().router().send_command(command);

@@ -16,7 +16,7 @@ use raft::Role;
 use super::{Cluster, Slot, put, slot};
 
 /// Returns whether `error` is temporary, so that the request should be retried.
-pub fn is_passing(error: &errorpb::Error) -> bool {
+pub fn is_retryable(error: &errorpb::Error) -> bool {
     error.server_is_busy.is_some()
         || error.not_leader.is_some()
         || error.epoch_not_match.is_some()
@@ -25,7 +25,7 @@ pub fn is_passing(error: &errorpb::Error) -> bool {
 }
 
 /// The result of an admin command: its response, or a region error.
-pub type Told = Result<AdminResponse, Box<errorpb::Error>>;
+pub type AdminResult = Result<AdminResponse, Box<errorpb::Error>>;
 
 impl Cluster {
     /// Returns the id of the store that leads the region, ignoring partitioned stores. If several peers
@@ -33,7 +33,7 @@ impl Cluster {
     pub fn leader_of(&self, region_id: u64) -> Option<u64> {
         let leads = |id: &&u64| {
             let status = self.status_of(**id, region_id);
-            !self.cut.contains(id) && status.is_some_and(|peer| peer.raft.role == Role::Leader)
+            !self.partitioned.contains(id) && status.is_some_and(|peer| peer.raft.role == Role::Leader)
         };
         let term = |id: &&u64| self.status_of(**id, region_id).map(|peer| peer.raft.term);
         self.nodes.keys().filter(leads).max_by_key(term).copied()
@@ -52,7 +52,7 @@ impl Cluster {
     }
 
     /// Sends an admin command to store `id`, with the epoch of `region`.
-    pub fn admin_at(&self, id: u64, region: &Region, admin: AdminCommand) -> Slot<Told> {
+    pub fn admin_at(&self, id: u64, region: &Region, admin: AdminCommand) -> Slot<AdminResult> {
         let peer = region.peers.iter().find(|peer| peer.store_id == id).copied();
         let header = RaftRequestHeader {
             region_id: region.id,
@@ -61,9 +61,9 @@ impl Cluster {
             ..RaftRequestHeader::default()
         };
         let command = Command::new(header, CommandBody::Admin(admin)).unwrap();
-        let (slot, answer) = slot();
+        let (slot, fill_slot) = slot();
         let callback = Callback::new(move |result: Result<kv::raftstore::msg::CmdResult, _>| {
-            answer(match result {
+            fill_slot(match result {
                 // The store has stopped or the peer was destroyed. Return a temporary error, so that the
                 // caller retries.
                 Err(_) => Err(Box::new(errorpb::Error {
@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     /// Sends an admin command to the region's current leader, and waits for the result.
-    pub fn admin(&mut self, region_id: u64, admin: AdminCommand) -> Told {
+    pub fn admin(&mut self, region_id: u64, admin: AdminCommand) -> AdminResult {
         let region = self.region(region_id);
         let leader = self.leader_of(region_id).unwrap();
         let slot = self.admin_at(leader, &region, admin);
@@ -93,13 +93,13 @@ impl Cluster {
     pub fn must_change(&mut self, region_id: u64, change_type: ConfChangeType, peer: Peer) {
         for _ in 0..100 {
             let peers = self.region(region_id).peers;
-            let is_there = peers.iter().any(|other| (other.id, other.role) == (peer.id, peer.role));
-            if is_there != (change_type == ConfChangeType::RemoveNode) {
+            let is_member = peers.iter().any(|other| (other.id, other.role) == (peer.id, peer.role));
+            if is_member != (change_type == ConfChangeType::RemoveNode) {
                 return;
             }
             match self.admin(region_id, AdminCommand::ChangePeer(ChangePeer { change_type, peer })) {
                 Ok(_) => return,
-                Err(error) if is_passing(&error) => self.tick(),
+                Err(error) if is_retryable(&error) => self.tick(),
                 Err(error) => panic!("{change_type:?} {peer:?}: {error:?}"),
             }
         }
@@ -109,7 +109,7 @@ impl Cluster {
     /// Splits a region at `key`. The new region gets the id `new_id`, and each of its peers gets
     /// `10 * new_id` plus its store's id. If `right_derive` is set, the right half keeps the original region
     /// id, and otherwise the left half does.
-    pub fn split(&mut self, region_id: u64, key: &str, new_id: u64, right_derive: bool) -> Told {
+    pub fn split(&mut self, region_id: u64, key: &str, new_id: u64, right_derive: bool) -> AdminResult {
         let region = self.region(region_id);
         let peer_ids = region.peers.iter().map(|peer| new_id * 10 + peer.store_id).collect();
         let cut = Cut { key: key.to_owned().into(), region_id: new_id, peer_ids };
@@ -142,8 +142,8 @@ impl Cluster {
         Some((state.state(), state.region.unwrap()))
     }
 
-    /// Returns whether store `id` has reported an event for which `is_it` returns `true`.
-    pub fn has_event(&self, id: u64, is_it: impl Fn(&StoreEvent) -> bool) -> bool {
-        self.nodes[&id].observer.events.lock().unwrap().iter().any(is_it)
+    /// Returns whether store `id` has reported an event for which `predicate` returns `true`.
+    pub fn has_event(&self, id: u64, predicate: impl Fn(&StoreEvent) -> bool) -> bool {
+        self.nodes[&id].observer.events.lock().unwrap().iter().any(predicate)
     }
 }

@@ -12,15 +12,16 @@ use kv::engine::{self, Cf, Engine, Iter, MemEngine, Read, Snapshot, WriteBatch};
 pub struct Log(Arc<Mutex<Vec<(u64, &'static str)>>>);
 
 impl Log {
-    pub fn add(&self, store: u64, what: &'static str) {
-        self.0.lock().unwrap().push((store, what));
+    pub fn add(&self, store: u64, operation: &'static str) {
+        self.0.lock().unwrap().push((store, operation));
     }
 
     /// Takes the operations that `store` has performed since the last call.
     pub fn take(&self, store: u64) -> Vec<&'static str> {
         let mut all = self.0.lock().unwrap();
-        let taken = all.iter().filter(|(who, _)| *who == store).map(|(_, what)| *what).collect();
-        all.retain(|(who, _)| *who != store);
+        let taken =
+            all.iter().filter(|(store_id, _)| *store_id == store).map(|(_, operation)| *operation).collect();
+        all.retain(|(store_id, _)| *store_id != store);
         taken
     }
 }

@@ -59,14 +59,14 @@ pub struct Case {
     pub decision: Decision,
     pub condition: Condition,
     /// The id of the store into which the fault is injected.
-    pub sick: u64,
+    pub faulty_store: u64,
     pub onset: Onset,
 }
 
 impl Condition {
     /// Returns whether the replicas on a store with this fault never work again, so that they must be
     /// replaced.
-    pub fn is_final(self) -> bool {
+    pub fn is_permanent(self) -> bool {
         !matches!(self, Condition::JustRestarted | Condition::CatchingUp | Condition::Slow)
     }
 }
@@ -83,9 +83,9 @@ pub fn cases(decision: Decision) -> Vec<Case> {
     };
     let mut cases = Vec::new();
     for condition in [Dead, Frozen, Stopping, JustRestarted, CatchingUp, Slow, NearlyFull, Full] {
-        for &sick in stores {
+        for &faulty_store in stores {
             let onsets = [Onset::LongBefore, Onset::JustBefore, Onset::During];
-            cases.extend(onsets.map(|onset| Case { decision, condition, sick, onset }));
+            cases.extend(onsets.map(|onset| Case { decision, condition, faulty_store, onset }));
         }
     }
     cases

@@ -7,7 +7,7 @@
 //! | [`stays_writable`] | A region with a healthy leader never stalls. A region with an unhealthy leader recovers in time. |
 //! | [`never_moves_back`] | No replica returns to a store that it has left, except for a repair. Leadership does not move back and forth. |
 //! | [`moves_only_if_needed`] | A working replica is removed only if the scheduler's task requires it. |
-//! | [`ends_well`] | The scheduler completes its task, the unhealthy store's replicas are replaced, and then nothing moves. |
+//! | [`reaches_goal`] | The scheduler completes its task, the unhealthy store's replicas are replaced, and then nothing moves. |
 
 use std::collections::BTreeSet;
 
@@ -28,31 +28,32 @@ const QUIET_TICKS: u64 = 25;
 /// failed check. For example, regions must stay writable, and the scheduler must not move a replica
 /// needlessly.
 pub fn violations(case: Case, world: &World) -> Vec<String> {
-    let Some(sick_since) = world.sick_since else { return vec!["no operator was started".to_owned()] };
+    let Some(faulty_since) = world.faulty_since else { return vec!["no operator was started".to_owned()] };
     let mut violations = Vec::new();
     for (id, history) in &world.histories {
         let results = [
-            stays_writable(case, history, sick_since, world.now),
+            stays_writable(case, history, faulty_since, world.now),
             never_moves_back(case, history),
             moves_only_if_needed(case, history),
-            ends_well(case, history, world),
+            reaches_goal(case, history, world),
         ];
-        violations
-            .extend(results.into_iter().filter_map(Result::err).map(|why| format!("region {id}: {why}")));
+        violations.extend(
+            results.into_iter().filter_map(Result::err).map(|violation| format!("region {id}: {violation}")),
+        );
     }
     violations.extend(is_spread(case, world).err());
     violations
 }
 
-fn stays_writable(case: Case, history: &History, sick_since: u64, end: u64) -> Result<(), String> {
-    let first_leader = history.leaders.iter().rfind(|(at, _)| *at <= sick_since).unwrap().1;
+fn stays_writable(case: Case, history: &History, faulty_since: u64, end: u64) -> Result<(), String> {
+    let first_leader = history.leaders.iter().rfind(|(at, _)| *at <= faulty_since).unwrap().1;
     // A stall may begin at the onset and last until `excused_until`.
     let excused_until = match case.condition {
-        _ if first_leader != case.sick => 0,
-        Condition::Stopping | Condition::NearlyFull | Condition::Full => sick_since + STALL_TICKS,
-        Condition::Dead | Condition::Frozen | Condition::JustRestarted => sick_since + ELECTION_TICKS,
+        _ if first_leader != case.faulty_store => 0,
+        Condition::Stopping | Condition::NearlyFull | Condition::Full => faulty_since + STALL_TICKS,
+        Condition::Dead | Condition::Frozen | Condition::JustRestarted => faulty_since + ELECTION_TICKS,
         // The store may win the election, and then responds only when it has caught up.
-        Condition::CatchingUp => sick_since + CATCH_UP_TICKS + ELECTION_TICKS,
+        Condition::CatchingUp => faulty_since + CATCH_UP_TICKS + ELECTION_TICKS,
         Condition::Slow => {
             return (history.writes.last() > Some(&(end - 10))).then_some(()).ok_or("it stalls".into());
         }
@@ -67,19 +68,19 @@ fn stays_writable(case: Case, history: &History, sick_since: u64, end: u64) -> R
 }
 
 fn never_moves_back(case: Case, history: &History) -> Result<(), String> {
-    let mut left = BTreeSet::new();
+    let mut former_stores = BTreeSet::new();
     for (at, before, after) in changes(history) {
-        if case.condition.is_final()
-            && stores(before).contains(&case.sick)
+        if case.condition.is_permanent()
+            && stores(before).contains(&case.faulty_store)
             && after.peers.len() > before.peers.len()
         {
             // The sick store's replica must be replaced on whichever store is free.
-            left = &left - &stores(after);
+            former_stores = &former_stores - &stores(after);
         }
-        if let Some(store_id) = stores(after).intersection(&left).next() {
+        if let Some(store_id) = stores(after).intersection(&former_stores).next() {
             return Err(format!("a replica returns to store {store_id} at tick {at}"));
         }
-        left.extend(&stores(before) - &stores(after));
+        former_stores.extend(&stores(before) - &stores(after));
     }
     // A store may get a leadership back once: after its restart, or when the number of usable stores changes.
     let times_led = |store_id| history.leaders.iter().filter(|(_, leader)| *leader == store_id).count();
@@ -90,7 +91,7 @@ fn never_moves_back(case: Case, history: &History) -> Result<(), String> {
 }
 
 fn moves_only_if_needed(case: Case, history: &History) -> Result<(), String> {
-    let is_broken = |store_id: u64| store_id == case.sick && case.condition.is_final();
+    let is_broken = |store_id: u64| store_id == case.faulty_store && case.condition.is_permanent();
     let working = |region: &Region| voters(region).into_iter().filter(|id| !is_broken(*id)).count();
     let mut allowance = match case.decision {
         Decision::Transfer | Decision::Add | Decision::Drain => 0,
@@ -115,16 +116,18 @@ fn moves_only_if_needed(case: Case, history: &History) -> Result<(), String> {
     Ok(())
 }
 
-fn ends_well(case: Case, history: &History, world: &World) -> Result<(), String> {
+fn reaches_goal(case: Case, history: &History, world: &World) -> Result<(), String> {
     let ((changed_at, region), (elected_at, _)) =
         (history.members.last().unwrap(), history.leaders.last().unwrap());
     if *changed_at.max(elected_at) + QUIET_TICKS > world.now {
         return Err(format!("it still moves at tick {}", changed_at.max(elected_at)));
     }
     // With only three stores, a replica cannot be replaced.
-    let must_leave_sick = case.condition.is_final() && case.decision != Decision::Transfer;
-    let is_misplaced =
-        |id: &u64| (must_leave_sick && *id == case.sick) || (case.decision == Decision::Drain && *id == 3);
+    let must_leave_faulty_store = case.condition.is_permanent() && case.decision != Decision::Transfer;
+    let is_misplaced = |id: &u64| {
+        (must_leave_faulty_store && *id == case.faulty_store)
+            || (case.decision == Decision::Drain && *id == 3)
+    };
     let replicas = world.scheduler.config().replicas;
     if voters(region).len() != replicas
         || region.peers.len() != replicas

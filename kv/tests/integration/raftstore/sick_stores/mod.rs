@@ -30,26 +30,26 @@ fn check_all(decision: Decision) {
 }
 
 #[test]
-fn leader_transfers_cope_with_a_sick_store() {
+fn leader_transfers_tolerate_a_faulty_store() {
     check_all(Decision::Transfer);
 }
 
 #[test]
-fn adding_replicas_copes_with_a_sick_store() {
+fn adding_replicas_tolerates_a_faulty_store() {
     check_all(Decision::Add);
 }
 
 #[test]
-fn removing_replicas_copes_with_a_sick_store() {
+fn removing_replicas_tolerates_a_faulty_store() {
     check_all(Decision::Remove);
 }
 
 #[test]
-fn draining_copes_with_a_sick_store() {
+fn draining_tolerates_a_faulty_store() {
     check_all(Decision::Drain);
 }
 
 #[test]
-fn balancing_copes_with_a_sick_store() {
+fn balancing_tolerates_a_faulty_store() {
     check_all(Decision::Balance);
 }

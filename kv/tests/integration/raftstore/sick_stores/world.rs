@@ -58,7 +58,7 @@ pub struct World {
     /// The current tick.
     pub now: u64,
     /// The tick at which the test injected a fault into one store, or `None` if it has not done so yet.
-    pub sick_since: Option<u64>,
+    pub faulty_since: Option<u64>,
     /// The recorded writes, leaders and members of each region, by region id.
     pub histories: BTreeMap<u64, History>,
     /// By region id, the cell that will receive the result of the region's write in flight, if it has one.
@@ -74,16 +74,16 @@ impl World {
         let mut world = World::new(case);
         (0..2 * HEARTBEAT_TICKS).for_each(|_| world.tick());
         if case.onset != Onset::During {
-            world.fall_sick();
+            world.inject_fault();
         }
         if case.onset == Onset::LongBefore {
             (0..LONG_BEFORE_TICKS).for_each(|_| world.tick());
         }
-        world.decide();
+        world.start_scheduling();
         for _ in 0..RUN_TICKS {
             world.tick();
-            if world.sick_since.is_none() && world.scheduler.placement().operators().next().is_some() {
-                world.fall_sick();
+            if world.faulty_since.is_none() && world.scheduler.placement().operators().next().is_some() {
+                world.inject_fault();
             }
         }
         world
@@ -132,10 +132,10 @@ impl World {
             ..Options::default()
         });
         let (histories, writes, changed) = Default::default();
-        World { case, cluster, scheduler, now: 0, sick_since: None, histories, writes, changed }
+        World { case, cluster, scheduler, now: 0, faulty_since: None, histories, writes, changed }
     }
 
-    fn decide(&mut self) {
+    fn start_scheduling(&mut self) {
         match self.case.decision {
             Decision::Transfer => self.scheduler.tune("balance-leader", Some(1)),
             Decision::Add => self.scheduler.tune("replicas", Some(4)),
@@ -146,13 +146,13 @@ impl World {
         .unwrap();
     }
 
-    fn fall_sick(&mut self) {
-        let (id, cluster) = (self.case.sick, &mut self.cluster);
-        self.sick_since = Some(self.now);
+    fn inject_fault(&mut self) {
+        let (id, cluster) = (self.case.faulty_store, &mut self.cluster);
+        self.faulty_since = Some(self.now);
         match self.case.condition {
             Condition::Dead => cluster.stop(id),
             Condition::Frozen => {
-                cluster.cut_silently = true;
+                cluster.drops_silently = true;
                 cluster.stop(id);
             }
             Condition::Stopping => {
@@ -162,7 +162,7 @@ impl World {
             Condition::JustRestarted | Condition::CatchingUp => {
                 cluster.restart(id);
                 if self.case.condition == Condition::CatchingUp {
-                    cluster.lazy.insert(id);
+                    cluster.apply_paused.insert(id);
                 }
                 self.send_store_heartbeat(id);
             }
@@ -177,11 +177,11 @@ impl World {
     /// - A store that is shutting down transfers its leaderships, and exits after `SHUTDOWN_TICKS`.
     /// - A store that lags behind starts to apply its log again after `CATCH_UP_TICKS`.
     fn advance_condition(&mut self) {
-        let Some(age) = self.sick_since.map(|since| self.now - since) else { return };
-        match (self.case.condition, &self.cluster.nodes[&self.case.sick].store) {
-            (Condition::Stopping, _) if age == SHUTDOWN_TICKS => self.cluster.stop(self.case.sick),
+        let Some(age) = self.faulty_since.map(|since| self.now - since) else { return };
+        match (self.case.condition, &self.cluster.nodes[&self.case.faulty_store].store) {
+            (Condition::Stopping, _) if age == SHUTDOWN_TICKS => self.cluster.stop(self.case.faulty_store),
             (Condition::Stopping, Some(store)) => store.router().transfer_leaders_for_shutdown(),
-            (Condition::CatchingUp, _) if age == CATCH_UP_TICKS => self.cluster.lazy.clear(),
+            (Condition::CatchingUp, _) if age == CATCH_UP_TICKS => self.cluster.apply_paused.clear(),
             _ => {}
         }
     }
@@ -249,8 +249,8 @@ impl World {
         let node = &self.cluster.nodes[&store_id];
         let Some(store) = &node.store else { return };
         let available = node.files.free_bytes().unwrap();
-        let has_restarted = store_id == self.case.sick
-            && self.sick_since.is_some()
+        let has_restarted = store_id == self.case.faulty_store
+            && self.faulty_since.is_some()
             && matches!(self.case.condition, Condition::JustRestarted | Condition::CatchingUp);
         let stats = StoreStats {
             store_id,
