@@ -18,9 +18,9 @@ pub fn encode_key(key: &[u8]) -> Vec<u8> {
     encode_with_spare(key, 0)
 }
 
-/// Encodes `key` into a buffer that can take `spare` more bytes without a reallocation.
-fn encode_with_spare(key: &[u8], spare: usize) -> Vec<u8> {
-    let mut encoded = Vec::with_capacity((key.len() / GROUP_BYTES + 1) * (GROUP_BYTES + 1) + spare);
+/// Encodes `key` into a buffer that can take `spare_bytes` more bytes without a reallocation.
+fn encode_with_spare(key: &[u8], spare_bytes: usize) -> Vec<u8> {
+    let mut encoded = Vec::with_capacity((key.len() / GROUP_BYTES + 1) * (GROUP_BYTES + 1) + spare_bytes);
     // If the key's length is a multiple of 8, the last group is all padding.
     for start in (0..=key.len()).step_by(GROUP_BYTES) {
         let group = &key[start..key.len().min(start + GROUP_BYTES)];
@@ -72,10 +72,10 @@ pub fn first_key_from(mut bytes: &[u8]) -> Vec<u8> {
     // Keys whose last groups have equal bytes differ in their trailing zeros, and sort by their length.
     let group = &bytes[..bytes.len().min(GROUP_BYTES)];
     let without_zeros = group.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    let marked =
+    let marker_length =
         bytes.get(GROUP_BYTES).and_then(|marker| GROUP_BYTES.checked_sub(usize::from(u8::MAX - marker)));
     let has_suffix = bytes.len() > GROUP_BYTES + 1;
-    let length = marked.map_or(0, |length| length + usize::from(has_suffix));
+    let length = marker_length.map_or(0, |length| length + usize::from(has_suffix));
     key.extend_from_slice(&group[..length.max(without_zeros)]);
     key
 }
@@ -101,18 +101,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_as_tikv_writes_them() {
+    fn encoding_matches_tikv() {
         assert_eq!(encode_key(b""), [0, 0, 0, 0, 0, 0, 0, 0, 247]);
         assert_eq!(encode_key(b"\x01\x02\x03"), [1, 2, 3, 0, 0, 0, 0, 0, 250]);
-        let full = [1, 2, 3, 4, 5, 6, 7, 8];
-        assert_eq!(encode_key(&full), [&full[..], &[255, 0, 0, 0, 0, 0, 0, 0, 0, 247]].concat());
+        let full_group = [1, 2, 3, 4, 5, 6, 7, 8];
+        assert_eq!(encode_key(&full_group), [&full_group[..], &[255, 0, 0, 0, 0, 0, 0, 0, 0, 247]].concat());
     }
 
     #[test]
-    fn what_is_no_encoded_key_has_no_length() {
-        for other in [&b""[..], b"k", b"a key of somebody", &[255; 40], &[0, 0, 0, 0, 0, 0, 0, 0, 246]] {
-            assert_eq!(encoded_len(other), None, "{other:?}");
-            assert_eq!((decode_key(other), split_version(other)), (None, None), "{other:?}");
+    fn invalid_encoding_has_no_length_and_does_not_decode() {
+        for invalid in [&b""[..], b"k", b"a key of somebody", &[255; 40], &[0, 0, 0, 0, 0, 0, 0, 0, 246]] {
+            assert_eq!(encoded_len(invalid), None, "{invalid:?}");
+            assert_eq!((decode_key(invalid), split_version(invalid)), (None, None), "{invalid:?}");
         }
     }
 
@@ -123,7 +123,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_first_key_from_any_bytes_is_the_smallest_one(bytes in edge_bytes(), other in edge_bytes()) {
+        fn first_key_from_returns_smallest_key_encoded_at_or_after_the_bytes(
+            bytes in edge_bytes(), other in edge_bytes()
+        ) {
             let first = first_key_from(&bytes);
             prop_assert!(encode_key(&first) >= bytes);
             let prefixes = (0..first.len()).map(|length| first[..length].to_vec());
@@ -135,15 +137,15 @@ mod tests {
         }
 
         #[test]
-        fn encoded_keys_sort_as_keys_do_and_know_their_end(a: Vec<u8>, b: Vec<u8>, behind: Vec<u8>) {
+        fn encoding_preserves_key_order_and_is_self_delimiting(a: Vec<u8>, b: Vec<u8>, suffix: Vec<u8>) {
             prop_assert_eq!(encode_key(&a).cmp(&encode_key(&b)), a.cmp(&b));
             let encoded = encode_key(&a);
-            prop_assert_eq!(encoded_len(&[&encoded[..], &behind].concat()), Some(encoded.len()));
+            prop_assert_eq!(encoded_len(&[&encoded[..], &suffix].concat()), Some(encoded.len()));
             prop_assert_eq!(decode_key(&encoded), Some(a));
         }
 
         #[test]
-        fn newer_versions_come_first_and_no_other_key_between_them(a: Vec<u8>, b: Vec<u8>, older: u64, newer: u64) {
+        fn versions_of_a_key_sort_contiguously_newest_first(a: Vec<u8>, b: Vec<u8>, older: u64, newer: u64) {
             let (older, newer) = (older.min(newer), older.max(newer));
             prop_assert_eq!(encode_version(&a, newer).cmp(&encode_version(&a, older)), older.cmp(&newer));
             let (key, version) = (encode_key(&a), encode_version(&a, newer));

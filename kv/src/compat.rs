@@ -160,8 +160,8 @@ impl Peer {
         self.on_split_check_result(ctx, found)
     }
 
-    pub fn answer_status(&self, question: StatusQuestion) -> RaftCmdResponse {
-        self.status_response(question)
+    pub fn answer_status(&self, query: StatusQuestion) -> RaftCmdResponse {
+        self.status_response(query)
     }
 
     pub fn find_own(region: &metapb::Region, store_id: StoreId) -> Result<metapb::Peer, Error> {
@@ -189,8 +189,8 @@ impl Hibernation {
         self.on_liveness_check()
     }
 
-    pub fn on_asleep(&mut self, peer_id: u64, others: impl IntoIterator<Item = u64>) -> bool {
-        self.on_follower_hibernated(peer_id, others)
+    pub fn on_asleep(&mut self, peer_id: u64, follower_ids: impl IntoIterator<Item = u64>) -> bool {
+        self.on_follower_hibernated(peer_id, follower_ids)
     }
 
     pub fn is_asking(&self) -> bool {
@@ -332,8 +332,8 @@ impl PeerStorage {
 
 #[doc(hidden)]
 impl RaftRouter {
-    pub fn report_gone(&self, region_id: RegionId, peer_id: u64, since: metapb::RegionEpoch) {
-        self.report_peer_removed(region_id, peer_id, since)
+    pub fn report_gone(&self, region_id: RegionId, peer_id: u64, removal_epoch: metapb::RegionEpoch) {
+        self.report_peer_removed(region_id, peer_id, removal_epoch)
     }
 
     pub fn hand_over(&self) {

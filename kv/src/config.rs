@@ -287,12 +287,12 @@ impl RaftStoreConfig {
             ("raft_round_bytes_max", self.raft_round_bytes_max, entry),
             ("raft_uncommitted_bytes_max", self.raft_uncommitted_bytes_max, entry),
         ];
-        let misfits = limits.into_iter().filter(|(_, limit, least)| *limit > 0 && limit < least);
-        misfits
-            .map(|(name, limit, least)| {
+        let too_small = limits.into_iter().filter(|(_, limit, min)| *limit > 0 && limit < min);
+        too_small
+            .map(|(name, limit, min)| {
                 format!(
                     "{name} is {limit}, too small for one entry of the largest allowed size \
-                     (raft_entry_bytes_max is {entry}): set it to at least {least}, or lower \
+                     (raft_entry_bytes_max is {entry}): set it to at least {min}, or lower \
                      raft_entry_bytes_max"
                 )
             })
@@ -352,12 +352,12 @@ impl RaftStoreConfig {
                 heartbeat.saturating_mul(5).max(2)
             ));
         }
-        let enough = self.election_ticks_for_lease();
+        let required_ticks = self.election_ticks_for_lease();
         (self.read_mode == ReadMode::Lease && !self.allows_lease()).then(|| {
             format!(
-                "raft_election_timeout_ticks is {election}: set it to at least {enough}, or set read_mode to \
-                 \"index\". With the current value, a leader's lease lasts {} ticks, and expires before the \
-                 next heartbeat renews it (raft_heartbeat_ticks is {heartbeat})",
+                "raft_election_timeout_ticks is {election}: set it to at least {required_ticks}, or set \
+                 read_mode to \"index\". With the current value, a leader's lease lasts {} ticks, and \
+                 expires before the next heartbeat renews it (raft_heartbeat_ticks is {heartbeat})",
                 self.lease_ticks()
             )
         })
@@ -365,7 +365,7 @@ impl RaftStoreConfig {
 
     /// Returns an error message for each option that is 0 but must be positive.
     fn zero_option_errors(&self) -> Vec<String> {
-        let positive = [
+        let must_be_positive = [
             ("raft_base_tick_ms", self.raft_base_tick_ms, "ticks would have no duration"),
             ("raft_heartbeat_ticks", self.raft_heartbeat_ticks.into(), "heartbeats would be sent nonstop"),
             ("snap_sending_max", self.snap_sending_max as u64, "no snapshot could ever be sent"),
@@ -422,8 +422,10 @@ impl RaftStoreConfig {
             ("store_pool_size", self.store_pool_size as u64, "no thread would run Raft for the regions"),
             ("apply_pool_size", self.apply_pool_size as u64, "no entries would ever be applied"),
         ];
-        let zeros = positive.iter().filter(|(_, value, _)| *value == 0);
-        zeros.map(|(name, _, why)| format!("{name} is 0, so {why}: set it to at least 1")).collect()
+        let zeros = must_be_positive.iter().filter(|(_, value, _)| *value == 0);
+        zeros
+            .map(|(name, _, consequence)| format!("{name} is 0, so {consequence}: set it to at least 1"))
+            .collect()
     }
 }
 
@@ -438,23 +440,26 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_fine() {
+    fn default_config_is_valid() {
         assert_eq!(problems(|_| {}), Vec::<String>::new());
     }
 
     #[test]
-    fn impossible_ticks_are_refused() {
-        let told = problems(|config| config.raft_election_timeout_ticks = 2);
-        assert!(told[0].contains("more than raft_heartbeat_ticks (2)"), "{told:?}");
-        assert!(told[0].contains("at least 10"), "{told:?}");
+    fn invalid_tick_settings_are_rejected() {
+        let errors = problems(|config| config.raft_election_timeout_ticks = 2);
+        assert!(errors[0].contains("more than raft_heartbeat_ticks (2)"), "{errors:?}");
+        assert!(errors[0].contains("at least 10"), "{errors:?}");
         assert_eq!(problems(|config| config.raft_base_tick_ms = 0).len(), 1);
         assert_eq!(problems(|config| config.raft_heartbeat_ticks = 0).len(), 1);
         assert_eq!(problems(|config| config.raft_election_timeout_ticks = 0).len(), 1);
-        for endless in [
+        for overflow_errors in [
             problems(|config| config.raft_election_timeout_ticks = u32::MAX),
             problems(|config| config.raft_base_tick_ms = u64::MAX),
         ] {
-            assert!(endless.len() == 1 && endless[0].contains("more than an hour"), "{endless:?}");
+            assert!(
+                overflow_errors.len() == 1 && overflow_errors[0].contains("more than an hour"),
+                "{overflow_errors:?}"
+            );
         }
     }
 
@@ -462,7 +467,7 @@ mod tests {
     /// lease, and the Raft library rejects them when a peer starts. `validate` must reject exactly those
     /// combinations, with a message that says what to change.
     #[test]
-    fn ticks_that_leave_nothing_of_a_lease_are_refused() {
+    fn tick_settings_that_leave_too_short_a_lease_are_rejected() {
         for heartbeat in 1..30 {
             for election in heartbeat + 1..60 {
                 let ticks = |read_mode| {
@@ -473,7 +478,7 @@ mod tests {
                     })
                 };
                 assert_eq!(ticks(ReadMode::Index), Vec::<String>::new());
-                let told = ticks(ReadMode::Lease);
+                let errors = ticks(ReadMode::Lease);
                 let raft = raft::Config {
                     election_ticks: election,
                     heartbeat_ticks: heartbeat,
@@ -481,37 +486,37 @@ mod tests {
                     read_mode: raft::ReadMode::Lease,
                     ..raft::Config::new(1)
                 };
-                assert_eq!(told.is_empty(), raft.validate().is_ok(), "{election} {heartbeat} {told:?}");
+                assert_eq!(errors.is_empty(), raft.validate().is_ok(), "{election} {heartbeat} {errors:?}");
             }
         }
-        let told = problems(|config| {
+        let errors = problems(|config| {
             (config.raft_election_timeout_ticks, config.read_mode) = (4, ReadMode::Lease);
         });
-        assert!(told[0].contains("lease lasts 2 ticks"), "{told:?}");
-        assert!(told[0].contains("at least 5, or set read_mode to \"index\""), "{told:?}");
-        let enough = |election| {
+        assert!(errors[0].contains("lease lasts 2 ticks"), "{errors:?}");
+        assert!(errors[0].contains("at least 5, or set read_mode to \"index\""), "{errors:?}");
+        let lease_errors = |election| {
             problems(|config| {
                 (config.raft_election_timeout_ticks, config.read_mode) = (election, ReadMode::Lease)
             })
         };
-        assert_eq!(enough(5), Vec::<String>::new());
+        assert_eq!(lease_errors(5), Vec::<String>::new());
     }
 
     #[test]
-    fn an_entry_fits_into_every_limit() {
+    fn byte_limits_smaller_than_one_entry_are_rejected() {
         for change in [
             (|config| config.mailbox_bytes_max = 8 << 20) as fn(&mut RaftStoreConfig),
             |config| config.raft_round_bytes_max = 4 << 20,
             |config| config.raft_entry_bytes_max = 10 << 20,
         ] {
-            let told = problems(change);
-            assert!(told.len() == 1 && told[0].contains("too small for one entry"), "{told:?}");
+            let errors = problems(change);
+            assert!(errors.len() == 1 && errors[0].contains("too small for one entry"), "{errors:?}");
         }
     }
 
     #[test]
-    fn all_problems_are_told_at_once() {
-        let told = problems(|config| {
+    fn validation_reports_all_problems_at_once() {
+        let errors = problems(|config| {
             config.raft_inflight_messages_max = 0;
             config.mailbox_capacity = 0;
             config.store_pool_size = 1000;
@@ -519,6 +524,6 @@ mod tests {
             config.raft_entry_bytes_max = u64::MAX;
             config.raft_log_bytes_max = config.raft_log_gc_bytes_limit - 1;
         });
-        assert_eq!(told.len(), 6, "{told:?}");
+        assert_eq!(errors.len(), 6, "{errors:?}");
     }
 }

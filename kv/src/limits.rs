@@ -70,7 +70,7 @@ impl Limits {
     /// Returns the limits of a raftstore with this configuration, and of its engines.
     pub fn of(config: &RaftStoreConfig) -> Limits {
         let (entry, message) = (config.raft_entry_bytes_max, config.raft_message_bytes_max);
-        let piece = entry.saturating_add(message);
+        let entry_and_message = entry.saturating_add(message);
         let mut limits = Limits::default();
         limits.add("raft_entry_bytes_max", entry, Per::Piece, "one log entry");
         limits.add("raft_message_bytes_max", message, Per::Piece, "the entries of one append message");
@@ -98,7 +98,7 @@ impl Limits {
             Per::Region,
             "commands and entries in a peer's mailbox",
         );
-        limits.add_log_processing_limits(config, piece);
+        limits.add_log_processing_limits(config, entry_and_message);
         limits.add_engines();
         limits.add_disk(config);
         limits
@@ -108,13 +108,13 @@ impl Limits {
     /// the entries that are written to the log in one batch, the entries that are applied in one batch, and
     /// the entry cache.
     ///
-    /// `piece` is the maximum size of one message in bytes. It determines how far a batch can overshoot its
-    /// limit.
-    fn add_log_processing_limits(&mut self, config: &RaftStoreConfig, piece: u64) {
+    /// `entry_and_message` is the maximum size of one message in bytes. It determines how far a batch can
+    /// overshoot its limit.
+    fn add_log_processing_limits(&mut self, config: &RaftStoreConfig, entry_and_message: u64) {
         let entry = config.raft_entry_bytes_max;
         self.add_over(
             "raft_round_bytes_max",
-            (config.raft_round_bytes_max, 2 * piece),
+            (config.raft_round_bytes_max, 2 * entry_and_message),
             Per::Store,
             "entries that are written to the logs in one round",
         );
@@ -174,16 +174,22 @@ impl Limits {
         self.add("snap_bytes_max", config.snap_bytes_max, Per::Disk, "all snapshot files");
     }
 
-    /// Records a limit named `name` of `bytes` bytes. `per` is its scope, and `what` describes the data that
-    /// it bounds. The limit is strict: not even one large entry or message exceeds it.
-    pub fn add(&mut self, name: &'static str, bytes: u64, per: Per, what: &'static str) {
-        self.add_over(name, (bytes, 0), per, what);
+    /// Records a limit named `name` of `bytes` bytes. `scope` is its scope, and `description` describes the
+    /// data that it bounds. The limit is strict: not even one large entry or message exceeds it.
+    pub fn add(&mut self, name: &'static str, bytes: u64, scope: Per, description: &'static str) {
+        self.add_over(name, (bytes, 0), scope, description);
     }
 
-    /// Records a limit like `add`, but one that is not strict: actual use can exceed `bytes` by up to `over`
-    /// bytes, because a log entry or message is never split to fit.
-    pub fn add_over(&mut self, name: &'static str, (bytes, over): (u64, u64), per: Per, what: &'static str) {
-        self.0.push(Limit { name, bytes, over, per, what });
+    /// Records a limit like `add`, but one that is not strict: actual use can exceed `bytes` by up to
+    /// `excess` bytes, because a log entry or message is never split to fit.
+    pub fn add_over(
+        &mut self,
+        name: &'static str,
+        (bytes, excess): (u64, u64),
+        scope: Per,
+        description: &'static str,
+    ) {
+        self.0.push(Limit { name, bytes, over: excess, per: scope, what: description });
     }
 
     /// Returns all limits, in the order in which they were added.
@@ -195,7 +201,7 @@ impl Limits {
     /// `other_stores` other stores. The sum excludes code, threads, and requests that are still being
     /// received.
     pub fn total(&self, regions: u64, other_stores: u64) -> u64 {
-        let times = |per| match per {
+        let multiplier = |per| match per {
             Per::Store => 1,
             Per::Region => regions,
             Per::OtherStore => other_stores,
@@ -204,7 +210,7 @@ impl Limits {
         let parts = self
             .0
             .iter()
-            .map(|limit| limit.bytes.saturating_add(limit.over).saturating_mul(times(limit.per)));
+            .map(|limit| limit.bytes.saturating_add(limit.over).saturating_mul(multiplier(limit.per)));
         parts.fold(0, u64::saturating_add)
     }
 
@@ -213,9 +219,9 @@ impl Limits {
         let mut table = "| option | limit | applies to | what it bounds |\n|---|---|---|---|\n".to_owned();
         for Limit { name, bytes, over, per, what } in &self.0 {
             let over = if *over > 0 { format!(" + {}", human(*over)) } else { String::new() };
-            let named = if name.contains('_') { format!("`{name}`") } else { (*name).to_owned() };
+            let label = if name.contains('_') { format!("`{name}`") } else { (*name).to_owned() };
             // Writing to a string cannot fail.
-            let _ = writeln!(table, "| {named} | {}{over} | {} | {what} |", human(*bytes), per.label());
+            let _ = writeln!(table, "| {label} | {}{over} | {} | {what} |", human(*bytes), per.label());
         }
         table
     }
@@ -224,8 +230,9 @@ impl Limits {
 /// Formats a byte count in the largest unit (GiB, MiB, KiB or bytes) that divides it exactly.
 pub fn human(bytes: u64) -> String {
     let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
-    let fitting = units.iter().find(|(shift, _)| bytes > 0 && bytes.is_multiple_of(1 << shift));
-    fitting.map_or_else(|| format!("{bytes} bytes"), |(shift, unit)| format!("{} {unit}", bytes >> shift))
+    let largest_unit = units.iter().find(|(shift, _)| bytes > 0 && bytes.is_multiple_of(1 << shift));
+    largest_unit
+        .map_or_else(|| format!("{bytes} bytes"), |(shift, unit)| format!("{} {unit}", bytes >> shift))
 }
 
 #[cfg(test)]
@@ -233,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_total_counts_each_limit_as_often_as_it_holds() {
+    fn total_multiplies_each_limit_by_its_scope() {
         let mut limits = Limits::default();
         limits.add("a", 1000, Per::Store, "");
         limits.add_over("b", (100, 1), Per::Region, "");
@@ -246,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_told_in_whole_units() {
+    fn byte_sizes_are_formatted_in_whole_units() {
         assert_eq!(
             [human(0), human(1000), human(8 << 20), human(3 << 30)],
             ["0 bytes", "1000 bytes", "8 MiB", "3 GiB"]

@@ -114,13 +114,13 @@ impl Watchdog {
     ///
     /// Counting samples instead of time means that a pause of the whole process looks like one interval.
     pub fn stalled_threads(&mut self, samples: u32) -> Vec<String> {
-        let (before, mut stalled) = (std::mem::take(&mut self.working), Vec::new());
+        let (previous_sample, mut stalled) = (std::mem::take(&mut self.working), Vec::new());
         for (serial, progress) in THREADS.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             let counter = progress.counter.load(Ordering::Relaxed);
             if counter % 2 == 0 {
                 continue;
             }
-            let unchanged = before.get(serial).filter(|(old, _)| *old == counter);
+            let unchanged = previous_sample.get(serial).filter(|(old, _)| *old == counter);
             let age = unchanged.map_or(0, |(_, age)| age.saturating_add(1));
             self.working.insert(*serial, (counter, age));
             if age >= samples {
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_thread_that_works_without_progress_is_stalled() {
+    fn only_a_busy_thread_without_progress_is_reported_as_stalled() {
         let (mut watchdog, name) = (Watchdog::default(), std::thread::current().name().unwrap().to_owned());
         let mut sample = |count| -> Vec<bool> {
             (0..count).map(|_| watchdog.stalled_threads(2).contains(&name)).collect()

@@ -67,11 +67,13 @@ impl Transaction {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable).
     pub async fn scan(&mut self, start: Bytes, end: Bytes, limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
-        let own = self.writes.range(start.clone()..).take_while(|(key, _)| read::is_before(key, &end));
+        let buffered_writes =
+            self.writes.range(start.clone()..).take_while(|(key, _)| read::is_before(key, &end));
         // Each deletion of this transaction may hide one stored pair.
-        let wanted = limit.saturating_add(own.clone().filter(|(_, value)| value.is_none()).count());
-        let mut pairs = read::scan(&self.router, start, &end, wanted, self.start_ts).await?;
-        for (key, value) in own {
+        let fetch_limit =
+            limit.saturating_add(buffered_writes.clone().filter(|(_, value)| value.is_none()).count());
+        let mut pairs = read::scan(&self.router, start, &end, fetch_limit, self.start_ts).await?;
+        for (key, value) in buffered_writes {
             match value {
                 Some(value) => pairs.insert(key.clone(), value.clone()),
                 None => pairs.remove(key),

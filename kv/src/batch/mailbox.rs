@@ -175,9 +175,9 @@ impl<F: Fsm> BasicMailbox<F> {
         Ok(if can_wait { None } else { contents.fsm.notify() })
     }
 
-    /// Moves up to `max` messages to `into`, oldest first, and stops once their payload reaches `bytes_max`.
+    /// Moves up to `max` messages to `out`, oldest first, and stops once their payload reaches `bytes_max`.
     /// Moves at least one message unless the queue is empty.
-    pub(crate) fn take_messages(&self, max: usize, bytes_max: u64, into: &mut Vec<F::Message>) {
+    pub(crate) fn take_messages(&self, max: usize, bytes_max: u64, out: &mut Vec<F::Message>) {
         let mut contents = lock(&self.contents);
         let (mut count, mut bytes) = (0, 0);
         while count < max
@@ -186,7 +186,7 @@ impl<F: Fsm> BasicMailbox<F> {
         {
             bytes += F::bytes_of(&message);
             count += 1;
-            into.push(message);
+            out.push(message);
         }
         contents.bytes -= bytes;
     }
@@ -203,14 +203,14 @@ impl<F: Fsm> BasicMailbox<F> {
         }
     }
 
-    /// Puts `fsm` back into its mailbox as idle after polling, and returns `None`. `seen` is the number of
-    /// queued messages that the FSM has already seen and left for later. If more are queued, returns the FSM
-    /// instead, so that the caller polls it again.
+    /// Puts `fsm` back into its mailbox as idle after polling, and returns `None`. `seen_count` is the number
+    /// of queued messages that the FSM has already seen and left for later. If more are queued, returns the
+    /// FSM instead, so that the caller polls it again.
     ///
     /// If the mailbox is closed, nothing could wake an idle FSM, so it is dropped with its queued messages.
-    pub(crate) fn release(&self, fsm: Box<F>, seen: usize) -> Option<Box<F>> {
+    pub(crate) fn release(&self, fsm: Box<F>, seen_count: usize) -> Option<Box<F>> {
         let mut contents = lock(&self.contents);
-        if contents.queue.len() > seen {
+        if contents.queue.len() > seen_count {
             return Some(fsm);
         }
         if contents.open {
@@ -218,9 +218,9 @@ impl<F: Fsm> BasicMailbox<F> {
             return None;
         }
         contents.fsm = FsmState::Dropped;
-        let refused = contents.take_all();
+        let undelivered = contents.take_all();
         drop(contents);
-        drop((fsm, refused));
+        drop((fsm, undelivered));
         None
     }
 
@@ -245,9 +245,9 @@ impl<F: Fsm> BasicMailbox<F> {
         contents.open = false;
         if let Some(fsm) = contents.fsm.notify() {
             contents.fsm = FsmState::Dropped;
-            let refused = contents.take_all();
+            let undelivered = contents.take_all();
             drop(contents);
-            drop((fsm, refused));
+            drop((fsm, undelivered));
         }
     }
 

@@ -37,12 +37,12 @@ impl<N: Fsm, C: Fsm> BatchSystem<N, C> {
         pollers: usize,
         mut handler: impl FnMut() -> H,
     ) -> ManualPoller<N, C, H> {
-        let one = |_| {
+        let new_poller = |_| {
             let poller = Poller::new(self.router.clone(), handler(), self.config);
             OnePoller { poller, open_round: None }
         };
         ManualPoller {
-            pollers: (0..pollers.max(1)).map(one).collect(),
+            pollers: (0..pollers.max(1)).map(new_poller).collect(),
             router: self.router,
             control: None,
             normals: VecDeque::new(),
@@ -80,7 +80,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
 
     /// Returns whether at least one poller can take a new batch of FSMs, because it has no unfinished one.
     pub fn has_free(&self) -> bool {
-        self.pollers.iter().any(|one| one.open_round.is_none())
+        self.pollers.iter().any(|poller| poller.open_round.is_none())
     }
 
     /// Starts polling the FSMs in `choice`, as the first half of [`ManualPoller::poll`]: they handle their
@@ -110,19 +110,19 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         let poller = self
             .pollers
             .iter()
-            .position(|one| one.open_round.is_none())
+            .position(|entry| entry.open_round.is_none())
             .expect("a new batch needs a free poller: finish the batch of one poller first");
-        let one = &mut self.pollers[poller];
-        one.open_round = Some(one.poller.begin_once(ReadyFsms { control, normals }));
+        let entry = &mut self.pollers[poller];
+        entry.open_round = Some(entry.poller.begin_once(ReadyFsms { control, normals }));
         poller
     }
 
     /// Finishes the round (one pass over a batch of FSMs) that [`ManualPoller::begin`] started on `poller`:
     /// calls the handler's `end`, and releases the FSMs. Does nothing if the poller has no unfinished round.
     pub fn finish(&mut self, poller: usize) {
-        let one = &mut self.pollers[poller];
-        let Some(polled) = one.open_round.take() else { return };
-        let kept = one.poller.finish_once(polled);
+        let entry = &mut self.pollers[poller];
+        let Some(polled) = entry.open_round.take() else { return };
+        let kept = entry.poller.finish_once(polled);
         self.add(kept);
         if self.is_idle() {
             self.pollers[poller].poller.pause();

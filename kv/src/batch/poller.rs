@@ -179,8 +179,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     /// Fills the batch with FSMs that wait to be polled, without blocking. Returns `false` once the router is
     /// shut down.
     pub(crate) fn refill(&mut self) -> bool {
-        let room = self.config.batch_size_max.saturating_sub(self.batch.normals.len());
-        match self.router.ready().take(room) {
+        let free_slots = self.config.batch_size_max.saturating_sub(self.batch.normals.len());
+        match self.router.ready().take(free_slots) {
             Some(ready) => {
                 self.batch.extend(ready);
                 true
@@ -233,7 +233,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     /// Normally the second, fourth and so on are sent. In a full batch, the first, third and so on are sent,
     /// so that even a single hot FSM frees its place.
     fn handle_normals(&mut self) -> Vec<Outcome> {
-        let mut hot = usize::from(self.batch.normals.len() >= self.config.batch_size_max);
+        let mut hot_count = usize::from(self.batch.normals.len() >= self.config.batch_size_max);
         let mut outcomes = Vec::with_capacity(self.batch.normals.len());
         for (fsm, slot) in self.batch.normals.iter_mut().zip(&mut self.batch.slots) {
             slot.mailbox.take_messages(
@@ -245,8 +245,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
             let mut outcome = decide_outcome(&**fsm, &slot.mailbox, next_poll, &mut self.normal_messages);
             slot.rounds += 1;
             if slot.rounds > HOT_ROUNDS && outcome != Outcome::Retire {
-                hot += 1;
-                if hot.is_multiple_of(2) {
+                hot_count += 1;
+                if hot_count.is_multiple_of(2) {
                     outcome = Outcome::Reschedule;
                 }
             }
@@ -259,7 +259,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         let Some(Ready { fsm, mailbox }) = self.batch.control.take() else { return };
         let kept = match outcome {
             Outcome::Stay | Outcome::Reschedule => Some(fsm),
-            Outcome::Release(seen) => mailbox.release(fsm, seen),
+            Outcome::Release(seen_count) => mailbox.release(fsm, seen_count),
             Outcome::Retire => mailbox.retire(fsm),
         };
         self.batch.control = kept.map(|fsm| Ready { fsm, mailbox });
@@ -273,7 +273,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         let mailbox = &slot.mailbox;
         let kept = match outcome {
             Outcome::Stay => Some(fsm),
-            Outcome::Release(seen) => mailbox.release(fsm, seen),
+            Outcome::Release(seen_count) => mailbox.release(fsm, seen_count),
             Outcome::Retire => mailbox.retire(fsm),
             Outcome::Reschedule => {
                 self.router.ready().push_normal(Ready { fsm, mailbox: mailbox.clone() });
@@ -294,21 +294,21 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
 /// - `Some(n)`: the FSM idles until more than `n` messages are queued.
 /// - `None`: the FSM stays in the batch and is polled again, unless its mailbox is closed.
 ///
-/// `left` holds the messages that the FSM did not handle. They go back into `mailbox`, or are dropped if the
-/// FSM has stopped.
+/// `unhandled` holds the messages that the FSM did not handle. They go back into `mailbox`, or are dropped if
+/// the FSM has stopped.
 fn decide_outcome<F: Fsm>(
     fsm: &F,
     mailbox: &BasicMailbox<F>,
     next_poll: Option<usize>,
-    left: &mut Vec<F::Message>,
+    unhandled: &mut Vec<F::Message>,
 ) -> Outcome {
     if fsm.is_stopped() {
-        left.clear();
+        unhandled.clear();
         return Outcome::Retire;
     }
-    mailbox.put_back(left);
+    mailbox.put_back(unhandled);
     match next_poll {
-        Some(seen) => Outcome::Release(seen),
+        Some(seen_count) => Outcome::Release(seen_count),
         // The mailbox is closed and can receive no more messages, so the FSM need not continue.
         None if !mailbox.is_open() => Outcome::Release(0),
         None => Outcome::Stay,

@@ -76,9 +76,9 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
     }
 
     fn wake_one(&self, waiting: MutexGuard<'_, Waiting<N, C>>) {
-        let sleeps = waiting.blocked_pollers > 0;
+        let has_blocked_poller = waiting.blocked_pollers > 0;
         drop(waiting);
-        if sleeps {
+        if has_blocked_poller {
             self.arrived.notify_one();
         }
     }

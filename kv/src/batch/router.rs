@@ -221,10 +221,10 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     }
 
     /// Unregisters the mailbox of a stopped FSM, unless a new FSM has been registered under its address.
-    pub(crate) fn forget(&self, gone: &BasicMailbox<N>) {
-        let Address::Normal(address) = gone.address() else { return };
+    pub(crate) fn forget(&self, closed: &BasicMailbox<N>) {
+        let Address::Normal(address) = closed.address() else { return };
         let mut normals = self.0.normals.write().expect("the lock is not poisoned");
-        if normals.mailboxes.get(&address).is_some_and(|mailbox| mailbox.is_same(gone)) {
+        if normals.mailboxes.get(&address).is_some_and(|mailbox| mailbox.is_same(closed)) {
             normals.mailboxes.remove(&address);
         }
     }

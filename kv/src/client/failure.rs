@@ -37,8 +37,8 @@ impl Failure {
 
     /// Prefixes the failure's error message, if it has one, with `store_id`.
     pub fn of_store(mut self, store_id: u64) -> Failure {
-        if let Failure::NoEffect(why) | Failure::Rejected(why) | Failure::Unknown(why) = &mut self {
-            *why = format!("store {store_id}: {why}");
+        if let Failure::NoEffect(reason) | Failure::Rejected(reason) | Failure::Unknown(reason) = &mut self {
+            *reason = format!("store {store_id}: {reason}");
         }
         self
     }
@@ -48,11 +48,11 @@ impl From<Failure> for RpcError {
     fn from(failure: Failure) -> RpcError {
         let may_have_effect = matches!(failure, Failure::Unknown(_));
         let is_refused = matches!(failure, Failure::Rejected(_));
-        let why = match failure {
+        let reason = match failure {
             Failure::NotLeader(_) => "the region's leader has changed".to_owned(),
             Failure::RegionChanged(_) => "the region's range or membership has changed".to_owned(),
-            Failure::NoEffect(why) | Failure::Rejected(why) | Failure::Unknown(why) => why,
+            Failure::NoEffect(reason) | Failure::Rejected(reason) | Failure::Unknown(reason) => reason,
         };
-        RpcError { may_have_effect, is_refused, why }
+        RpcError { may_have_effect, is_refused, why: reason }
     }
 }

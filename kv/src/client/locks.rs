@@ -98,20 +98,24 @@ pub(super) async fn check_responses<A>(
         for result in resolve(link, groups, start_ts).await {
             is_unblocked &= result == Ok(true);
             // A failure here does no harm, because the next attempt finds the locks again.
-            if let Err(RpcError { why, .. }) = result {
-                cause = format!(", and resolving a lock failed: {why}");
+            if let Err(RpcError { why: reason, .. }) = result {
+                cause = format!(", and resolving a lock failed: {reason}");
             }
         }
     }
     let decide = |result: std::result::Result<(A, Vec<KeyError>), RpcError>| {
         let (response, errors) = match result {
             Ok(received) => received,
-            Err(RpcError { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
-            Err(RpcError { why, .. }) => return Ok(Err(why.into())),
+            Err(RpcError { is_refused: true, why: reason, .. }) => return Err(Error::Refused(reason)),
+            Err(RpcError { why: reason, .. }) => return Ok(Err(reason.into())),
         };
         if let Some(error) = errors.iter().find(|error| error.locked.is_none()) {
-            let why = describe(error);
-            return Err(if error.abort.is_empty() { Error::Conflict(why) } else { Error::Refused(why) });
+            let reason = describe(error);
+            return Err(if error.abort.is_empty() {
+                Error::Conflict(reason)
+            } else {
+                Error::Refused(reason)
+            });
         }
         Ok(errors
             .last()
@@ -313,8 +317,8 @@ pub async fn resolve_all(
                     }
                 }
             }
-            let Some(why) = failure else { break };
-            backoff.wait(link, why).await?;
+            let Some(reason) = failure else { break };
+            backoff.wait(link, reason).await?;
         }
     }
     Ok(live)

@@ -58,17 +58,18 @@ impl RegionCache {
     }
 
     /// Returns the route to the region that holds `key`, or `None` if the scheduler must be asked first. If
-    /// the leader is unknown, the number `turn` selects which of the region's peers to try.
-    pub fn route(&self, key: &[u8], turn: u64) -> Option<Route> {
+    /// the leader is unknown, the number `rotation` selects which of the region's peers to try.
+    pub fn route(&self, key: &[u8], rotation: u64) -> Option<Route> {
         let (_, entry) = self.regions.range::<[u8], _>((Unbounded, Included(key))).next_back()?;
-        route_to(entry, turn).filter(|route| ends_after(&route.region, key))
+        route_to(entry, rotation).filter(|route| ends_after(&route.region, key))
     }
 
     /// Returns the route to the region that holds the keys just below `key`, where a reverse scan starts.
     /// Otherwise works like [`RegionCache::route`].
-    pub fn route_below(&self, key: &[u8], turn: u64) -> Option<Route> {
+    pub fn route_below(&self, key: &[u8], rotation: u64) -> Option<Route> {
         let (_, entry) = self.regions.range::<[u8], _>((Unbounded, Excluded(key))).next_back()?;
-        route_to(entry, turn).filter(|route| ends_after(&route.region, key) || route.region.end_key == key)
+        route_to(entry, rotation)
+            .filter(|route| ends_after(&route.region, key) || route.region.end_key == key)
     }
 
     /// Caches `region` and its `leader`, and evicts all cached regions that overlap it. Does nothing if the
@@ -77,12 +78,12 @@ impl RegionCache {
         let epoch = |region: &Region| region.region_epoch.map(|epoch| (epoch.version, epoch.conf_ver));
         let is_ignored = match self.policy {
             CachePolicy::AskScheduler => leader.is_none(),
-            CachePolicy::ProbePeers => self.overlapping(&region).any(|known| epoch(known) > epoch(&region)),
+            CachePolicy::ProbePeers => self.overlapping(&region).any(|cached| epoch(cached) > epoch(&region)),
         };
         if is_ignored {
             return;
         }
-        let replaced: Vec<Bytes> = self.overlapping(&region).map(|known| known.start_key.clone()).collect();
+        let replaced: Vec<Bytes> = self.overlapping(&region).map(|cached| cached.start_key.clone()).collect();
         replaced.iter().for_each(|start| _ = self.regions.remove(start));
         self.regions.insert(region.start_key.clone(), (region, leader));
     }
@@ -90,8 +91,8 @@ impl RegionCache {
     /// Updates the cache after an attempt on `route` has failed.
     pub fn on_failure(&mut self, route: &Route, failure: &Failure) {
         // A newer version of the region, with another start key, may have been cached during the attempt.
-        let cached = self.overlapping(&route.region).find(|known| known.id == route.region.id);
-        let evicted = cached.map(|known| known.start_key.clone()).and_then(|key| self.regions.remove(&key));
+        let cached = self.overlapping(&route.region).find(|entry| entry.id == route.region.id);
+        let evicted = cached.map(|entry| entry.start_key.clone()).and_then(|key| self.regions.remove(&key));
         match (failure, evicted) {
             (Failure::NotLeader(leader), Some((region, _)))
                 if self.policy == CachePolicy::ProbePeers || region.peers.contains(leader) =>
@@ -112,14 +113,14 @@ impl RegionCache {
     /// Returns the cached regions that share keys with `region`, in descending order.
     fn overlapping<'a>(&'a self, region: &'a Region) -> impl Iterator<Item = &'a Region> {
         let end = if region.end_key.is_empty() { Unbounded } else { Excluded(&region.end_key[..]) };
-        let before_end = self.regions.range::<[u8], _>((Unbounded, end)).rev().map(|(_, (known, _))| known);
-        before_end.take_while(|known| ends_after(known, &region.start_key))
+        let before_end = self.regions.range::<[u8], _>((Unbounded, end)).rev().map(|(_, (cached, _))| cached);
+        before_end.take_while(|cached| ends_after(cached, &region.start_key))
     }
 }
 
-fn route_to((region, leader): &(Region, Option<Peer>), turn: u64) -> Option<Route> {
-    let in_turn = || Some(region.peers[(turn as usize).checked_rem(region.peers.len())?]);
-    Some(Route { peer: leader.or_else(in_turn)?, region: region.clone() })
+fn route_to((region, leader): &(Region, Option<Peer>), rotation: u64) -> Option<Route> {
+    let round_robin_peer = || Some(region.peers[(rotation as usize).checked_rem(region.peers.len())?]);
+    Some(Route { peer: leader.or_else(round_robin_peer)?, region: region.clone() })
 }
 
 fn ends_after(region: &Region, key: &[u8]) -> bool {

@@ -83,8 +83,8 @@ pub(super) struct RetryReason {
 }
 
 impl From<String> for RetryReason {
-    fn from(why: String) -> RetryReason {
-        RetryReason { why, is_unblocked: false }
+    fn from(reason: String) -> RetryReason {
+        RetryReason { why: reason, is_unblocked: false }
     }
 }
 

@@ -166,11 +166,12 @@ impl<'a, L: Link> Transaction<'a, L> {
     /// # Errors
     /// [`Error::Timeout`] if the cluster does not respond, or [`Error::Refused`] if it rejects a request.
     pub async fn get_all(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
-        let wanted: BTreeSet<&Bytes> = keys.iter().filter(|key| !self.writes.contains_key(*key)).collect();
-        let wanted: Vec<Bytes> = wanted.into_iter().cloned().collect();
+        let keys_to_fetch: BTreeSet<&Bytes> =
+            keys.iter().filter(|key| !self.writes.contains_key(*key)).collect();
+        let keys_to_fetch: Vec<Bytes> = keys_to_fetch.into_iter().cloned().collect();
         let (link, version) = (&mut *self.link, self.start_ts);
         let (mut found, mut pending, mut backoff) =
-            (BTreeMap::new(), PendingKeys::new(wanted.clone()), Backoff::default());
+            (BTreeMap::new(), PendingKeys::new(keys_to_fetch.clone()), Backoff::default());
         while !pending.is_empty() {
             let batches = pending.next_round(link, |_| 0).await?;
             let requests = requests_for(&batches, |keys| BatchGetRequest {
@@ -205,7 +206,7 @@ impl<'a, L: Link> Transaction<'a, L> {
                 backoff.wait(link, reason).await?;
             }
         }
-        wanted.iter().for_each(|key| self.on_snapshot_read(key, found.get(key)));
+        keys_to_fetch.iter().for_each(|key| self.on_snapshot_read(key, found.get(key)));
         let value = |key| self.writes.get(key).cloned().unwrap_or_else(|| found.get(key).cloned());
         Ok(keys.iter().map(value).collect())
     }
@@ -215,16 +216,16 @@ impl<'a, L: Link> Transaction<'a, L> {
     /// # Errors
     /// [`Error::Timeout`] if the cluster does not respond, or [`Error::Refused`] if it rejects a request.
     pub async fn scan(&mut self, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
-        let own = self.writes.range(Bytes::copy_from_slice(start)..);
-        let own = own.take_while(|(key, _)| end.is_empty() || key[..] < *end);
-        let own: BTreeMap<Bytes, Option<Bytes>> =
-            own.map(|(key, value)| (key.clone(), value.clone())).collect();
+        let buffered_writes = self.writes.range(Bytes::copy_from_slice(start)..);
+        let buffered_writes = buffered_writes.take_while(|(key, _)| end.is_empty() || key[..] < *end);
+        let buffered_writes: BTreeMap<Bytes, Option<Bytes>> =
+            buffered_writes.map(|(key, value)| (key.clone(), value.clone())).collect();
         // This transaction's buffered deletions may hide some of the stored pairs, so ask for more.
-        let wanted = limit.saturating_add(own.len());
+        let fetch_limit = limit.saturating_add(buffered_writes.len());
         let (mut found, mut from) = (BTreeMap::new(), Bytes::copy_from_slice(start));
         let mut page_size_max = SCAN_LIMIT;
-        while found.len() < wanted {
-            let page_size = page_size_max.min(wanted - found.len());
+        while found.len() < fetch_limit {
+            let page_size = page_size_max.min(fetch_limit - found.len());
             let request = ScanRequest {
                 start_key: from.clone(),
                 end_key: Bytes::copy_from_slice(end),
@@ -257,7 +258,7 @@ impl<'a, L: Link> Transaction<'a, L> {
                 },
             };
         }
-        for (key, value) in own {
+        for (key, value) in buffered_writes {
             match value {
                 Some(value) => found.insert(key, value),
                 None => found.remove(&key),

@@ -162,15 +162,17 @@ fn bad_keys_are_refused_and_do_no_harm(rig: &mut dyn Rig) {
     let engine = rig.engine();
     let longest = Bytes::from(vec![7; KEY_BYTES_MAX]);
     let too_long = Bytes::from(vec![7; KEY_BYTES_MAX + 1]);
-    for bad in [Bytes::new(), too_long] {
+    for invalid_key in [Bytes::new(), too_long] {
         let mut batch = WriteBatch::new();
         batch.put(Cf::Default, "good", "1");
-        batch.put(Cf::Default, bad.clone(), "1");
-        assert!(matches!(engine.write(batch), Err(Error::InvalidKey { bytes }) if bytes == bad.len()));
+        batch.put(Cf::Default, invalid_key.clone(), "1");
+        assert!(
+            matches!(engine.write(batch), Err(Error::InvalidKey { bytes }) if bytes == invalid_key.len())
+        );
         let mut batch = WriteBatch::new();
-        batch.delete(Cf::Default, bad.clone());
+        batch.delete(Cf::Default, invalid_key.clone());
         assert!(matches!(engine.write(batch), Err(Error::InvalidKey { .. })));
-        assert!(matches!(engine.get(Cf::Default, &bad), Err(Error::InvalidKey { .. })));
+        assert!(matches!(engine.get(Cf::Default, &invalid_key), Err(Error::InvalidKey { .. })));
         assert_eq!(get(&*engine, Cf::Default, "good"), None, "a rejected batch was partly written");
     }
     let mut batch = WriteBatch::new();
@@ -221,11 +223,11 @@ fn ranges_run_both_ways_and_from_both_ends(rig: &mut dyn Rig) {
         || engine.range(Cf::Default, Included(b"a"), Excluded(b"d")).expect("a healthy engine can be read");
     let key = |pair: super::Result<(Bytes, Bytes)>| text(&pair.expect("a healthy engine can be read").0);
     assert_eq!(range().rev().map(key).collect::<Vec<_>>(), ["c", "b", "a"]);
-    let mut ends = range();
-    assert_eq!(ends.next().map(key).as_deref(), Some("a"));
-    assert_eq!(ends.next_back().map(key).as_deref(), Some("c"));
-    assert_eq!(ends.next().map(key).as_deref(), Some("b"));
-    assert!(ends.next().is_none() && ends.next_back().is_none());
+    let mut both_ends = range();
+    assert_eq!(both_ends.next().map(key).as_deref(), Some("a"));
+    assert_eq!(both_ends.next_back().map(key).as_deref(), Some("c"));
+    assert_eq!(both_ends.next().map(key).as_deref(), Some("b"));
+    assert!(both_ends.next().is_none() && both_ends.next_back().is_none());
 }
 
 fn ranges_that_hold_nothing_are_empty(rig: &mut dyn Rig) {
@@ -342,7 +344,7 @@ fn read_during_writes(rig: &dyn Rig, read: fn(&dyn Engine, usize) -> usize) {
     (0..WRITERS).for_each(|writer| write_round(engine, writer, 0));
     thread::scope(|scope| {
         for (writer, visible) in visible.iter().enumerate() {
-            let writing = scope.spawn(move || {
+            let writer_thread = scope.spawn(move || {
                 for round in 1..=ROUNDS {
                     write_round(engine, writer, round);
                     visible.fetch_max(round, Ordering::SeqCst);
@@ -351,7 +353,7 @@ fn read_during_writes(rig: &dyn Rig, read: fn(&dyn Engine, usize) -> usize) {
             scope.spawn(move || {
                 let mut is_last_read = false;
                 while !is_last_read {
-                    is_last_read = writing.is_finished();
+                    is_last_read = writer_thread.is_finished();
                     let expected = visible.load(Ordering::SeqCst);
                     let seen = read(engine, writer);
                     assert!(
@@ -452,7 +454,7 @@ fn a_power_cut_takes_a_suffix_of_whole_batches(rig: &mut dyn Rig) {
         let pairs = engine.range(cf, Unbounded, Unbounded).expect("a healthy engine can be read");
         pairs.map(|pair| text(&pair.expect("a healthy engine can be read").0)).collect::<Vec<_>>()
     };
-    let mut safe = 0;
+    let mut synced_count = 0;
     for round in 1..=10_usize {
         let (sync_at, last) = (round * 10 - 5, round * 10);
         let first = count(rig, Cf::Default).len();
@@ -463,17 +465,21 @@ fn a_power_cut_takes_a_suffix_of_whole_batches(rig: &mut dyn Rig) {
             rig.engine().write(batch).expect("a healthy engine accepts a write batch");
             if n + 1 == sync_at {
                 rig.engine().sync().expect("a healthy engine can sync");
-                safe = sync_at;
+                synced_count = sync_at;
             }
         }
         if !rig.cut_power() {
             return;
         }
-        let left = count(rig, Cf::Default);
-        assert_eq!(left, count(rig, Cf::Write), "only part of a batch survived the crash");
-        let prefix: Vec<String> = (0..left.len()).map(|n| format!("{n:03}")).collect();
-        assert_eq!(left, prefix, "a batch was lost in the crash, although a later batch survived");
-        assert!(left.len() >= safe, "{safe} batches were synced, but only {} survived the crash", left.len());
+        let surviving = count(rig, Cf::Default);
+        assert_eq!(surviving, count(rig, Cf::Write), "only part of a batch survived the crash");
+        let prefix: Vec<String> = (0..surviving.len()).map(|n| format!("{n:03}")).collect();
+        assert_eq!(surviving, prefix, "a batch was lost in the crash, although a later batch survived");
+        assert!(
+            surviving.len() >= synced_count,
+            "{synced_count} batches were synced, but only {} survived the crash",
+            surviving.len()
+        );
     }
 }
 

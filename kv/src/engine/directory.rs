@@ -48,8 +48,9 @@ impl Drop for Directory {
 
 impl Directory {
     /// Locks the directory at `path` for an engine with the column families `cfs`, and returns the locked
-    /// directory. If the directory holds no database yet, calls `make` with the path at which to create one.
-    /// The second return value is the database that `make` created, or `None` if one already existed.
+    /// directory. If the directory holds no database yet, calls `create_db` with the path at which to create
+    /// one. The second return value is the database that `create_db` created, or `None` if one already
+    /// existed.
     ///
     /// # Errors
     /// [`Error::Foreign`], [`Error::Locked`], [`Error::NewerFormat`], [`Error::Corrupt`], or a file system
@@ -57,7 +58,7 @@ impl Directory {
     pub(super) fn open_or_create<T>(
         path: &Path,
         cfs: &[Cf],
-        make: impl FnOnce(&Path) -> Result<T>,
+        create_db: impl FnOnce(&Path) -> Result<T>,
     ) -> Result<(Directory, Option<T>)> {
         if !exists(path)? {
             fs::create_dir_all(path).map_err(|error| convert_io_error(path, error))?;
@@ -72,8 +73,8 @@ impl Directory {
             fs::remove_dir_all(&data).map_err(|error| convert_io_error(&data, error))?;
         }
         if !exists(&data)? {
-            let made = create(path, cfs, make)?;
-            return Ok((directory, Some(made)));
+            let created = create(path, cfs, create_db)?;
+            return Ok((directory, Some(created)));
         }
         directory.check_format(cfs)?;
         Ok((directory, None))
@@ -92,15 +93,15 @@ impl Directory {
     fn check_format(&self, cfs: &[Cf]) -> Result<()> {
         let file = self.path.join(DATA).join(FORMAT_FILE);
         let corrupt =
-            |what: &str| Error::Corrupt { place: file.display().to_string(), what: what.to_owned() };
-        let foreign = |what: String| Error::Foreign { path: self.path.clone(), what };
+            |problem: &str| Error::Corrupt { place: file.display().to_string(), what: problem.to_owned() };
+        let foreign = |problem: String| Error::Foreign { path: self.path.clone(), what: problem };
         let text = match fs::read(&file) {
             Ok(bytes) => String::from_utf8(bytes).map_err(|_| corrupt("the file is not valid UTF-8"))?,
             Err(error) if error.kind() == ErrorKind::NotFound && !exists(&self.db())? => {
-                let what = "it holds no database: mount its disk, or remove it to start without data";
+                let problem = "it holds no database: mount its disk, or remove it to start without data";
                 return Err(convert_io_error(
                     &self.path.join(DATA),
-                    io::Error::new(ErrorKind::InvalidInput, what),
+                    io::Error::new(ErrorKind::InvalidInput, problem),
                 ));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(corrupt("the file is missing")),
@@ -145,8 +146,8 @@ fn check_no_foreign_files(path: &Path) -> Result<()> {
         let name = entry.map_err(|error| convert_io_error(path, error))?.file_name();
         let is_hidden = name.as_encoded_bytes().starts_with(b".");
         if !is_hidden && ![LOCK, DATA, CREATION_MARKER, "lost+found"].iter().any(|known| name == *known) {
-            let what = format!("it holds {}", name.display());
-            return Err(Error::Foreign { path: path.to_owned(), what });
+            let problem = format!("it holds {}", name.display());
+            return Err(Error::Foreign { path: path.to_owned(), what: problem });
         }
     }
     Ok(())
@@ -163,12 +164,12 @@ fn lock(path: &Path) -> Result<File> {
     }
 }
 
-fn create<T>(path: &Path, cfs: &[Cf], make: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
-    let (making, data) = (path.join(CREATION_MARKER), path.join(DATA));
-    File::create(&making).map_err(|error| convert_io_error(&making, error))?;
+fn create<T>(path: &Path, cfs: &[Cf], create_db: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+    let (marker, data) = (path.join(CREATION_MARKER), path.join(DATA));
+    File::create(&marker).map_err(|error| convert_io_error(&marker, error))?;
     sync_directory(path)?;
     fs::create_dir(&data).map_err(|error| convert_io_error(&data, error))?;
-    let made = make(&data.join(DB))?;
+    let created = create_db(&data.join(DB))?;
     let file = data.join(FORMAT_FILE);
     let text = format!("{MAGIC}\nformat {FORMAT}\n{}\n", cfs_line(cfs));
     let written = fs::write(&file, text).and_then(|()| File::open(&file)?.sync_all());
@@ -176,9 +177,9 @@ fn create<T>(path: &Path, cfs: &[Cf], make: impl FnOnce(&Path) -> Result<T>) -> 
     // Persist all files first, and only then remove the marker, which declares the engine complete.
     sync_directory(&data)?;
     sync_directory(path)?;
-    fs::remove_file(&making).map_err(|error| convert_io_error(&making, error))?;
+    fs::remove_file(&marker).map_err(|error| convert_io_error(&marker, error))?;
     sync_directory(path)?;
-    Ok(made)
+    Ok(created)
 }
 
 fn sync_directory(path: &Path) -> Result<()> {

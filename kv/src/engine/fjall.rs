@@ -123,8 +123,8 @@ impl FjallEngine {
     /// The same as [`FjallEngine::open`].
     pub fn open_with(path: impl AsRef<Path>, cfs: &[Cf], options: &FjallOptions) -> Result<FjallEngine> {
         let path = path.as_ref();
-        let make = |db: &Path| create_database(path, db, cfs, options);
-        let (directory, created) = Directory::open_or_create(path, cfs, make)?;
+        let create_db = |db: &Path| create_database(path, db, cfs, options);
+        let (directory, created) = Directory::open_or_create(path, cfs, create_db)?;
         if let Some(database) = created {
             return Ok(FjallEngine(Arc::new(EngineInner::new(directory, database, options))));
         }
@@ -196,7 +196,7 @@ fn open_database(
     options: &FjallOptions,
     threads: usize,
 ) -> Result<Opened> {
-    let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
+    let corrupt = |problem: String| Error::Corrupt { place: path.display().to_string(), what: problem };
     let sync_mark = integrity::check(db).map_err(|error| match error.kind() {
         ErrorKind::InvalidData => corrupt(error.to_string()),
         _ => convert_io_error(path, error),
@@ -207,8 +207,8 @@ fn open_database(
         .map_err(|_| corrupt("the database's journal or one of its files cannot be read".to_owned()))?;
     let database = opened.map_err(|error| convert_error(path, error))?;
     // If the database's files are missing, fjall treats it as new, and would start empty.
-    if let Some(gone) = cfs.iter().find(|cf| !database.keyspace_exists(cf.name())) {
-        return Err(corrupt(format!("the column family {} is missing", gone.name())));
+    if let Some(missing_cf) = cfs.iter().find(|cf| !database.keyspace_exists(cf.name())) {
+        return Err(corrupt(format!("the column family {} is missing", missing_cf.name())));
     }
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
     Ok((database, keyspaces, sync_mark))
@@ -311,8 +311,8 @@ impl Engine for FjallEngine {
                 what: error.to_string(),
             });
         }
-        if let Some(why) = self.0.failure.get() {
-            return Err(Error::Other(why.clone()));
+        if let Some(reason) = self.0.failure.get() {
+            return Err(Error::Other(reason.clone()));
         }
         self.0.check_tables_exist()?;
         self.0.poison_if_failed(self.0.db.persist(PersistMode::Buffer))
@@ -506,13 +506,15 @@ impl Read for FjallSnapshot {
 /// Converts a fjall error into an engine error for the directory `path`.
 fn convert_error(path: &Path, error: fjall::Error) -> Error {
     use fjall::Error as Fjall;
-    let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
+    let corrupt = |problem: String| Error::Corrupt { place: path.display().to_string(), what: problem };
     match error {
         Fjall::Io(error) => convert_io_error(path, error),
         Fjall::Storage(error) => convert_lsm_error(path, error),
         Fjall::Locked => Error::Locked(path.to_owned()),
         Fjall::Poisoned => Error::Poisoned,
-        Fjall::JournalRecovery(what) => corrupt(format!("the database's journal cannot be read ({what:?})")),
+        Fjall::JournalRecovery(problem) => {
+            corrupt(format!("the database's journal cannot be read ({problem:?})"))
+        }
         Fjall::InvalidVersion(found) => {
             corrupt(format!("the database has an unsupported format version ({found:?})"))
         }

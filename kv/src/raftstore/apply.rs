@@ -121,11 +121,11 @@ impl Apply {
     /// `RegionLocalState` to the write batch in `ctx`. That batch is then fsynced before clients or the peer
     /// FSM learn of the change. If `region` no longer contains this peer, writes a tombstone instead.
     pub fn set_region(&mut self, ctx: &mut ApplyContext, region: Arc<metapb::Region>) {
-        let own = find_peer_by_id(&self.region, self.peer_id).copied();
+        let local_peer = find_peer_by_id(&self.region, self.peer_id).copied();
         self.region = region;
         let region = metapb::Region::clone(&self.region);
         let state = if self.is_removed() {
-            tombstone(region, own.unwrap_or_default(), None)
+            tombstone(region, local_peer.unwrap_or_default(), None)
         } else {
             RegionLocalState {
                 state: PeerState::Normal.into(),
@@ -399,12 +399,12 @@ impl ApplyContext {
         }
         let mailboxes = &self.store.mailboxes;
         for Report { region_id, message, is_urgent } in self.reports.drain(..) {
-            let told = if is_urgent {
+            let sent = if is_urgent {
                 mailboxes.force_send_peer(region_id, message)
             } else {
                 mailboxes.leave_for_peer(region_id, message)
             };
-            if told.is_err() {
+            if sent.is_err() {
                 log::debug!(
                     "[region {region_id}] dropped a report from the apply FSM: the region's peer no longer \
                      exists"

@@ -109,7 +109,7 @@ impl Command {
             None if body.epoch_parts() != EpochParts::NONE => {
                 return Err(invalid("the request has no region epoch"));
             }
-            known => known.unwrap_or_default(),
+            epoch => epoch.unwrap_or_default(),
         };
         Ok(Command { header: CommandHeader { region_id, peer, epoch, term, uuid }, body })
     }
@@ -162,8 +162,8 @@ impl Command {
             CommandBody::Read(reads) => request.requests = reads.iter().map(read_request).collect(),
             CommandBody::Write(writes) => request.requests = writes.iter().map(write_request).collect(),
             CommandBody::Admin(admin) => request.admin_request = Some(admin.to_request()),
-            CommandBody::Status(question) => {
-                let cmd_type = StatusCmdType::from(*question).into();
+            CommandBody::Status(query) => {
+                let cmd_type = StatusCmdType::from(*query).into();
                 request.status_request = Some(StatusRequest { cmd_type, ..StatusRequest::default() });
             }
         }
@@ -200,8 +200,8 @@ impl CommandBody {
 }
 
 impl From<StatusQuestion> for StatusCmdType {
-    fn from(question: StatusQuestion) -> StatusCmdType {
-        match question {
+    fn from(query: StatusQuestion) -> StatusCmdType {
+        match query {
             StatusQuestion::RegionLeader => StatusCmdType::RegionLeader,
             StatusQuestion::RegionDetail => StatusCmdType::RegionDetail,
         }

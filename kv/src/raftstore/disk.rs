@@ -151,8 +151,8 @@ impl Disk {
             self.engines.as_ref().map_or(0, |engines| engines.raft.merge_bytes() + engines.kv.merge_bytes());
         let usage_of = |free| usage_with_merges(free, self.reserve_bytes, merge_bytes);
         let usage = files.free_bytes().map_or(DiskUsage::Normal, usage_of);
-        let before = self.usage.swap(usage.into(), Ordering::Relaxed);
-        if before != i32::from(usage) {
+        let previous = self.usage.swap(usage.into(), Ordering::Relaxed);
+        if previous != i32::from(usage) {
             let reserve = reserve_with_merges(self.reserve_bytes, merge_bytes);
             log::warn!("disk usage changed to {usage:?}; the store tries to keep {reserve} bytes free");
         }
@@ -189,14 +189,14 @@ impl PeerDiskUsages {
 
     /// Returns whether `peer_id` last reported that its disk is almost full or full.
     pub fn is_almost_full(&self, peer_id: u64) -> bool {
-        self.0.get(&peer_id).is_some_and(|word| word.usage != DiskUsage::Normal)
+        self.0.get(&peer_id).is_some_and(|report| report.usage != DiskUsage::Normal)
     }
 
     /// Returns the disk usage that `peer_id` last reported, or `None` if there is no recent report. A report
     /// is recent if its age at the time `now` is below `ticks`. Both are measured in ticks of the local
     /// peer's clock.
     pub fn recent_usage(&self, peer_id: u64, now: u64, ticks: u64) -> Option<DiskUsage> {
-        self.0.get(&peer_id).filter(|word| now.saturating_sub(word.at) < ticks).map(|word| word.usage)
+        self.0.get(&peer_id).filter(|report| now.saturating_sub(report.at) < ticks).map(|report| report.usage)
     }
 
     /// Returns whether `peer_id` has recently reported that its disk has enough free space. A report is
@@ -212,8 +212,8 @@ impl PeerDiskUsages {
     /// A report is recent if it is less than `ticks` ticks old. `now` is the current time, in ticks of the
     /// local peer's clock.
     pub fn accepts_entries(&self, peer_id: u64, now: u64, ticks: u64) -> bool {
-        let word = self.0.get(&peer_id).filter(|word| now.saturating_sub(word.at) < ticks);
-        word.is_some_and(|word| word.usage != DiskUsage::AlreadyFull)
+        let report = self.0.get(&peer_id).filter(|report| now.saturating_sub(report.at) < ticks);
+        report.is_some_and(|report| report.usage != DiskUsage::AlreadyFull)
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
     use crate::snap::MemFiles;
 
     #[test]
-    fn the_marks_are_at_the_reserve_and_at_half_of_it() {
+    fn usage_thresholds_are_the_reserve_and_half_of_it() {
         let files = Arc::new(MemFiles::default());
         let disk = Disk::new(files.clone(), 1000);
         let usages = [
@@ -239,14 +239,14 @@ mod tests {
             disk.refresh_usage();
             assert_eq!(disk.usage(), usage, "{free} bytes are free");
         }
-        let never = Disk::new(files.clone(), 0);
+        let without_reserve = Disk::new(files.clone(), 0);
         files.set_free_bytes(Some(1));
-        never.look();
-        assert!(never.has_room(), "no reserve");
+        without_reserve.look();
+        assert!(without_reserve.has_room(), "no reserve");
     }
 
     #[test]
-    fn a_large_merge_raises_only_the_upper_threshold() {
+    fn large_merge_raises_only_the_almost_full_threshold() {
         let cases = [
             (1000, 500, DiskUsage::Normal),
             (1299, 800, DiskUsage::AlmostFull),
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_looked_at_again_when_a_part_of_the_reserve_was_written() {
+    fn usage_is_refreshed_after_a_fraction_of_the_reserve_is_written() {
         let files = Arc::new(MemFiles::default());
         files.set_free_bytes(Some(2000));
         let disk = Disk::new(files.clone(), 320);
@@ -277,15 +277,15 @@ mod tests {
     }
 
     #[test]
-    fn a_mate_has_room_while_it_says_so() {
-        let mut mates = PeerDiskUsages::default();
-        assert!(!mates.has_room(2, 0, 10) && !mates.is_almost_full(2), "it has not spoken");
-        mates.record_usage(2, DiskUsage::Normal, 5);
-        mates.record_usage(3, DiskUsage::AlmostFull, 5);
-        assert!(mates.has_room(2, 14, 10) && !mates.has_room(2, 15, 10));
-        assert!(!mates.has_room(3, 5, 10) && mates.is_almost_full(3));
-        assert!(mates.is_any_almost_full(&[2, 3]) && !mates.is_any_almost_full(&[2]));
-        mates.record_usage(3, DiskUsage::Normal, 20);
-        assert!(mates.has_room(3, 20, 10) && !mates.is_almost_full(3));
+    fn peer_has_free_space_only_while_its_report_is_recent_and_normal() {
+        let mut usages = PeerDiskUsages::default();
+        assert!(!usages.has_room(2, 0, 10) && !usages.is_almost_full(2), "it has not spoken");
+        usages.record_usage(2, DiskUsage::Normal, 5);
+        usages.record_usage(3, DiskUsage::AlmostFull, 5);
+        assert!(usages.has_room(2, 14, 10) && !usages.has_room(2, 15, 10));
+        assert!(!usages.has_room(3, 5, 10) && usages.is_almost_full(3));
+        assert!(usages.is_any_almost_full(&[2, 3]) && !usages.is_any_almost_full(&[2]));
+        usages.record_usage(3, DiskUsage::Normal, 20);
+        assert!(usages.has_room(3, 20, 10) && !usages.is_almost_full(3));
     }
 }

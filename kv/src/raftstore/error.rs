@@ -86,16 +86,16 @@ pub enum Error {
 /// in `errorpb::Error` set only its `message`.
 impl From<&Error> for errorpb::Error {
     fn from(error: &Error) -> errorpb::Error {
-        let mut told = errorpb::Error { message: error.to_string(), ..errorpb::Error::default() };
+        let mut region_error = errorpb::Error { message: error.to_string(), ..errorpb::Error::default() };
         match error {
             Error::NotLeader { region_id, leader } => {
-                told.not_leader = Some(errorpb::NotLeader { region_id: *region_id, leader: *leader });
+                region_error.not_leader = Some(errorpb::NotLeader { region_id: *region_id, leader: *leader });
             }
             Error::RegionNotFound(region_id) => {
-                told.region_not_found = Some(errorpb::RegionNotFound { region_id: *region_id });
+                region_error.region_not_found = Some(errorpb::RegionNotFound { region_id: *region_id });
             }
             Error::KeyNotInRegion { key, region } => {
-                told.key_not_in_region = Some(errorpb::KeyNotInRegion {
+                region_error.key_not_in_region = Some(errorpb::KeyNotInRegion {
                     key: key.clone().into(),
                     region_id: region.id,
                     start_key: region.start_key.clone(),
@@ -103,29 +103,30 @@ impl From<&Error> for errorpb::Error {
                 });
             }
             Error::EpochNotMatch(current) => {
-                told.epoch_not_match = Some(errorpb::EpochNotMatch { current_regions: current.clone() });
+                region_error.epoch_not_match =
+                    Some(errorpb::EpochNotMatch { current_regions: current.clone() });
             }
-            Error::StaleCommand => told.stale_command = Some(errorpb::StaleCommand {}),
+            Error::StaleCommand => region_error.stale_command = Some(errorpb::StaleCommand {}),
             Error::StoreNotMatch { request, actual } => {
-                told.store_not_match =
+                region_error.store_not_match =
                     Some(errorpb::StoreNotMatch { request_store_id: *request, actual_store_id: *actual });
             }
             Error::ServerIsBusy(reason) => {
-                told.server_is_busy = Some(errorpb::ServerIsBusy {
+                region_error.server_is_busy = Some(errorpb::ServerIsBusy {
                     reason: reason.clone(),
                     ..errorpb::ServerIsBusy::default()
                 });
             }
             Error::DiskFull(store_id) => {
                 let (store_id, reason) = (store_id.clone(), error.to_string());
-                told.disk_full = Some(errorpb::DiskFull { store_id, reason });
+                region_error.disk_full = Some(errorpb::DiskFull { store_id, reason });
             }
             Error::RaftEntryTooLarge { region_id, bytes } => {
-                told.raft_entry_too_large =
+                region_error.raft_entry_too_large =
                     Some(errorpb::RaftEntryTooLarge { region_id: *region_id, entry_size: *bytes });
             }
             Error::Invalid(_) | Error::Raft(_) | Error::Engine(_) | Error::Corrupt(_) => {}
         }
-        told
+        region_error
     }
 }

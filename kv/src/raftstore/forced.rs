@@ -95,11 +95,11 @@ impl Replicas {
     ) -> Result<Option<u64>> {
         for index in indexes {
             let Some(entry) = states::load_entry(&*self.engines.raft, region_id, index)? else { break };
-            let removes = |change: ConfChange| {
+            let removes_peer = |change: ConfChange| {
                 change.change_type() == ConfChangeType::RemoveNode && change.node_id == peer_id
             };
             if entry.entry_type() == EntryType::EntryConfChange
-                && ConfChange::decode(entry.data).is_ok_and(removes)
+                && ConfChange::decode(entry.data).is_ok_and(removes_peer)
             {
                 return Ok(Some(index));
             }
@@ -126,13 +126,13 @@ impl Replicas {
     /// engine fails.
     pub fn commit(&self, replica: &Replica, commit: ForceCommit) -> Result<()> {
         let Some(region) = self.region_if_unchanged(replica)? else { return Ok(()) };
-        let (leader, own) = (commit.leader.unwrap_or_default(), replica.peer.unwrap_or_default());
+        let (leader, local_peer) = (commit.leader.unwrap_or_default(), replica.peer.unwrap_or_default());
         let entry = commit.command.map(|request| entry_of(&Command::parse(request)?)).transpose()?;
         let entry = entry.map(|entry| Entry { index: replica.last_index + 1, term: commit.term, ..entry });
         let append = Message {
             msg_type: MessageType::MsgAppend.into(),
             from: leader.id,
-            to: own.id,
+            to: local_peer.id,
             term: commit.term,
             index: replica.last_index,
             log_term: replica.last_term,
@@ -143,13 +143,13 @@ impl Replicas {
         let message = RaftMessage {
             region_id: region.id,
             from_peer: Some(leader),
-            to_peer: Some(own),
+            to_peer: Some(local_peer),
             region_epoch: region.region_epoch,
             message: Some(append),
             ..RaftMessage::default()
         };
         let message = PeerMessage::parse(message, self.store.store_id);
-        self.store.router.send_raft_message(message.map_err(|why| Error::Invalid(why.to_string()))?);
+        self.store.router.send_raft_message(message.map_err(|reason| Error::Invalid(reason.to_string()))?);
         Ok(())
     }
 
@@ -175,7 +175,7 @@ impl Replicas {
     /// Also fails if the storage engine fails.
     pub fn create(&self, region: Region) -> Result<()> {
         let invalid =
-            |why: &str| Err(Error::Invalid(format!("region {} cannot be created: {why}", region.id)));
+            |reason: &str| Err(Error::Invalid(format!("region {} cannot be created: {reason}", region.id)));
         if !matches!(region.peers[..], [peer] if peer.store_id == self.store.store_id && peer.id != 0) {
             return invalid("the region must have exactly one peer, which must be on this store");
         }
@@ -194,8 +194,8 @@ impl Replicas {
         }
         prepare_bootstrap(&self.engines, &region)?;
         clear_prepare_bootstrap(&self.engines)?;
-        let births = StoreMsg::Births(vec![Birth { region: Arc::new(region), campaigns: true }]);
-        if self.store.router.force_send_store(births).is_err() {
+        let create_peers = StoreMsg::Births(vec![Birth { region: Arc::new(region), campaigns: true }]);
+        if self.store.router.force_send_store(create_peers).is_err() {
             log::debug!(
                 "the store is stopping, so the region that the administrator has recreated on it will not \
                  run until the store restarts"

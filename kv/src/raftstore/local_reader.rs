@@ -97,21 +97,21 @@ impl LocalReader {
     fn is_data_intact(&self, region_id: RegionId, delegate: &ReadDelegate) -> bool {
         let meta = self.store_meta.lock().expect("the lock is not poisoned");
         // Compare the version as well: a part of the range may have been split off and then deleted.
-        let what = |delegate: &ReadDelegate| {
+        let identity = |delegate: &ReadDelegate| {
             let version = delegate.region.region_epoch.map(|epoch| epoch.version);
             (delegate.peer_id, delegate.term, version)
         };
-        meta.reader_even_if_expired(region_id).is_some_and(|now| what(now) == what(delegate))
+        meta.reader_even_if_expired(region_id).is_some_and(|current| identity(current) == identity(delegate))
     }
 
     fn delegate(&self, header: &CommandHeader, reads: &[ReadOp]) -> Option<ReadDelegate> {
         let meta = self.store_meta.lock().expect("the lock is not poisoned");
         let delegate = meta.reader(header.region_id, self.clock.now())?;
         let region = &delegate.region;
-        let is_right = (header.peer.store_id, header.peer.id) == (self.store_id, delegate.peer_id)
+        let is_valid = (header.peer.store_id, header.peer.id) == (self.store_id, delegate.peer_id)
             && !is_term_stale(header.term, delegate.term)
             && check_region_epoch(header.epoch, EpochParts::RANGE, region, false).is_ok()
             && check_reads(reads, region).is_ok();
-        is_right.then(|| delegate.clone())
+        is_valid.then(|| delegate.clone())
     }
 }

@@ -64,9 +64,9 @@ type Answer = Box<dyn FnOnce(std::result::Result<CmdResult, Dropped>) + Send>;
 pub struct Dropped;
 
 impl Callback {
-    /// Creates a callback that passes the result to `answer`.
-    pub fn new(answer: impl FnOnce(std::result::Result<CmdResult, Dropped>) + Send + 'static) -> Callback {
-        Callback(Some(Box::new(answer)))
+    /// Creates a callback that passes the result to `on_result`.
+    pub fn new(on_result: impl FnOnce(std::result::Result<CmdResult, Dropped>) + Send + 'static) -> Callback {
+        Callback(Some(Box::new(on_result)))
     }
 
     /// Creates a callback that discards the result, for commands that the store itself proposes.
@@ -76,8 +76,8 @@ impl Callback {
 
     /// Delivers `result` to the caller that is waiting for the command.
     pub fn invoke(mut self, result: CmdResult) {
-        if let Some(answer) = self.0.take() {
-            answer(Ok(result));
+        if let Some(on_result) = self.0.take() {
+            on_result(Ok(result));
         }
     }
 
@@ -94,8 +94,8 @@ impl Callback {
 
 impl Drop for Callback {
     fn drop(&mut self) {
-        if let Some(answer) = self.0.take() {
-            answer(Err(Dropped));
+        if let Some(on_result) = self.0.take() {
+            on_result(Err(Dropped));
         }
     }
 }

@@ -173,7 +173,7 @@ impl Peer {
         storage.share_cache(ctx.entry_cache.clone());
         let (applied, log_bytes) = (storage.applied_index(), storage.applied_bytes_at_start());
         let is_installing = storage.is_applying_snapshot();
-        let differs =
+        let is_inconsistent =
             states::load_region_state(&*ctx.engines.kv, region_id)?.is_some_and(|state| state.differs);
         let raft_config =
             raft::Config { is_new: storage.is_new(), ..raft_config(&ctx.config, peer.id, applied) };
@@ -202,7 +202,7 @@ impl Peer {
             ticker: Ticker::default(),
             tick_rate: TickRate::new(&ctx.config),
             hibernation: Hibernation::default(),
-            life: Lifecycle::at_start(differs),
+            life: Lifecycle::at_start(is_inconsistent),
             contact: LeaderContact::default(),
             transfer_targets: TransferTargets::default(),
             reported_status: None,
@@ -251,8 +251,8 @@ impl Peer {
     /// Records `region` and its current leader in the store's shared metadata, where other threads can see
     /// them. Also updates whether this peer is a voter or a learner, according to `region`.
     pub fn publish_region(&mut self, ctx: &StoreContext, region: Arc<metapb::Region>) {
-        if let Some(own) = find_peer_by_id(&region, self.peer_id()) {
-            self.peer = *own;
+        if let Some(local_peer) = find_peer_by_id(&region, self.peer_id()) {
+            self.peer = *local_peer;
         }
         let mut meta = ctx.lock_meta();
         meta.set_region(region);
@@ -380,8 +380,8 @@ impl Peer {
     /// Returns the members that need a snapshot, because the entries that they lack were compacted. Empty
     /// unless this peer is the leader.
     pub(super) fn pending(&self) -> impl Iterator<Item = u64> + '_ {
-        let (truncated, leads) = (self.get_store().truncated_index(), self.raft_group.is_leader());
-        let members = self.region().peers.iter().filter(move |_| leads).map(|peer| peer.id);
+        let (truncated, is_leader) = (self.get_store().truncated_index(), self.raft_group.is_leader());
+        let members = self.region().peers.iter().filter(move |_| is_leader).map(|peer| peer.id);
         members.filter(move |id| {
             self.raft_group.progress(*id).is_some_and(|progress| progress.matched < truncated)
         })
@@ -389,7 +389,7 @@ impl Peer {
 
     /// Asserts the invariants that are listed on [`Peer`], in debug builds.
     pub fn check(&self) {
-        let (store, handed) = (self.get_store(), self.handed.last_index());
+        let (store, sent) = (self.get_store(), self.handed.last_index());
         if !self.has_incoming_snapshot() {
             debug_assert!(
                 store.truncated_index() <= store.applied_index(),
@@ -398,7 +398,7 @@ impl Peer {
                 self.tag
             );
             debug_assert!(
-                store.applied_index() <= handed,
+                store.applied_index() <= sent,
                 "invariant 1 of Peer is violated: {} has applied entries that it never sent to the apply FSM; \
                  `apply_committed` must record the entries that it sends, and `post_raft_ready` must call \
                  `on_snapshot_accepted` for every snapshot",
@@ -406,15 +406,15 @@ impl Peer {
             );
             let commit = self.raft_group.commit_index();
             debug_assert!(
-                handed <= commit,
-                "invariant 1 of Peer is violated: {} sent entries up to index {handed} to the apply FSM, but \
+                sent <= commit,
+                "invariant 1 of Peer is violated: {} sent entries up to index {sent} to the apply FSM, but \
                  the commit index is only {commit}; `post_raft_ready` must pass on only the committed entries",
                 self.tag
             );
         }
-        let waits = self.work.is_installing();
+        let is_installing = self.work.is_installing();
         debug_assert!(
-            waits || !store.is_applying_snapshot(),
+            is_installing || !store.is_applying_snapshot(),
             "invariant 2 of Peer is violated: the storage of {} is installing a snapshot, but the peer's \
              ReadyState is {:?} instead of Installing; `post_raft_ready` must hold back a Ready with a \
              snapshot",
@@ -492,10 +492,10 @@ impl IncomingSnapshots {
     /// Discards all snapshots whose last index is at most `index`. Called when the snapshot at `index` has
     /// been installed, which makes the older ones obsolete.
     pub fn discard_to(&mut self, index: u64) {
-        let is_over = |snapshot: &Admitted| snapshot.pin.key().index <= index;
-        let (over, still) = std::mem::take(&mut self.0).into_iter().partition(is_over);
-        self.0 = still;
-        Vec::into_iter(over).for_each(Admitted::discard);
+        let is_obsolete = |snapshot: &Admitted| snapshot.pin.key().index <= index;
+        let (obsolete, remaining) = std::mem::take(&mut self.0).into_iter().partition(is_obsolete);
+        self.0 = remaining;
+        Vec::into_iter(obsolete).for_each(Admitted::discard);
     }
 }
 
@@ -540,7 +540,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_claims_to_be_many_peers_is_not_remembered_as_all_of_them() {
+    fn peer_cache_is_bounded_by_its_capacity() {
         let mut cache = PeerCache::default();
         (1..10_000).for_each(|id| cache.insert(metapb::Peer::voter(id, 2)));
         assert_eq!(cache.0.len(), PEER_CACHE_CAPACITY);

@@ -131,13 +131,13 @@ impl PeerMessage {
     /// as heartbeats, votes and responses, count as 0.
     pub fn bytes(&self) -> u64 {
         let PeerContent::Raft(message) = &self.content else { return 0 };
-        let beside =
+        let other_bytes =
             message.context.len() + message.snapshot.as_ref().map_or(0, |snapshot| snapshot.data.len());
-        if message.entries.is_empty() && beside <= CONTROL_MESSAGE_BYTES_MAX {
+        if message.entries.is_empty() && other_bytes <= CONTROL_MESSAGE_BYTES_MAX {
             return 0;
         }
         let entries = message.entries.iter().map(|entry| ENTRY_OVERHEAD_BYTES + entry.data.len());
-        (beside + entries.sum::<usize>()) as u64
+        (other_bytes + entries.sum::<usize>()) as u64
     }
 
     /// Returns the snapshot in the message, if it has one.
@@ -166,7 +166,7 @@ fn parse_extra_message(message: Option<ExtraMessage>) -> Option<PeerContent> {
 mod tests {
     use super::*;
 
-    fn whole() -> RaftMessage {
+    fn complete_message() -> RaftMessage {
         RaftMessage {
             region_id: 9,
             from_peer: Some(Peer::voter(20, 2)),
@@ -180,70 +180,74 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_message_keeps_all_its_parts() {
-        let message = PeerMessage::parse(whole(), 1).unwrap();
+    fn parsing_a_complete_message_keeps_all_fields() {
+        let message = PeerMessage::parse(complete_message(), 1).unwrap();
         assert_eq!((message.region_id, message.from.id, message.to.id), (9, 20, 10));
         assert_eq!(message.epoch, RegionEpoch { conf_ver: 1, version: 2 });
         assert_eq!((&message.start_key[..], &message.end_key[..]), (&b"a"[..], &b"m"[..]));
         assert_eq!(message.content, PeerContent::Raft(Message { term: 7, ..Message::default() }));
         assert_eq!(message.snapshot(), None);
         let snapshot = Message { snapshot: Some(Snapshot::default()), ..Message::default() };
-        let message = PeerMessage::parse(RaftMessage { message: Some(snapshot), ..whole() }, 1).unwrap();
+        let message =
+            PeerMessage::parse(RaftMessage { message: Some(snapshot), ..complete_message() }, 1).unwrap();
         assert!(message.snapshot().is_some());
     }
 
     #[test]
-    fn only_what_brings_data_has_bytes() {
+    fn only_payload_counts_towards_message_bytes() {
         let bytes = |message| {
-            PeerMessage::parse(RaftMessage { message: Some(message), ..whole() }, 1).unwrap().bytes()
+            PeerMessage::parse(RaftMessage { message: Some(message), ..complete_message() }, 1)
+                .unwrap()
+                .bytes()
         };
         assert_eq!(bytes(Message { context: vec![0; 16].into(), ..Message::default() }), 0);
         assert_eq!(bytes(Message { context: vec![0; 5000].into(), ..Message::default() }), 5000);
         let entry = proto::eraftpb::Entry { data: vec![0; 100].into(), ..Default::default() };
         let entries = vec![entry.clone(), entry];
         assert_eq!(bytes(Message { entries, ..Message::default() }), 2 * (100 + ENTRY_OVERHEAD_BYTES as u64));
-        let gone = RaftMessage { is_tombstone: true, ..whole() };
-        assert_eq!(PeerMessage::parse(gone, 1).unwrap().bytes(), 0);
+        let tombstone = RaftMessage { is_tombstone: true, ..complete_message() };
+        assert_eq!(PeerMessage::parse(tombstone, 1).unwrap().bytes(), 0);
     }
 
     #[test]
-    fn it_tells_how_full_the_senders_disk_is() {
-        let told =
-            |disk_usage| PeerMessage::parse(RaftMessage { disk_usage, ..whole() }, 1).unwrap().disk_usage;
-        assert_eq!(told(0), DiskUsage::Normal);
-        assert_eq!(told(1), DiskUsage::AlmostFull);
-        assert_eq!(told(2), DiskUsage::AlreadyFull);
-        assert_eq!(told(9), DiskUsage::Normal, "a word that is not known");
+    fn message_carries_the_senders_disk_usage() {
+        let parsed_usage = |disk_usage| {
+            PeerMessage::parse(RaftMessage { disk_usage, ..complete_message() }, 1).unwrap().disk_usage
+        };
+        assert_eq!(parsed_usage(0), DiskUsage::Normal);
+        assert_eq!(parsed_usage(1), DiskUsage::AlmostFull);
+        assert_eq!(parsed_usage(2), DiskUsage::AlreadyFull);
+        assert_eq!(parsed_usage(9), DiskUsage::Normal, "a word that is not known");
     }
 
     #[test]
-    fn a_tombstone_needs_no_content() {
-        let gone = RaftMessage { is_tombstone: true, message: None, ..whole() };
-        assert_eq!(PeerMessage::parse(gone, 1).unwrap().content, PeerContent::Tombstone);
-        let gone = RaftMessage { is_tombstone: true, ..whole() };
-        assert_eq!(PeerMessage::parse(gone, 1).unwrap().content, PeerContent::Tombstone);
+    fn tombstone_message_parses_without_a_raft_message() {
+        let tombstone = RaftMessage { is_tombstone: true, message: None, ..complete_message() };
+        assert_eq!(PeerMessage::parse(tombstone, 1).unwrap().content, PeerContent::Tombstone);
+        let tombstone = RaftMessage { is_tombstone: true, ..complete_message() };
+        assert_eq!(PeerMessage::parse(tombstone, 1).unwrap().content, PeerContent::Tombstone);
     }
 
     #[test]
-    fn what_lacks_a_part_is_no_message() {
-        let lacking = [
+    fn message_with_a_missing_field_is_rejected() {
+        let incomplete = [
             (RaftMessage::default(), "region"),
-            (RaftMessage { region_id: 0, ..whole() }, "region"),
-            (RaftMessage { message: None, ..whole() }, "content"),
-            (RaftMessage { from_peer: None, ..whole() }, "sender or receiver"),
-            (RaftMessage { to_peer: None, ..whole() }, "sender or receiver"),
-            (RaftMessage { from_peer: Some(Peer::voter(0, 2)), ..whole() }, "sender or receiver"),
-            (RaftMessage { region_epoch: None, ..whole() }, "epoch"),
+            (RaftMessage { region_id: 0, ..complete_message() }, "region"),
+            (RaftMessage { message: None, ..complete_message() }, "content"),
+            (RaftMessage { from_peer: None, ..complete_message() }, "sender or receiver"),
+            (RaftMessage { to_peer: None, ..complete_message() }, "sender or receiver"),
+            (RaftMessage { from_peer: Some(Peer::voter(0, 2)), ..complete_message() }, "sender or receiver"),
+            (RaftMessage { region_epoch: None, ..complete_message() }, "epoch"),
         ];
-        for (message, part) in lacking {
-            assert_eq!(PeerMessage::parse(message, 1), Err(InvalidPeerMessage::Incomplete(part)));
+        for (message, missing_field) in incomplete {
+            assert_eq!(PeerMessage::parse(message, 1), Err(InvalidPeerMessage::Incomplete(missing_field)));
         }
     }
 
     #[test]
-    fn a_message_for_another_store_is_refused() {
-        let refused = PeerMessage::parse(whole(), 3).unwrap_err();
-        assert_eq!(refused, InvalidPeerMessage::OtherStore { meant: 1, actual: 3 });
-        assert_eq!(refused.to_string(), "the Raft message is addressed to store 1, but this is store 3");
+    fn message_for_another_store_is_rejected() {
+        let error = PeerMessage::parse(complete_message(), 3).unwrap_err();
+        assert_eq!(error, InvalidPeerMessage::OtherStore { meant: 1, actual: 3 });
+        assert_eq!(error.to_string(), "the Raft message is addressed to store 1, but this is store 3");
     }
 }

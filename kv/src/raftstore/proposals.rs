@@ -108,16 +108,16 @@ mod tests {
     #[derive(Default)]
     struct Fixture {
         pending: PendingProposals,
-        ended: Arc<Mutex<Vec<(&'static str, bool)>>>,
+        finished: Arc<Mutex<Vec<(&'static str, bool)>>>,
     }
 
     impl Fixture {
         fn with(proposals: &[(&'static str, u64, u64)]) -> Fixture {
             let mut fixture = Fixture::default();
             for &(name, index, term) in proposals {
-                let ended = fixture.ended.clone();
+                let finished = fixture.finished.clone();
                 let callback =
-                    Callback::new(move |result| ended.lock().unwrap().push((name, result.is_ok())));
+                    Callback::new(move |result| finished.lock().unwrap().push((name, result.is_ok())));
                 fixture.pending.push(Proposal { index, term, callback });
             }
             fixture
@@ -128,19 +128,19 @@ mod tests {
         /// overwritten.
         fn apply(&mut self, index: u64, term: u64) -> (Vec<&'static str>, Vec<&'static str>) {
             let resolved = self.pending.resolve(index, term);
-            let found = self.answered(resolved.found.into_iter().collect());
-            (found, self.answered(resolved.stale))
+            let found = self.respond_to_all(resolved.found.into_iter().collect());
+            (found, self.respond_to_all(resolved.stale))
         }
 
-        fn answered(&self, callbacks: Vec<Callback>) -> Vec<&'static str> {
-            self.ended.lock().unwrap().clear();
+        fn respond_to_all(&self, callbacks: Vec<Callback>) -> Vec<&'static str> {
+            self.finished.lock().unwrap().clear();
             callbacks.into_iter().for_each(|callback| callback.respond(cmd_resp::new_response(vec![], 0)));
-            self.ended.lock().unwrap().drain(..).map(|(name, _)| name).collect()
+            self.finished.lock().unwrap().drain(..).map(|(name, _)| name).collect()
         }
     }
 
     #[test]
-    fn an_entry_answers_the_proposal_at_its_index_and_term() {
+    fn entry_resolves_the_proposal_with_its_index_and_term() {
         let mut fixture = Fixture::with(&[("a", 6, 6), ("b", 8, 6)]);
         assert_eq!(fixture.apply(6, 6), (vec!["a"], vec![]));
         assert_eq!(fixture.apply(7, 6), (vec![], vec![]), "somebody else's");
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_a_later_term_proves_all_earlier_ones_overwritten() {
+    fn entry_of_a_later_term_makes_earlier_proposals_stale() {
         let mut fixture = Fixture::with(&[("a", 6, 6), ("b", 7, 6), ("c", 9, 8)]);
         assert_eq!(fixture.apply(6, 7), (vec![], vec!["a", "b"]));
         assert_eq!(fixture.pending.len(), 1);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_an_earlier_term_at_the_same_index_answers_nobody() {
+    fn entry_of_an_earlier_term_resolves_no_proposal() {
         // This peer proposed in term 6, but an entry of term 5 is applied first.
         let mut fixture = Fixture::with(&[("a", 9, 6)]);
         assert_eq!(fixture.apply(7, 5), (vec![], vec![]));
@@ -165,23 +165,23 @@ mod tests {
     }
 
     #[test]
-    fn both_at_once_when_a_leader_returns() {
+    fn entry_of_a_reelected_leader_resolves_its_proposal_and_makes_older_ones_stale() {
         let mut fixture = Fixture::with(&[("old", 9, 6), ("new", 8, 8)]);
         assert_eq!(fixture.apply(7, 6), (vec![], vec![]));
         assert_eq!(fixture.apply(8, 8), (vec!["new"], vec!["old"]));
     }
 
     #[test]
-    fn a_snapshot_takes_out_what_it_covers() {
+    fn snapshot_removes_the_proposals_that_it_covers() {
         let mut fixture = Fixture::with(&[("a", 6, 6), ("b", 9, 6), ("c", 8, 8)]);
         let covered = fixture.pending.take_covered(8);
-        assert_eq!(fixture.answered(covered), ["a", "c"]);
+        assert_eq!(fixture.respond_to_all(covered), ["a", "c"]);
         assert_eq!(fixture.pending.len(), 1);
     }
 
     #[test]
     #[should_panic(expected = "must be recorded in order")]
-    fn proposals_come_in_order() {
+    fn out_of_order_proposal_panics() {
         Fixture::with(&[("a", 6, 6), ("b", 6, 6)]);
     }
 }

@@ -100,14 +100,14 @@ impl RestoreGuard {
     fn check_ages(&self) -> Result<()> {
         let kv_run = load::<StoreProgress>(&*self.engines.kv, &keys::store_progress_key())?.run;
         let raft_run = self.progress.run;
-        let differ = |older: &str, newer: &str, evidence: String| {
+        let age_mismatch = |older: &str, newer: &str, evidence: String| {
             Err(Error::Corrupt(format!(
                 "{older} is an older copy than {newer}, the store's other database: {evidence}. \
                  {AFTER_RESTORE}"
             )))
         };
         if kv_run > raft_run {
-            return differ(
+            return age_mismatch(
                 "raftdb",
                 "kvdb",
                 format!(
@@ -117,7 +117,7 @@ impl RestoreGuard {
             );
         }
         if kv_run < self.progress.kv_run_min {
-            return differ(
+            return age_mismatch(
                 "kvdb",
                 "raftdb",
                 format!(
@@ -132,7 +132,7 @@ impl RestoreGuard {
             let raft_state = states::load_raft_state(&*self.engines.raft, region_id)?.unwrap_or_default();
             let has_entries = raft_state.last_index > RAFT_INIT_LOG_INDEX;
             if has_entries && states::load_region_state(&*self.engines.kv, region_id)?.is_none() {
-                return differ(
+                return age_mismatch(
                     "kvdb",
                     "raftdb",
                     format!(
@@ -225,22 +225,23 @@ impl RestoreGuard {
                 self.progress.generation
             )));
         }
-        let (before, new) = (self.limits, response.limits.unwrap_or_default());
+        let (old_limits, new_limits) = (self.limits, response.limits.unwrap_or_default());
         self.limits = Limits {
-            id: before.id.max(new.id),
-            time_ms: before.time_ms.max(new.time_ms),
-            gc_safe_point: before.gc_safe_point.max(new.gc_safe_point),
+            id: old_limits.id.max(new_limits.id),
+            time_ms: old_limits.time_ms.max(new_limits.time_ms),
+            gc_safe_point: old_limits.gc_safe_point.max(new_limits.gc_safe_point),
         };
         let mut batch = WriteBatch::new();
         batch.put_msg(Cf::Raft, keys::scheduler_limits_key(), &self.limits);
-        let newer = response.decisions.as_ref().filter(|new| new.revision > self.decisions.revision);
+        let newer =
+            response.decisions.as_ref().filter(|new_limits| new_limits.revision > self.decisions.revision);
         if let Some(decisions) = newer {
             batch.put_msg(Cf::Raft, keys::scheduler_decisions_key(), decisions);
             self.decisions = decisions.clone();
         }
         self.engines.raft.write(batch)?;
         // The time alone needs no sync: it becomes durable with the first entry that could carry a timestamp.
-        if newer.is_some() || before != (Limits { time_ms: before.time_ms, ..self.limits }) {
+        if newer.is_some() || old_limits != (Limits { time_ms: old_limits.time_ms, ..self.limits }) {
             self.engines.raft.sync()?;
         }
         Ok(())

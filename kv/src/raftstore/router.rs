@@ -149,10 +149,10 @@ impl RaftRouter {
     }
 
     /// Tells the local peer of a region that, according to the scheduler, the peer `peer_id` is not a member
-    /// of that region. `since` is the region epoch as of which this holds.
-    pub fn report_peer_removed(&self, region_id: RegionId, peer_id: u64, since: metapb::RegionEpoch) {
-        let gone = PeerMsg::CasualMsg(CasualMsg::Gone { peer_id, since });
-        if self.peers.send(region_id, gone).is_err() {
+    /// of that region. `removal_epoch` is the region epoch as of which this holds.
+    pub fn report_peer_removed(&self, region_id: RegionId, peer_id: u64, removal_epoch: metapb::RegionEpoch) {
+        let removal_notice = PeerMsg::CasualMsg(CasualMsg::Gone { peer_id, since: removal_epoch });
+        if self.peers.send(region_id, removal_notice).is_err() {
             log::debug!(
                 "[region {region_id}] dropped the scheduler's notice that a peer was removed from the \
                  region: that peer is already destroyed, or its mailbox is full"
@@ -194,8 +194,8 @@ impl Commands for RaftRouter {
         let Err(unsent) = self.peers.send(region_id, PeerMsg::RaftCommand(Box::new(command))) else { return };
         let is_full = matches!(unsent, SendError::Full(_));
         if let PeerMsg::RaftCommand(command) = unsent.into_inner() {
-            let refusal = undeliverable(region_id, is_full);
-            command.callback.respond(cmd_resp::new_error(&refusal, 0));
+            let rejection = undeliverable(region_id, is_full);
+            command.callback.respond(cmd_resp::new_error(&rejection, 0));
         }
     }
 }

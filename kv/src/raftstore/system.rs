@@ -209,11 +209,11 @@ impl StoreBuilder {
         match check_store_ident(&self.engines)? {
             Some(ident) if ident.store_id == self.store.id => {}
             Some(ident) => {
-                let what = format!(
+                let problem = format!(
                     "the data directory belongs to store {}, but was opened as store {}",
                     ident.store_id, self.store.id
                 );
-                return Err(Error::Corrupt(what));
+                return Err(Error::Corrupt(problem));
             }
             None => {
                 return Err(Error::Corrupt(
@@ -233,9 +233,9 @@ impl StoreBuilder {
             control_capacity: mailbox_capacity(&self.config),
         };
         let (peers, raft) = batch::create(Box::new(StoreFsm::default()), &config);
-        let (applies, apply) = batch::create(Box::new(ApplyControl), &config);
+        let (apply_router, apply) = batch::create(Box::new(ApplyControl), &config);
         let fatal = Arc::new(Fatal::new(self.observer.clone()));
-        let router = RaftRouter { peers, applies };
+        let router = RaftRouter { peers, applies: apply_router };
         let mut store_meta = StoreMeta::default();
         store_meta.checks.set_rate(self.config.consistency_check_bytes_per_second);
         let reader = LocalReader {
@@ -323,17 +323,17 @@ fn supported_by_raft(config: RaftStoreConfig) -> RaftStoreConfig {
 }
 
 fn register_peer(ctx: &StoreContext, router: &RaftRouter, region: metapb::Region) -> Result<()> {
-    let own = Peer::find_local_peer(&region, ctx.store_id)?;
+    let local_peer = Peer::find_local_peer(&region, ctx.store_id)?;
     {
         let mut meta = ctx.lock_meta();
         if let Some(other) = meta.overlapping(&region) {
-            let what =
+            let problem =
                 format!("the key ranges of regions {} and {} overlap; {AFTER_DAMAGE}", other.id, region.id);
-            return Err(Error::Corrupt(what));
+            return Err(Error::Corrupt(problem));
         }
         meta.set_region(region.clone());
     }
-    router.create_peer(ctx, region, own)
+    router.create_peer(ctx, region, local_peer)
 }
 
 /// Deletes the Raft log that a destroyed peer has left behind. `tombstone` is the record of that peer's

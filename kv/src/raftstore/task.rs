@@ -164,8 +164,8 @@ impl Job {
     /// Cancels the job. Called by its owner. Returns `true` if the worker will not touch the job again, and
     /// `false` if the worker is still running it and will stop soon.
     pub fn cancel(&self) -> bool {
-        let in_time = self.compare_and_set(JobStatus::Pending, JobStatus::Cancelled);
-        in_time || (!self.compare_and_set(JobStatus::Running, JobStatus::Cancelling) && self.is_over())
+        let was_pending = self.compare_and_set(JobStatus::Pending, JobStatus::Cancelled);
+        was_pending || (!self.compare_and_set(JobStatus::Running, JobStatus::Cancelling) && self.is_over())
     }
 
     /// Returns whether the owner has cancelled the running job, so that the worker should stop.
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_that_has_not_begun_is_cancelled_at_once() {
+    fn pending_job_is_cancelled_immediately() {
         let job = Job::default();
         assert_eq!(job.status(), JobStatus::Pending);
         assert!(job.cancel());
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_under_way_is_cancelled_by_its_worker() {
+    fn running_job_is_cancelled_when_its_worker_ends_it() {
         for result in [JobStatus::Finished, JobStatus::Cancelled, JobStatus::Failed] {
             let job = Job::default();
             assert!(job.start());
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_is_over_stays_as_it_is() {
+    fn cancelling_an_ended_job_keeps_its_status() {
         for result in [JobStatus::Finished, JobStatus::Failed] {
             let job = Job::default();
             assert!(job.start());

@@ -113,7 +113,7 @@ impl<J: Job> Ticker<J> {
     /// Returns whether `job` is due, and unschedules it if so.
     pub fn is_on_tick(&mut self, job: J) -> bool {
         let due = &mut self.due[job.number()];
-        if due.is_some_and(|at| at <= self.now) {
+        if due.is_some_and(|due_tick| due_tick <= self.now) {
             *due = None;
             return true;
         }
@@ -129,7 +129,7 @@ mod tests {
         RaftStoreConfig { raft_log_gc_ticks: 3, ..RaftStoreConfig::default() }
     }
 
-    fn dues(ticker: &mut Ticker<PeerTick>, ticks: usize) -> Vec<bool> {
+    fn due_per_tick(ticker: &mut Ticker<PeerTick>, ticks: usize) -> Vec<bool> {
         let tick = |_| {
             ticker.tick_clock();
             ticker.is_on_tick(PeerTick::RaftLogGc)
@@ -138,28 +138,28 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_nobody_asked_for_is_never_due() {
-        assert_eq!(dues(&mut Ticker::default(), 4), [false; 4]);
+    fn unscheduled_job_is_never_due() {
+        assert_eq!(due_per_tick(&mut Ticker::default(), 4), [false; 4]);
     }
 
     #[test]
     fn a_job_is_due_once_after_its_interval() {
         let mut ticker = Ticker::default();
         ticker.schedule(PeerTick::RaftLogGc, &config());
-        assert_eq!(dues(&mut ticker, 5), [false, false, true, false, false]);
+        assert_eq!(due_per_tick(&mut ticker, 5), [false, false, true, false, false]);
     }
 
     #[test]
-    fn scheduling_again_neither_doubles_nor_delays_it() {
+    fn rescheduling_a_job_neither_duplicates_nor_delays_it() {
         let mut ticker = Ticker::default();
         ticker.schedule(PeerTick::RaftLogGc, &config());
-        assert_eq!(dues(&mut ticker, 2), [false, false]);
+        assert_eq!(due_per_tick(&mut ticker, 2), [false, false]);
         ticker.schedule(PeerTick::RaftLogGc, &config());
-        assert_eq!(dues(&mut ticker, 2), [true, false]);
+        assert_eq!(due_per_tick(&mut ticker, 2), [true, false]);
     }
 
     #[test]
-    fn a_job_that_came_due_unseen_stays_due() {
+    fn overdue_job_stays_due_until_it_is_checked() {
         let mut ticker = Ticker::default();
         ticker.schedule(PeerTick::Raft, &config());
         ticker.tick_clock();

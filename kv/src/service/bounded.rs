@@ -169,11 +169,11 @@ impl ResponseMeter {
         outcome
     }
 
-    fn too_large(&self, fit: u64) -> Error {
+    fn too_large(&self, fitting_pairs: u64) -> Error {
         let ResponseLimits { bytes_max, pairs_max } = self.limits;
         Error::TooLarge(format!(
             "the response would exceed {bytes_max} bytes or {pairs_max} pairs: raise the store's options \
-             answer_bytes_max and answers_bytes_max, or ask for {fit} or fewer per request"
+             answer_bytes_max and answers_bytes_max, or ask for {fitting_pairs} or fewer per request"
         ))
     }
 

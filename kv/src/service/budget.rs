@@ -50,8 +50,8 @@ impl Reservation {
     /// Reserves `bytes` more bytes. Returns `false` and reserves nothing if that would exceed the budget.
     pub fn grow(&self, bytes: u64) -> bool {
         let account = &self.budget.0;
-        let more = |used: u64| used.checked_add(bytes).filter(|used| *used <= account.max);
-        let taken = account.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok();
+        let add_if_fits = |used: u64| used.checked_add(bytes).filter(|used| *used <= account.max);
+        let taken = account.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).is_ok();
         if taken {
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_charge_takes_what_is_left_and_gives_it_back() {
+    fn reservation_is_limited_by_the_budget_and_released_on_drop() {
         let budget = MemoryBudget::new(10);
         let (a, b) = (budget.new_reservation(), budget.new_reservation());
         assert!(a.grow(6) && b.grow(4) && !b.grow(1), "{budget:?}");

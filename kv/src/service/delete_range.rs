@@ -24,15 +24,15 @@ pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: BatchLimits) 
 /// remaining lock or write record refers to a deleted value.
 pub(super) fn version_deletions(start: &[u8], end: &[u8], max: BatchLimits) -> NextBatch {
     let encode = |key: &[u8]| if key.is_empty() { Bytes::new() } else { encode_key(key).into() };
-    let mut left = Vec::from(
+    let mut remaining = Vec::from(
         [Cf::Lock, Cf::Write, Cf::Default].map(|cf| deletions(cf, encode(start), encode(end), max)),
     );
     Box::new(move |reader| {
-        let RangeBatch { modifies, is_last } = left[0](reader)?;
+        let RangeBatch { modifies, is_last } = remaining[0](reader)?;
         if is_last {
-            drop(left.remove(0));
+            drop(remaining.remove(0));
         }
-        Ok(RangeBatch { modifies, is_last: left.is_empty() })
+        Ok(RangeBatch { modifies, is_last: remaining.is_empty() })
     })
 }
 
@@ -72,14 +72,14 @@ mod tests {
     use crate::storage::{Callback, Error, KeyRange, StandaloneStorage, Storage};
 
     /// A storage that records the size of each batch, and rejects writes after a set number of batches.
-    struct Noted {
+    struct RecordingStorage {
         engine: Arc<MemEngine>,
-        pieces: Mutex<Vec<usize>>,
+        batch_sizes: Mutex<Vec<usize>>,
         /// Number of batches that succeed before writes are rejected.
-        good: usize,
+        accepted_batches: usize,
     }
 
-    impl Storage for Noted {
+    impl Storage for RecordingStorage {
         fn writable_range(&self, _: &Context) -> Result<KeyRange> {
             Ok(KeyRange::default())
         }
@@ -89,38 +89,44 @@ mod tests {
         }
 
         fn async_write(&self, _: &Context, _: u64, modifies: Vec<Modify>, callback: Callback<()>) {
-            let names_its_key = |modify: &Modify| matches!(modify, Modify::Delete { .. });
+            let is_point_delete = |modify: &Modify| matches!(modify, Modify::Delete { .. });
             assert!(
-                modifies.iter().all(names_its_key),
+                modifies.iter().all(is_point_delete),
                 "a batch must name its keys, or every replica has to scan for them"
             );
-            if self.pieces.lock().unwrap().len() == self.good {
+            if self.batch_sizes.lock().unwrap().len() == self.accepted_batches {
                 let stale = Some(errorpb::StaleCommand {});
                 let error = errorpb::Error { stale_command: stale, ..errorpb::Error::default() };
                 return callback(Err(Error::Region(Box::new(error))));
             }
             let before = count(&self.engine);
             StandaloneStorage::new(self.engine.clone()).write(modifies).unwrap();
-            self.pieces.lock().unwrap().push(before - count(&self.engine));
+            self.batch_sizes.lock().unwrap().push(before - count(&self.engine));
             callback(Ok(()));
         }
     }
 
     fn count(engine: &MemEngine) -> usize {
-        let all = std::ops::Bound::Unbounded;
-        engine.range(Cf::Default, all, all).unwrap().count()
+        let unbounded = std::ops::Bound::Unbounded;
+        engine.range(Cf::Default, unbounded, unbounded).unwrap().count()
     }
 
-    type Told = Arc<Mutex<Vec<Result<()>>>>;
+    type Results = Arc<Mutex<Vec<Result<()>>>>;
 
     /// Fills the key range `k..l` with test data, and then deletes the range in batches.
     ///
     /// - `keys` is the number of keys to write, and `value` is the size of each value in bytes.
-    /// - `good` is the number of batches that the storage accepts before it rejects one.
-    /// - `asked_max` is the number of batches after the first that the client waits for before it cancels.
+    /// - `accepted_batches` is the number of batches that the storage accepts before it rejects one.
+    /// - `continuations_max` is the number of batches after the first that the client waits for before it
+    /// cancels.
     ///
     /// Returns the storage, which records the size of each batch, and the results that the client received.
-    fn delete(keys: usize, value: usize, good: usize, asked_max: usize) -> (Arc<Noted>, Told) {
+    fn delete(
+        keys: usize,
+        value: usize,
+        accepted_batches: usize,
+        continuations_max: usize,
+    ) -> (Arc<RecordingStorage>, Results) {
         let engine = Arc::new(MemEngine::new());
         let mut batch = WriteBatch::new();
         for n in 0..keys {
@@ -129,33 +135,35 @@ mod tests {
         batch.put(Cf::Default, "a", "1");
         batch.put(Cf::Default, "l", "1");
         engine.write(batch).unwrap();
-        let storage = Arc::new(Noted { engine, pieces: Mutex::default(), good });
-        let (latches, told, asked) = (
+        let storage = Arc::new(RecordingStorage { engine, batch_sizes: Mutex::default(), accepted_batches });
+        let (latches, results, continuations) = (
             Latches::new(LatchLimits { waiting_max: 1, bytes_max: 1 << 10 }),
-            Told::default(),
+            Results::default(),
             AtomicUsize::new(0),
         );
-        let (noted, there) = (storage.clone(), told.clone());
+        let (task_storage, task_results) = (storage.clone(), results.clone());
         let range = KeyRange { start: Bytes::from_static(b"k"), end: Bytes::from_static(b"l") };
-        latches.acquire(LatchSet::Range(Cf::Default, range), 2, move |held| {
-            let held = held.expect("there is room for one");
+        latches.acquire(LatchSet::Range(Cf::Default, range), 2, move |guard| {
+            let guard = guard.expect("there is room for one");
             let (start, end) = (Bytes::from_static(b"k"), Bytes::from_static(b"l"));
             let deletion = RangeTask {
-                storage: noted,
+                storage: task_storage,
                 context: Context::default(),
                 next_batch: deletions(Cf::Default, start, end, BatchLimits { keys: 10, bytes: 1000 }),
-                latches: Some(held),
-                done: Box::new(move |result| there.lock().unwrap().push(result)),
-                should_continue: Box::new(move || asked.fetch_add(1, Ordering::Relaxed) < asked_max),
+                latches: Some(guard),
+                done: Box::new(move |result| task_results.lock().unwrap().push(result)),
+                should_continue: Box::new(move || {
+                    continuations.fetch_add(1, Ordering::Relaxed) < continuations_max
+                }),
             };
             deletion.run();
         });
         assert!(latches.is_empty(), "the latches are let go");
-        (storage, told)
+        (storage, results)
     }
 
     #[test]
-    fn a_range_goes_in_pieces_of_bounded_keys_and_bytes() {
+    fn range_is_deleted_in_batches_of_bounded_keys_and_bytes() {
         // A deletion takes 69 bytes.
         for (keys, value, expected) in [
             (0, 0, vec![]),
@@ -166,36 +174,40 @@ mod tests {
             (3, 432, vec![1, 1, 1]),
             (2, 5000, vec![1, 1]),
         ] {
-            let (storage, told) = delete(keys, value, usize::MAX, usize::MAX);
-            assert_eq!(*storage.pieces.lock().unwrap(), expected, "{keys} keys with values of {value} bytes");
-            assert_eq!(*told.lock().unwrap(), [Ok(())]);
+            let (storage, results) = delete(keys, value, usize::MAX, usize::MAX);
+            assert_eq!(
+                *storage.batch_sizes.lock().unwrap(),
+                expected,
+                "{keys} keys with values of {value} bytes"
+            );
+            assert_eq!(*results.lock().unwrap(), [Ok(())]);
             assert_eq!(count(&storage.engine), 2, "what is outside stays");
         }
     }
 
     #[test]
-    fn pieces_that_are_done_at_once_need_no_stack() {
+    fn synchronously_completed_batches_do_not_overflow_the_stack() {
         let run = || {
-            let (storage, told) = delete(5_000, 0, usize::MAX, usize::MAX);
-            assert_eq!((count(&storage.engine), told.lock().unwrap().len()), (2, 1));
+            let (storage, results) = delete(5_000, 0, usize::MAX, usize::MAX);
+            assert_eq!((count(&storage.engine), results.lock().unwrap().len()), (2, 1));
         };
         // If the 500 batches ran recursively, they would overflow this stack.
         std::thread::Builder::new().stack_size(256 << 10).spawn(run).unwrap().join().unwrap();
     }
 
     #[test]
-    fn a_failure_between_pieces_is_told_as_it_is_and_nothing_more_is_deleted() {
-        let (storage, told) = delete(30, 0, 2, usize::MAX);
+    fn failed_batch_returns_its_error_and_stops_the_deletion() {
+        let (storage, results) = delete(30, 0, 2, usize::MAX);
         assert_eq!(count(&storage.engine), 2 + 10);
-        let told = told.lock().unwrap().remove(0);
-        let Err(Error::Region(error)) = told else { panic!("{told:?}") };
+        let results = results.lock().unwrap().remove(0);
+        let Err(Error::Region(error)) = results else { panic!("{results:?}") };
         assert!(error.stale_command.is_some());
     }
 
     #[test]
-    fn nothing_more_is_deleted_for_a_client_that_has_gone() {
-        let (storage, told) = delete(40, 0, usize::MAX, 1);
-        assert_eq!(*storage.pieces.lock().unwrap(), [10, 10]);
-        assert!(matches!(told.lock().unwrap()[0], Err(Error::Undetermined(_))));
+    fn deletion_stops_when_the_client_cancels() {
+        let (storage, results) = delete(40, 0, usize::MAX, 1);
+        assert_eq!(*storage.batch_sizes.lock().unwrap(), [10, 10]);
+        assert!(matches!(results.lock().unwrap()[0], Err(Error::Undetermined(_))));
     }
 }

@@ -144,8 +144,8 @@ impl Latches {
     /// started.
     pub fn cancel(&self, id: CommandId) {
         let mut state = self.lock();
-        let waits = state.commands.get(&id).is_some_and(|command| command.continuation.is_some());
-        let cancelled = if waits { state.remove(id) } else { None };
+        let is_waiting = state.commands.get(&id).is_some_and(|command| command.continuation.is_some());
+        let cancelled = if is_waiting { state.remove(id) } else { None };
         drop(state);
         // Dropping the continuation can run arbitrary destructors, so do it after the mutex is unlocked.
         drop(cancelled);
@@ -285,7 +285,7 @@ impl State {
     /// Removes the command `id` from the latch table, and returns it. A command that was waiting for it
     /// becomes ready to run, unless it must still wait for another command's latches.
     fn remove(&mut self, id: CommandId) -> Option<Command> {
-        let waited = !self.remove_edges(id).is_empty();
+        let was_waiting = !self.remove_edges(id).is_empty();
         let command = self.commands.remove(&id)?;
         self.waiting -= usize::from(command.continuation.is_some());
         self.bytes -= command.bytes;
@@ -293,7 +293,7 @@ impl State {
         for later_id in &command.waiters {
             let Some(later) = self.commands.get_mut(later_id) else { continue };
             self.edges -= usize::from(later.waits_for.remove(&id));
-            if waited {
+            if was_waiting {
                 // The removed command was still waiting, so `later` may have waited for earlier commands
                 // through it. Recompute the edges of `later`.
                 let latch_set = later.latch_set.clone();
@@ -338,8 +338,10 @@ impl LatchSet {
     /// family.
     fn covers(&self, other: &LatchSet) -> bool {
         match (self, other) {
-            (LatchSet::Range(_, own), LatchSet::Keys(_, keys)) => keys.iter().all(|key| own.contains(key)),
-            (LatchSet::Range(_, own), LatchSet::Range(_, other)) => own.covers(other),
+            (LatchSet::Range(_, range), LatchSet::Keys(_, keys)) => {
+                keys.iter().all(|key| range.contains(key))
+            }
+            (LatchSet::Range(_, range), LatchSet::Range(_, other)) => range.covers(other),
             (LatchSet::Keys(..), _) => false,
         }
     }
@@ -354,16 +356,18 @@ impl CfLatches {
         let ranges = self.ranges.range(..id);
         match latch_set {
             LatchSet::Keys(_, keys) => {
-                let same = keys.iter().filter_map(|key| self.keys.get(key)).filter_map(last);
-                let has_one = |range: &KeyRange| keys.iter().any(|key| range.contains(key));
-                let around = ranges.filter(|(_, range)| has_one(range)).map(|(id, _)| *id);
-                same.chain(around).collect()
+                let same_key_ids = keys.iter().filter_map(|key| self.keys.get(key)).filter_map(last);
+                let contains_any_key = |range: &KeyRange| keys.iter().any(|key| range.contains(key));
+                let covering_range_ids =
+                    ranges.filter(|(_, range)| contains_any_key(range)).map(|(id, _)| *id);
+                same_key_ids.chain(covering_range_ids).collect()
             }
             LatchSet::Range(_, latch_set) if latch_set.is_empty() => BTreeSet::new(),
             LatchSet::Range(_, latch_set) => {
-                let inside = self.keys.range::<[u8], _>(latch_set.bounds()).map(|(_, queue)| queue);
-                let across = ranges.filter(|(_, range)| range.overlaps(latch_set)).map(|(id, _)| *id);
-                inside.filter_map(last).chain(across).collect()
+                let key_queues = self.keys.range::<[u8], _>(latch_set.bounds()).map(|(_, queue)| queue);
+                let overlapping_range_ids =
+                    ranges.filter(|(_, range)| range.overlaps(latch_set)).map(|(id, _)| *id);
+                key_queues.filter_map(last).chain(overlapping_range_ids).collect()
             }
         }
     }

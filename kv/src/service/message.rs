@@ -24,7 +24,7 @@ pub trait Response: Default + Send + 'static {
     /// # Errors
     /// [`Error::Invalid`] if the message has no error field. The server then returns the gRPC status
     /// `InvalidArgument`.
-    fn of_invalid(why: String) -> Result<Self>;
+    fn of_invalid(reason: String) -> Result<Self>;
 }
 
 /// Converts the result of a request into a response, moving an error into the response's error fields where
@@ -35,7 +35,7 @@ pub trait Response: Default + Send + 'static {
 pub fn into_response<R: Response>(result: Result<R>) -> Result<R> {
     match result {
         Err(Error::Region(error)) => Ok(R::of_region_error(*error)),
-        Err(Error::Invalid(why)) => R::of_invalid(why),
+        Err(Error::Invalid(reason)) => R::of_invalid(reason),
         result => result,
     }
 }

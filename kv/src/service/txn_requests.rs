@@ -44,8 +44,8 @@ pub(super) trait TxnWrite: Request {
     }
 }
 
-fn invalid<T>(why: impl Into<String>) -> Result<T> {
-    Err(Error::Invalid(why.into()))
+fn invalid<T>(reason: impl Into<String>) -> Result<T> {
+    Err(Error::Invalid(reason.into()))
 }
 
 fn check_start(start_ts: u64) -> Result<()> {

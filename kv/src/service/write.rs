@@ -163,11 +163,14 @@ fn check_bytes(limits: &ServiceLimits, context: &Context, bytes: u64) -> Result<
 /// A bound that lies outside the region is left unchanged, so that the region rejects the deletion. Shrinking
 /// the range instead would report success for keys that were never deleted.
 fn fill_bounds(modify: Modify, region: &KeyRange) -> Modify {
-    let or = |bound: Bytes, of_region: &Bytes| if bound.is_empty() { of_region.clone() } else { bound };
+    let or_region_bound =
+        |bound: Bytes, region_bound: &Bytes| if bound.is_empty() { region_bound.clone() } else { bound };
     match modify {
-        Modify::DeleteRange { cf, start, end } => {
-            Modify::DeleteRange { cf, start: or(start, &region.start), end: or(end, &region.end) }
-        }
+        Modify::DeleteRange { cf, start, end } => Modify::DeleteRange {
+            cf,
+            start: or_region_bound(start, &region.start),
+            end: or_region_bound(end, &region.end),
+        },
         other => other,
     }
 }

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_grow_while_snapshots_are_asked_for_and_end_when_nobody_asks() {
+    fn backoff_grows_with_repeated_attempts_and_resets_when_idle() {
         // Region 0 has no jitter.
         let mut backoff = Backoff::new(0, 10, 40);
         assert_eq!(attempts(&mut backoff, 160), [0, 10, 30, 70, 110, 150]);
@@ -92,13 +92,16 @@ mod tests {
     }
 
     #[test]
-    fn regions_that_were_turned_away_together_come_back_one_by_one() {
-        let mut meetings = 0;
-        for (one, other) in (1..100).map(|id| (4 * id, 4 * id + 4)) {
-            let [one, other] = [one, other].map(|id| attempts(&mut Backoff::new(id, 20, 320), 2_000));
-            assert!(one.windows(2).skip(5).all(|pair| (160..=320).contains(&(pair[1] - pair[0]))), "{one:?}");
-            meetings += one.iter().skip(1).filter(|at| other.contains(at)).count();
+    fn jitter_spreads_the_retries_of_different_regions() {
+        let mut collisions = 0;
+        for (first, second) in (1..100).map(|id| (4 * id, 4 * id + 4)) {
+            let [first, second] = [first, second].map(|id| attempts(&mut Backoff::new(id, 20, 320), 2_000));
+            assert!(
+                first.windows(2).skip(5).all(|pair| (160..=320).contains(&(pair[1] - pair[0]))),
+                "{first:?}"
+            );
+            collisions += first.iter().skip(1).filter(|tick| second.contains(tick)).count();
         }
-        assert!(meetings < 100, "of some thousand waits, {meetings} ended together");
+        assert!(collisions < 100, "of some thousand waits, {collisions} ended together");
     }
 }

@@ -74,7 +74,7 @@ impl Error {
         move |source| Error::Io { name: name.to_owned(), source }
     }
 
-    pub(super) fn corrupt(name: &str, what: impl Into<String>) -> Error {
-        Error::Corrupt { name: name.to_owned(), what: what.into() }
+    pub(super) fn corrupt(name: &str, problem: impl Into<String>) -> Error {
+        Error::Corrupt { name: name.to_owned(), what: problem.into() }
     }
 }

@@ -290,13 +290,13 @@ mod tests {
     }
 
     #[test]
-    fn files_of_a_directory_keep_their_promises() {
+    fn real_files_satisfy_the_snap_files_contract() {
         let dir = tempfile::tempdir().unwrap();
         check(&RealFiles::open(dir.path().join("snap")).unwrap());
     }
 
     #[test]
-    fn files_in_memory_keep_the_same_promises() {
+    fn mem_files_satisfy_the_snap_files_contract() {
         check(&MemFiles::default());
     }
 }

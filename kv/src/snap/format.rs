@@ -146,11 +146,11 @@ impl SnapReader {
         let header = reader.take(HEADER_BYTES)?;
         let version = header[MAGIC.len()].saturating_sub(b'0');
         if version > VERSION && header == encode_header(key, version) {
-            let why = format!(
+            let reason = format!(
                 "the file has format {version}, and this program knows formats up to {VERSION}: use a newer \
                  release"
             );
-            return Err(Error::io(name)(io::Error::new(io::ErrorKind::Unsupported, why)));
+            return Err(Error::io(name)(io::Error::new(io::ErrorKind::Unsupported, reason)));
         }
         if header != encode_header(key, VERSION) {
             return Err(reader.corrupt(format!("the file's header does not match the snapshot of {key}")));
@@ -230,8 +230,8 @@ impl SnapReader {
         }
     }
 
-    fn corrupt(&self, what: impl Into<String>) -> Error {
-        Error::corrupt(&self.name, what)
+    fn corrupt(&self, problem: impl Into<String>) -> Error {
+        Error::corrupt(&self.name, problem)
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) enum FileKind {
 
 /// Classifies a file in the snapshot directory by its name.
 pub(super) fn parse_name(name: &str) -> FileKind {
-    let whole = |name: &str| {
+    let parse_complete = |name: &str| {
         let (prefix, rest) = name.strip_suffix(".snap")?.split_once('_')?;
         let direction = match prefix {
             "gen" => Direction::Generated,
@@ -70,10 +70,10 @@ pub(super) fn parse_name(name: &str) -> FileKind {
         // Accept only the canonical form of each number, not `+1` or `01`.
         (file_name(direction, &key) == name).then_some((direction, key))
     };
-    if let Some((direction, key)) = whole(name) {
+    if let Some((direction, key)) = parse_complete(name) {
         return FileKind::Whole(direction, key);
     }
-    match name.strip_suffix(UNFINISHED).and_then(whole) {
+    match name.strip_suffix(UNFINISHED).and_then(parse_complete) {
         Some(_) => FileKind::Unfinished,
         None => FileKind::Foreign,
     }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_they_are_written() {
+    fn snapshot_file_names_round_trip() {
         let key = SnapKey { region_id: 1, term: u64::MAX, index: 30 };
         for direction in [Direction::Generated, Direction::Received] {
             assert_eq!(parse_name(&file_name(direction, &key)), FileKind::Whole(direction, key));

@@ -98,13 +98,13 @@ impl SnapManager {
         let lower = Bound::Included(&region.start_key[..]);
         let upper =
             if region.end_key.is_empty() { Bound::Unbounded } else { Bound::Excluded(&region.end_key[..]) };
-        let mut unseen = 0;
+        let mut unchecked_bytes = 0;
         for cf in Cf::DATA {
             for pair in data.range(cf, lower, upper)? {
                 let (key, value) = pair?;
-                unseen += key.len() + value.len();
-                if unseen >= SPACE_CHECK_BYTES {
-                    unseen = 0;
+                unchecked_bytes += key.len() + value.len();
+                if unchecked_bytes >= SPACE_CHECK_BYTES {
+                    unchecked_bytes = 0;
                     self.0.check_disk()?;
                 }
                 writer.put(cf, &key, &value)?;
@@ -116,7 +116,7 @@ impl SnapManager {
     }
 
     fn delete_older(&self, key: &SnapKey) {
-        let older = |key: &SnapKey, of: &SnapKey| key.region_id == of.region_id && key != of;
+        let older = |key: &SnapKey, newest: &SnapKey| key.region_id == newest.region_id && key != newest;
         self.0.delete_files(|direction, other, file| {
             direction == Direction::Generated && older(other, key) && file.users == 0
         });

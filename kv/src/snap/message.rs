@@ -18,7 +18,7 @@ impl SnapKey {
     /// Returns the key of the snapshot in a Raft message, together with the message's description of the
     /// region and the file.
     pub fn with_data(snapshot: &Snapshot) -> Result<(SnapKey, RaftSnapshotData)> {
-        let malformed = |what: &str| Error::Malformed(what.to_owned());
+        let malformed = |problem: &str| Error::Malformed(problem.to_owned());
         let meta = snapshot.metadata.as_ref().ok_or_else(|| malformed("the snapshot has no metadata"))?;
         let data =
             RaftSnapshotData::decode(&snapshot.data[..]).map_err(|error| malformed(&error.to_string()))?;

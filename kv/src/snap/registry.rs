@@ -231,24 +231,27 @@ impl Registry {
         if needed > free { Err(Error::NoSpace { needed, free }) } else { Ok(()) }
     }
 
-    pub(super) fn check_room(&self, more: u64) -> Result<()> {
-        self.check_room_in(&self.state(), more)
+    pub(super) fn check_room(&self, extra_bytes: u64) -> Result<()> {
+        self.check_room_in(&self.state(), extra_bytes)
     }
 
-    fn check_room_in(&self, state: &State, more: u64) -> Result<()> {
-        let (others, max) = (state.bytes(), self.limits.bytes_max);
-        let bytes = others.saturating_add(more);
-        if others > 0 && bytes > max { Err(Error::Full { bytes, max }) } else { Ok(()) }
+    fn check_room_in(&self, state: &State, extra_bytes: u64) -> Result<()> {
+        let (used_bytes, max) = (state.bytes(), self.limits.bytes_max);
+        let bytes = used_bytes.saturating_add(extra_bytes);
+        if used_bytes > 0 && bytes > max { Err(Error::Full { bytes, max }) } else { Ok(()) }
     }
 
-    /// Deletes the snapshot files for which `which` returns `true`. A file that cannot be deleted stays
-    /// registered, so that the cleanup of old, unused files tries again later.
+    /// Deletes the snapshot files for which `should_delete` returns `true`. A file that cannot be deleted
+    /// stays registered, so that the cleanup of old, unused files tries again later.
     ///
     /// The mutex that guards the list of files is released during each deletion. Deleting a large file is
     /// slow, and the threads that run Raft need the same mutex.
-    pub(super) fn delete_files(&self, which: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool) {
-        let doomed = self.state().mark_for_deletion(which);
-        for (direction, key) in doomed {
+    pub(super) fn delete_files(
+        &self,
+        should_delete: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool,
+    ) {
+        let to_delete = self.state().mark_for_deletion(should_delete);
+        for (direction, key) in to_delete {
             let name = file_name(direction, &key);
             let deleted = self.files.delete(&name);
             let mut state = self.state();
@@ -317,37 +320,40 @@ impl State {
     /// - It is being installed.
     /// - It is being received, and is not older than `key`.
     fn conflicting_snapshot(&self, key: &SnapKey) -> Option<SnapKey> {
-        let is_rival = |other: &SnapKey| other.region_id == key.region_id;
-        let coming = self.receiving.keys().find(|other| is_rival(other) && *other >= key);
+        let is_same_region = |other: &SnapKey| other.region_id == key.region_id;
+        let receiving = self.receiving.keys().find(|other| is_same_region(other) && *other >= key);
         let in_use = self.files.iter().find(|((direction, other), file)| {
-            *direction == Direction::Received && is_rival(other) && file.users > 0 && !file.is_being_deleted
+            *direction == Direction::Received
+                && is_same_region(other)
+                && file.users > 0
+                && !file.is_being_deleted
         });
         let taken = self.is_taken(key).then_some(key);
-        taken.or(coming).or(in_use.map(|((_, other), _)| other)).copied()
+        taken.or(receiving).or(in_use.map(|((_, other), _)| other)).copied()
     }
 
     pub(super) fn newest_generated_for(&self, region: &Region) -> Option<SnapKey> {
-        let is_of = |file: &FileState| file.region_at_snapshot.as_ref() == Some(region);
-        let made = self.files.iter().filter(|(_, file)| !file.is_being_deleted && is_of(file));
-        made.map(|((_, key), _)| *key).max_by_key(|key| key.index)
+        let is_for_region = |file: &FileState| file.region_at_snapshot.as_ref() == Some(region);
+        let generated = self.files.iter().filter(|(_, file)| !file.is_being_deleted && is_for_region(file));
+        generated.map(|((_, key), _)| *key).max_by_key(|key| key.index)
     }
 
-    /// Marks the snapshot files for which `which` returns `true` as being deleted, and returns them. Skips a
-    /// received file while the same snapshot is being received again, because the new copy will take its
-    /// place.
+    /// Marks the snapshot files for which `should_delete` returns `true` as being deleted, and returns them.
+    /// Skips a received file while the same snapshot is being received again, because the new copy will take
+    /// its place.
     fn mark_for_deletion(
         &mut self,
-        mut which: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool,
+        mut should_delete: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool,
     ) -> Vec<(Direction, SnapKey)> {
-        let mut doomed = Vec::new();
+        let mut to_delete = Vec::new();
         for ((direction, key), file) in &mut self.files {
             let is_replaced = *direction == Direction::Received && self.receiving.contains_key(key);
-            if !file.is_being_deleted && !is_replaced && which(*direction, key, file) {
+            if !file.is_being_deleted && !is_replaced && should_delete(*direction, key, file) {
                 file.is_being_deleted = true;
-                doomed.push((*direction, *key));
+                to_delete.push((*direction, *key));
             }
         }
-        doomed
+        to_delete
     }
 
     pub(super) fn bytes(&self) -> u64 {

@@ -153,8 +153,8 @@ impl SnapReceiver {
         self.slot.inner.take_received(&self.slot.key, self.file_size)
     }
 
-    fn corrupt(&self, what: &str) -> Error {
-        Error::corrupt(&self.name, what)
+    fn corrupt(&self, problem: &str) -> Error {
+        Error::corrupt(&self.name, problem)
     }
 }
 

@@ -72,8 +72,8 @@ impl Storage for RaftStorage {
 /// outcome is undetermined.
 fn to_storage_result(result: std::result::Result<CmdResult, Dropped>) -> Result<CmdResult> {
     let Ok(result) = result else {
-        let why = "the store stopped, or a snapshot replaced the command's log entry";
-        return Err(Error::Undetermined(why.to_owned()));
+        let reason = "the store stopped, or a snapshot replaced the command's log entry";
+        return Err(Error::Undetermined(reason.to_owned()));
     };
     match result.response.header.as_ref().and_then(|header| header.error.clone()) {
         Some(error) => Err(error.into()),

@@ -32,9 +32,9 @@ impl Reader for RegionReader {
         let region = &self.view.region;
         let start = start.max(&region.start_key[..]);
         let end = match (end, &region.end_key[..]) {
-            ([], theirs) => theirs,
-            (ours, []) => ours,
-            (ours, theirs) => ours.min(theirs),
+            ([], region_end) => region_end,
+            (requested_end, []) => requested_end,
+            (requested_end, region_end) => requested_end.min(region_end),
         };
         if end.is_empty() {
             return Ok(self.view.snapshot.range(cf, Bound::Included(start), Bound::Unbounded)?);

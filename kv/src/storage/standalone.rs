@@ -116,8 +116,8 @@ fn delete_range(engine: &dyn Read, batch: &mut WriteBatch, cf: Cf, range: (&[u8]
         keys.push(pair?.0);
     }
     keys.extend(batch.ops().iter().filter_map(|op| match op {
-        Op::Put { cf: of, key, .. }
-            if *of == cf && &key[..] >= start && (end.is_empty() || &key[..] < end) =>
+        Op::Put { cf: put_cf, key, .. }
+            if *put_cf == cf && &key[..] >= start && (end.is_empty() || &key[..] < end) =>
         {
             Some(key.clone())
         }

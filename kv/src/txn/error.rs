@@ -44,14 +44,14 @@ impl Error {
 
     /// Returns a retryable error: something that the transaction needs, such as its lock, is missing. The
     /// client must restart the transaction.
-    pub fn retry(why: String) -> Error {
-        Error::of(KeyError { retryable: why, ..KeyError::default() })
+    pub fn retry(reason: String) -> Error {
+        Error::of(KeyError { retryable: reason, ..KeyError::default() })
     }
 
     /// Returns a non-retryable error: the request is invalid, or contradicts the transaction's outcome (for
     /// example, a rollback of a committed transaction).
-    pub fn abort(why: String) -> Error {
-        Error::of(KeyError { abort: why, ..KeyError::default() })
+    pub fn abort(reason: String) -> Error {
+        Error::of(KeyError { abort: reason, ..KeyError::default() })
     }
 
     pub(super) fn of(error: KeyError) -> Error {

@@ -51,16 +51,16 @@ pub fn lock(
                 reserve(key.len() + other.primary.len() + size_of::<KeyError>())?;
                 response.errors.push(KeyError { locked: Some(other.info(key)), ..KeyError::default() });
             }
-            own => own_locks.push(own),
+            own_lock => own_locks.push(own_lock),
         }
     }
     if !response.errors.is_empty() {
         return Ok(response);
     }
-    for (wanted, own) in request.mutations.iter().zip(own_locks) {
-        let key = &wanted.key;
-        let new_lock = next_lock(txn, request, key, own)?;
-        let must_be_new = wanted.assertion() == Assertion::NotExist;
+    for (mutation, own_lock) in request.mutations.iter().zip(own_locks) {
+        let key = &mutation.key;
+        let new_lock = next_lock(txn, request, key, own_lock)?;
+        let must_be_new = mutation.assertion() == Assertion::NotExist;
         let is_read = request.return_values || request.check_existence;
         let value = if is_read || must_be_new { newest_value(txn, key)? } else { None };
         if must_be_new && value.is_some() {
@@ -80,17 +80,17 @@ pub fn lock(
     Ok(response)
 }
 
-/// Checks that `request` may lock `key`, and returns the pessimistic lock to write. `own` is the lock that
-/// the transaction already holds on the key, if any. Returns `None` if that lock needs no update, because its
-/// `for_update_ts` is at least the request's.
+/// Checks that `request` may lock `key`, and returns the pessimistic lock to write. `own_lock` is the lock
+/// that the transaction already holds on the key, if any. Returns `None` if that lock needs no update,
+/// because its `for_update_ts` is at least the request's.
 fn next_lock(
     txn: &MvccTxn<'_>,
     request: &PessimisticLockRequest,
     key: &[u8],
-    own: Option<Lock>,
+    own_lock: Option<Lock>,
 ) -> Result<Option<Lock>> {
     let (start_ts, for_update_ts) = (txn.start_ts, request.for_update_ts);
-    let too_late = || {
+    let stale_request_error = || {
         let name = key.escape_ascii();
         Error::retry(format!(
             "transaction {start_ts} has already prewritten or ended on key {name}, so it cannot take a \
@@ -98,15 +98,15 @@ fn next_lock(
         ))
     };
     let mut ttl_ms = request.lock_ttl;
-    if let Some(own) = own {
-        if own.for_update_ts().ok_or_else(too_late)? >= for_update_ts {
+    if let Some(own_lock) = own_lock {
+        if own_lock.for_update_ts().ok_or_else(stale_request_error)? >= for_update_ts {
             return Ok(None);
         }
-        ttl_ms = ttl_ms.max(own.ttl_ms);
+        ttl_ms = ttl_ms.max(own_lock.ttl_ms);
     } else if let Some((ts, write)) = txn.reader.most_recent_write(key)? {
         // A delayed request must not lock the key again after a rollback.
         if write.start_ts == start_ts || (ts > start_ts && is_rolled_back(txn, key)?) {
-            return Err(too_late());
+            return Err(stale_request_error());
         }
         if ts > for_update_ts {
             return Err(Error::conflict(key, &request.primary_lock, start_ts, (ts, &write)));
@@ -223,7 +223,7 @@ pub fn rollback(
 /// The conditions protect against a rollback request that arrives late. The transaction may have locked the
 /// key again or prewritten it since, and that newer lock must stay.
 pub fn release(txn: &mut MvccTxn<'_>, key: &[u8], lock: &Lock, for_update_ts: u64) {
-    if lock.for_update_ts().is_some_and(|taken| taken <= for_update_ts) {
+    if lock.for_update_ts().is_some_and(|locked_at| locked_at <= for_update_ts) {
         txn.delete_lock(key);
     }
 }
@@ -251,27 +251,28 @@ pub fn check_txn_status(
     if !is_resolving && !request.verify_is_primary {
         return commands::check_txn_status(txn, request);
     }
-    let only = |action: Action| Ok(CheckTxnStatusResponse { action: action.into(), ..Default::default() });
+    let response_with =
+        |action: Action| Ok(CheckTxnStatusResponse { action: action.into(), ..Default::default() });
     let has_expired =
         |lock: &Lock| physical_ms(request.current_ts) >= physical_ms(lock.ts).saturating_add(lock.ttl_ms);
     match txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts) {
         // A prewritten lock names the real primary key, whatever a pessimistic lock on that key says.
         Some(lock) if lock.primary != key && (is_resolving || lock.for_update_ts().is_none()) => {
             if !request.verify_is_primary {
-                return only(Action::LockNotExistDoNothing);
+                return response_with(Action::LockNotExistDoNothing);
             }
             let primary_mismatch = Some(PrimaryMismatch { lock_info: Some(lock.info(key)) });
             Err(Error::of(KeyError { primary_mismatch, ..KeyError::default() }))
         }
         Some(lock) if is_resolving && lock.for_update_ts().is_some() && has_expired(&lock) => {
             txn.delete_lock(key);
-            only(Action::TtlExpirePessimisticRollback)
+            response_with(Action::TtlExpirePessimisticRollback)
         }
         None if is_resolving
             && request.rollback_if_not_exist
             && txn.reader.current_write(key, txn.start_ts)?.is_none() =>
         {
-            only(Action::LockNotExistDoNothing)
+            response_with(Action::LockNotExistDoNothing)
         }
         _ => commands::check_txn_status(txn, request),
     }

@@ -22,7 +22,7 @@ impl Drop for Task {
 /// continue.
 struct Runner {
     started: Sender<u32>,
-    go: Receiver<()>,
+    resume: Receiver<()>,
 }
 
 impl Runnable for Runner {
@@ -33,38 +33,38 @@ impl Runnable for Runner {
         self.started.send(task.0).expect("the test listens");
         assert!(task.0 < 100, "as planned");
         // The test may have finished already.
-        let _ = self.go.recv();
+        let _ = self.resume.recv();
     }
 }
 
 /// A worker's task handler that receives its tasks in batches of up to three.
-struct Gatherer {
+struct BatchRunner {
     started: Sender<Vec<u32>>,
-    go: Receiver<()>,
+    resume: Receiver<()>,
 }
 
-impl Runnable for Gatherer {
+impl Runnable for BatchRunner {
     type Task = u32;
 
     const BATCH_MAX: usize = 3;
 
     fn run(&mut self, tasks: Vec<u32>) {
         self.started.send(tasks).expect("the test listens");
-        let _ = self.go.recv();
+        let _ = self.resume.recv();
     }
 }
 
-struct Bench {
+struct Fixture {
     runner: Runner,
     started: Receiver<u32>,
-    go: Sender<()>,
+    resume: Sender<()>,
     dropped: Arc<AtomicUsize>,
 }
 
-fn bench() -> Bench {
-    let ((started_sender, started), (go, go_receiver)) = (channel(), channel());
-    let runner = Runner { started: started_sender, go: go_receiver };
-    Bench { runner, started, go, dropped: Arc::new(AtomicUsize::new(0)) }
+fn fixture() -> Fixture {
+    let ((started_sender, started), (resume, resume_receiver)) = (channel(), channel());
+    let runner = Runner { started: started_sender, resume: resume_receiver };
+    Fixture { runner, started, resume, dropped: Arc::new(AtomicUsize::new(0)) }
 }
 
 fn schedule(scheduler: &Scheduler<Task>, numbers: impl IntoIterator<Item = u32>, dropped: &Arc<AtomicUsize>) {
@@ -75,24 +75,25 @@ fn schedule(scheduler: &Scheduler<Task>, numbers: impl IntoIterator<Item = u32>,
 
 #[test]
 fn a_thread_runs_tasks_in_order() {
-    let Bench { runner, started, go, dropped } = bench();
+    let Fixture { runner, started, resume, dropped } = fixture();
     let (worker, scheduler) = Worker::start("test", runner).unwrap();
     schedule(&scheduler, 0..50, &dropped);
     for number in 0..50 {
         assert_eq!(started.recv(), Ok(number));
-        go.send(()).unwrap();
+        resume.send(()).unwrap();
     }
     worker.stop();
     assert_eq!(dropped.load(Ordering::SeqCst), 50);
 }
 
 #[test]
-fn tasks_that_wait_are_taken_together_in_order_and_no_more_than_the_runner_takes() {
-    let ((started_sender, started), (go, go_receiver)) = (channel(), channel());
-    let gatherer = || Gatherer { started: started_sender.clone(), go: channel().1 };
-    let mut manual = ManualWorker::new(gatherer());
+fn queued_tasks_are_batched_in_order_up_to_the_batch_limit() {
+    let ((started_sender, started), (resume, resume_receiver)) = (channel(), channel());
+    let batch_runner = || BatchRunner { started: started_sender.clone(), resume: channel().1 };
+    let mut manual = ManualWorker::new(batch_runner());
     let (worker, threaded) =
-        Worker::start("test", Gatherer { started: started_sender.clone(), go: go_receiver }).unwrap();
+        Worker::start("test", BatchRunner { started: started_sender.clone(), resume: resume_receiver })
+            .unwrap();
     threaded.schedule(0).unwrap();
     assert_eq!(started.recv(), Ok(vec![0]), "nothing is waited for");
     for number in 1..=4 {
@@ -100,31 +101,31 @@ fn tasks_that_wait_are_taken_together_in_order_and_no_more_than_the_runner_takes
         manual.scheduler().schedule(number).unwrap();
     }
     for expected in [vec![1, 2, 3], vec![4]] {
-        go.send(()).unwrap();
+        resume.send(()).unwrap();
         assert_eq!(started.recv(), Ok(expected.clone()));
         assert!(manual.run_batch());
         assert_eq!(started.recv(), Ok(expected));
     }
     assert!(!manual.run_batch());
-    go.send(()).unwrap();
+    resume.send(()).unwrap();
     worker.stop();
 }
 
 #[test]
-fn stopping_finishes_the_task_under_way_and_drops_the_rest() {
-    let Bench { runner, started, go, dropped } = bench();
+fn stop_finishes_the_running_task_and_drops_queued_tasks() {
+    let Fixture { runner, started, resume, dropped } = fixture();
     let (worker, scheduler) = Worker::start("test", runner).unwrap();
     schedule(&scheduler, 0..3, &dropped);
     assert_eq!(started.recv(), Ok(0));
     // The stop has begun once new tasks are rejected. Only then may the first task finish.
-    let (other, count) = (scheduler.clone(), dropped.clone());
+    let (helper_scheduler, count) = (scheduler.clone(), dropped.clone());
     let helper = std::thread::Builder::new().spawn(move || {
-        let mut refused = 0;
-        while refused == 0 {
-            refused += usize::from(other.schedule(Task(9, count.clone())).is_err());
+        let mut rejected = 0;
+        while rejected == 0 {
+            rejected += usize::from(helper_scheduler.schedule(Task(9, count.clone())).is_err());
             std::thread::yield_now();
         }
-        go.send(()).unwrap();
+        resume.send(()).unwrap();
     });
     worker.stop();
     helper.unwrap().join().unwrap();
@@ -136,7 +137,7 @@ fn stopping_finishes_the_task_under_way_and_drops_the_rest() {
 
 #[test]
 fn dropping_a_worker_stops_it() {
-    let Bench { runner, started, dropped, .. } = bench();
+    let Fixture { runner, started, dropped, .. } = fixture();
     let (worker, scheduler) = Worker::start("test", runner).unwrap();
     drop(worker);
     assert!(scheduler.schedule(Task(1, dropped)).is_err());
@@ -144,8 +145,8 @@ fn dropping_a_worker_stops_it() {
 }
 
 #[test]
-fn a_panic_goes_on_in_whoever_stops_the_worker() {
-    let Bench { runner, started, dropped, .. } = bench();
+fn worker_panic_propagates_to_the_caller_of_stop() {
+    let Fixture { runner, started, dropped, .. } = fixture();
     let (worker, scheduler) = Worker::start("test", runner).unwrap();
     schedule(&scheduler, [100], &dropped);
     assert_eq!(started.recv(), Ok(100));
@@ -154,15 +155,15 @@ fn a_panic_goes_on_in_whoever_stops_the_worker() {
 }
 
 #[test]
-fn a_manual_worker_runs_one_task_when_told() {
-    let Bench { runner, started, go, dropped } = bench();
+fn manual_worker_runs_one_task_per_call() {
+    let Fixture { runner, started, resume, dropped } = fixture();
     let mut worker = ManualWorker::new(runner);
     let scheduler = worker.scheduler();
     assert!(!worker.run_batch());
     schedule(&scheduler, 1..=3, &dropped);
     assert_eq!(worker.pending(), 3);
     for number in 1..=2 {
-        go.send(()).unwrap();
+        resume.send(()).unwrap();
         assert!(worker.run_batch());
         assert_eq!(started.try_recv(), Ok(number));
     }

@@ -87,8 +87,8 @@ impl<'a> Commit<'a> {
             }
             // Only an older transaction waits for a younger one (wait-die), so no two wait for each other.
             if !locks.is_empty()
-                && let Ok(alive) = locks::resolve(self.router, locks).await
-                && alive.iter().any(|start_ts| *start_ts < self.start_ts)
+                && let Ok(live_locks) = locks::resolve(self.router, locks).await
+                && live_locks.iter().any(|start_ts| *start_ts < self.start_ts)
             {
                 return Err(Error::Conflict);
             }

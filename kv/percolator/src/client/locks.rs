@@ -19,13 +19,13 @@ pub async fn resolve(router: &Router, locks: Vec<LockInfo>) -> Result<Vec<u64>, 
     }
     let current_ts = router.cluster.timestamp().await?;
     let checks = by_transaction.values().map(|locks| resolve_transaction(router, locks, current_ts));
-    let mut alive = Vec::new();
+    let mut live_locks = Vec::new();
     for (start_ts, has_ended) in by_transaction.keys().zip(join_all(checks).await) {
         if !has_ended? {
-            alive.push(*start_ts);
+            live_locks.push(*start_ts);
         }
     }
-    Ok(alive)
+    Ok(live_locks)
 }
 
 /// Checks the status of the one transaction that holds `locks`. If it has ended, resolves the locks and

@@ -80,7 +80,7 @@ async fn scan_region(router: &Router, request: ScanRequest) -> Result<(Vec<KvPai
 /// Tries to resolve `locks`, and backs off if some of them remain.
 async fn resolve_or_wait(router: &Router, locks: Vec<LockInfo>, backoff: &mut Backoff<'_>) -> Result<()> {
     match locks::resolve(router, locks).await {
-        Ok(alive) if alive.is_empty() => Ok(()),
+        Ok(live_locks) if live_locks.is_empty() => Ok(()),
         _ => backoff.wait().await,
     }
 }

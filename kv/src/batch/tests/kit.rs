@@ -8,12 +8,12 @@ use crate::batch::{Address, BatchConfig, Capacity, Fsm, PollHandler, Router, cre
 
 /// A message that tells a test FSM what to do.
 #[derive(Debug)]
-pub(super) enum Order {
+pub(super) enum TestMsg {
     /// Makes the test handler record this number, so that the test can check which messages arrived.
     Number(u32),
     /// A numbered message that does not wake an idle FSM. When the FSM does handle it, the number is
     /// recorded, so that the test can check that it arrived.
-    Patient(u32),
+    Deferrable(u32),
     /// `Busy(number, polls)` makes the test FSM report unfinished work, so that it is polled `polls` more
     /// times. `number` identifies the message in the test's event log.
     Busy(u32, usize),
@@ -22,7 +22,7 @@ pub(super) enum Order {
     Wait,
     /// A test message that makes the FSM hibernate until its next message. The counter is incremented each
     /// time the batch system calls the FSM's `is_asleep` method.
-    Sleep(Arc<AtomicUsize>),
+    Hibernate(Arc<AtomicUsize>),
     /// Stop the FSM.
     Stop,
     /// `Bulk(number, bytes)` is a message that counts as `bytes` bytes against the mailbox's limits. With 0
@@ -30,74 +30,80 @@ pub(super) enum Order {
     /// that the test can check that the message arrived.
     Bulk(u32, u64),
     /// A message that has no effect on the FSM. It lets a test check that messages are dropped: dropping its
-    /// `Token` increments a counter that the test reads.
-    Token(#[allow(dead_code)] Token),
+    /// `DropToken` increments a counter that the test reads.
+    DropToken(#[allow(dead_code)] DropToken),
 }
 
 /// A value with which tests detect that a message was dropped. Dropping it increments the counter that it
 /// shares with the test.
 #[derive(Debug)]
-pub(super) struct Token(Arc<AtomicUsize>);
+pub(super) struct DropToken(Arc<AtomicUsize>);
 
-impl Drop for Token {
+impl Drop for DropToken {
     fn drop(&mut self) {
         self.0.fetch_add(1, Ordering::SeqCst);
     }
 }
 
 /// Returns a mailbox capacity of `messages` messages.
-pub(super) fn room(messages: usize) -> Capacity {
+pub(super) fn capacity_of(messages: usize) -> Capacity {
     Capacity::of_messages(messages)
 }
 
-pub(super) fn token(dropped: &Arc<AtomicUsize>) -> Token {
-    Token(dropped.clone())
+pub(super) fn drop_token(dropped: &Arc<AtomicUsize>) -> DropToken {
+    DropToken(dropped.clone())
 }
 
 /// A test FSM whose behavior is scripted by its messages.
 #[derive(Debug)]
-pub(super) struct Puppet {
+pub(super) struct ScriptedFsm {
     pub(super) address: Address,
     busy: usize,
     pub(super) stopped: bool,
     /// `None` while this test FSM is awake. While it hibernates, this holds a counter of the calls to its
     /// `is_asleep` method, so that a test can check how often the batch system asks.
-    pub(super) sleep: Option<Arc<AtomicUsize>>,
+    pub(super) hibernation_checks: Option<Arc<AtomicUsize>>,
     /// A token that increments a counter when the FSM is dropped.
-    _token: Option<Token>,
+    _drop_token: Option<DropToken>,
 }
 
-impl Puppet {
-    pub(super) fn new(address: Address) -> Box<Puppet> {
-        Box::new(Puppet { address, busy: 0, stopped: false, sleep: None, _token: None })
+impl ScriptedFsm {
+    pub(super) fn new(address: Address) -> Box<ScriptedFsm> {
+        Box::new(ScriptedFsm {
+            address,
+            busy: 0,
+            stopped: false,
+            hibernation_checks: None,
+            _drop_token: None,
+        })
     }
 
-    pub(super) fn normal(id: u64) -> Box<Puppet> {
-        Puppet::new(Address::Normal(id))
+    pub(super) fn normal(id: u64) -> Box<ScriptedFsm> {
+        ScriptedFsm::new(Address::Normal(id))
     }
 
     /// Creates a normal FSM that increments `dropped` when it is dropped.
-    pub(super) fn counted(id: u64, dropped: &Arc<AtomicUsize>) -> Box<Puppet> {
-        Box::new(Puppet { _token: Some(token(dropped)), ..*Puppet::normal(id) })
+    pub(super) fn counted(id: u64, dropped: &Arc<AtomicUsize>) -> Box<ScriptedFsm> {
+        Box::new(ScriptedFsm { _drop_token: Some(drop_token(dropped)), ..*ScriptedFsm::normal(id) })
     }
 }
 
-impl Fsm for Puppet {
-    type Message = Order;
+impl Fsm for ScriptedFsm {
+    type Message = TestMsg;
 
-    fn bytes_of(order: &Order) -> u64 {
-        match order {
-            Order::Bulk(_, bytes) => *bytes,
+    fn bytes_of(message: &TestMsg) -> u64 {
+        match message {
+            TestMsg::Bulk(_, bytes) => *bytes,
             _ => 1,
         }
     }
 
-    fn can_wait(&self, order: &Order) -> bool {
-        matches!(order, Order::Patient(_))
+    fn can_wait(&self, message: &TestMsg) -> bool {
+        matches!(message, TestMsg::Deferrable(_))
     }
 
     fn is_asleep(&self) -> bool {
-        self.sleep.as_ref().map(|looks| looks.fetch_add(1, Ordering::SeqCst)).is_some()
+        self.hibernation_checks.as_ref().map(|checks| checks.fetch_add(1, Ordering::SeqCst)).is_some()
     }
 
     fn is_stopped(&self) -> bool {
@@ -124,31 +130,31 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    fn work(&mut self, puppet: &mut Puppet, orders: &mut Vec<Order>) -> Option<usize> {
+    fn handle(&mut self, fsm: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
         let mut numbers = Vec::new();
-        let mut waits = false;
-        puppet.busy = puppet.busy.saturating_sub(1);
-        while !orders.is_empty() && !waits {
-            puppet.sleep = None;
-            match orders.remove(0) {
-                Order::Number(number) | Order::Patient(number) | Order::Bulk(number, _) => {
+        let mut is_waiting = false;
+        fsm.busy = fsm.busy.saturating_sub(1);
+        while !messages.is_empty() && !is_waiting {
+            fsm.hibernation_checks = None;
+            match messages.remove(0) {
+                TestMsg::Number(number) | TestMsg::Deferrable(number) | TestMsg::Bulk(number, _) => {
                     numbers.push(number)
                 }
-                Order::Busy(number, rounds) => {
+                TestMsg::Busy(number, rounds) => {
                     numbers.push(number);
-                    puppet.busy = rounds;
+                    fsm.busy = rounds;
                 }
-                Order::Wait => {
-                    waits = true;
-                    orders.insert(0, Order::Number(0));
+                TestMsg::Wait => {
+                    is_waiting = true;
+                    messages.insert(0, TestMsg::Number(0));
                 }
-                Order::Sleep(looks) => puppet.sleep = Some(looks),
-                Order::Stop => puppet.stopped = true,
-                Order::Token(_) => {}
+                TestMsg::Hibernate(checks) => fsm.hibernation_checks = Some(checks),
+                TestMsg::Stop => fsm.stopped = true,
+                TestMsg::DropToken(_) => {}
             }
         }
-        self.events.push(Event::Polled(puppet.address, numbers));
-        (puppet.busy == 0).then_some(orders.len())
+        self.events.push(Event::Polled(fsm.address, numbers));
+        (fsm.busy == 0).then_some(messages.len())
     }
 
     /// Takes the events that were recorded since the last call.
@@ -157,21 +163,21 @@ impl Recorder {
     }
 }
 
-impl PollHandler<Puppet, Puppet> for Recorder {
+impl PollHandler<ScriptedFsm, ScriptedFsm> for Recorder {
     fn begin(&mut self, batch_size: usize) {
         self.events.push(Event::Begin(batch_size));
     }
 
-    fn handle_control(&mut self, control: &mut Puppet, orders: &mut Vec<Order>) -> Option<usize> {
-        self.work(control, orders)
+    fn handle_control(&mut self, control: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
+        self.handle(control, messages)
     }
 
-    fn handle_normal(&mut self, normal: &mut Puppet, orders: &mut Vec<Order>) -> Option<usize> {
-        self.work(normal, orders)
+    fn handle_normal(&mut self, normal: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
+        self.handle(normal, messages)
     }
 
-    fn end(&mut self, normals: &mut [Box<Puppet>]) {
-        self.events.push(Event::End(normals.iter().map(|puppet| puppet.address).collect()));
+    fn end(&mut self, normals: &mut [Box<ScriptedFsm>]) {
+        self.events.push(Event::End(normals.iter().map(|fsm| fsm.address).collect()));
     }
 
     fn pause(&mut self) {
@@ -181,22 +187,25 @@ impl PollHandler<Puppet, Puppet> for Recorder {
 
 /// Creates a batch system for test FSMs, with the given limits. Returns its router and its only poller, which
 /// polls one batch of FSMs each time that the test calls it.
-pub(super) fn single(batch_size_max: usize, messages_per_round: usize) -> (Router<Puppet, Puppet>, Stepper) {
+pub(super) fn single_poller(
+    batch_size_max: usize,
+    messages_per_round: usize,
+) -> (Router<ScriptedFsm, ScriptedFsm>, SteppedPoller) {
     let config = BatchConfig {
         batch_size_max,
         messages_per_round,
         bytes_per_round: u64::MAX,
         control_capacity: Capacity::of_messages(2),
     };
-    let (router, _) = create(Puppet::new(Address::Control), &config);
+    let (router, _) = create(ScriptedFsm::new(Address::Control), &config);
     let poller = Poller::new(router.clone(), Recorder::default(), config);
-    (router, Stepper(poller))
+    (router, SteppedPoller(poller))
 }
 
 /// A poller that takes FSMs from the ready list as a polling thread would, but polls only one batch per call.
-pub(super) struct Stepper(pub(super) Poller<Puppet, Puppet, Recorder>);
+pub(super) struct SteppedPoller(pub(super) Poller<ScriptedFsm, ScriptedFsm, Recorder>);
 
-impl Stepper {
+impl SteppedPoller {
     /// Polls one batch of FSMs. Returns the address of each polled FSM, with the test messages that it
     /// received. Each message is represented by the number that the test gave it.
     pub(super) fn step(&mut self) -> Vec<(Address, Vec<u32>)> {
@@ -210,7 +219,7 @@ impl Stepper {
     }
 
     /// Polls one batch of FSMs, and returns their addresses, except that of the control FSM.
-    pub(super) fn who(&mut self) -> Vec<u64> {
+    pub(super) fn step_ids(&mut self) -> Vec<u64> {
         let normals = self.step().into_iter().filter_map(|(address, _)| match address {
             Address::Normal(id) => Some(id),
             Address::Control => None,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
-use super::kit::{Order, Puppet, Recorder, count, room, token};
+use super::kit::{Recorder, ScriptedFsm, TestMsg, capacity_of, count, drop_token};
 use crate::batch::{Address, BatchConfig, Capacity, Fsm, PollHandler, Router, SendError, create};
 use crate::engine::tests::TIMEOUT;
 
@@ -18,76 +18,80 @@ const CONFIG: BatchConfig = BatchConfig {
 
 /// Lets tests wait for a number of events.
 #[derive(Clone, Default)]
-struct Tally(Arc<(Mutex<usize>, Condvar)>);
+struct EventCounter(Arc<(Mutex<usize>, Condvar)>);
 
-impl Tally {
-    fn add(&self, more: usize) {
-        *self.0.0.lock().unwrap() += more;
+impl EventCounter {
+    fn add(&self, events: usize) {
+        *self.0.0.lock().unwrap() += events;
         self.0.1.notify_all();
     }
 
     fn wait_for(&self, total: usize) {
         let mut count = self.0.0.lock().unwrap();
         while *count < total {
-            let (changed, waited) = self.0.1.wait_timeout(count, TIMEOUT).unwrap();
+            let (changed, wait_result) = self.0.1.wait_timeout(count, TIMEOUT).unwrap();
             count = changed;
-            assert!(!waited.timed_out(), "{count} of {total} events, and no more for {TIMEOUT:?}");
+            assert!(!wait_result.timed_out(), "{count} of {total} events, and no more for {TIMEOUT:?}");
         }
         assert_eq!(*count, total);
     }
 }
 
 /// A handler that blocks its poll thread until the test lets it continue.
-struct Gate {
+struct BlockingHandler {
     recorder: Recorder,
-    reached: Tally,
-    opened: Tally,
+    reached: EventCounter,
+    opened: EventCounter,
 }
 
-impl PollHandler<Puppet, Puppet> for Gate {
+impl PollHandler<ScriptedFsm, ScriptedFsm> for BlockingHandler {
     fn begin(&mut self, batch_size: usize) {
         self.recorder.begin(batch_size);
     }
 
-    fn handle_control(&mut self, control: &mut Puppet, orders: &mut Vec<Order>) -> Option<usize> {
-        self.recorder.handle_control(control, orders)
+    fn handle_control(&mut self, control: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
+        self.recorder.handle_control(control, messages)
     }
 
-    fn handle_normal(&mut self, normal: &mut Puppet, orders: &mut Vec<Order>) -> Option<usize> {
+    fn handle_normal(&mut self, normal: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
         self.reached.add(1);
         self.opened.wait_for(1);
-        self.recorder.handle_normal(normal, orders)
+        self.recorder.handle_normal(normal, messages)
     }
 
-    fn end(&mut self, normals: &mut [Box<Puppet>]) {
+    fn end(&mut self, normals: &mut [Box<ScriptedFsm>]) {
         self.recorder.end(normals);
     }
 }
 
 #[test]
-fn a_shutdown_finishes_the_round_and_drops_the_rest() {
+fn shutdown_finishes_the_current_round_and_drops_queued_messages() {
     let (messages, fsms) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (reached, opened) = (Tally::default(), Tally::default());
+    let (reached, opened) = (EventCounter::default(), EventCounter::default());
     let config = BatchConfig {
         batch_size_max: 1,
         messages_per_round: 1,
         bytes_per_round: u64::MAX,
         control_capacity: Capacity::of_messages(1),
     };
-    let (router, system) = create(Puppet::new(Address::Control), &config);
+    let (router, system) = create(ScriptedFsm::new(Address::Control), &config);
     for id in 1..=3 {
-        router.register(id, Puppet::counted(id, &fsms), room(9));
+        router.register(id, ScriptedFsm::counted(id, &fsms), capacity_of(9));
         for _ in 0..3 {
-            router.send(id, Order::Token(token(&messages))).unwrap();
+            router.send(id, TestMsg::DropToken(drop_token(&messages))).unwrap();
         }
     }
-    let make = || Gate { recorder: Recorder::default(), reached: reached.clone(), opened: opened.clone() };
-    let threads = system.spawn("test", 1, make).unwrap();
+    let make_handler = || BlockingHandler {
+        recorder: Recorder::default(),
+        reached: reached.clone(),
+        opened: opened.clone(),
+    };
+    let threads = system.spawn("test", 1, make_handler).unwrap();
     // The poller is now in its first round, and is unblocked only after the shutdown has begun.
     reached.wait_for(1);
-    let (watched, gate) = (router.clone(), opened.clone());
+    let (probe_router, gate) = (router.clone(), opened.clone());
     let opener = std::thread::Builder::new().spawn(move || {
-        while watched.send(3, Order::Number(1)).is_ok() {
+        while probe_router.send(3, TestMsg::Number(1)).is_ok() {
             std::thread::yield_now();
         }
         gate.add(1);
@@ -100,21 +104,21 @@ fn a_shutdown_finishes_the_round_and_drops_the_rest() {
 }
 
 /// A handler that counts how often its poller has no work.
-struct Idler(Tally);
+struct PauseCounter(EventCounter);
 
-impl PollHandler<Puppet, Puppet> for Idler {
+impl PollHandler<ScriptedFsm, ScriptedFsm> for PauseCounter {
     fn begin(&mut self, _: usize) {}
 
-    fn handle_control(&mut self, _: &mut Puppet, _: &mut Vec<Order>) -> Option<usize> {
+    fn handle_control(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) -> Option<usize> {
         Some(0)
     }
 
-    fn handle_normal(&mut self, _: &mut Puppet, orders: &mut Vec<Order>) -> Option<usize> {
-        orders.clear();
+    fn handle_normal(&mut self, _: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
+        messages.clear();
         Some(0)
     }
 
-    fn end(&mut self, _: &mut [Box<Puppet>]) {}
+    fn end(&mut self, _: &mut [Box<ScriptedFsm>]) {}
 
     fn pause(&mut self) {
         self.0.add(1);
@@ -122,87 +126,87 @@ impl PollHandler<Puppet, Puppet> for Idler {
 }
 
 #[test]
-fn a_poller_says_when_it_goes_to_sleep() {
-    let paused = Tally::default();
-    let (router, system) = create(Puppet::new(Address::Control), &CONFIG);
-    router.register(1, Puppet::normal(1), room(9));
-    let threads = system.spawn("test", 1, || Idler(paused.clone())).unwrap();
+fn idle_poller_calls_pause_before_it_blocks() {
+    let paused = EventCounter::default();
+    let (router, system) = create(ScriptedFsm::new(Address::Control), &CONFIG);
+    router.register(1, ScriptedFsm::normal(1), capacity_of(9));
+    let threads = system.spawn("test", 1, || PauseCounter(paused.clone())).unwrap();
     for times in 1..=3 {
         paused.wait_for(times);
-        router.send(1, Order::Number(1)).unwrap();
+        router.send(1, TestMsg::Number(1)).unwrap();
     }
     threads.shutdown();
 }
 
 /// A handler that panics when it polls an FSM.
-struct Faulty;
+struct PanickingHandler;
 
-impl PollHandler<Puppet, Puppet> for Faulty {
+impl PollHandler<ScriptedFsm, ScriptedFsm> for PanickingHandler {
     fn begin(&mut self, _: usize) {}
 
-    fn handle_control(&mut self, _: &mut Puppet, _: &mut Vec<Order>) -> Option<usize> {
+    fn handle_control(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) -> Option<usize> {
         Some(0)
     }
 
-    fn handle_normal(&mut self, _: &mut Puppet, _: &mut Vec<Order>) -> Option<usize> {
+    fn handle_normal(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) -> Option<usize> {
         panic!("as planned")
     }
 
-    fn end(&mut self, _: &mut [Box<Puppet>]) {}
+    fn end(&mut self, _: &mut [Box<ScriptedFsm>]) {}
 }
 
 #[test]
-fn a_panic_goes_on_in_whoever_shuts_down() {
+fn poller_panic_propagates_to_the_caller_of_shutdown() {
     let (messages, fsms) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (router, system) = create(Puppet::new(Address::Control), &CONFIG);
-    router.register(1, Puppet::counted(1, &fsms), room(9));
-    router.send(1, Order::Token(token(&messages))).unwrap();
-    let threads = system.spawn("test", 2, || Faulty).unwrap();
+    let (router, system) = create(ScriptedFsm::new(Address::Control), &CONFIG);
+    router.register(1, ScriptedFsm::counted(1, &fsms), capacity_of(9));
+    router.send(1, TestMsg::DropToken(drop_token(&messages))).unwrap();
+    let threads = system.spawn("test", 2, || PanickingHandler).unwrap();
     // The panic drops the FSM and closes its mailbox.
-    let gone = || matches!(router.send(1, Order::Number(1)), Err(SendError::Disconnected(_)));
+    let is_disconnected = || matches!(router.send(1, TestMsg::Number(1)), Err(SendError::Disconnected(_)));
     let mut attempts = 0..10_000_000;
-    while !gone() && attempts.next().is_some() {
+    while !is_disconnected() && attempts.next().is_some() {
         std::thread::yield_now();
     }
-    assert!(gone());
+    assert!(is_disconnected());
     let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| threads.shutdown())).unwrap_err();
     assert_eq!(panic.downcast_ref(), Some(&"as planned"));
     assert_eq!((count(&messages), count(&fsms)), (1, 1));
 }
 
 /// A message that is forwarded from FSM to FSM until it has no steps left.
-struct Walker {
-    steps_left: u32,
-    state: u64,
-    /// The address of the FSM that sent this message. The next field, `ticket`, is the message's sequence
+struct Packet {
+    hops_left: u32,
+    rng_state: u64,
+    /// The address of the FSM that sent this message. The next field, `sequence`, is the message's sequence
     /// number among all messages from that sender to the same receiver.
     from: u64,
-    ticket: u64,
-    done: Tally,
+    sequence: u64,
+    done: EventCounter,
 }
 
 /// A test FSM that passes each message on to another FSM. It counts the messages per sender and per receiver,
 /// so that the test can detect lost or reordered messages.
-struct Place {
+struct RelayFsm {
     address: u64,
-    passed: u64,
+    handled: u64,
     /// Maps the address of another test FSM to the number of messages that this FSM has sent to it so far.
     sent: BTreeMap<u64, u64>,
     /// The number of messages received from each sender. The next message from that sender must carry this
-    /// number as its `ticket`.
-    came: BTreeMap<u64, u64>,
+    /// number as its `sequence`.
+    received: BTreeMap<u64, u64>,
 }
 
-impl Place {
-    fn new(address: u64) -> Box<Place> {
-        Box::new(Place { address, passed: 0, sent: BTreeMap::new(), came: BTreeMap::new() })
+impl RelayFsm {
+    fn new(address: u64) -> Box<RelayFsm> {
+        Box::new(RelayFsm { address, handled: 0, sent: BTreeMap::new(), received: BTreeMap::new() })
     }
 }
 
-impl Fsm for Place {
-    type Message = Walker;
+impl Fsm for RelayFsm {
+    type Message = Packet;
 
-    fn bytes_of(_: &Walker) -> u64 {
+    fn bytes_of(_: &Packet) -> u64 {
         1
     }
 
@@ -211,77 +215,78 @@ impl Fsm for Place {
     }
 }
 
-const PLACES: u64 = 4000;
+const RELAYS: u64 = 4000;
 
-struct Roads {
-    router: Router<Place, Place>,
-    passed: Arc<AtomicUsize>,
+struct ForwardingHandler {
+    router: Router<RelayFsm, RelayFsm>,
+    handled: Arc<AtomicUsize>,
 }
 
-impl Roads {
-    fn walk(&self, place: &mut Place, walkers: &mut Vec<Walker>) -> Option<usize> {
-        for mut walker in walkers.drain(..) {
-            let expected = place.came.entry(walker.from).or_default();
-            assert_eq!(walker.ticket, *expected, "{} to {}: out of order", walker.from, place.address);
+impl ForwardingHandler {
+    fn forward(&self, relay: &mut RelayFsm, packets: &mut Vec<Packet>) -> Option<usize> {
+        for mut packet in packets.drain(..) {
+            let expected = relay.received.entry(packet.from).or_default();
+            assert_eq!(packet.sequence, *expected, "{} to {}: out of order", packet.from, relay.address);
             *expected += 1;
-            place.passed += 1;
-            self.passed.fetch_add(1, Ordering::Relaxed);
-            if walker.steps_left == 0 {
-                walker.done.add(1);
+            relay.handled += 1;
+            self.handled.fetch_add(1, Ordering::Relaxed);
+            if packet.hops_left == 0 {
+                packet.done.add(1);
                 continue;
             }
-            walker.state = walker.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            // Four FSMs receive many more walkers than the others.
-            let draw = walker.state >> 33;
-            let target = if draw.is_multiple_of(8) { draw / 8 % 4 } else { draw / 8 % PLACES };
-            let ticket = place.sent.entry(target).or_default();
-            (walker.from, walker.ticket) = (place.address, *ticket);
-            walker.steps_left -= 1;
-            *ticket += 1;
-            let sent = self.router.force_send(target, walker);
+            packet.rng_state = packet.rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            // Four FSMs receive many more packets than the others.
+            let random = packet.rng_state >> 33;
+            let target = if random.is_multiple_of(8) { random / 8 % 4 } else { random / 8 % RELAYS };
+            let sequence = relay.sent.entry(target).or_default();
+            (packet.from, packet.sequence) = (relay.address, *sequence);
+            packet.hops_left -= 1;
+            *sequence += 1;
+            let sent = self.router.force_send(target, packet);
             assert!(sent.is_ok());
         }
         Some(0)
     }
 }
 
-impl PollHandler<Place, Place> for Roads {
+impl PollHandler<RelayFsm, RelayFsm> for ForwardingHandler {
     fn begin(&mut self, batch_size: usize) {
         assert!(batch_size <= CONFIG.batch_size_max + 1);
     }
 
-    fn handle_control(&mut self, control: &mut Place, walkers: &mut Vec<Walker>) -> Option<usize> {
-        self.walk(control, walkers)
+    fn handle_control(&mut self, control: &mut RelayFsm, packets: &mut Vec<Packet>) -> Option<usize> {
+        self.forward(control, packets)
     }
 
-    fn handle_normal(&mut self, place: &mut Place, walkers: &mut Vec<Walker>) -> Option<usize> {
-        self.walk(place, walkers)
+    fn handle_normal(&mut self, relay: &mut RelayFsm, packets: &mut Vec<Packet>) -> Option<usize> {
+        self.forward(relay, packets)
     }
 
-    fn end(&mut self, _: &mut [Box<Place>]) {}
+    fn end(&mut self, _: &mut [Box<RelayFsm>]) {}
 }
 
 /// Forwards 2,000 messages 100 times each among 4,000 FSMs on two poll threads. Every hop must happen exactly
 /// once, messages between any two FSMs must stay in order, and no message may be left over.
 #[test]
-fn walkers_take_every_step_exactly_once() {
-    const WALKERS: u64 = 2000;
-    const STEPS: u32 = 100;
-    let done = Tally::default();
-    let passed = Arc::new(AtomicUsize::new(0));
-    let (router, system) = create(Place::new(u64::MAX), &CONFIG);
-    for address in 0..PLACES {
-        router.register(address, Place::new(address), room(16));
+fn forwarded_messages_make_every_hop_exactly_once() {
+    const PACKETS: u64 = 2000;
+    const HOPS: u32 = 100;
+    let done = EventCounter::default();
+    let handled = Arc::new(AtomicUsize::new(0));
+    let (router, system) = create(RelayFsm::new(u64::MAX), &CONFIG);
+    for address in 0..RELAYS {
+        router.register(address, RelayFsm::new(address), capacity_of(16));
     }
-    let threads = system.spawn("test", 2, || Roads { router: router.clone(), passed: passed.clone() });
-    for id in 0..WALKERS {
+    let threads =
+        system.spawn("test", 2, || ForwardingHandler { router: router.clone(), handled: handled.clone() });
+    for id in 0..PACKETS {
         let done = done.clone();
-        // All walkers start at the control FSM, which numbers them in order.
-        let walker = Walker { steps_left: STEPS, state: id, from: u64::MAX - 1, ticket: id, done };
-        assert!(router.force_send_control(walker).is_ok());
+        // All packets start at the control FSM, which numbers them in order.
+        let packet = Packet { hops_left: HOPS, rng_state: id, from: u64::MAX - 1, sequence: id, done };
+        assert!(router.force_send_control(packet).is_ok());
     }
-    done.wait_for(WALKERS as usize);
+    done.wait_for(PACKETS as usize);
     threads.unwrap().shutdown();
-    assert_eq!(count(&passed), WALKERS as usize * (STEPS as usize + 1));
+    assert_eq!(count(&handled), PACKETS as usize * (HOPS as usize + 1));
     assert_eq!(Arc::strong_count(&done.0), 1, "a walker is left somewhere");
 }

@@ -109,8 +109,8 @@ impl<L: Link> Transaction<'_, L> {
     fn keys_from_primary(&self) -> Vec<Bytes> {
         let keys: BTreeSet<&Bytes> = self.writes.keys().chain(self.locked.keys()).collect();
         let mut keys: Vec<Bytes> = keys.into_iter().cloned().collect();
-        let lesser = keys.partition_point(|key| Some(key) < self.primary_key());
-        keys.rotate_left(lesser);
+        let primary_position = keys.partition_point(|key| Some(key) < self.primary_key());
+        keys.rotate_left(primary_position);
         keys
     }
 
@@ -209,7 +209,7 @@ impl<L: Link> Transaction<'_, L> {
                 commit_version,
                 ..CommitRequest::default()
             };
-            let why = match self.link.send(&key, request).await {
+            let reason = match self.link.send(&key, request).await {
                 Ok(CommitResponse { error: None, .. }) => return Ok(keys.split_off(count)),
                 // Another client found the lock expired, and rolled the transaction back.
                 Ok(CommitResponse { error: Some(error), .. }) => {
@@ -221,7 +221,7 @@ impl<L: Link> Transaction<'_, L> {
                 }
             };
             if !self.link.rest(attempts).await {
-                return Err(if may_have_effect { Error::Unknown(why) } else { Error::Timeout(why) });
+                return Err(if may_have_effect { Error::Unknown(reason) } else { Error::Timeout(reason) });
             }
             attempts += 1;
         }

@@ -21,12 +21,14 @@ impl<L: Link> Transaction<'_, L> {
     /// # Errors
     /// As [`Transaction::commit`].
     pub(super) async fn commit_in_one_phase(&mut self, keys: &[Bytes]) -> Result<Option<u64>> {
-        let mut unanswered = None;
-        match self.send_one_phase(keys, &mut unanswered).await {
+        let mut unknown_outcome = None;
+        match self.send_one_phase(keys, &mut unknown_outcome).await {
             // The timestamp 0 means that the store has written locks, which also stop any delayed attempt.
             Ok(Some(commit_ts)) => Ok((commit_ts > 0).then_some(commit_ts)),
             // An attempt without a response may have committed, or may still do so.
-            _ if let Some(why) = unanswered => self.resolve_own_outcome(&keys[0], &why).await.map(Some),
+            _ if let Some(reason) = unknown_outcome => {
+                self.resolve_own_outcome(&keys[0], &reason).await.map(Some)
+            }
             // A store of an earlier release rejects the flag. An invalid request is rejected again.
             Err(Error::Refused(_)) => Ok(None),
             outcome => outcome,
@@ -40,11 +42,11 @@ impl<L: Link> Transaction<'_, L> {
     /// - `None` if the keys do not fit into one request, for example because their region was split between
     ///   two attempts.
     ///
-    /// If an attempt got no response and may have been executed, sets `unanswered` to the cause.
+    /// If an attempt got no response and may have been executed, sets `unknown_outcome` to the cause.
     async fn send_one_phase(
         &mut self,
         keys: &[Bytes],
-        unanswered: &mut Option<String>,
+        unknown_outcome: &mut Option<String>,
     ) -> Result<Option<u64>> {
         let mut backoff = Backoff::default();
         while self.next_prewrites(&mut PendingKeys::new(keys.to_vec())).await?[0].len() == keys.len() {
@@ -52,7 +54,7 @@ impl<L: Link> Transaction<'_, L> {
             let request = PrewriteOrCommit(PrewriteRequest { try_one_pc: true, ..request });
             let sent = self.link.send(&encode_key(&keys[0]), request).await;
             if let Err(RpcError { may_have_effect: true, why, .. }) = &sent {
-                *unanswered = Some(why.clone());
+                *unknown_outcome = Some(why.clone());
             }
             if let Some(response) = sent.as_ref().ok().filter(|_| is_parallel(&*self.link)) {
                 check_no_younger_lock(&response.errors, self.start_ts)?;
@@ -68,11 +70,11 @@ impl<L: Link> Transaction<'_, L> {
 
     /// Determines the outcome of a commit that got no response. Returns the commit timestamp if the
     /// transaction has committed. Otherwise rolls it back on its `primary` key, so that a delayed request
-    /// cannot commit it later. `why` is the cause of the missing response.
+    /// cannot commit it later. `reason` is the cause of the missing response.
     ///
     /// # Errors
     /// [`Error::Conflict`] if the transaction is rolled back, or [`Error::Unknown`].
-    pub(super) async fn resolve_own_outcome(&mut self, primary: &Bytes, why: &str) -> Result<u64> {
+    pub(super) async fn resolve_own_outcome(&mut self, primary: &Bytes, reason: &str) -> Result<u64> {
         let (start_ts, unknown) = (self.start_ts, |error: Error| Error::Unknown(error.to_string()));
         let request = CheckTxnStatusRequest {
             primary_key: primary.clone(),
@@ -95,7 +97,7 @@ impl<L: Link> Transaction<'_, L> {
         };
         send_until_unlocked(&mut *self.link, start_ts, primary, request, errors).await.map_err(unknown)?;
         Err(Error::Conflict(format!(
-            "the commit got no response ({why}), so the transaction was rolled back"
+            "the commit got no response ({reason}), so the transaction was rolled back"
         )))
     }
 }

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_keep_their_bytes_and_short_ones_share_a_block() {
+    fn arena_copies_keep_their_bytes_and_short_copies_share_a_block() {
         let mut arena = Arena::default();
         let originals = Vec::from_iter((0..2 * SHARED_BYTES_MAX).map(|length| vec![length as u8; length]));
         let copies = Vec::from_iter(originals.iter().map(|original| arena.copy(original)));

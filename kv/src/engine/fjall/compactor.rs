@@ -177,8 +177,10 @@ impl Compactor {
             pass.report.garbage_bytes +=
                 cf_garbage.tables.values().map(|estimate| estimate.garbage_bytes).sum::<u64>();
         }
-        let before = std::mem::replace(&mut self.journals, inner.journal_sizes()?);
-        if self.journals != self.journals_at_last_deletion && pass.delete_journals(before, self.journals)? {
+        let previous_sizes = std::mem::replace(&mut self.journals, inner.journal_sizes()?);
+        if self.journals != self.journals_at_last_deletion
+            && pass.delete_journals(previous_sizes, self.journals)?
+        {
             self.journals_at_last_deletion = self.journals;
         }
         Ok(pass.report)
@@ -219,8 +221,8 @@ impl Pass<'_> {
         if missing == 0 {
             return Ok(true);
         }
-        let least = &mut self.report.missing_bytes;
-        *least = if *least == 0 { missing } else { missing.min(*least) };
+        let min_missing = &mut self.report.missing_bytes;
+        *min_missing = if *min_missing == 0 { missing } else { missing.min(*min_missing) };
         self.is_unfinished = true;
         Ok(false)
     }
@@ -293,10 +295,10 @@ impl Pass<'_> {
     /// estimate how much of the file is deleted or overwritten data. Also forgets the files that no longer
     /// exist.
     fn sample(&mut self, tables: &[Table], cf_garbage: &mut CfGarbage) -> Result<()> {
-        let mut before = std::mem::take(&mut cf_garbage.tables);
+        let mut previous_estimates = std::mem::take(&mut cf_garbage.tables);
         let mut due = Vec::new();
         for table in tables {
-            let estimate = before.remove(&table.id());
+            let estimate = previous_estimates.remove(&table.id());
             match &estimate {
                 Some(TableGarbage { samples: Some(_), .. }) => {}
                 // Under load, fjall merges most tables soon after it has written them.
@@ -306,12 +308,14 @@ impl Pass<'_> {
             cf_garbage.tables.insert(table.id(), estimate.unwrap_or_default());
         }
         // After a restart, all tables are due. Start with those that tombstones overlap.
-        let deleting: Vec<&Table> = tables.iter().filter(|table| table.tombstone_count() > 0).collect();
+        let with_tombstones: Vec<&Table> =
+            tables.iter().filter(|table| table.tombstone_count() > 0).collect();
         due.sort_by_cached_key(|table| {
             let range = &table.metadata.key_range;
-            let over =
-                deleting.iter().filter(|other| other.metadata.key_range.overlaps_with_key_range(range));
-            Reverse(over.map(|other| other.tombstone_count()).sum::<u64>())
+            let overlapping = with_tombstones
+                .iter()
+                .filter(|other| other.metadata.key_range.overlaps_with_key_range(range));
+            Reverse(overlapping.map(|other| other.tombstone_count()).sum::<u64>())
         });
         let mut bytes = 0;
         for table in due {
@@ -338,9 +342,11 @@ impl Pass<'_> {
         cf_garbage: &CfGarbage,
     ) -> Result<Option<(Overlap, u64)>> {
         let percent = self.policy.garbage_percent;
-        let has_enough =
+        let has_enough_garbage =
             |estimate: &&TableGarbage| estimate.garbage_bytes * 100 >= table.metadata.file_size * percent;
-        let Some(estimate) = cf_garbage.tables.get(&table.id()).filter(has_enough) else { return Ok(None) };
+        let Some(estimate) = cf_garbage.tables.get(&table.id()).filter(has_enough_garbage) else {
+            return Ok(None);
+        };
         let overlap = Overlap::of(&table.metadata.key_range, tables);
         let garbage = cf_garbage.garbage_bytes_of(&overlap.inside);
         let live_bytes = overlap.bytes() - garbage;
@@ -416,8 +422,8 @@ impl Pass<'_> {
         for batch in entries.split_inclusive(ends_batch) {
             // A flush by fjall's thread would be followed by a merge, to which this pass would have to give
             // way.
-            let has_room = !self.inner.would_overflow(keyspace, 2 * bytes_max) || self.flush(cf)?;
-            if !has_room || !(self.should_continue)() {
+            let has_capacity = !self.inner.would_overflow(keyspace, 2 * bytes_max) || self.flush(cf)?;
+            if !has_capacity || !(self.should_continue)() {
                 return Ok(false);
             }
             self.inner.rewrite(cf, range, batch)?;

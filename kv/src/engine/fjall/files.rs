@@ -54,8 +54,8 @@ fn free_bytes(path: &Path) -> io::Result<u64> {
 /// Returns the disk space that the file or directory `path` takes, in bytes.
 fn used_bytes(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let own = fs::metadata(path).map_or(0, |file| file.blocks() * 512);
-    own + entries.map(|entry| used_bytes(&entry.path())).sum::<u64>()
+    let entry_bytes = fs::metadata(path).map_or(0, |file| file.blocks() * 512);
+    entry_bytes + entries.map(|entry| used_bytes(&entry.path())).sum::<u64>()
 }
 
 impl EngineInner {

@@ -45,8 +45,8 @@ impl Samples {
         // The position varies within each stride. A fixed one could match a pattern in the deletions, such as
         // every second key.
         let position = |n: usize| {
-            let mixed = (n as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-            n as u64 * stride + ((mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 16) % stride
+            let hash = (n as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            n as u64 * stride + ((hash ^ (hash >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 16) % stride
         };
         let (mut samples, mut bytes) = (Vec::new(), 0);
         for entry in table.scan()? {
@@ -78,10 +78,10 @@ impl Samples {
 
 impl Sample {
     /// Returns whether another table file (SST) holds an older value for the key of `self`. `self` is an
-    /// entry that was sampled from the file `own`, and `tables` are the files to search.
-    fn hides_a_value(&self, own: &Table, tables: &[Table]) -> Result<bool> {
-        let may_have = |table: &&Table| table.metadata.key_range.contains_key(&self.key);
-        for table in tables.iter().filter(may_have).filter(|table| table.id() != own.id()) {
+    /// entry that was sampled from the file `source_table`, and `tables` are the files to search.
+    fn hides_a_value(&self, source_table: &Table, tables: &[Table]) -> Result<bool> {
+        let may_contain_key = |table: &&Table| table.metadata.key_range.contains_key(&self.key);
+        for table in tables.iter().filter(may_contain_key).filter(|table| table.id() != source_table.id()) {
             let newest = table.range(self.key.clone()..=self.key.clone()).next().transpose()?;
             if newest.is_some_and(|entry| entry.key.seqno < self.seqno && !entry.key.is_tombstone()) {
                 return Ok(true);

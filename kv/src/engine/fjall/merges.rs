@@ -91,16 +91,16 @@ fn levels_of(keyspace: &Keyspace) -> Vec<Level> {
 
 fn estimate_merge_bytes(levels: &[Level], memtable_bytes: u64) -> u64 {
     let Some((level_0, lower)) = levels.split_first() else { return 0 };
-    let arriving = bytes_of(level_0).max(LEVEL_0_TABLES * memtable_bytes) + memtable_bytes;
+    let incoming_bytes = bytes_of(level_0).max(LEVEL_0_TABLES * memtable_bytes) + memtable_bytes;
     let lower = &lower[lower.iter().position(|level| !level.is_empty()).unwrap_or(lower.len())..];
     // The first level counts with its target size, so that the estimate does not rise and fall with each
     // merge. If it is also the last level and exceeds that size, fjall starts a new level above it.
     let first = if lower.len() > 1 { bytes_of(&lower[0]) } else { 0 };
-    let all: u64 = levels.iter().map(bytes_of).sum();
-    let mut largest = (arriving + first.max(FIRST_LEVEL_BYTES)).min(all + memtable_bytes);
+    let total_bytes: u64 = levels.iter().map(bytes_of).sum();
+    let mut largest = (incoming_bytes + first.max(FIRST_LEVEL_BYTES)).min(total_bytes + memtable_bytes);
     let mut target = FIRST_LEVEL_BYTES;
     for (level, next) in lower.iter().zip(lower.iter().skip(1)) {
-        if bytes_of(level) + arriving > target {
+        if bytes_of(level) + incoming_bytes > target {
             largest = largest.max(smallest_merge(level, next));
         }
         target = target.saturating_mul(LEVEL_RATIO);
@@ -120,9 +120,11 @@ fn smallest_merge(level: &Level, next: &Level) -> u64 {
         next.iter().filter(|(other, _)| other.overlaps_with_key_range(range)).map(|(_, bytes)| bytes).sum()
     };
     // A table that overlaps nothing is moved without being rewritten, but the one after it may not be.
-    let merges =
-        level.iter().map(|(range, bytes)| (overlapped(range), bytes)).filter(|(below, _)| *below > 0);
-    merges.map(|(below, bytes)| below + bytes).min().unwrap_or(0)
+    let merges = level
+        .iter()
+        .map(|(range, bytes)| (overlapped(range), bytes))
+        .filter(|(overlapped_bytes, _)| *overlapped_bytes > 0);
+    merges.map(|(overlapped_bytes, bytes)| overlapped_bytes + bytes).min().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -142,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_estimate_covers_the_next_merge_of_each_level() {
+    fn merge_size_estimate_covers_the_next_merge_of_each_level() {
         let cases = [
             ("an empty tree", vec![vec![], vec![], vec![]], 16),
             ("less data than a full first level", vec![vec![], vec![], level(2)], 128 + 16),
@@ -157,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_constants_are_the_settings_of_new_keyspaces() {
+    fn level_constants_match_the_settings_of_new_keyspaces() {
         let strategy = Leveled::default()
             .with_l0_threshold(LEVEL_0_TABLES as u8)
             .with_table_target_size(FIRST_LEVEL_BYTES / LEVEL_0_TABLES)

@@ -40,8 +40,9 @@ impl PinnedTables {
         let version = keyspace.tree.current_version();
         if self.version_id.replace(version.id()) != Some(version.id()) {
             let tables = version.iter_tables().map(|table| (table.id(), table.clone())).collect();
-            let before = std::mem::replace(&mut self.current, tables);
-            let replaced = before.into_values().filter(|table| !self.current.contains_key(&table.id()));
+            let previous_tables = std::mem::replace(&mut self.current, tables);
+            let replaced =
+                previous_tables.into_values().filter(|table| !self.current.contains_key(&table.id()));
             self.replaced.extend(replaced.map(|table| (table, version.id())));
         }
         let oldest_id = version.id().saturating_sub(keyspace.tree.version_free_list_len() as u64);
@@ -79,7 +80,7 @@ impl EngineInner {
             Vec::from_iter(self.column_families().map(|(_, keyspace)| keyspace.tree.current_version()));
         let mut tables = versions.iter().flat_map(|version| version.iter_tables()).map(|table| &*table.path);
         let deleted = tables.find(|file| matches!(file.try_exists(), Ok(false)));
-        let corrupt = |place| Error::Corrupt { place, what: "the file was deleted".to_owned() };
+        let corrupt = |location| Error::Corrupt { place: location, what: "the file was deleted".to_owned() };
         deleted.map_or(Ok(()), |file| Err(corrupt(file.display().to_string())))
     }
 

@@ -10,11 +10,11 @@ use fjall::AbstractTree as _;
 
 use super::super::{Cf, Engine, Error, FjallEngine, FjallOptions, Result, WriteBatch};
 
-const MEMTABLE: u64 = 64 << 10;
-const VALUE: usize = 4 << 10;
+const MEMTABLE_BYTES: u64 = 64 << 10;
+const VALUE_BYTES: usize = 4 << 10;
 
 fn open(path: &Path) -> FjallEngine {
-    let options = FjallOptions { memtable_bytes: MEMTABLE, ..FjallOptions::default() };
+    let options = FjallOptions { memtable_bytes: MEMTABLE_BYTES, ..FjallOptions::default() };
     FjallEngine::open_with(path, &Cf::ALL, &options).unwrap()
 }
 
@@ -22,34 +22,34 @@ fn open(path: &Path) -> FjallEngine {
 /// number of sealed memtables.
 fn write_16_memtables(engine: &FjallEngine) -> Result<(u64, usize)> {
     let keyspace = engine.keyspace_of(Cf::Default);
-    let mut most = (0, 0);
+    let mut peak = (0, 0);
     for n in 0..256 {
         let mut batch = WriteBatch::new();
-        batch.put(Cf::Default, format!("{n:03}"), vec![7; VALUE]);
+        batch.put(Cf::Default, format!("{n:03}"), vec![7; VALUE_BYTES]);
         engine.write(batch)?;
-        most.0 = most.0.max(keyspace.tree.active_memtable().size());
-        most.1 = most.1.max(keyspace.sealed_memtable_count());
+        peak.0 = peak.0.max(keyspace.tree.active_memtable().size());
+        peak.1 = peak.1.max(keyspace.sealed_memtable_count());
     }
-    Ok(most)
+    Ok(peak)
 }
 
 /// Simulates a stalled disk: blocks all flushes, and runs a writer thread until it stalls or finishes. Then
-/// calls `meanwhile` and unblocks the flushes. Returns what the writer has measured: the peak size of the
+/// calls `while_blocked` and unblocks the flushes. Returns what the writer has measured: the peak size of the
 /// active memtable, and the peak number of memtables that waited to be flushed.
-fn write_with_flushes_blocked(engine: &FjallEngine, meanwhile: impl FnOnce()) -> Result<(u64, usize)> {
+fn write_with_flushes_blocked(engine: &FjallEngine, while_blocked: impl FnOnce()) -> Result<(u64, usize)> {
     let keyspace = engine.keyspace_of(Cf::Default);
     let flush_lock = keyspace.tree.get_flush_lock();
     thread::scope(|scope| {
         let writer = scope.spawn(|| write_16_memtables(engine));
-        let waits = || {
+        let is_stalled = || {
             keyspace.sealed_memtable_count() >= 1
-                && keyspace.tree.active_memtable().size() >= MEMTABLE * 7 / 8
+                && keyspace.tree.active_memtable().size() >= MEMTABLE_BYTES * 7 / 8
         };
-        while !writer.is_finished() && !waits() {
+        while !writer.is_finished() && !is_stalled() {
             #[expect(clippy::disallowed_methods, reason = "the writer is in fjall, and tells nobody where")]
             thread::sleep(Duration::from_millis(1));
         }
-        meanwhile();
+        while_blocked();
         drop(flush_lock);
         writer.join().unwrap()
     })
@@ -60,7 +60,7 @@ fn memory_is_bounded_however_slow_the_disk_is() {
     let root = super::directory();
     let engine = open(&root.path().join("kv"));
     let (active, waiting) = write_with_flushes_blocked(&engine, || ()).unwrap();
-    assert!(active <= MEMTABLE + 2 * VALUE as u64, "a memtable of {active} bytes");
+    assert!(active <= MEMTABLE_BYTES + 2 * VALUE_BYTES as u64, "a memtable of {active} bytes");
     assert!(waiting <= 3, "{waiting} memtables waited at once");
 }
 
@@ -86,15 +86,15 @@ fn a_writer_does_not_wait_for_other_background_work() {
 }
 
 #[test]
-fn small_changes_count_with_what_they_take_in_memory() {
+fn small_writes_count_with_their_memory_overhead() {
     let root = super::directory();
     let engine = open(&root.path().join("kv"));
     for n in 0..1000 {
         let mut batch = WriteBatch::new();
         batch.delete(Cf::Default, format!("{n:03}"));
         engine.write(batch).unwrap();
-        let held = engine.keyspace_of(Cf::Default).tree.active_memtable().len() as u64;
-        assert!(held * 200 <= MEMTABLE, "{held} deletions in one memtable");
+        let memtable_entries = engine.keyspace_of(Cf::Default).tree.active_memtable().len() as u64;
+        assert!(memtable_entries * 200 <= MEMTABLE_BYTES, "{memtable_entries} deletions in one memtable");
     }
 }
 

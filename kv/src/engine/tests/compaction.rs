@@ -103,10 +103,13 @@ fn scattered_garbage_is_compacted_once_there_is_enough_of_it() {
     let (engine, mut model) = filled(root.path());
     let mut compactor = Compactor::new(engine.clone());
     (0..KEYS).step_by(8).for_each(|number| set(&engine, &mut model, number, None));
-    let before = engine.database().seqno();
+    let seqno_before = engine.database().seqno();
     let report = finish(&mut compactor, CompactionPolicy::default());
     assert!((1..DATA_BYTES / 3).contains(&report.garbage_bytes), "{report:?}");
-    assert!(engine.database().seqno() < before + 4 && table_bytes(&engine) >= DATA_BYTES, "it has compacted");
+    assert!(
+        engine.database().seqno() < seqno_before + 4 && table_bytes(&engine) >= DATA_BYTES,
+        "it has compacted"
+    );
 
     (0..KEYS).filter(|number| number % 4 != 1).for_each(|number| set(&engine, &mut model, number, None));
     finish(&mut compactor, CompactionPolicy::default());
@@ -162,7 +165,7 @@ fn a_tombstone_is_kept_while_it_hides_a_value_in_another_table() {
 }
 
 #[test]
-fn a_write_during_a_step_is_not_replaced_by_the_old_value() {
+fn write_during_a_compaction_step_is_not_replaced_by_the_old_value() {
     let root = super::directory();
     let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
     let (keyspace, mut model) = (engine.keyspace_of(Cf::Default), Model::new());
@@ -296,7 +299,7 @@ fn a_merge_writes_partitioned_filters_that_admit_every_key() {
 }
 
 #[test]
-fn concurrent_writes_and_restarts_lose_nothing_and_revive_nothing() {
+fn concurrent_writes_and_restarts_neither_lose_nor_resurrect_keys() {
     let root = super::directory();
     let (mut model, mut random, mut steps) = (Model::new(), 1u64, 0);
     let policy = CompactionPolicy { garbage_percent: 10, is_forced: true, ..CompactionPolicy::default() };

@@ -20,9 +20,9 @@ fn run_all_cases<R: Rig>(rig: impl Fn() -> R) {
     assert!(failed.is_empty(), "these cases failed: {failed:?}");
 }
 
-struct Memory(MemEngine);
+struct MemoryRig(MemEngine);
 
-impl Rig for Memory {
+impl Rig for MemoryRig {
     fn engine(&self) -> Arc<dyn Engine> {
         Arc::new(self.0.clone())
     }
@@ -30,7 +30,7 @@ impl Rig for Memory {
 
 #[test]
 fn the_memory_engine_conforms() {
-    run_all_cases(|| Memory(MemEngine::new()));
+    run_all_cases(|| MemoryRig(MemEngine::new()));
 }
 
 /// The place where fjall keeps the data during a conformance test: memtables, table files, or both.
@@ -50,41 +50,41 @@ enum Layout {
 /// directory. A power loss also truncates the copy's journal at some point after the last sync. A directory
 /// cannot be copied during a compaction, so if the data is in table files, a kill is simulated by a clean
 /// restart. The `crash` module tests real crashes with table files.
-struct OnDisk {
+struct DiskRig {
     root: tempfile::TempDir,
-    engine: Watched,
-    lives: u64,
+    engine: SyncTrackingEngine,
+    restarts: u64,
 }
 
 /// An engine wrapper that records the length of the journal at the last sync.
 #[derive(Clone)]
-struct Watched {
+struct SyncTrackingEngine {
     path: PathBuf,
     layout: Layout,
     engine: Option<FjallEngine>,
     synced: Arc<AtomicU64>,
 }
 
-impl OnDisk {
-    fn new(layout: Layout) -> OnDisk {
+impl DiskRig {
+    fn new(layout: Layout) -> DiskRig {
         let root = super::directory();
-        let engine = Watched::open(root.path().join("0"), layout);
-        OnDisk { root, engine, lives: 0 }
+        let engine = SyncTrackingEngine::open(root.path().join("0"), layout);
+        DiskRig { root, engine, restarts: 0 }
     }
 
     /// Copies the engine's directory, lets `change` modify the copy, and reopens the engine on the copy.
-    fn reopen_from_copy(&mut self, change: impl FnOnce(&Watched, PathBuf)) -> bool {
-        self.lives += 1;
-        let next = self.root.path().join(self.lives.to_string());
+    fn reopen_from_copy(&mut self, change: impl FnOnce(&SyncTrackingEngine, PathBuf)) -> bool {
+        self.restarts += 1;
+        let next = self.root.path().join(self.restarts.to_string());
         copy_directory(&self.engine.path, &next);
         change(&self.engine, next.clone());
         self.engine.engine = None;
-        self.engine = Watched::open(next, self.engine.layout);
+        self.engine = SyncTrackingEngine::open(next, self.engine.layout);
         true
     }
 }
 
-impl Rig for OnDisk {
+impl Rig for DiskRig {
     fn engine(&self) -> Arc<dyn Engine> {
         Arc::new(self.engine.clone())
     }
@@ -100,26 +100,26 @@ impl Rig for OnDisk {
         if self.engine.layout != Layout::Memtables {
             return false;
         }
-        let round = self.lives;
-        self.reopen_from_copy(|watched, copy| {
+        let round = self.restarts;
+        self.reopen_from_copy(|tracked, copy| {
             let journal = journals(&copy).pop().unwrap();
-            let (synced, written) = (watched.synced.load(Ordering::SeqCst), written_length(&journal));
+            let (synced, written) = (tracked.synced.load(Ordering::SeqCst), written_length(&journal));
             // Keep a different share of the unsynced tail each time, from none of it to all of it.
-            let keep = synced + (written - synced) * (round % 4) / 3;
-            fs::File::options().write(true).open(&journal).unwrap().set_len(keep).unwrap();
+            let kept_bytes = synced + (written - synced) * (round % 4) / 3;
+            fs::File::options().write(true).open(&journal).unwrap().set_len(kept_bytes).unwrap();
         })
     }
 }
 
-impl Watched {
-    fn open(path: PathBuf, layout: Layout) -> Watched {
+impl SyncTrackingEngine {
+    fn open(path: PathBuf, layout: Layout) -> SyncTrackingEngine {
         let mut options = FjallOptions::default();
         if layout == Layout::Background {
             options.memtable_bytes = 1 << 10;
         }
         let engine = FjallEngine::open_with(&path, &Cf::ALL, &options).unwrap();
         let synced = written_length(&journals(&path).pop().unwrap());
-        Watched { path, layout, engine: Some(engine), synced: Arc::new(AtomicU64::new(synced)) }
+        SyncTrackingEngine { path, layout, engine: Some(engine), synced: Arc::new(AtomicU64::new(synced)) }
     }
 
     fn inner(&self) -> &FjallEngine {
@@ -127,7 +127,7 @@ impl Watched {
     }
 }
 
-impl Read for Watched {
+impl Read for SyncTrackingEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<bytes::Bytes>> {
         self.inner().get(cf, key)
     }
@@ -142,7 +142,7 @@ impl Read for Watched {
     }
 }
 
-impl Engine for Watched {
+impl Engine for SyncTrackingEngine {
     fn write(&self, batch: WriteBatch) -> Result<()> {
         self.inner().write(batch)?;
         if self.layout == Layout::Tables {
@@ -164,15 +164,15 @@ impl Engine for Watched {
 
 #[test]
 fn fjall_conforms() {
-    run_all_cases(|| OnDisk::new(Layout::Memtables));
+    run_all_cases(|| DiskRig::new(Layout::Memtables));
 }
 
 #[test]
 fn fjall_conforms_during_flushes_and_compactions() {
-    run_all_cases(|| OnDisk::new(Layout::Background));
+    run_all_cases(|| DiskRig::new(Layout::Background));
 }
 
 #[test]
 fn fjall_conforms_with_all_data_in_tables() {
-    run_all_cases(|| OnDisk::new(Layout::Tables));
+    run_all_cases(|| DiskRig::new(Layout::Tables));
 }

@@ -11,7 +11,7 @@ fn open(path: &Path) -> Result<FjallEngine, Error> {
     FjallEngine::open(path, &Cf::ALL)
 }
 
-fn refusal(path: &Path) -> Error {
+fn open_error(path: &Path) -> Error {
     match open(path) {
         Ok(_) => panic!("{} was opened", path.display()),
         Err(error) => error,
@@ -44,13 +44,13 @@ fn a_copy_without_the_empty_lock_file_opens() {
 }
 
 #[test]
-fn a_directory_in_use_is_refused_until_the_last_handle_is_gone() {
+fn directory_in_use_is_rejected_until_the_last_handle_is_dropped() {
     let (_root, path) = closed_engine(1);
     let engine = open(&path).unwrap();
     let snapshot = engine.snapshot();
-    assert!(matches!(refusal(&path), Error::Locked(at) if at == path));
+    assert!(matches!(open_error(&path), Error::Locked(at) if at == path));
     drop(engine);
-    let error = refusal(&path);
+    let error = open_error(&path);
     assert!(matches!(error, Error::Locked(_)), "a snapshot keeps the database open: {error}");
     assert!(error.to_string().contains("in use by another process"), "{error}");
     drop(snapshot);
@@ -61,29 +61,29 @@ fn a_directory_in_use_is_refused_until_the_last_handle_is_gone() {
 fn a_foreign_directory_is_rejected_and_left_unchanged() {
     let root = super::directory();
     fs::write(root.path().join("thesis.tex"), "years of work").unwrap();
-    let error = refusal(root.path());
+    let error = open_error(root.path());
     assert!(matches!(error, Error::Foreign { .. }), "{error}");
     assert!(error.to_string().contains("holds thesis.tex"), "{error}");
     assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1, "something was written into it");
 }
 
 #[test]
-fn the_files_that_a_mac_leaves_in_every_folder_are_harmless() {
-    fn litter(folder: &Path) {
+fn macos_metadata_files_are_ignored() {
+    fn add_macos_files(folder: &Path) {
         for path in Vec::from_iter(fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path())) {
             fs::write(folder.join(format!("._{}", path.file_name().unwrap().display())), b"\0\xff").unwrap();
             if path.is_dir() {
-                litter(&path);
+                add_macos_files(&path);
             }
         }
         fs::write(folder.join(".DS_Store"), b"\0\xff").unwrap();
     }
     let empty = super::directory();
-    litter(empty.path());
+    add_macos_files(empty.path());
     open(empty.path()).unwrap();
 
     let (_root, path) = closed_engine(1);
-    litter(&path);
+    add_macos_files(&path);
     fs::write(path.join("notes.txt"), "an engine that exists ignores any other file").unwrap();
     open(&path).unwrap();
 }
@@ -92,19 +92,19 @@ fn the_files_that_a_mac_leaves_in_every_folder_are_harmless() {
 fn the_other_database_of_a_store_is_not_mistaken_for_this_one() {
     let root = super::directory();
     drop(FjallEngine::open(root.path(), &[Cf::Raft]).unwrap());
-    let error = refusal(root.path());
+    let error = open_error(root.path());
     assert!(matches!(error, Error::Foreign { .. }), "{error}");
     assert!(error.to_string().contains("holds raft, not default lock write raft"), "{error}");
     assert!(FjallEngine::open(root.path(), &[Cf::Raft]).is_ok());
 }
 
 #[test]
-fn a_newer_format_is_refused() {
+fn newer_format_version_is_rejected() {
     let (_root, path) = closed_engine(1);
     let file = path.join("data/format");
     let newer = fs::read_to_string(&file).unwrap().replace("format 1", "format 2");
     fs::write(&file, newer + "and something that we do not know\n").unwrap();
-    let error = refusal(&path);
+    let error = open_error(&path);
     assert!(matches!(error, Error::NewerFormat { found: 2, known: 1, .. }), "{error}");
 }
 
@@ -116,52 +116,52 @@ fn a_damaged_format_file_is_corrupt() {
         ["", "tinykv engin", "tinykv engine\n", "tinykv engine\nformat x\n", "tinykv engine\nformat 1\n"]
     {
         fs::write(&file, damage).unwrap();
-        assert!(matches!(refusal(&path), Error::Corrupt { .. }), "{damage:?}");
+        assert!(matches!(open_error(&path), Error::Corrupt { .. }), "{damage:?}");
     }
     fs::write(&file, [0xff, 0xfe]).unwrap();
-    assert!(matches!(refusal(&path), Error::Corrupt { .. }));
+    assert!(matches!(open_error(&path), Error::Corrupt { .. }));
     fs::remove_file(&file).unwrap();
-    assert!(matches!(refusal(&path), Error::Corrupt { .. }));
+    assert!(matches!(open_error(&path), Error::Corrupt { .. }));
 }
 
 #[test]
 fn an_interrupted_creation_is_restarted() {
     let (root, path) = closed_engine(0);
     for stage in ["nothing but a lock", "nothing made", "a database without format", "all but complete"] {
-        let half = root.path().join(stage);
-        fs::create_dir(&half).unwrap();
-        fs::write(half.join("lock"), "").unwrap();
+        let half_created = root.path().join(stage);
+        fs::create_dir(&half_created).unwrap();
+        fs::write(half_created.join("lock"), "").unwrap();
         match stage {
             "nothing but a lock" => {}
-            "nothing made" => fs::write(half.join("making"), "").unwrap(),
+            "nothing made" => fs::write(half_created.join("making"), "").unwrap(),
             _ => {
-                fs::write(half.join("making"), "").unwrap();
-                copy_directory(&path.join("data"), &half.join("data"));
+                fs::write(half_created.join("making"), "").unwrap();
+                copy_directory(&path.join("data"), &half_created.join("data"));
             }
         }
         if stage == "a database without format" {
-            fs::remove_file(half.join("data/format")).unwrap();
+            fs::remove_file(half_created.join("data/format")).unwrap();
         }
-        put(&open(&half).unwrap(), "a");
-        let engine = open(&half).unwrap();
+        put(&open(&half_created).unwrap(), "a");
+        let engine = open(&half_created).unwrap();
         assert!(engine.get(Cf::Default, b"a").unwrap().is_some(), "{stage}");
-        assert!(!half.join("making").exists());
+        assert!(!half_created.join("making").exists());
     }
 }
 
 #[test]
-fn a_missing_file_is_corrupt() {
+fn missing_file_is_reported_as_corruption() {
     let (_root, path) = closed_engine(10);
     for file in ["version", "0.jnl", "keyspaces/0/current", "keyspaces/1/current"] {
         let damaged = path.with_file_name(file.replace('/', "-"));
         copy_directory(&path, &damaged);
         fs::remove_file(damaged.join("data/db").join(file)).unwrap();
-        let error = refusal(&damaged);
+        let error = open_error(&damaged);
         assert!(matches!(error, Error::Corrupt { .. }), "{file}: {error}");
         assert!(damaged.join("data/db/keyspaces/1").exists(), "{file}: the data was deleted");
     }
     fs::remove_dir_all(path.join("data/db")).unwrap();
-    let error = refusal(&path);
+    let error = open_error(&path);
     assert!(matches!(error, Error::Corrupt { .. }), "everything: {error}");
 }
 

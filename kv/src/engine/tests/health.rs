@@ -37,7 +37,7 @@ fn damage_tables(path: &std::path::Path) -> usize {
 }
 
 #[test]
-fn a_damaged_file_that_only_a_reader_sees_is_a_failure_of_the_engine() {
+fn corruption_found_by_a_read_fails_the_engine() {
     let root = super::directory();
     let path = root.path().join("kv");
     let options = FjallOptions { memtable_bytes: 1 << 10, cache_bytes: 0, ..FjallOptions::default() };
@@ -61,7 +61,7 @@ fn a_damaged_file_that_only_a_reader_sees_is_a_failure_of_the_engine() {
 }
 
 #[test]
-fn a_failure_in_the_background_is_found_without_a_write() {
+fn health_check_detects_a_background_failure_without_a_write() {
     let root = super::directory();
     let path = root.path().join("kv");
     let options = FjallOptions { memtable_bytes: 1 << 10, ..FjallOptions::default() };
@@ -73,11 +73,11 @@ fn a_failure_in_the_background_is_found_without_a_write() {
     engine.write(batch).unwrap();
     // Nothing is sent on this channel. Receiving with a timeout only serves as a pause.
     let (_quiet, pause) = mpsc::channel::<()>();
-    let looks = (0..CHECKS_MAX).find_map(|_| {
+    let failure = (0..CHECKS_MAX).find_map(|_| {
         assert!(pause.recv_timeout(PAUSE).is_err());
         engine.check_health().err()
     });
-    let error = looks.expect("nobody hears that the engine has failed");
+    let error = failure.expect("nobody hears that the engine has failed");
     assert!(error.to_string().contains("flush or compaction failed"), "{error}");
     assert!(
         engine.check_health().is_err_and(|again| again.to_string().contains("flush or compaction failed"))

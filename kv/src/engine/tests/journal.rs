@@ -98,7 +98,7 @@ fn a_flipped_bit_is_also_found_without_a_sync_mark() {
 }
 
 #[test]
-fn a_hole_in_synced_data_is_corrupt() {
+fn gap_in_synced_journal_data_is_reported_as_corruption() {
     let image = Image::new(4, 4, &[7; 700]);
     for sector in 0..image.journal.len() / SECTOR_BYTES {
         let mut journal = image.journal.clone();
@@ -110,7 +110,7 @@ fn a_hole_in_synced_data_is_corrupt() {
 }
 
 #[test]
-fn any_subset_of_the_unsynced_sectors_opens() {
+fn journal_opens_with_any_subset_of_unsynced_sectors_lost() {
     let stored_journal = Image::new(9, 9, b"value").journal;
     for (name, batches, synced, value) in [
         ("0.jnl", 30, 3, &[7; 30][..]),
@@ -122,12 +122,14 @@ fn any_subset_of_the_unsynced_sectors_opens() {
         let image = Image::new(batches, synced, value);
         let synced_bytes = usize::from(synced) * image.batch_bytes;
         let first = synced_bytes / SECTOR_BYTES;
-        for lost in 0..1 << (image.journal.len().div_ceil(SECTOR_BYTES) - first) {
-            let is_lost = |at: usize| at >= synced_bytes && lost >> (at / SECTOR_BYTES - first) & 1 == 1;
-            let kept = |(at, byte): (usize, &u8)| if is_lost(at) { 0 } else { *byte };
+        for lost_mask in 0..1 << (image.journal.len().div_ceil(SECTOR_BYTES) - first) {
+            let is_lost = |offset: usize| {
+                offset >= synced_bytes && lost_mask >> (offset / SECTOR_BYTES - first) & 1 == 1
+            };
+            let kept = |(offset, byte): (usize, &u8)| if is_lost(offset) { 0 } else { *byte };
             let journal = Vec::from_iter(image.journal.iter().enumerate().map(kept));
             let intact =
-                journal.iter().zip(&image.journal).take_while(|(left, written)| left == written).count();
+                journal.iter().zip(&image.journal).take_while(|(actual, written)| actual == written).count();
             // Here the synced batches are in an older journal, and the newest one has no intact batch to go by.
             let older = if name == "7.jnl" { synced_bytes } else { 0 };
             if older > 0 {
@@ -136,14 +138,14 @@ fn any_subset_of_the_unsynced_sectors_opens() {
             assert_eq!(
                 image.open(name, &journal[older..]),
                 Some(intact / image.batch_bytes),
-                "{batches}, {lost:b}"
+                "{batches}, {lost_mask:b}"
             );
         }
     }
 }
 
 #[test]
-fn a_journal_that_is_only_cut_short_opens() {
+fn truncated_journal_opens() {
     let image = Image::new(2, 2, b"value");
     for length in 0..image.journal.len() {
         assert_eq!(image.open("0.jnl", &image.journal[..length]), Some(length / image.batch_bytes));

@@ -65,12 +65,12 @@ impl Fixture {
     }
 
     /// Runs a pass in which the compactor may spend `spare_bytes` of disk space.
-    fn pass(&mut self, spare_bytes: u64, is_forced: bool, go_on: &dyn Fn() -> bool) {
+    fn run_compaction_pass(&mut self, spare_bytes: u64, is_forced: bool, should_continue: &dyn Fn() -> bool) {
         let free_bytes = free_bytes(self.engine.keyspace_of(Cf::Default).path());
         let free_bytes_min = if spare_bytes == 0 { u64::MAX } else { free_bytes.saturating_sub(spare_bytes) };
         let policy =
             CompactionPolicy { garbage_percent: 10, free_bytes_min, is_forced, ..Default::default() };
-        self.compactor.run_pass(policy, go_on).unwrap();
+        self.compactor.run_pass(policy, should_continue).unwrap();
         self.assert_not_stalled();
     }
 
@@ -136,11 +136,11 @@ fn without_hanging(test: impl FnOnce() + Send + 'static) {
 }
 
 #[test]
-fn no_sequence_of_passes_writes_and_free_space_stalls_level_0() {
+fn level_0_never_stalls_under_random_compactions_writes_and_free_space() {
     for seed in 0..6u64 {
         without_hanging(move || {
             let mut state = seed;
-            let mut below = |bound: u64| {
+            let mut random_below = |bound: u64| {
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
                 (state >> 33) % bound
             };
@@ -151,16 +151,16 @@ fn no_sequence_of_passes_writes_and_free_space_stalls_level_0() {
             (0..3).for_each(|_| fixture.add_run());
             for round in 0..60 {
                 // Small writes at both ends make each flushed table overlap all others.
-                fixture.write([below(KEYS / 4), KEYS - 1 - below(KEYS / 4)], None);
+                fixture.write([random_below(KEYS / 4), KEYS - 1 - random_below(KEYS / 4)], None);
                 // The first three seeds keep one amount of space, and only delete.
                 let spare_bytes = [0, DATA_BYTES / 8, DATA_BYTES / 2, u64::MAX];
-                let spare_bytes = spare_bytes[if seed < 3 { seed } else { below(4) } as usize];
-                match if seed < 3 { 0 } else { below(8) } {
-                    1 => fixture.write((0..below(100)).map(|_| below(KEYS)), Some(round)),
-                    2 => fixture.write((below(KEYS)..KEYS).take(300), None),
+                let spare_bytes = spare_bytes[if seed < 3 { seed } else { random_below(4) } as usize];
+                match if seed < 3 { 0 } else { random_below(8) } {
+                    1 => fixture.write((0..random_below(100)).map(|_| random_below(KEYS)), Some(round)),
+                    2 => fixture.write((random_below(KEYS)..KEYS).take(300), None),
                     3 => fixture = fixture.reopen(root.path()),
-                    4 => fixture.pass(spare_bytes, true, &|| false),
-                    _ => fixture.pass(spare_bytes, below(2) == 0, &|| true),
+                    4 => fixture.run_compaction_pass(spare_bytes, true, &|| false),
+                    _ => fixture.run_compaction_pass(spare_bytes, random_below(2) == 0, &|| true),
                 }
             }
             fixture.assert_holds_model();
@@ -169,7 +169,7 @@ fn no_sequence_of_passes_writes_and_free_space_stalls_level_0() {
 }
 
 #[test]
-fn passes_that_are_cut_short_add_no_runs_without_bound() {
+fn interrupted_compaction_passes_keep_level_0_runs_bounded() {
     without_hanging(|| {
         let root = super::directory();
         let mut fixture = Fixture::filled(root.path());
@@ -179,22 +179,22 @@ fn passes_that_are_cut_short_add_no_runs_without_bound() {
             fixture.write([round, KEYS - 1 - round], None);
             // The pass gives up right after its flush, as it does when fjall's thread has started a merge.
             let has_not_flushed = || !engine.keyspace_of(Cf::Default).tree.active_memtable().is_empty();
-            fixture.pass(u64::MAX, true, &has_not_flushed);
+            fixture.run_compaction_pass(u64::MAX, true, &has_not_flushed);
         }
         fixture.assert_holds_model();
     });
 }
 
 #[test]
-fn a_pass_runs_due_merges_only_once_the_writes_have_ended() {
+fn compaction_pass_runs_due_merges_only_after_writes_end() {
     let root = super::directory();
     let mut fixture = Fixture::filled(root.path());
     let runs = |fixture: &Fixture| fixture.engine.keyspace_of(Cf::Default).tree.l0_run_count();
-    fixture.pass(u64::MAX, false, &|| true);
+    fixture.run_compaction_pass(u64::MAX, false, &|| true);
     (0..4).for_each(|_| fixture.add_run());
-    fixture.pass(u64::MAX, false, &|| true);
+    fixture.run_compaction_pass(u64::MAX, false, &|| true);
     assert!(runs(&fixture) >= 4);
-    fixture.pass(u64::MAX, false, &|| true);
+    fixture.run_compaction_pass(u64::MAX, false, &|| true);
     assert_eq!(runs(&fixture), 0);
 }
 

@@ -12,7 +12,7 @@ use super::super::{Cf, Engine, FjallEngine, FjallOptions, MemEngine, Read, Snaps
 enum Step {
     Write(Vec<(usize, Bytes, Option<Bytes>)>),
     Get(usize, Bytes),
-    Range { cf: usize, lower: Bound<Bytes>, upper: Bound<Bytes>, turns: Vec<bool> },
+    Range { cf: usize, lower: Bound<Bytes>, upper: Bound<Bytes>, directions: Vec<bool> },
     Sync,
     Snapshot,
     DropSnapshot,
@@ -41,7 +41,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => vec((cf(), key(), value()), 0..6).prop_map(Step::Write),
         4 => (cf(), key()).prop_map(|(cf, key)| Step::Get(cf, key)),
         6 => (cf(), bound(), bound(), vec(any::<bool>(), 1..40))
-            .prop_map(|(cf, lower, upper, turns)| Step::Range { cf, lower, upper, turns }),
+            .prop_map(|(cf, lower, upper, directions)| Step::Range { cf, lower, upper, directions }),
         1 => Just(Step::Sync),
         2 => Just(Step::Snapshot),
         1 => Just(Step::DropSnapshot),
@@ -50,17 +50,17 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// The two engines that the test compares, and the snapshots taken of both.
-struct Pair {
+struct EnginePair {
     directory: tempfile::TempDir,
     memory: MemEngine,
     disk: Option<FjallEngine>,
     snapshots: Vec<(Snapshot, Snapshot)>,
 }
 
-impl Pair {
-    fn new() -> Pair {
+impl EnginePair {
+    fn new() -> EnginePair {
         let directory = super::directory();
-        let mut pair = Pair { directory, memory: MemEngine::new(), disk: None, snapshots: Vec::new() };
+        let mut pair = EnginePair { directory, memory: MemEngine::new(), disk: None, snapshots: Vec::new() };
         pair.open();
         pair
     }
@@ -76,7 +76,7 @@ impl Pair {
         self.disk.as_ref().unwrap()
     }
 
-    fn take(&mut self, step: Step) {
+    fn apply_step(&mut self, step: Step) {
         match step {
             Step::Write(changes) => {
                 let mut batch = WriteBatch::new();
@@ -90,8 +90,10 @@ impl Pair {
                 self.disk().write(batch).unwrap();
             }
             Step::Get(cf, key) => self.compare(|read| read.get(Cf::ALL[cf], &key).unwrap()),
-            Step::Range { cf, lower, upper, turns } => {
-                self.compare(|read| walk(read, Cf::ALL[cf], (as_ref(&lower), as_ref(&upper)), &turns));
+            Step::Range { cf, lower, upper, directions } => {
+                self.compare(|read| {
+                    read_range(read, Cf::ALL[cf], (as_ref(&lower), as_ref(&upper)), &directions)
+                });
             }
             Step::Sync => self.disk().sync().unwrap(),
             Step::Snapshot => self.snapshots.push((self.memory.snapshot(), self.disk().snapshot())),
@@ -104,11 +106,11 @@ impl Pair {
         }
     }
 
-    /// Asserts that `ask` returns the same result on both engines, and on each pair of their snapshots.
-    fn compare<T: PartialEq + std::fmt::Debug>(&self, ask: impl Fn(&dyn Read) -> T) {
-        assert_eq!(ask(self.disk()), ask(&self.memory));
+    /// Asserts that `query` returns the same result on both engines, and on each pair of their snapshots.
+    fn compare<T: PartialEq + std::fmt::Debug>(&self, query: impl Fn(&dyn Read) -> T) {
+        assert_eq!(query(self.disk()), query(&self.memory));
         for (memory, disk) in &self.snapshots {
-            assert_eq!(ask(&**disk), ask(&**memory));
+            assert_eq!(query(&**disk), query(&**memory));
         }
     }
 }
@@ -117,13 +119,18 @@ fn as_ref(bound: &Bound<Bytes>) -> Bound<&[u8]> {
     bound.as_ref().map(Bytes::as_ref)
 }
 
-/// Reads up to one pair of `range` per element of `turns`: from the front for `true`, from the back for
+/// Reads up to one pair of `range` per element of `directions`: from the front for `true`, from the back for
 /// `false`.
-fn walk(read: &dyn Read, cf: Cf, range: (Bound<&[u8]>, Bound<&[u8]>), turns: &[bool]) -> Vec<(Bytes, Bytes)> {
+fn read_range(
+    read: &dyn Read,
+    cf: Cf,
+    range: (Bound<&[u8]>, Bound<&[u8]>),
+    directions: &[bool],
+) -> Vec<(Bytes, Bytes)> {
     let mut pairs = read.range(cf, range.0, range.1).unwrap();
-    turns
+    directions
         .iter()
-        .map_while(|front| if *front { pairs.next() } else { pairs.next_back() })
+        .map_while(|is_front| if *is_front { pairs.next() } else { pairs.next_back() })
         .map(Result::unwrap)
         .collect()
 }
@@ -133,13 +140,13 @@ proptest! {
 
     #[test]
     fn both_engines_return_the_same_results(steps in vec(step(), 1..60)) {
-        let mut pair = Pair::new();
+        let mut pair = EnginePair::new();
         for step in steps {
-            pair.take(step);
+            pair.apply_step(step);
         }
         for cf in 0..Cf::ALL.len() {
-            let all = Step::Range { cf, lower: Unbounded, upper: Unbounded, turns: vec![true; 1000] };
-            pair.take(all);
+            let all = Step::Range { cf, lower: Unbounded, upper: Unbounded, directions: vec![true; 1000] };
+            pair.apply_step(all);
         }
     }
 }

@@ -75,30 +75,30 @@ fn copy_file(from: &Path, to: &Path) {
     let mut data = vec![0; usize::try_from(length).unwrap()];
     std::io::Read::read_exact(&mut fs::File::open(from).unwrap(), &mut data).unwrap();
     fs::write(to, data).unwrap();
-    let whole = fs::metadata(from).unwrap().len();
-    fs::File::options().write(true).open(to).unwrap().set_len(whole).unwrap();
+    let file_length = fs::metadata(from).unwrap().len();
+    fs::File::options().write(true).open(to).unwrap().set_len(file_length).unwrap();
 }
 
 /// Returns the length of a file up to and including its last nonzero byte.
 fn written_length(path: &Path) -> u64 {
     use std::io::{Read, Seek, SeekFrom};
-    const PIECE: u64 = 1 << 20;
+    const CHUNK_BYTES: u64 = 1 << 20;
     let mut file = fs::File::open(path).unwrap();
-    let (mut at, mut found) = (0, 0);
-    let mut piece = Vec::new();
+    let (mut offset, mut found) = (0, 0);
+    let mut chunk = Vec::new();
     loop {
-        piece.clear();
-        file.seek(SeekFrom::Start(at)).unwrap();
-        if file.by_ref().take(PIECE).read_to_end(&mut piece).unwrap() == 0 {
+        chunk.clear();
+        file.seek(SeekFrom::Start(offset)).unwrap();
+        if file.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk).unwrap() == 0 {
             return found;
         }
-        match piece.iter().rposition(|byte| *byte != 0) {
-            Some(last) => found = at + last as u64 + 1,
-            // The tests write less than `PIECE` bytes at a time, so a chunk of only zeros is past the written
-            // data.
+        match chunk.iter().rposition(|byte| *byte != 0) {
+            Some(last) => found = offset + last as u64 + 1,
+            // The tests write less than `CHUNK_BYTES` bytes at a time, so a chunk of only zeros is past the
+            // written data.
             None => return found,
         }
-        at += PIECE;
+        offset += CHUNK_BYTES;
     }
 }
 

@@ -38,10 +38,11 @@ fn batch(key: &str, value_bytes: usize) -> WriteBatch {
 
 /// Writes batches until a write fails. Returns the number of batches that were written, and the error.
 fn write_until_it_fails(engine: &FjallEngine) -> (usize, Error) {
-    const PIECE: usize = 64 << 10;
+    const VALUE_BYTES: usize = 64 << 10;
     // This loop writes more data than any disk of these tests can hold.
     for n in 0..4096 {
-        if let Err(error) = engine.write(batch(&format!("{n:04}"), PIECE)).and_then(|()| engine.sync()) {
+        if let Err(error) = engine.write(batch(&format!("{n:04}"), VALUE_BYTES)).and_then(|()| engine.sync())
+        {
             return (n, error);
         }
     }
@@ -78,20 +79,20 @@ fn after_a_failed_write_fjall_stops_and_keeps_what_was_synced() {
     // A new journal is preallocated with 64 MiB. Reopening the engine truncates it to its contents.
     drop(FjallEngine::open(&path, &Cf::ALL).unwrap());
     // Limit every file to 1 MiB, and ignore `SIGXFSZ`, so that exceeding the limit returns an error.
-    let limited = "trap '' XFSZ; ulimit -f 2048 && exec ";
+    let limit_file_size = "trap '' XFSZ; ulimit -f 2048 && exec ";
     let test = this_test("resources::after_a_failed_write_fjall_stops_and_keeps_what_was_synced");
-    check_child(&shell(&format!("{limited}{test}"), &path));
+    check_child(&shell(&format!("{limit_file_size}{test}"), &path));
     let written: usize = std::fs::read_to_string(path.with_extension("written")).unwrap().parse().unwrap();
     assert!(written > 0);
     check_kept(&FjallEngine::open(&path, &Cf::ALL).unwrap(), written);
 }
 
 #[test]
-fn a_full_disk_is_named_and_loses_nothing() {
+fn full_disk_is_reported_and_loses_no_data() {
     if let Some(path) = child_directory() {
         let engine = FjallEngine::open(&path, &Cf::ALL).unwrap();
         let (written, error) = write_until_it_fails(&engine);
-        assert!(matches!(&error, Error::Full(at) if *at == path), "{error}");
+        assert!(matches!(&error, Error::Full(full_path) if *full_path == path), "{error}");
         assert!(error.to_string().contains("no space left for"), "{error}");
         check_stopped(&engine);
         drop(engine);
@@ -101,17 +102,17 @@ fn a_full_disk_is_named_and_loses_nothing() {
         // A new engine cannot be created on a disk that is already full.
         let filler = vec![1; 5 << 20];
         let _full = std::fs::write(path.with_file_name("ballast"), filler);
-        let late = path.with_file_name("late");
-        match FjallEngine::open(&late, &Cf::ALL) {
-            Err(Error::Full(at)) => assert!(at.starts_with(&late)),
+        let new_path = path.with_file_name("late");
+        match FjallEngine::open(&new_path, &Cf::ALL) {
+            Err(Error::Full(full_path)) => assert!(full_path.starts_with(&new_path)),
             Err(error) => panic!("{error}"),
             Ok(_) => panic!("an engine was made on a full disk"),
         }
         std::fs::remove_file(path.with_file_name("ballast")).unwrap();
-        assert!(FjallEngine::open(&late, &Cf::ALL).is_ok());
+        assert!(FjallEngine::open(&new_path, &Cf::ALL).is_ok());
         return;
     }
-    run_on_small_disk("resources::a_full_disk_is_named_and_loses_nothing", 4);
+    run_on_small_disk("resources::full_disk_is_reported_and_loses_no_data", 4);
 }
 
 /// Runs the test `name` in a child process, on a file system of `mib` MiB that only the child sees. A file
@@ -119,21 +120,22 @@ fn a_full_disk_is_named_and_loses_nothing() {
 /// machine that forbids this, the test is skipped.
 pub(super) fn run_on_small_disk(name: &str, mib: u64) {
     let root = super::directory();
-    let small = format!("mount -t tmpfs -o size={mib}m none '{}' && ", root.path().display());
+    let mount = format!("mount -t tmpfs -o size={mib}m none '{}' && ", root.path().display());
     let ballast =
         format!("dd if=/dev/zero of='{}/ballast' bs=1024 count=1024 2>/dev/null && ", root.path().display());
     let test = this_test(name);
     for unshare in ["unshare --map-root-user --mount", "unshare --mount"] {
         // In a user namespace, root cannot enter another user's private folder, which may hold this program.
-        if !shell(&format!("{unshare} sh -c \"{small}{test} --list\""), root.path()).status.success() {
+        if !shell(&format!("{unshare} sh -c \"{mount}{test} --list\""), root.path()).status.success() {
             continue;
         }
-        let script = format!("{unshare} sh -c \"{small}{ballast}exec {test}\"");
+        let script = format!("{unshare} sh -c \"{mount}{ballast}exec {test}\"");
         check_child(&shell(&script, &root.path().join("kv")));
         return;
     }
     // This does what `launcher::skip` does. A dependency on that crate would add it to the students' builds.
-    let why = format!("{name} needs `unshare` from util-linux, with user namespaces or as root");
-    assert!(std::env::var_os("CI").is_none(), "this test must not be skipped while CI is set: {why}");
-    std::io::Write::write_all(&mut std::io::stderr(), format!("SKIPPED: {why}\n").as_bytes()).unwrap();
+    let requirement = format!("{name} needs `unshare` from util-linux, with user namespaces or as root");
+    assert!(std::env::var_os("CI").is_none(), "this test must not be skipped while CI is set: {requirement}");
+    std::io::Write::write_all(&mut std::io::stderr(), format!("SKIPPED: {requirement}\n").as_bytes())
+        .unwrap();
 }

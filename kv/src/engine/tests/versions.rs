@@ -38,13 +38,14 @@ fn every_range_of_versions_reads_like_the_memory_engine_from_both_ends() {
     let ranges = (0..8).flat_map(|name| (0..25).map(move |n| (key(name, n / 5), key(name, n % 5))));
     for (start, end) in ranges {
         // Each bit chooses the end from which one pair is taken.
-        for ends in 0..32 {
+        for direction_bits in 0..32 {
             let [found, expected] = snapshots.each_ref().map(|snapshot| {
                 let mut pairs = snapshot.range(Cf::Write, Included(&start), Excluded(&end)).unwrap();
-                let take = |bit| if ends >> bit & 1 == 0 { pairs.next() } else { pairs.next_back() };
+                let take =
+                    |bit| if direction_bits >> bit & 1 == 0 { pairs.next() } else { pairs.next_back() };
                 (0..5).map(take).map(|pair| pair.map(Result::unwrap)).collect::<Vec<_>>()
             });
-            assert_eq!(found, expected, "{start:?} to {end:?}, ends {ends:05b}");
+            assert_eq!(found, expected, "{start:?} to {end:?}, ends {direction_bits:05b}");
         }
     }
 }

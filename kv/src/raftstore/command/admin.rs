@@ -202,8 +202,8 @@ impl Split {
             return Err(invalid("split keys must be in strictly ascending order"));
         }
         let ids = || self.cuts.iter().flat_map(|cut| cut.peer_ids.iter().chain([&cut.region_id]));
-        let different: BTreeSet<&u64> = ids().filter(|id| **id != 0).collect();
-        if different.len() != ids().count() {
+        let distinct_ids: BTreeSet<&u64> = ids().filter(|id| **id != 0).collect();
+        if distinct_ids.len() != ids().count() {
             return Err(invalid("the ids of a split's new regions and peers must be nonzero and distinct"));
         }
         Ok(())

@@ -39,6 +39,6 @@ pub(super) fn missing() -> Error {
     invalid("the request lacks the arguments that its cmd_type requires")
 }
 
-pub(super) fn invalid(why: &str) -> Error {
-    Error::Invalid(why.to_owned())
+pub(super) fn invalid(reason: &str) -> Error {
+    Error::Invalid(reason.to_owned())
 }

@@ -103,13 +103,13 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
     /// mailbox for the next batch.
     fn handle_normal(&mut self, fsm: &mut PeerFsm, messages: &mut Vec<PeerMsg>) -> Option<usize> {
         messages.reverse();
-        let mut has_taken = false;
+        let mut has_taken_data = false;
         while let Some(message) = messages.pop() {
             let bytes = message.bytes();
             if self.ctx.fatal.is_stopped() {
                 PeerFsm::refuse(message);
-            } else if self.budget.take(fsm.region_id(), bytes, has_taken) {
-                has_taken |= bytes > 0;
+            } else if self.budget.take(fsm.region_id(), bytes, has_taken_data) {
+                has_taken_data |= bytes > 0;
                 fsm.on_msg(&self.ctx, message);
             } else {
                 messages.push(message);
@@ -165,12 +165,12 @@ impl PollHandler<ApplyFsm, ApplyControl> for ApplyPoller {
     /// messages wait until it is polled again, so that other regions are not starved.
     fn handle_normal(&mut self, fsm: &mut ApplyFsm, messages: &mut Vec<ApplyMsg>) -> Option<usize> {
         messages.reverse();
-        let mut is_tired = false;
-        while !is_tired && let Some(message) = messages.pop() {
+        let mut is_over_budget = false;
+        while !is_over_budget && let Some(message) = messages.pop() {
             if !self.ctx.store.fatal.is_stopped() {
                 fsm.on_msg(&mut self.ctx, message);
             }
-            is_tired = fsm.apply.written_bytes() >= self.ctx.store.config.apply_round_bytes_max;
+            is_over_budget = fsm.apply.written_bytes() >= self.ctx.store.config.apply_round_bytes_max;
         }
         messages.reverse();
         fsm.apply.finish_round(&mut self.ctx);

@@ -55,9 +55,9 @@ impl RoundBudget {
     /// Once the limit is reached, the result is `false`, and the peer joins a waiting queue. The peer at the
     /// front of that queue may handle one message despite the limit, so that no peer starves.
     ///
-    /// `has_taken` says that the peer has already handled data since the last write. Such a peer has had its
-    /// turn, and does not join the queue.
-    pub fn take(&mut self, region_id: RegionId, bytes: u64, has_taken: bool) -> bool {
+    /// `has_taken_data` says that the peer has already handled data since the last write. Such a peer has had
+    /// its turn, and does not join the queue.
+    pub fn take(&mut self, region_id: RegionId, bytes: u64, has_taken_data: bool) -> bool {
         if bytes == 0 {
             return true;
         }
@@ -69,7 +69,7 @@ impl RoundBudget {
             self.used = self.used.saturating_add(bytes);
             return true;
         }
-        if !has_taken && !self.waiting.contains(&region_id) {
+        if !has_taken_data && !self.waiting.contains(&region_id) {
             self.waiting.push_back(region_id);
         }
         self.is_head_active |= self.waiting.front() == Some(&region_id);
@@ -95,39 +95,39 @@ mod tests {
     /// the most bytes that were handled in one pass.
     fn rounds(count: usize, peers: &[RegionId], bytes: u64) -> (Vec<usize>, u64) {
         let mut budget = RoundBudget::new(8);
-        let (mut turns, mut fullest) = (vec![0; peers.len()], 0);
+        let (mut handled_counts, mut peak_bytes) = (vec![0; peers.len()], 0);
         for _ in 0..count {
             budget.begin();
-            for (turn, peer) in turns.iter_mut().zip(peers) {
-                let mut has_taken = false;
-                while budget.take(*peer, bytes, has_taken) {
-                    has_taken = true;
-                    *turn += 1;
+            for (handled, peer) in handled_counts.iter_mut().zip(peers) {
+                let mut has_taken_data = false;
+                while budget.take(*peer, bytes, has_taken_data) {
+                    has_taken_data = true;
+                    *handled += 1;
                 }
             }
             budget.end();
-            fullest = fullest.max(budget.used);
+            peak_bytes = peak_bytes.max(budget.used);
         }
-        (turns, fullest)
+        (handled_counts, peak_bytes)
     }
 
     #[test]
-    fn a_round_ends_when_it_holds_enough() {
+    fn round_ends_when_its_byte_budget_is_used() {
         assert_eq!(rounds(1, &[1], 7), (vec![2], 14));
         assert_eq!(rounds(1, &[1, 2], 3), (vec![3, 0], 9));
     }
 
     #[test]
-    fn everybody_gets_his_turn() {
+    fn round_budget_starves_no_peer() {
         for bytes in [1, 3, 7, 100] {
-            let (turns, fullest) = rounds(60, &[1, 2, 3, 4, 5, 6], bytes);
-            assert!(turns.iter().all(|turn| *turn >= 10), "{bytes}: {turns:?}");
-            assert!(fullest < 8 + 2 * bytes, "{bytes}: {fullest}");
+            let (handled_counts, peak_bytes) = rounds(60, &[1, 2, 3, 4, 5, 6], bytes);
+            assert!(handled_counts.iter().all(|handled| *handled >= 10), "{bytes}: {handled_counts:?}");
+            assert!(peak_bytes < 8 + 2 * bytes, "{bytes}: {peak_bytes}");
         }
     }
 
     #[test]
-    fn words_always_go() {
+    fn zero_byte_messages_bypass_the_round_budget() {
         let mut budget = RoundBudget::new(1);
         budget.begin();
         assert!(budget.take(1, 5, false));
@@ -135,15 +135,15 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_one_that_has_left() {
+    fn peer_that_stops_polling_loses_its_priority() {
         let mut budget = RoundBudget::new(1);
         budget.begin();
         assert!(budget.take(1, 5, false) && !budget.take(2, 5, false) && !budget.take(3, 5, false));
         budget.end();
-        for turn in 0..2 {
+        for round in 0..2 {
             budget.begin();
             assert!(budget.take(1, 5, false));
-            assert_eq!(budget.take(3, 5, false), turn == 1);
+            assert_eq!(budget.take(3, 5, false), round == 1);
             budget.end();
         }
     }

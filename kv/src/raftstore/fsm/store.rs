@@ -44,7 +44,7 @@ impl StoreFsm {
     pub fn on_msg(&mut self, ctx: &StoreContext, message: StoreMsg) {
         match message {
             StoreMsg::RaftMessage(message) => StoreFsm::on_raft_message(ctx, message),
-            StoreMsg::Births(births) => StoreFsm::on_create_split_peers(ctx, births),
+            StoreMsg::Births(split_peers) => StoreFsm::on_create_split_peers(ctx, split_peers),
             StoreMsg::Tick => self.on_tick(ctx),
             StoreMsg::StoreUnreachable { store_id } => self.on_store_unreachable(ctx, store_id),
             StoreMsg::Start { store } => {
@@ -67,8 +67,8 @@ impl StoreFsm {
         }
     }
 
-    fn on_create_split_peers(ctx: &StoreContext, births: Vec<Birth>) {
-        if let Err(error) = start_split_peers(ctx, births) {
+    fn on_create_split_peers(ctx: &StoreContext, split_peers: Vec<Birth>) {
+        if let Err(error) = start_split_peers(ctx, split_peers) {
             ctx.fatal.stop(format!("cannot start the peers that a split created: {error}"));
         }
     }
@@ -104,9 +104,10 @@ impl StoreFsm {
         if config.hibernate_ticks > 0
             && self.ticker.now().is_multiple_of(config.consistency_check_ticks.into())
         {
-            let is_led = |id: &u64| meta.local_leader(*id, ctx.store_id).is_some();
-            let led: Vec<u64> = meta.regions().map(|region| region.id).filter(is_led).collect();
-            led.into_iter().for_each(|region_id| meta.checks.request(region_id, now));
+            let has_local_leader = |id: &u64| meta.local_leader(*id, ctx.store_id).is_some();
+            let leader_regions: Vec<u64> =
+                meta.regions().map(|region| region.id).filter(has_local_leader).collect();
+            leader_regions.into_iter().for_each(|region_id| meta.checks.request(region_id, now));
         }
         let Some(region_id) = meta.checks.start_next(now) else { return };
         let Some(leader) = meta.local_leader(region_id, ctx.store_id) else { return };

@@ -109,7 +109,7 @@ impl CheckBudget {
     }
 
     /// Counts a finished checksum scan of a region against the rate limit. The scan read `bytes` bytes
-    /// between `began` and `now`.
+    /// between `started_at` and `now`.
     ///
     /// The store's next check is delayed by the scan's cost in bytes divided by the allowed rate. This
     /// region's next check is delayed `region_count` times as long, so that each of the store's
@@ -119,10 +119,10 @@ impl CheckBudget {
         region_id: RegionId,
         region_count: usize,
         bytes: u64,
-        began: Micros,
+        started_at: Micros,
         now: Micros,
     ) {
-        let scan = bytes.max(now.since(began).saturating_mul(COST_BYTES_PER_MICROSECOND));
+        let scan = bytes.max(now.since(started_at).saturating_mul(COST_BYTES_PER_MICROSECOND));
         let pause_ms = self.pause_ms(scan.saturating_add(FIXED_COST_BYTES));
         self.in_progress = self.in_progress.saturating_sub(1);
         self.debt_until = self.debt_until.max(now).plus_millis(pause_ms);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_scan_is_charged_by_its_duration() {
+    fn slow_checksum_scan_is_charged_to_the_budget_by_its_duration() {
         let mut budget = budget();
         assert!(budget.admit(second(0)));
         budget.charge(1, 1, 0, second(0), second(1));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_started_by_other_stores_are_skipped_beyond_the_rate() {
+    fn consistency_checks_from_other_stores_are_skipped_above_the_rate_limit() {
         let (mut budget, mut scanned) = (budget(), 0);
         for now in (0..10_000).map(second) {
             if budget.admit(now) {
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_waits_for_its_share_and_is_queued_once() {
+    fn region_waits_for_its_share_of_the_check_budget_and_is_queued_once() {
         let mut budget = budget();
         budget.charge(1, 10, 4 * MIB, second(0), second(0));
         assert_eq!(budget.wait_ms(1, second(0)), 80_000);

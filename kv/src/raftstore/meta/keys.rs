@@ -172,21 +172,21 @@ mod tests {
     #[test]
     fn keys_have_the_documented_bytes() {
         let region = [0, 0, 0, 0, 0, 0, 1, 2];
-        let with = |prefix: &[u8], suffix: &[u8]| [prefix, &region, suffix].concat();
+        let expected_key = |prefix: &[u8], suffix: &[u8]| [prefix, &region, suffix].concat();
         let id = 0x0102;
-        assert_eq!(raft_log_key(id, 0x0304), with(&[1, 2], &[1, 0, 0, 0, 0, 0, 0, 3, 4]));
-        assert_eq!(raft_state_key(id), with(&[1, 2], &[2]));
-        assert_eq!(apply_state_key(id), with(&[1, 2], &[3]));
-        assert_eq!(snapshot_raft_state_key(id), with(&[1, 2], &[4]));
-        assert_eq!(raft_gc_key(id), with(&[1, 2], &[5]));
-        assert_eq!(region_state_key(id), with(&[1, 3], &[1]));
+        assert_eq!(raft_log_key(id, 0x0304), expected_key(&[1, 2], &[1, 0, 0, 0, 0, 0, 0, 3, 4]));
+        assert_eq!(raft_state_key(id), expected_key(&[1, 2], &[2]));
+        assert_eq!(apply_state_key(id), expected_key(&[1, 2], &[3]));
+        assert_eq!(snapshot_raft_state_key(id), expected_key(&[1, 2], &[4]));
+        assert_eq!(raft_gc_key(id), expected_key(&[1, 2], &[5]));
+        assert_eq!(region_state_key(id), expected_key(&[1, 3], &[1]));
         assert_eq!(store_ident_key(), [1, 1].as_slice());
         assert_eq!(prepare_bootstrap_key(), [1, 2].as_slice());
         assert_eq!(format_version_key(), [1, 4].as_slice());
     }
 
     #[test]
-    fn log_keys_sort_as_their_indexes_and_regions_do() {
+    fn log_keys_sort_by_region_then_index() {
         let ids = [0, 1, 255, 256, u64::from(u32::MAX), u64::MAX];
         let keys: Vec<Bytes> =
             ids.iter().flat_map(|&region| ids.map(|index| raft_log_key(region, index))).collect();
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn decoding_turns_around_encoding_and_refuses_other_keys() {
+    fn decoding_inverts_encoding_and_rejects_other_keys() {
         assert_eq!(decode_raft_log_key(&raft_log_key(7, 9)), Some((7, 9)));
         assert_eq!(decode_region_state_key(&region_state_key(7)), Some(7));
         for other in [raft_state_key(7), region_state_key(7), store_ident_key(), prepare_bootstrap_key()] {

@@ -72,8 +72,8 @@ impl UninitializedPeers {
     pub fn try_begin_split(&mut self, region_id: RegionId, peer_id: u64) -> bool {
         match self.peers.get_mut(&region_id) {
             None => true,
-            Some(known) if known.peer_id == peer_id && known.stage != Stage::Ends => {
-                known.stage = Stage::IsBorn;
+            Some(entry) if entry.peer_id == peer_id && entry.stage != Stage::Ends => {
+                entry.stage = Stage::IsBorn;
                 true
             }
             Some(_) => false,
@@ -86,17 +86,17 @@ impl UninitializedPeers {
     /// region. The split later gives that peer its key range and data. The result can be `true` before the
     /// peer itself has been notified.
     pub fn is_initialized_by_split(&self, region_id: RegionId) -> bool {
-        self.peers.get(&region_id).is_some_and(|known| known.stage == Stage::IsBorn)
+        self.peers.get(&region_id).is_some_and(|entry| entry.stage == Stage::IsBorn)
     }
 
     /// Marks the region's uninitialized peer as being destroyed. Returns `false` if the peer must be kept,
     /// because a region split is about to give it its range and data.
     pub fn try_begin_destroy(&mut self, region_id: RegionId) -> bool {
-        let Some(known) = self.peers.get_mut(&region_id) else { return true };
-        if known.stage == Stage::IsBorn {
+        let Some(entry) = self.peers.get_mut(&region_id) else { return true };
+        if entry.stage == Stage::IsBorn {
             return false;
         }
-        known.stage = Stage::Ends;
+        entry.stage = Stage::Ends;
         true
     }
 
@@ -111,9 +111,9 @@ impl UninitializedPeers {
 
     /// Removes and returns the buffered vote requests for a region.
     pub fn take_votes(&mut self, region_id: RegionId) -> Vec<Box<PeerMessage>> {
-        let (taken, left) =
+        let (taken, remaining) =
             std::mem::take(&mut self.votes).into_iter().partition(|message| message.region_id == region_id);
-        self.votes = left;
+        self.votes = remaining;
         Vec::from(taken)
     }
 }
@@ -123,16 +123,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_split_and_an_end_do_not_overtake_each_other() {
-        let mut newcomers = UninitializedPeers::default();
-        assert!(newcomers.try_begin_split(2, 20) && newcomers.try_begin_destroy(2), "nobody is here");
-        newcomers.add(2, 20);
-        assert!(!newcomers.try_begin_split(2, 21), "a later peer is here");
-        assert!(newcomers.try_begin_split(2, 20));
-        assert!(newcomers.is_initialized_by_split(2) && !newcomers.try_begin_destroy(2));
-        newcomers.forget(2);
-        newcomers.add(2, 22);
-        assert!(newcomers.try_begin_destroy(2) && newcomers.try_begin_destroy(2));
-        assert!(!newcomers.try_begin_split(2, 22));
+    fn split_and_destroy_of_an_uninitialized_peer_exclude_each_other() {
+        let mut peers = UninitializedPeers::default();
+        assert!(peers.try_begin_split(2, 20) && peers.try_begin_destroy(2), "nobody is here");
+        peers.add(2, 20);
+        assert!(!peers.try_begin_split(2, 21), "a later peer is here");
+        assert!(peers.try_begin_split(2, 20));
+        assert!(peers.is_initialized_by_split(2) && !peers.try_begin_destroy(2));
+        peers.forget(2);
+        peers.add(2, 22);
+        assert!(peers.try_begin_destroy(2) && peers.try_begin_destroy(2));
+        assert!(!peers.try_begin_split(2, 22));
     }
 }

@@ -71,8 +71,8 @@ pub fn ranges_overlap(a: &Region, b: &Region) -> bool {
     begins_before_end(a, b) && begins_before_end(b, a)
 }
 
-/// Checks that a command's region epoch, `known`, matches the current epoch of `region`. A newer epoch is
-/// rejected as well as an older one.
+/// Checks that a command's region epoch, `request_epoch`, matches the current epoch of `region`. A newer
+/// epoch is rejected as well as an older one.
 ///
 /// An epoch has two counters: `version` for the key range, and `conf_ver` for the membership. `parts` says
 /// which of them to compare. If `include_region` is set, the error carries the current region, so that the
@@ -81,14 +81,14 @@ pub fn ranges_overlap(a: &Region, b: &Region) -> bool {
 /// # Errors
 /// [`Error::EpochNotMatch`].
 pub fn check_region_epoch(
-    known: RegionEpoch,
+    request_epoch: RegionEpoch,
     parts: EpochParts,
     region: &Region,
     include_region: bool,
 ) -> Result<()> {
     let current = region.region_epoch.unwrap_or_default();
-    let stale = (parts.version && known.version != current.version)
-        || (parts.conf_ver && known.conf_ver != current.conf_ver);
+    let stale = (parts.version && request_epoch.version != current.version)
+        || (parts.conf_ver && request_epoch.conf_ver != current.conf_ver);
     if !stale {
         return Ok(());
     }
@@ -120,15 +120,19 @@ pub fn describe_peers(region: &Region) -> String {
     region.peers.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
-/// Builds the tombstone for the peer `ended`: the record that stays on disk after a peer is destroyed.
-/// `region` is the region's metadata at the time of the removal. `applied` is the last entry that the peer
-/// applied.
+/// Builds the tombstone for the peer `destroyed_peer`: the record that stays on disk after a peer is
+/// destroyed. `region` is the region's metadata at the time of the removal. `applied` is the last entry that
+/// the peer applied.
 ///
-/// The store must remember which peer it destroyed. The tombstone stores `ended` in the region's peer list
-/// for that purpose only, and not as a member. [`take_destroyed_peer`] takes it out again.
-pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedState>) -> RegionLocalState {
-    region.peers.retain(|peer| peer.store_id != ended.store_id);
-    region.peers.push(ended);
+/// The store must remember which peer it destroyed. The tombstone stores `destroyed_peer` in the region's
+/// peer list for that purpose only, and not as a member. [`take_destroyed_peer`] takes it out again.
+pub fn tombstone(
+    mut region: Region,
+    destroyed_peer: Peer,
+    applied: Option<RaftTruncatedState>,
+) -> RegionLocalState {
+    region.peers.retain(|peer| peer.store_id != destroyed_peer.store_id);
+    region.peers.push(destroyed_peer);
     let state = PeerState::Tombstone.into();
     RegionLocalState { state, region: Some(region), applied, ..RegionLocalState::default() }
 }
@@ -142,9 +146,9 @@ pub use self::take_destroyed_peer as take_ended;
 /// that item, so that only real members remain. Returns the destroyed peer's id, or 0 if there is no such
 /// item.
 pub fn take_destroyed_peer(region: &mut Region, store_id: StoreId) -> u64 {
-    let ended = find_peer(region, store_id).map_or(0, |peer| peer.id);
+    let destroyed_id = find_peer(region, store_id).map_or(0, |peer| peer.id);
     region.peers.retain(|peer| peer.store_id != store_id);
-    ended
+    destroyed_id
 }
 
 /// Returns whether `message` can be the first message that a new peer receives, so that a store may create

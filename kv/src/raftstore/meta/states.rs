@@ -72,8 +72,9 @@ pub fn load_region_states(kvdb: &dyn Read) -> Result<Vec<RegionLocalState>> {
 /// Loads from kvdb the Raft state that was saved when a region began to install a snapshot. Returns `None` if
 /// there is none.
 pub fn load_snapshot_raft_state(kvdb: &dyn Read, region_id: RegionId) -> Result<Option<RaftLocalState>> {
-    let what = || format!("Raft state that was saved for the snapshot installation of region {region_id}");
-    load(kvdb, &keys::snapshot_raft_state_key(region_id), what)
+    let description =
+        || format!("Raft state that was saved for the snapshot installation of region {region_id}");
+    load(kvdb, &keys::snapshot_raft_state_key(region_id), description)
 }
 
 /// Loads the store's cluster id and store id from either database. Returns `None` before the bootstrap.
@@ -137,18 +138,19 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
 /// [`Error::Corrupt`], with the region and the index, if `value` is not the output of [`encode_entry`] for an
 /// entry at `index`.
 pub fn decode_entry(region_id: RegionId, index: u64, value: Bytes) -> Result<Entry> {
-    let bad = |what: &str| corrupt(format!("raft log of region {region_id}, entry {index}"), what);
+    let corrupt_entry =
+        |problem: &str| corrupt(format!("raft log of region {region_id}, entry {index}"), problem);
     let Some(crc) = value.first_chunk::<CRC_BYTES>() else {
-        return Err(bad("the stored entry is too short to hold its checksum"));
+        return Err(corrupt_entry("the stored entry is too short to hold its checksum"));
     };
     let crc = u32::from_be_bytes(*crc);
     let message = value.slice(CRC_BYTES..);
     if crc32fast::hash(&message) != crc {
-        return Err(bad("the stored entry's checksum does not match its contents"));
+        return Err(corrupt_entry("the stored entry's checksum does not match its contents"));
     }
-    let entry = Entry::decode(message).map_err(|error| bad(&error.to_string()))?;
+    let entry = Entry::decode(message).map_err(|error| corrupt_entry(&error.to_string()))?;
     if entry.index != index {
-        return Err(bad(&format!(
+        return Err(corrupt_entry(&format!(
             "the stored entry has the index {}, which differs from the index in its key",
             entry.index
         )));
@@ -167,15 +169,15 @@ pub fn load_entry(raftdb: &dyn Read, region_id: RegionId, index: u64) -> Result<
 fn load<M: Message + Default>(
     db: &dyn Read,
     key: &[u8],
-    place: impl FnOnce() -> String,
+    location: impl FnOnce() -> String,
 ) -> Result<Option<M>> {
-    db.get(Cf::Raft, key)?.map(|value| decode(value, place)).transpose()
+    db.get(Cf::Raft, key)?.map(|value| decode(value, location)).transpose()
 }
 
-fn decode<M: Message + Default>(value: Bytes, place: impl FnOnce() -> String) -> Result<M> {
-    M::decode(value).map_err(|error| corrupt(place(), &error.to_string()))
+fn decode<M: Message + Default>(value: Bytes, location: impl FnOnce() -> String) -> Result<M> {
+    M::decode(value).map_err(|error| corrupt(location(), &error.to_string()))
 }
 
-fn corrupt(place: String, what: &str) -> Error {
-    Error::Corrupt { place, what: what.to_owned() }
+fn corrupt(location: String, problem: &str) -> Error {
+    Error::Corrupt { place: location, what: problem.to_owned() }
 }

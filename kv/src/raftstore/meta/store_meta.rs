@@ -134,7 +134,7 @@ impl StoreMeta {
             region.id
         );
         self.ranges.insert(region.start_key.clone(), region.id);
-        let leader_id = self.regions.get(&region.id).and_then(|known| known.leader_id);
+        let leader_id = self.regions.get(&region.id).and_then(|entry| entry.leader_id);
         self.regions.insert(region.id, RegionEntry { region, leader_id, reader: None });
     }
 
@@ -148,12 +148,12 @@ impl StoreMeta {
 
     /// Returns the region with this id, if it has an initialized peer on this store.
     pub fn region(&self, region_id: RegionId) -> Option<&Arc<Region>> {
-        self.regions.get(&region_id).map(|known| &known.region)
+        self.regions.get(&region_id).map(|entry| &entry.region)
     }
 
     /// Returns all regions that have an initialized peer on this store, in ascending order of id.
     pub fn regions(&self) -> impl Iterator<Item = &Arc<Region>> {
-        self.regions.values().map(|known| &known.region)
+        self.regions.values().map(|entry| &entry.region)
     }
 
     /// Returns the region that contains `key`, if it is on this store.
@@ -190,21 +190,21 @@ impl StoreMeta {
         let start = &region.start_key[..];
         let before = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start))).rev();
         let mut found = Vec::new();
-        let mut edge = region.start_key.clone();
+        let mut boundary = region.start_key.clone();
         for other in before.take(count).map_while(|(_, id)| self.region(*id)) {
-            if other.end_key != edge {
+            if other.end_key != boundary {
                 break;
             }
-            edge = other.start_key.clone();
+            boundary = other.start_key.clone();
             found.push(Region::clone(other));
         }
         found.reverse();
         found.push(region.clone());
-        edge = region.end_key.clone();
+        boundary = region.end_key.clone();
         for _ in 0..count {
-            let next = self.ranges.get(&edge).filter(|_| !edge.is_empty());
+            let next = self.ranges.get(&boundary).filter(|_| !boundary.is_empty());
             let Some(other) = next.and_then(|id| self.region(*id)) else { break };
-            edge = other.end_key.clone();
+            boundary = other.end_key.clone();
             found.push(Region::clone(other));
         }
         found
@@ -214,15 +214,15 @@ impl StoreMeta {
     /// asking the leader. `delegate` holds the lease's expiry time, and the leader's region, term and applied
     /// index.
     pub fn set_reader(&mut self, delegate: ReadDelegate) {
-        if let Some(known) = self.regions.get_mut(&delegate.region.id) {
-            known.reader = Some(delegate);
+        if let Some(entry) = self.regions.get_mut(&delegate.region.id) {
+            entry.reader = Some(delegate);
         }
     }
 
     /// Stops other threads from serving lease reads of a region, because its leader has lost the lease.
     pub fn remove_reader(&mut self, region_id: RegionId) {
-        if let Some(known) = self.regions.get_mut(&region_id) {
-            known.reader = None;
+        if let Some(entry) = self.regions.get_mut(&region_id) {
+            entry.reader = None;
         }
     }
 
@@ -239,21 +239,21 @@ impl StoreMeta {
 
     /// Records the leader that the region's local peer knows. A `leader_id` of 0 means that it knows none.
     pub fn set_leader(&mut self, region_id: RegionId, leader_id: u64) {
-        if let Some(known) = self.regions.get_mut(&region_id) {
-            known.leader_id = Some(leader_id);
+        if let Some(entry) = self.regions.get_mut(&region_id) {
+            entry.leader_id = Some(leader_id);
         }
     }
 
     /// Returns the region's peer on `store_id` if that peer last reported itself as the leader.
     pub fn local_leader(&self, region_id: RegionId, store_id: StoreId) -> Option<Peer> {
-        let known = self.regions.get(&region_id)?;
-        find_peer(&known.region, store_id).filter(|own| known.leader_id == Some(own.id)).copied()
+        let entry = self.regions.get(&region_id)?;
+        find_peer(&entry.region, store_id).filter(|peer| entry.leader_id == Some(peer.id)).copied()
     }
 
     /// Counts the computation of a region's checksum against the store's rate limit for consistency checks;
     /// see [`CheckBudget::charge`].
-    pub(crate) fn charge_check(&mut self, region_id: RegionId, bytes: u64, began: Micros, now: Micros) {
-        self.checks.charge(region_id, self.regions.len(), bytes, began, now);
+    pub(crate) fn charge_check(&mut self, region_id: RegionId, bytes: u64, started_at: Micros, now: Micros) {
+        self.checks.charge(region_id, self.regions.len(), bytes, started_at, now);
         if !self.regions.contains_key(&region_id) {
             self.checks.forget(region_id);
         }
@@ -278,11 +278,13 @@ impl StoreMeta {
         else {
             return Ok(None);
         };
-        if find_peer(region, store_id).is_none_or(|own| own.id != *leader_id) {
+        if find_peer(region, store_id).is_none_or(|peer| peer.id != *leader_id) {
             let leader = find_peer_by_id(region, *leader_id).copied();
             return Err(Error::NotLeader { region_id, leader });
         }
-        if epoch.is_some_and(|known| known.version != region.region_epoch.unwrap_or_default().version) {
+        if epoch.is_some_and(|request_epoch| {
+            request_epoch.version != region.region_epoch.unwrap_or_default().version
+        }) {
             return Err(Error::EpochNotMatch(self.regions_since(epoch.unwrap_or_default(), region)));
         }
         Ok(Some(region.clone()))
@@ -304,25 +306,25 @@ impl StoreMeta {
     /// upper bound.
     pub fn gaps(&self) -> Vec<(Bytes, Bytes)> {
         let mut gaps = Vec::new();
-        let mut covered = Bytes::new();
+        let mut covered_to = Bytes::new();
         for (start, region_id) in &self.ranges {
-            if *start > covered {
-                gaps.push((covered, start.clone()));
+            if *start > covered_to {
+                gaps.push((covered_to, start.clone()));
             }
             match self.region(*region_id).map(|region| region.end_key.clone()) {
-                Some(end) if !end.is_empty() => covered = end,
+                Some(end) if !end.is_empty() => covered_to = end,
                 _ => return gaps,
             }
         }
-        gaps.push((covered, Bytes::new()));
+        gaps.push((covered_to, Bytes::new()));
         gaps
     }
 
     fn remove_range(&mut self, region_id: RegionId) {
-        if let Some(known) = self.regions.get(&region_id)
-            && self.ranges.get(&known.region.start_key[..]) == Some(&region_id)
+        if let Some(entry) = self.regions.get(&region_id)
+            && self.ranges.get(&entry.region.start_key[..]) == Some(&region_id)
         {
-            self.ranges.remove(&known.region.start_key[..]);
+            self.ranges.remove(&entry.region.start_key[..]);
         }
     }
 }
@@ -351,15 +353,22 @@ mod tests {
         let mut meta = StoreMeta::default();
         meta.set_region(region(1, "", "g"));
         meta.set_region(region(2, "m", ""));
-        let of = |key: &str| meta.region_of_key(key.as_bytes()).map(|region| region.id);
+        let region_id_of = |key: &str| meta.region_of_key(key.as_bytes()).map(|region| region.id);
         assert_eq!(
-            [of("a"), of("fz"), of("g"), of("k"), of("m"), of("z")],
+            [
+                region_id_of("a"),
+                region_id_of("fz"),
+                region_id_of("g"),
+                region_id_of("k"),
+                region_id_of("m"),
+                region_id_of("z")
+            ],
             [Some(1), Some(1), None, None, Some(2), Some(2)]
         );
     }
 
     #[test]
-    fn a_region_that_shrinks_gives_its_keys_back() {
+    fn shrunk_or_removed_region_releases_its_range() {
         let mut meta = StoreMeta::default();
         meta.set_region(region(1, "", ""));
         assert_eq!(meta.overlapping(&region(2, "m", "")).map(|region| region.id), Some(1));
@@ -370,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_what_no_region_holds() {
+    fn gaps_are_the_ranges_that_no_region_covers() {
         let gaps = |regions: &[Region]| {
             let mut meta = StoreMeta::default();
             regions.iter().for_each(|region| meta.set_region(region.clone()));
@@ -389,40 +398,41 @@ mod tests {
     }
 
     #[test]
-    fn an_accepted_snapshot_keeps_others_out_until_it_is_done() {
+    fn range_claim_blocks_overlapping_regions_until_it_is_dropped() {
         let meta = Arc::new(Mutex::new(StoreMeta::default()));
         let overlapping = |region: &Region| meta.lock().unwrap().overlapping(region).map(|region| region.id);
         let claim = RangeClaim::new(&meta, region(1, "a", "m")).unwrap();
         assert_eq!(overlapping(&region(1, "a", "m")), None, "a region is not in its own way");
         assert_eq!(overlapping(&region(2, "l", "z")), Some(1));
         assert_eq!(RangeClaim::new(&meta, region(2, "l", "z")).unwrap_err(), 1);
-        let again = RangeClaim::new(&meta, region(1, "a", "m")).unwrap();
+        let second_claim = RangeClaim::new(&meta, region(1, "a", "m")).unwrap();
         drop(claim);
         assert_eq!(overlapping(&region(2, "l", "z")), Some(1), "two snapshots may be on their way");
-        drop(again);
+        drop(second_claim);
         assert_eq!(overlapping(&region(2, "l", "z")), None);
     }
 
     #[test]
-    fn overlaps_are_found_among_all_regions_whatever_they_look_like() {
+    fn overlap_lookup_matches_a_linear_search() {
         let bounds = ["", "b", "d", "f", "h"];
         let mut meta = StoreMeta::default();
         meta.set_region(region(1, "b", "d"));
         meta.set_region(region(2, "f", "h"));
-        let here = [region(1, "b", "d"), region(2, "f", "h")];
+        let existing = [region(1, "b", "d"), region(2, "f", "h")];
         for start in ["", "a", "b", "c", "d", "e", "f", "g", "h", "i"] {
             for end in
                 bounds.iter().chain(&["c", "e", "g", "i"]).filter(|end| end.is_empty() || start < **end)
             {
-                let asked = Region { start_key: start.into(), end_key: (*end).into(), ..region(3, "", "") };
-                let expected = here.iter().find(|other| ranges_overlap(other, &asked)).map(|other| other.id);
-                assert_eq!(meta.overlapping(&asked).map(|other| other.id), expected, "{start}..{end}");
+                let query = Region { start_key: start.into(), end_key: (*end).into(), ..region(3, "", "") };
+                let expected =
+                    existing.iter().find(|other| ranges_overlap(other, &query)).map(|other| other.id);
+                assert_eq!(meta.overlapping(&query).map(|other| other.id), expected, "{start}..{end}");
             }
         }
     }
 
     #[test]
-    fn a_split_gives_each_part_its_keys_in_one_step() {
+    fn split_updates_all_ranges_atomically() {
         let mut meta = StoreMeta::default();
         meta.set_region(region(1, "", ""));
         meta.set_leader(1, 10);
@@ -431,15 +441,18 @@ mod tests {
             region(3, "g", "m").into(),
             region(1, "m", "").into(),
         ]);
-        let of = |key: &str| meta.region_of_key(key.as_bytes()).map(|region| region.id);
-        assert_eq!([of("a"), of("g"), of("m"), of("z")], [Some(2), Some(3), Some(1), Some(1)]);
+        let region_id_of = |key: &str| meta.region_of_key(key.as_bytes()).map(|region| region.id);
+        assert_eq!(
+            [region_id_of("a"), region_id_of("g"), region_id_of("m"), region_id_of("z")],
+            [Some(2), Some(3), Some(1), Some(1)]
+        );
         assert!(meta.gaps().is_empty());
         assert!(meta.writable_region(1, None, 1).unwrap().is_some(), "who led the region leads it still");
         assert!(meta.writable_region(2, None, 1).unwrap().is_none(), "nobody knows yet who leads this one");
     }
 
     #[test]
-    fn a_client_learns_the_regions_that_were_split_off_since() {
+    fn regions_since_includes_siblings_split_off_after_the_given_epoch() {
         let mut meta = StoreMeta::default();
         let with_version = |version: u64, region: Region| Region {
             region_epoch: Some(RegionEpoch { conf_ver: 1, version }),
@@ -447,15 +460,15 @@ mod tests {
         };
         let parts = [region(2, "", "c"), region(3, "c", "f"), region(1, "f", "m"), region(4, "m", "")];
         parts.iter().for_each(|part| meta.set_region(with_version(4, part.clone())));
-        let told = |version: u64| {
-            let known = RegionEpoch { conf_ver: 1, version };
-            let regions = meta.regions_since(known, &with_version(4, region(1, "f", "m")));
+        let region_ids_since = |version: u64| {
+            let client_epoch = RegionEpoch { conf_ver: 1, version };
+            let regions = meta.regions_since(client_epoch, &with_version(4, region(1, "f", "m")));
             regions.into_iter().map(|region| region.id).collect::<Vec<u64>>()
         };
-        assert_eq!(told(4), [1]);
-        assert_eq!(told(3), [3, 1, 4]);
-        assert_eq!(told(1), [2, 3, 1, 4]);
-        assert_eq!(told(0), [2, 3, 1, 4]);
-        assert_eq!(told(u64::MAX), [1]);
+        assert_eq!(region_ids_since(4), [1]);
+        assert_eq!(region_ids_since(3), [3, 1, 4]);
+        assert_eq!(region_ids_since(1), [2, 3, 1, 4]);
+        assert_eq!(region_ids_since(0), [2, 3, 1, 4]);
+        assert_eq!(region_ids_since(u64::MAX), [1]);
     }
 }

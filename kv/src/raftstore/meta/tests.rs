@@ -17,7 +17,7 @@ fn entry() -> Entry {
 }
 
 #[test]
-fn an_entry_comes_back_as_it_was_stored() {
+fn entry_encoding_round_trips() {
     for data in [Bytes::new(), Bytes::from_static(b"x"), Bytes::from(vec![7; 100_000])] {
         let entry = Entry { data, ..entry() };
         assert_eq!(states::decode_entry(9, 1234, states::encode_entry(&entry)).unwrap(), entry);
@@ -25,10 +25,10 @@ fn an_entry_comes_back_as_it_was_stored() {
 }
 
 #[test]
-fn any_damage_of_an_entry_is_named_with_region_and_index() {
+fn entry_corruption_is_reported_with_region_and_index() {
     let stored = states::encode_entry(&entry());
-    let check = |value: Vec<u8>, what: &str| {
-        let error = states::decode_entry(9, 1234, Bytes::from(value)).expect_err(what);
+    let check = |value: Vec<u8>, damage: &str| {
+        let error = states::decode_entry(9, 1234, Bytes::from(value)).expect_err(damage);
         assert!(matches!(error, EngineError::Corrupt { .. }));
         let text = error.to_string();
         assert!(text.contains("region 9, entry 1234") && text.contains("keep its directory"), "{text}");
@@ -47,7 +47,7 @@ fn any_damage_of_an_entry_is_named_with_region_and_index() {
 }
 
 #[test]
-fn states_are_found_where_they_belong_and_damage_is_named() {
+fn stored_states_load_and_corruption_is_reported() {
     let engine = MemEngine::new();
     let mut batch = WriteBatch::new();
     for id in [3, 1, 2] {
@@ -129,7 +129,7 @@ fn ranges_overlap_if_a_key_is_in_both() {
 }
 
 #[test]
-fn an_epoch_matters_in_the_parts_that_a_command_depends_on() {
+fn epoch_check_compares_only_the_selected_parts() {
     let region = region("", "");
     // For each selection of epoch parts, check whether a different `version` or `conf_ver` is rejected.
     let members = EpochParts { version: false, conf_ver: true };
@@ -155,7 +155,7 @@ fn an_epoch_matters_in_the_parts_that_a_command_depends_on() {
 }
 
 #[test]
-fn only_vote_requests_and_ignorant_heartbeats_begin_a_peer() {
+fn only_vote_requests_and_heartbeats_with_commit_zero_create_a_peer() {
     let message = |kind: MessageType, commit| Message { msg_type: kind as i32, commit, ..Message::default() };
     assert!(is_initial_msg(&message(MessageType::MsgRequestVote, 0)));
     assert!(is_initial_msg(&message(MessageType::MsgRequestVote, 5)));

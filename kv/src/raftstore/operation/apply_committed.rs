@@ -100,7 +100,7 @@ impl Apply {
                 ctx.store.fatal.stop(format!("{} cannot apply entry {}: {error}", self.tag(), entry.index));
                 self.refuse(&Error::Engine(error))
             }
-            Err(refusal) => self.refuse(&refusal),
+            Err(rejection) => self.refuse(&rejection),
         }
     }
 

@@ -41,13 +41,13 @@ pub fn changed_region(region: &Region, change: ChangePeer) -> Result<Region> {
     let ChangePeer { change_type, mut peer } = change;
     peer.role = i32::from(change_type == ConfChangeType::AddLearnerNode);
     let mut changed = region.clone();
-    let place = changed.peers.iter().position(|known| known.id == peer.id);
-    match place {
-        Some(place) if change_type == ConfChangeType::RemoveNode => {
-            changed.peers.remove(place);
+    let position = changed.peers.iter().position(|member| member.id == peer.id);
+    match position {
+        Some(position) if change_type == ConfChangeType::RemoveNode => {
+            changed.peers.remove(position);
         }
         // A learner is promoted.
-        Some(place) => changed.peers[place] = peer,
+        Some(position) => changed.peers[position] = peer,
         None => changed.peers.push(peer),
     }
     changed.region_epoch.get_or_insert_default().conf_ver += 1;
@@ -68,12 +68,12 @@ pub fn check_change(region: &Region, change: ChangePeer) -> Result<()> {
     use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
     let ChangePeer { change_type, peer } = change;
     let is_other_voter = |other: &metapb::Peer| other.id != peer.id && !other.is_learner();
-    let why = match (change_type, find_peer_by_id(region, peer.id)) {
-        (_, Some(known)) if known.store_id != peer.store_id => "the id belongs to a peer on another store",
+    let reason = match (change_type, find_peer_by_id(region, peer.id)) {
+        (_, Some(member)) if member.store_id != peer.store_id => "the id belongs to a peer on another store",
         (RemoveNode, None) => "the peer is not a member",
         (RemoveNode, Some(_)) if !region.peers.iter().any(is_other_voter) => "the peer is the last voter",
-        (AddNode, Some(known)) if !known.is_learner() => "the peer is already a member",
-        (AddLearnerNode, Some(known)) if known.is_learner() => "the peer is already a member",
+        (AddNode, Some(member)) if !member.is_learner() => "the peer is already a member",
+        (AddLearnerNode, Some(member)) if member.is_learner() => "the peer is already a member",
         (AddLearnerNode, Some(_)) => "a voter must be removed before it is added as a learner",
         (AddNode | AddLearnerNode, None) if find_peer(region, peer.store_id).is_some() => {
             "the store already has another peer of the region"
@@ -81,7 +81,7 @@ pub fn check_change(region: &Region, change: ChangePeer) -> Result<()> {
         _ => return Ok(()),
     };
     let (id, store) = (peer.id, peer.store_id);
-    Err(Error::Invalid(format!("cannot change peer {id} on store {store} in region {}: {why}", region.id)))
+    Err(Error::Invalid(format!("cannot change peer {id} on store {store} in region {}: {reason}", region.id)))
 }
 
 impl Peer {
@@ -94,8 +94,8 @@ impl Peer {
     /// moment, or is rejected by Raft, the callback gets the error immediately and nothing is appended to the
     /// log. Otherwise it is called when the outcome of the entry is known.
     pub fn propose_change_peer(&mut self, command: &Command, change: ChangePeer, callback: Callback) {
-        if let Err(refusal) = self.check_goes_on(change) {
-            return self.refuse(callback, &refusal);
+        if let Err(rejection) = self.check_goes_on(change) {
+            return self.refuse(callback, &rejection);
         }
         let entry = ConfChange {
             change_type: change.change_type.into(),
@@ -103,8 +103,8 @@ impl Peer {
             context: command.encode().into(),
         };
         if let Err(error) = self.raft_group.propose_conf_change(&entry) {
-            let refusal = self.proposal_refused(error);
-            return self.refuse(callback, &refusal);
+            let rejection = self.proposal_refused(error);
+            return self.refuse(callback, &rejection);
         }
         let (index, term) = (self.raft_group.last_index(), self.raft_group.term());
         self.apply_proposals.push(Proposal { index, term, callback });
@@ -125,38 +125,38 @@ impl Peer {
     /// The last case prevents a deadlock. The leader could be gone before the other voter learns that the
     /// removal is committed. That voter would then wait forever for the removed leader's vote.
     fn check_goes_on(&mut self, change: ChangePeer) -> Result<()> {
-        let after = changed_region(self.region(), change)?;
+        let changed = changed_region(self.region(), change)?;
         let voters: Vec<u64> =
-            after.peers.iter().filter(|peer| !peer.is_learner()).map(|peer| peer.id).collect();
+            changed.peers.iter().filter(|peer| !peer.is_learner()).map(|peer| peer.id).collect();
         if change.change_type == ConfChangeType::RemoveNode
             && change.peer.id == self.peer_id()
-            && let [heir] = voters[..]
+            && let [transferee] = voters[..]
         {
-            self.raft_group.transfer_leader(heir);
+            self.raft_group.transfer_leader(transferee);
             return Err(Error::ServerIsBusy(format!(
-                "the leader cannot remove itself yet, and is first transferring leadership to peer {heir}: \
-                 retry at the new leader"
+                "the leader cannot remove itself yet, and is first transferring leadership to peer \
+                 {transferee}: retry at the new leader"
             )));
         }
         let is_promoted = change.change_type == ConfChangeType::AddNode
             && find_peer_by_id(self.region(), change.peer.id).is_some_and(metapb::Peer::is_learner);
-        let held = self.raft_group.progress(change.peer.id).map_or(0, |progress| progress.matched);
-        if is_promoted && self.catching_up.is_far_behind(held) {
+        let peer_matched = self.raft_group.progress(change.peer.id).map_or(0, |progress| progress.matched);
+        if is_promoted && self.catching_up.is_far_behind(peer_matched) {
             return Err(Error::ServerIsBusy(format!(
                 "peer {} is too far behind to become a voter, and would delay commits: retry when it has \
                  caught up",
                 change.peer.id
             )));
         }
-        let is_alone = self.raft_group.conf_state().voters.len() == 1;
+        let is_sole_voter = self.raft_group.conf_state().voters.len() == 1;
         let matched = |id: &u64| self.raft_group.progress(*id).map_or(0, |progress| progress.matched);
         let truncated = self.get_store().truncated_index();
-        let keep_up = voters.iter().filter(|id| matched(id) >= truncated).count();
-        if is_alone || keep_up > voters.len() / 2 {
+        let up_to_date = voters.iter().filter(|id| matched(id) >= truncated).count();
+        if is_sole_voter || up_to_date > voters.len() / 2 {
             return Ok(());
         }
         Err(Error::ServerIsBusy(format!(
-            "only {keep_up} of {} voters would be up to date after the membership change, which is not a \
+            "only {up_to_date} of {} voters would be up to date after the membership change, which is not a \
              majority: retry when the others have caught up",
             voters.len()
         )))
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn members_come_go_and_get_to_vote() {
+    fn peers_can_be_added_removed_and_promoted() {
         use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
         let (a, b, c) = (Peer::voter(10, 1), Peer::voter(20, 2), Peer::learner(30, 3));
         assert_eq!(change(&[a], AddNode, b), Some(vec![a, b]));
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_changes_nothing() {
+    fn invalid_membership_changes_are_rejected() {
         use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
         let (a, b, c) = (Peer::voter(10, 1), Peer::voter(20, 2), Peer::learner(30, 3));
         assert_eq!(change(&[a, b], AddNode, b), None, "twice");

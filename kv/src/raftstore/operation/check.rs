@@ -66,12 +66,12 @@ impl Peer {
     }
 }
 
-/// Returns whether a sender whose term is `known` is more than one term behind `current`. A sender that is
-/// one term behind has only just missed an election, so its command is still accepted. A `known` of 0 means
-/// that the sender gave no term.
-pub fn is_term_stale(known: u64, current: u64) -> bool {
+/// Returns whether a sender whose term is `request_term` is more than one term behind `current`. A sender
+/// that is one term behind has only just missed an election, so its command is still accepted. A
+/// `request_term` of 0 means that the sender gave no term.
+pub fn is_term_stale(request_term: u64, current: u64) -> bool {
     // Subtract instead of adding, because the sender's term could overflow.
-    known > 0 && current.saturating_sub(known) > 1
+    request_term > 0 && current.saturating_sub(request_term) > 1
 }
 
 /// Checks that all keys of a command are in `region`. The result depends only on the arguments, so it is the
@@ -117,11 +117,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_sender_two_terms_behind_is_stale_whatever_it_claims() {
+    fn request_term_is_stale_only_if_at_least_two_terms_behind() {
         let stale = [(1, 3), (1, u64::MAX), (u64::MAX - 2, u64::MAX)];
-        let fine =
+        let not_stale =
             [(0, 9), (2, 3), (3, 3), (9, 3), (u64::MAX, 3), (u64::MAX, u64::MAX), (u64::MAX - 1, u64::MAX)];
-        assert!(stale.iter().all(|(known, current)| is_term_stale(*known, *current)));
-        assert!(fine.iter().all(|(known, current)| !is_term_stale(*known, *current)));
+        assert!(stale.iter().all(|(request_term, current)| is_term_stale(*request_term, *current)));
+        assert!(not_stale.iter().all(|(request_term, current)| !is_term_stale(*request_term, *current)));
     }
 }

@@ -94,9 +94,9 @@ impl Peer {
         }
         let Some(index) = compact_index(&log, &ctx.config) else { return };
         let Some(term) = self.raft_group.log_term(index) else { return };
-        let before = self.raft_group.last_index();
+        let last_index_before = self.raft_group.last_index();
         self.propose_own(ctx, AdminCommand::CompactLog(LogId { term, index }));
-        if self.raft_group.last_index() > before {
+        if self.raft_group.last_index() > last_index_before {
             self.handed.on_compaction_proposed(self.term(), index);
         }
     }
@@ -129,14 +129,14 @@ impl Peer {
         let matched = |id: u64| self.raft_group.progress(id).map(|progress| progress.matched);
         let sent = self.catching_up.log_floor(self.raft_group.term(), (truncated, applied), matched);
         // The peer for which a snapshot is being generated may have been removed, or may have caught up.
-        let lags = |peer: &metapb::Peer| matched(peer.id).is_none_or(|matched| matched < truncated);
-        let is_awaited = self.region().peers.iter().any(lags);
-        let made = store.snapshot_floor().filter(|index| *index >= truncated && is_awaited);
+        let is_lagging = |peer: &metapb::Peer| matched(peer.id).is_none_or(|matched| matched < truncated);
+        let is_awaited = self.region().peers.iter().any(is_lagging);
+        let generated = store.snapshot_floor().filter(|index| *index >= truncated && is_awaited);
         // Stop keeping entries for a slow peer if they could fill the disk and block writes.
         if self.handed.bytes() >= ctx.config.raft_log_bytes_max || self.check_room(ctx).is_err() {
             return applied;
         }
-        sent.into_iter().chain(made).fold(applied, u64::min)
+        sent.into_iter().chain(generated).fold(applied, u64::min)
     }
 
     /// Schedules a task that deletes the entries of an applied log compaction from disk. The compaction
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_log_stays() {
+    fn short_log_is_not_compacted() {
         assert_eq!(decide(6, 16, 20, 0), None, "ten entries are not more than ten");
         assert_eq!(decide(6, 0, 20, 0), None, "nothing is known of one peer");
         assert_eq!(decide(6, 3, 20, 0), None, "one peer needs a snapshot anyway");
@@ -209,19 +209,19 @@ mod tests {
     }
 
     #[test]
-    fn what_all_hold_goes_but_for_one_entry() {
+    fn fully_replicated_entries_are_compacted_except_the_last() {
         assert_eq!(decide(6, 17, 20, 0), Some(16));
     }
 
     #[test]
-    fn nothing_goes_that_is_not_applied_here() {
+    fn unapplied_entries_are_never_compacted() {
         assert_eq!(decide(6, 50, 20, 0), Some(19));
         assert_eq!(decide(6, 50, 7, 0), Some(6));
         assert_eq!(decide(6, 50, 6, 0), None);
     }
 
     #[test]
-    fn half_of_a_long_log_goes_whoever_needs_it() {
+    fn log_over_the_count_limit_is_halved_despite_lagging_followers() {
         assert_eq!(decide(6, 6, 105, 0), None);
         assert_eq!(decide(6, 6, 106, 0), Some(55));
         assert_eq!(decide(6, 0, 106, 0), Some(55));
@@ -231,14 +231,14 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_big_log_goes_whoever_needs_it() {
+    fn log_over_the_byte_limit_is_halved_despite_lagging_followers() {
         assert_eq!(decide(6, 6, 20, 999), None);
         assert_eq!(decide(6, 6, 20, 1000), Some(12));
         assert_eq!(decide(6, 6, 7, 1000), None, "one of two entries would be all but the last");
     }
 
     #[test]
-    fn what_follows_a_snapshot_under_way_stays() {
+    fn entries_after_an_in_flight_snapshot_are_kept() {
         let decide = |replicated_index: u64, last_free_index: u64, bytes: u64| {
             let log =
                 LogExtent { first_index: 6, replicated_index, applied_index: 406, last_free_index, bytes };

@@ -63,9 +63,9 @@ impl Peer {
         }
         let start = AdminCommand::VerifyHash { index: START_MARKER, hash: Bytes::new() };
         if self.is_checking_consistency() || !self.try_propose_own(ctx, start) {
-            let why =
+            let reason =
                 format!("region {} cannot start another consistency check yet: retry", self.region_id());
-            return self.refuse(command.callback, &Error::ServerIsBusy(why));
+            return self.refuse(command.callback, &Error::ServerIsBusy(reason));
         }
         let index = self.raft_group.last_index();
         self.check_round = Some(Box::new(CheckRound::new(self.term(), index, self.report_deadline(ctx))));
@@ -76,9 +76,9 @@ impl Peer {
     /// Rejects a `VerifyHash` command that was sent to this peer. Only the leader itself may propose one,
     /// because a wrong checksum in it would halt healthy replicas.
     pub(crate) fn reject_verify_hash(&self, command: RaftCommand) {
-        let why = "only a region's leader may propose VerifyHash, because it is an internal step of a \
+        let reason = "only a region's leader may propose VerifyHash, because it is an internal step of a \
             consistency check. To start such a check, send ComputeHash";
-        self.refuse(command.callback, &Error::Invalid(why.to_owned()));
+        self.refuse(command.callback, &Error::Invalid(reason.to_owned()));
     }
 
     /// Returns whether this peer is a leader that waits for the replicas' checksums in a consistency check.
@@ -122,13 +122,13 @@ impl Peer {
     }
 
     fn on_checksum_report(&mut self, ctx: &StoreContext, peer_id: u64, report: ChecksumReport) {
-        let (is_own, deadline) = (peer_id == self.peer_id(), self.report_deadline(ctx));
+        let (is_local_peer, deadline) = (peer_id == self.peer_id(), self.report_deadline(ctx));
         let Some(round) = self.check_round.as_mut().filter(|round| round.index == report.index) else {
             return;
         };
         round.record(peer_id, report.hash);
         // The other replicas need about as long as the leader did. A late report reopens the round.
-        if is_own || round.deadline.is_none() {
+        if is_local_peer || round.deadline.is_none() {
             round.deadline = Some(deadline);
         }
         let not_before = ctx.clock.now().plus_millis(report.wait_ms);
@@ -149,8 +149,8 @@ impl Peer {
     ///
     /// Called for each reported checksum, and on each tick of the peer's clock.
     pub(super) fn advance_consistency_check(&mut self, ctx: &StoreContext) {
-        let (leads, term) = (self.is_alive() && self.is_leader(), self.term());
-        let Some(mut round) = self.check_round.take().filter(|round| leads && round.term == term) else {
+        let (is_leader, term) = (self.is_alive() && self.is_leader(), self.term());
+        let Some(mut round) = self.check_round.take().filter(|round| is_leader && round.term == term) else {
             return;
         };
         if let Some(deadline) = round.deadline {

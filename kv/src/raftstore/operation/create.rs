@@ -117,16 +117,16 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
 ///
 /// # Errors
 /// The errors of [`Peer::new`].
-pub fn start_split_peers(ctx: &StoreContext, births: Vec<Birth>) -> Result<()> {
-    for Birth { region, campaigns } in births {
+pub fn start_split_peers(ctx: &StoreContext, split_peers: Vec<Birth>) -> Result<()> {
+    for Birth { region, campaigns } in split_peers {
         let region_id = region.id;
-        let own = Peer::find_local_peer(&region, ctx.store_id)?;
+        let local_peer = Peer::find_local_peer(&region, ctx.store_id)?;
         // A Raft message may have created the peer already. Reuse it, because it must not forget a vote that
         // it cast.
         if let Err(SendError::Disconnected(_)) =
             ctx.mailboxes.force_send_peer(region_id, PeerMsg::Born(Arc::clone(&region)))
         {
-            ctx.mailboxes.create_peer(ctx, Region::clone(&region), own)?;
+            ctx.mailboxes.create_peer(ctx, Region::clone(&region), local_peer)?;
         }
         let votes = ctx.lock_meta().newcomers.take_votes(region_id);
         let votes = votes.into_iter().map(PeerMsg::RaftMessage);
@@ -189,7 +189,7 @@ fn reject_vote_for_destroyed_peer(
     if request.commit >= applied.index {
         return;
     }
-    let refusal = Message {
+    let rejection = Message {
         msg_type: msg_type.into(),
         from: message.to.id,
         to: message.from.id,
@@ -204,7 +204,7 @@ fn reject_vote_for_destroyed_peer(
         from_peer: Some(message.to),
         to_peer: Some(message.from),
         region_epoch: Some(epoch),
-        message: Some(refusal),
+        message: Some(rejection),
         ..RaftMessage::default()
     });
 }
@@ -216,9 +216,9 @@ impl Peer {
     /// Raft state that has changed since the peer last persisted a `Ready` is discarded. That is safe,
     /// because no message that depends on it has been sent.
     pub fn initialize_from_split(&mut self, ctx: &StoreContext, region: &Region) {
-        let reborn =
-            Peer::find_local_peer(region, ctx.store_id).and_then(|own| Peer::new(ctx, region.clone(), own));
-        match reborn {
+        let reloaded = Peer::find_local_peer(region, ctx.store_id)
+            .and_then(|local_peer| Peer::new(ctx, region.clone(), local_peer));
+        match reloaded {
             Ok(peer) => *self = peer,
             Err(error) => {
                 return ctx.fatal.stop(format!(

@@ -58,9 +58,9 @@ impl Peer {
     /// the callbacks of newly proposed commands to the apply FSM, which completes them when it stops.
     pub(super) fn stop_serving(&mut self, ctx: &StoreContext) {
         self.lease.revoke(ctx, self.region_id());
-        let gone = Error::RegionNotFound(self.region_id());
+        let not_found = Error::RegionNotFound(self.region_id());
         for read in self.pending_reads.take_all() {
-            self.refuse(read.callback, &gone);
+            self.refuse(read.callback, &not_found);
         }
         self.send_proposals(ctx);
     }

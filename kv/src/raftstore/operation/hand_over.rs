@@ -25,8 +25,8 @@ impl Peer {
         if !self.is_leader() || transferee != raft::NONE {
             return;
         }
-        let Some(heir) = self.choose_transfer_target() else { return };
-        self.transfer_for_shutdown_to(heir);
+        let Some(target) = self.choose_transfer_target() else { return };
+        self.transfer_for_shutdown_to(target);
     }
 
     /// Starts to transfer the leadership to the voter `target`, because this store is about to shut down.
@@ -41,11 +41,11 @@ impl Peer {
     /// `Replicate` state), and among them the one with the longest log. Returns `None` if this peer is the
     /// only voter.
     fn choose_transfer_target(&mut self) -> Option<u64> {
-        let others: Vec<u64> =
+        let other_voters: Vec<u64> =
             self.raft_group.conf_state().voters.into_iter().filter(|id| *id != self.peer_id()).collect();
-        self.transfer_targets.pick_next(&others, |id| {
-            let known = self.raft_group.progress(id);
-            known.map(|known| (known.state == ProgressState::Replicate, known.matched))
+        self.transfer_targets.pick_next(&other_voters, |id| {
+            let progress = self.raft_group.progress(id);
+            progress.map(|progress| (progress.state == ProgressState::Replicate, progress.matched))
         })
     }
 

@@ -79,9 +79,9 @@ impl Peer {
     /// leader. A learner cannot start an election to get their attention. Called on each tick, and sends its
     /// wake-up messages once per election timeout.
     pub fn maybe_wake_leader(&self, ctx: &StoreContext) {
-        let is_time = self.ticker.now().is_multiple_of(u64::from(ctx.config.raft_election_timeout_ticks));
+        let is_due = self.ticker.now().is_multiple_of(u64::from(ctx.config.raft_election_timeout_ticks));
         let is_lost = self.peer().is_learner() && self.leader_id() == raft::NONE;
-        if ctx.config.hibernate_ticks > 0 && is_lost && is_time {
+        if ctx.config.hibernate_ticks > 0 && is_lost && is_due {
             self.other_peer_ids()
                 .into_iter()
                 .for_each(|id| self.send_extra_message(ctx, id, ExtraMessageType::MsgRegionWakeUp, 0));
@@ -178,8 +178,8 @@ impl Peer {
     /// hibernates once all other peers have confirmed.
     pub fn on_hibernate_response(&mut self, from: u64, index: u64) {
         if self.is_leader() && self.is_idle() && self.raft_group.last_index() == index {
-            let others = self.other_peer_ids();
-            if self.hibernation.on_follower_hibernated(from, others) {
+            let follower_ids = self.other_peer_ids();
+            if self.hibernation.on_follower_hibernated(from, follower_ids) {
                 log::debug!("{} hibernates", self.tag());
             }
         }
@@ -190,19 +190,25 @@ impl Peer {
     fn is_idle(&self) -> bool {
         let (raft, last) = (&self.raft_group, self.raft_group.last_index());
         let is_applied = raft.commit_index() == last && self.get_store().applied_index() == last;
-        let nothing_waits = self.apply_proposals.is_empty()
+        let has_no_pending_work = self.apply_proposals.is_empty()
             && self.pending_reads.is_empty()
             && !self.quorum_probes.is_waiting()
             && !self.is_checking_consistency();
-        let stays = raft.transferee() == raft::NONE;
-        self.is_alive() && !self.has_incoming_snapshot() && is_applied && nothing_waits && stays
+        let is_not_transferring = raft.transferee() == raft::NONE;
+        self.is_alive()
+            && !self.has_incoming_snapshot()
+            && is_applied
+            && has_no_pending_work
+            && is_not_transferring
     }
 
     fn are_followers_caught_up(&self) -> bool {
         let last = self.raft_group.last_index();
         self.other_peer_ids().into_iter().all(|id| {
-            let known = self.raft_group.progress(id);
-            known.is_some_and(|known| known.matched == last && known.state == ProgressState::Replicate)
+            let progress = self.raft_group.progress(id);
+            progress.is_some_and(|progress| {
+                progress.matched == last && progress.state == ProgressState::Replicate
+            })
         })
     }
 

@@ -20,8 +20,8 @@ impl Peer {
             self.report_halted(ctx);
         }
         self.ticker.schedule(PeerTick::Raft, &ctx.config);
-        let is_alone = self.region().peers.len() == 1 && self.region().peers[0].id == peer_id;
-        if is_alone {
+        let is_sole_member = self.region().peers.len() == 1 && self.region().peers[0].id == peer_id;
+        if is_sole_member {
             self.campaign();
         }
     }
@@ -90,9 +90,9 @@ impl Peer {
 
     /// Advances the timers with which a leader detects followers that are down.
     fn check_down_followers(&mut self, ctx: &StoreContext) {
-        let (own, leads) = (self.peer_id(), self.is_leader());
+        let (local_id, is_leader) = (self.peer_id(), self.is_leader());
         let members = self.raft_group.storage().region().peers.iter().map(|peer| peer.id);
-        self.silences.on_tick(members.filter(|id| leads && *id != own), ctx.config.peer_down_ticks);
+        self.silences.on_tick(members.filter(|id| is_leader && *id != local_id), ctx.config.peer_down_ticks);
     }
 
     /// Checks for how long this peer has not heard from a leader. After `ABANDON_AFTER_ELECTIONS` election timeouts, it

@@ -52,11 +52,11 @@ impl Peer {
     /// heartbeats to check that a quorum of the new voters is alive. Any other change is proposed at once.
     pub(crate) fn admit_change_peer(&mut self, ctx: &StoreContext, command: RaftCommand, change: ChangePeer) {
         if self.quorum_probes.pending.is_some() {
-            let why = format!(
+            let reason = format!(
                 "region {} is checking another membership change, and handles only one at a time: retry",
                 self.region_id()
             );
-            return self.refuse(command.callback, &Error::ServerIsBusy(why));
+            return self.refuse(command.callback, &Error::ServerIsBusy(reason));
         }
         let Some(voters) = self.voters_to_probe(ctx, &command.command.header, change) else {
             return self.propose_admitted_change(ctx, command);
@@ -83,8 +83,8 @@ impl Peer {
         header: &CommandHeader,
         change: ChangePeer,
     ) -> Option<Vec<metapb::Peer>> {
-        let is_for_me = self.is_alive() && self.is_leader() && header.peer.id == self.peer_id();
-        if ctx.config.change_peer_probe_ticks == 0 || !is_for_me {
+        let is_for_this_leader = self.is_alive() && self.is_leader() && header.peer.id == self.peer_id();
+        if ctx.config.change_peer_probe_ticks == 0 || !is_for_this_leader {
             return None;
         }
         check_region_epoch(header.epoch, EpochParts::MEMBERS, self.region(), false).ok()?;
@@ -138,22 +138,23 @@ impl Peer {
         if self.term() != probe.term {
             return self.refuse(probe.command.callback, &Error::StaleCommand);
         }
-        let unfit = |voter: &metapb::Peer| Some((*voter, self.probe_failure(&probe, voter.id)?));
-        let mut unfit: Vec<(metapb::Peer, ProbeFailure)> = probe.voters.iter().filter_map(unfit).collect();
-        let (voter_count, live) = (probe.voters.len(), probe.voters.len() - unfit.len());
+        let failure_of = |voter: &metapb::Peer| Some((*voter, self.probe_failure(&probe, voter.id)?));
+        let mut failed_voters: Vec<(metapb::Peer, ProbeFailure)> =
+            probe.voters.iter().filter_map(failure_of).collect();
+        let (voter_count, live) = (probe.voters.len(), probe.voters.len() - failed_voters.len());
         if is_majority(live, voter_count) {
             return self.propose_admitted_change(ctx, probe.command);
         }
         if !self.may_probe_new_peer(&probe, live) {
-            unfit.retain(|(voter, _)| find_peer_by_id(self.region(), voter.id).is_some());
+            failed_voters.retain(|(voter, _)| find_peer_by_id(self.region(), voter.id).is_some());
         }
         let now = self.ticker.now();
         if now >= probe.deadline {
-            let error = rejection(self.region_id(), voter_count, live, &unfit);
+            let error = rejection(self.region_id(), voter_count, live, &failed_voters);
             log::warn!("{} rejects a membership change: {error}", self.tag());
             return self.refuse(probe.command.callback, &error);
         }
-        for (voter, _) in unfit.iter().filter(|(voter, _)| !probe.responses.contains_key(&voter.id)) {
+        for (voter, _) in failed_voters.iter().filter(|(voter, _)| !probe.responses.contains_key(&voter.id)) {
             if probe.sent_at.insert(voter.id, now) != Some(now) {
                 self.send_probe(ctx, &probe.context, *voter);
             }
@@ -221,22 +222,22 @@ fn is_majority(count: usize, voter_count: usize) -> bool {
 }
 
 /// Builds the error that rejects a membership change because the region would be left without a working
-/// quorum. Only `live` of the `voter_count` future voters are responding and up to date. `unfit` lists the
-/// others, each with the reason. The error is retryable if there will be a quorum once the lagging voters
-/// have caught up.
+/// quorum. Only `live` of the `voter_count` future voters are responding and up to date. `failed_voters`
+/// lists the others, each with the reason. The error is retryable if there will be a quorum once the lagging
+/// voters have caught up.
 fn rejection(
     region_id: u64,
     voter_count: usize,
     live: usize,
-    unfit: &[(metapb::Peer, ProbeFailure)],
+    failed_voters: &[(metapb::Peer, ProbeFailure)],
 ) -> Error {
-    let needed = voter_count / 2 + 1;
+    let quorum = voter_count / 2 + 1;
     let mut message = format!(
         "the change would leave region {region_id} without a live quorum ({live} of {voter_count} voters are \
-         responding and up to date, {needed} needed)"
+         responding and up to date, {quorum} needed)"
     );
-    for (metapb::Peer { id, store_id, .. }, why) in unfit {
-        message += &match why {
+    for (metapb::Peer { id, store_id, .. }, failure) in failed_voters {
+        message += &match failure {
             ProbeFailure::Silent => format!(
                 "; store {store_id} does not respond for peer {id}: start that store. If its replica is \
                  lost, remove that replica first with `tinykv-ctl region remove-peer {region_id} {store_id}`"
@@ -249,6 +250,6 @@ fn rejection(
             }
         };
     }
-    let lagging = unfit.iter().filter(|(_, why)| *why == ProbeFailure::Lagging).count();
-    if live + lagging >= needed { Error::ServerIsBusy(message) } else { Error::Invalid(message) }
+    let lagging = failed_voters.iter().filter(|(_, failure)| *failure == ProbeFailure::Lagging).count();
+    if live + lagging >= quorum { Error::ServerIsBusy(message) } else { Error::Invalid(message) }
 }

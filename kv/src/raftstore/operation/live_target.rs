@@ -41,11 +41,11 @@ impl Peer {
             return self.propose_raft_command(ctx, command);
         };
         if self.quorum_probes.transfer.is_some() {
-            let why = format!(
+            let reason = format!(
                 "region {} is checking another leader transfer, and handles only one at a time: retry",
                 self.region_id()
             );
-            return self.refuse(command.callback, &Error::ServerIsBusy(why));
+            return self.refuse(command.callback, &Error::ServerIsBusy(reason));
         }
         let deadline = self.ticker.now() + u64::from(ctx.config.change_peer_probe_ticks);
         let (term, attempt) = (self.term(), self.new_attempt(ctx.config.raft_election_timeout_ticks.into()));
@@ -108,8 +108,8 @@ impl Peer {
             }
             return;
         }
-        let qualifies = |target: &&metapb::Peer| self.check_target(&probe.attempt, target).is_ok();
-        if let Some(target) = probe.targets.iter().find(qualifies) {
+        let is_eligible = |target: &&metapb::Peer| self.check_target(&probe.attempt, target).is_ok();
+        if let Some(target) = probe.targets.iter().find(is_eligible) {
             return match probe.command {
                 Some(command) => self.propose_raft_command(ctx, command),
                 None => self.transfer_for_shutdown_to(target.id),
@@ -149,14 +149,15 @@ impl Peer {
     fn check_target(&self, attempt: &Attempt, target: &metapb::Peer) -> Result<(), Error> {
         let matched = self.raft_group.progress(target.id).map_or(0, |progress| progress.matched);
         let (store_id, region_id) = (target.store_id, self.region_id());
-        let because = |why: &str| format!("store {store_id} cannot lead region {region_id} now: {why}");
+        let describe =
+            |reason: &str| format!("store {store_id} cannot lead region {region_id} now: {reason}");
         match attempt.responses.get(&target.id) {
             None => {
-                Err(Error::ServerIsBusy(because("it is down, stopping, slow, or still applying the log")))
+                Err(Error::ServerIsBusy(describe("it is down, stopping, slow, or still applying the log")))
             }
             Some(DiskUsage::Normal) if matched >= attempt.commit => Ok(()),
-            Some(DiskUsage::Normal) => Err(Error::ServerIsBusy(because("its peer is still catching up"))),
-            Some(_) => Err(Error::Invalid(because("its disk is almost full. Choose another store"))),
+            Some(DiskUsage::Normal) => Err(Error::ServerIsBusy(describe("its peer is still catching up"))),
+            Some(_) => Err(Error::Invalid(describe("its disk is almost full. Choose another store"))),
         }
     }
 
@@ -169,10 +170,13 @@ impl Peer {
     /// - This peer lags in applying committed entries.
     pub(crate) fn declines_transfer(&self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerContent::Raft(heartbeat) = &message.content else { return false };
-        let lags = || self.get_store().applied_index() < self.quorum_probes.commits[0];
+        let is_lagging = || self.get_store().applied_index() < self.quorum_probes.commits[0];
         heartbeat.msg_type() == MessageType::MsgHeartbeat
             && is_transfer_context(&heartbeat.context)
-            && (ctx.stats.is_stopping() || ctx.stats.declines_leaders() || self.peer().is_learner() || lags())
+            && (ctx.stats.is_stopping()
+                || ctx.stats.declines_leaders()
+                || self.peer().is_learner()
+                || is_lagging())
     }
 
     /// Records the commit index at regular intervals, so that [`Peer::declines_transfer`] can tell whether

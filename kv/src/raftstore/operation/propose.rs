@@ -27,8 +27,8 @@ impl Peer {
     /// called exactly once, either now or when the outcome is known.
     pub fn propose_raft_command(&mut self, ctx: &StoreContext, command: RaftCommand) {
         let RaftCommand { command, guard_term, callback } = command;
-        if let Err(refusal) = self.pre_propose(ctx, &command, guard_term) {
-            return self.refuse(callback, &with_siblings(ctx, command.header.epoch, refusal));
+        if let Err(rejection) = self.pre_propose(ctx, &command, guard_term) {
+            return self.refuse(callback, &with_siblings(ctx, command.header.epoch, rejection));
         }
         match command.body {
             CommandBody::Read(reads) if self.may_read_without_entry(ctx) => {
@@ -47,7 +47,7 @@ impl Peer {
             CommandBody::Read(_) | CommandBody::Write(_) | CommandBody::Admin(_) => {
                 self.propose_normal(&ctx.config, &command, callback);
             }
-            CommandBody::Status(question) => callback.respond(self.status_response(question)),
+            CommandBody::Status(query) => callback.respond(self.status_response(query)),
         }
     }
 
@@ -95,8 +95,8 @@ impl Peer {
             return self.refuse(callback, &Error::RaftEntryTooLarge { region_id, bytes });
         }
         if let Err(error) = self.raft_group.propose(data) {
-            let refusal = self.proposal_refused(error);
-            return self.refuse(callback, &refusal);
+            let rejection = self.proposal_refused(error);
+            return self.refuse(callback, &rejection);
         }
         // The new entry is now the last one. Its term will show whether another leader has overwritten it.
         let (index, term) = (self.raft_group.last_index(), self.raft_group.term());
@@ -152,15 +152,15 @@ impl Peer {
     }
 }
 
-/// If `refusal` is an `EpochNotMatch` error, adds to it the neighboring regions that may have been split off
-/// since `known`, the epoch that the client sent. The client can then update its region cache for all of
-/// them. Returns any other error unchanged.
-fn with_siblings(ctx: &StoreContext, known: RegionEpoch, refusal: Error) -> Error {
-    match refusal {
+/// If `rejection` is an `EpochNotMatch` error, adds to it the neighboring regions that may have been split
+/// off since `request_epoch`, the epoch that the client sent. The client can then update its region cache for
+/// all of them. Returns any other error unchanged.
+fn with_siblings(ctx: &StoreContext, request_epoch: RegionEpoch, rejection: Error) -> Error {
+    match rejection {
         Error::EpochNotMatch(regions) => {
             let meta = ctx.lock_meta();
             Error::EpochNotMatch(
-                regions.iter().flat_map(|region| meta.regions_since(known, region)).collect(),
+                regions.iter().flat_map(|region| meta.regions_since(request_epoch, region)).collect(),
             )
         }
         other => other,

@@ -137,8 +137,8 @@ impl Peer {
     /// ([`crate::raftstore::local_reader`]). Does nothing if there is no lease, if the leader has not applied
     /// an entry of its own term yet, or if it has proposed a split that is not applied yet.
     fn renew_lease(&mut self, ctx: &StoreContext) {
-        let until = self.lease.until(self.raft_group.lease_age());
-        let Some(lease_until) = until.filter(|_| self.knows_all() && !self.is_splitting()) else { return };
+        let expiry = self.lease.until(self.raft_group.lease_age());
+        let Some(lease_until) = expiry.filter(|_| self.knows_all() && !self.is_splitting()) else { return };
         let delegate = ReadDelegate {
             region: self.region().clone(),
             peer_id: self.peer_id(),
@@ -164,7 +164,7 @@ impl Peer {
                     ctx.fatal.stop(format!("{} cannot read from the storage engine: {error}", self.tag()));
                     callback.outcome_unknown();
                 }
-                Err(refusal) => self.refuse(callback, &refusal),
+                Err(rejection) => self.refuse(callback, &rejection),
             }
         }
     }

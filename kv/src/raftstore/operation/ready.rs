@@ -70,8 +70,8 @@ impl Peer {
     /// failed. If the store kept running, a leader with an unreadable log would remain the leader, and its
     /// followers would wait forever for entries.
     pub fn can_read_log(&self, ctx: &StoreContext) -> bool {
-        let Some(why) = self.get_store().take_read_error() else { return true };
-        ctx.fatal.stop(format!("{} cannot read its Raft log: {why}", self.tag()));
+        let Some(reason) = self.get_store().take_read_error() else { return true };
+        ctx.fatal.stop(format!("{} cannot read its Raft log: {reason}", self.tag()));
         false
     }
 
@@ -83,14 +83,14 @@ impl Peer {
     /// new entries. That copy only contributes to a commit when a follower responds, and responses are
     /// handled after the write.
     pub fn send_ahead(&mut self, ctx: &StoreContext) {
-        let (leads, commit) = (self.is_leader(), self.raft_group.commit_index());
+        let (is_leader, commit) = (self.is_leader(), self.raft_group.commit_index());
         let durable = self.get_store().raft_state().hard_state.unwrap_or_default();
         let Some(Writing { ready, .. }) = self.work.writing_mut() else { return };
         let has_voted =
             ready.hard_state.is_some_and(|new| (new.term, new.vote) != (durable.term, durable.vote));
         // A sole voter commits entries that are not on any disk yet.
-        let commits_new = ready.entries.first().is_some_and(|first| first.index <= commit);
-        if leads && !has_voted && !commits_new {
+        let commits_unpersisted = ready.entries.first().is_some_and(|first| first.index <= commit);
+        if is_leader && !has_voted && !commits_unpersisted {
             let messages = std::mem::take(&mut ready.messages);
             self.send_messages(ctx, messages);
         }
@@ -160,8 +160,9 @@ impl Peer {
     /// Tells Raft that a snapshot has failed, because it could not be passed to the transport. Raft sends
     /// that peer no appends until it learns the snapshot's outcome.
     fn report_lost_snapshot(&self, ctx: &StoreContext, to_peer_id: u64) {
-        let lost = SignificantMsg::SnapshotStatus { to_peer_id, status: SnapshotStatus::Failure };
-        if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::SignificantMsg(lost)).is_err() {
+        let snapshot_failed = SignificantMsg::SnapshotStatus { to_peer_id, status: SnapshotStatus::Failure };
+        if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::SignificantMsg(snapshot_failed)).is_err()
+        {
             log::debug!("{} cannot report a lost snapshot to Raft: the peer was destroyed", self.tag());
         }
     }

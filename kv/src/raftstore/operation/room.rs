@@ -43,8 +43,8 @@ impl Peer {
         if ctx.disk.has_room() && !voters().any(|peer| self.mate_disks.is_almost_full(peer.id)) {
             return Ok(());
         }
-        let with_room = voters().filter(|peer| self.peer_has_free_space(ctx, peer.id)).count();
-        if ctx.disk.has_room() && with_room > voters().count() / 2 {
+        let with_free_space = voters().filter(|peer| self.peer_has_free_space(ctx, peer.id)).count();
+        if ctx.disk.has_room() && with_free_space > voters().count() / 2 {
             return Ok(());
         }
         if self.target_with_free_space(ctx).is_some() {
@@ -52,8 +52,8 @@ impl Peer {
         }
         let is_short =
             |id| if id == self.peer_id() { !ctx.disk.has_room() } else { self.mate_disks.is_almost_full(id) };
-        let short = voters().filter(|peer| is_short(peer.id));
-        Err(Error::DiskFull(short.map(|peer| peer.store_id).collect()))
+        let low_on_space = voters().filter(|peer| is_short(peer.id));
+        Err(Error::DiskFull(low_on_space.map(|peer| peer.store_id).collect()))
     }
 
     /// Checks that there is enough free disk space for a write of `modifies`. A write that adds no data, such
@@ -70,8 +70,13 @@ impl Peer {
         }
         let (now, ticks) = (self.ticker.now(), u64::from(ctx.config.raft_election_timeout_ticks));
         let voters = || self.region().peers.iter().filter(|peer| !peer.is_learner());
-        let accepts = |id: u64| id == self.peer_id() || self.mate_disks.accepts_entries(id, now, ticks);
-        if voters().filter(|peer| accepts(peer.id)).count() > voters().count() / 2 { Ok(()) } else { checked }
+        let accepts_entries =
+            |id: u64| id == self.peer_id() || self.mate_disks.accepts_entries(id, now, ticks);
+        if voters().filter(|peer| accepts_entries(peer.id)).count() > voters().count() / 2 {
+            Ok(())
+        } else {
+            checked
+        }
     }
 
     fn peer_has_free_space(&self, ctx: &StoreContext, peer_id: u64) -> bool {
@@ -91,10 +96,11 @@ impl Peer {
         }
         let matched = |id: u64| self.raft_group.progress(id).map_or(0, |progress| progress.matched);
         let voters = self.region().peers.iter().filter(|peer| !peer.is_learner());
-        let others = voters.map(|peer| peer.id).filter(|id| *id != self.peer_id());
+        let other_voters = voters.map(|peer| peer.id).filter(|id| *id != self.peer_id());
         let truncated = self.get_store().truncated_index();
-        let could = others.filter(|id| self.peer_has_free_space(ctx, *id) && matched(*id) >= truncated);
-        could.max_by_key(|id| matched(*id))
+        let candidates =
+            other_voters.filter(|id| self.peer_has_free_space(ctx, *id) && matched(*id) >= truncated);
+        candidates.max_by_key(|id| matched(*id))
     }
 
     /// Transfers leadership if this store's disk is almost full and another voter has free space.
@@ -102,9 +108,12 @@ impl Peer {
         if ctx.disk.has_room() || !self.is_leader() || self.raft_group.transferee() != raft::NONE {
             return;
         }
-        let Some(heir) = self.target_with_free_space(ctx) else { return };
-        log::warn!("{} transfers leadership to peer {heir}, because its disk is almost full", self.tag());
-        self.raft_group.transfer_leader(heir);
+        let Some(transferee) = self.target_with_free_space(ctx) else { return };
+        log::warn!(
+            "{} transfers leadership to peer {transferee}, because its disk is almost full",
+            self.tag()
+        );
+        self.raft_group.transfer_leader(transferee);
     }
 
     /// Returns, for each responsive follower that needs a snapshot, whether its disk is full.

@@ -86,12 +86,13 @@ impl Peer {
     /// `Invalid` if the message must not be passed to Raft.
     pub fn admit_snapshot(&self, ctx: &StoreContext, message: &Message) -> Result<Option<Admitted>> {
         let Some(snapshot) = &message.snapshot else { return Ok(None) };
-        let refused = |why: String| Error::Invalid(format!("{} rejects a snapshot: {why}", self.tag()));
-        let (key, data) = SnapKey::with_data(snapshot).map_err(|error| refused(error.to_string()))?;
+        let rejection =
+            |reason: String| Error::Invalid(format!("{} rejects a snapshot: {reason}", self.tag()));
+        let (key, data) = SnapKey::with_data(snapshot).map_err(|error| rejection(error.to_string()))?;
         let pin = ctx
             .snap_manager
             .pin(&key)
-            .ok_or_else(|| refused("the snapshot's file is not on this store".to_owned()))?;
+            .ok_or_else(|| rejection("the snapshot's file is not on this store".to_owned()))?;
         let admitted = if ctx.disk.is_full() {
             Err("the disk is full".to_owned())
         } else {
@@ -99,9 +100,9 @@ impl Peer {
         };
         match admitted {
             Ok(claim) => Ok(Some(Admitted::new(pin, claim))),
-            Err(why) => {
+            Err(reason) => {
                 pin.discard();
-                Err(refused(why))
+                Err(rejection(reason))
             }
         }
     }

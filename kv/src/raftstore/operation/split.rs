@@ -62,7 +62,7 @@ pub fn split_region(region: &Region, split: &Split) -> Result<Vec<Region>> {
     // The owner of each range, in key order. `None` is the original region.
     let mut owners: Vec<Option<&Cut>> = split.cuts.iter().map(Some).collect();
     owners.insert(if split.right_derive { owners.len() } else { 0 }, None);
-    let beside = |(peer, id): (&metapb::Peer, &u64)| metapb::Peer { id: *id, ..*peer };
+    let on_same_store = |(peer, id): (&metapb::Peer, &u64)| metapb::Peer { id: *id, ..*peer };
     let parts = bounds.zip(owners).map(|((start_key, end_key), owner)| Region {
         id: owner.map_or(region.id, |cut| cut.region_id),
         start_key: start_key.clone(),
@@ -70,7 +70,7 @@ pub fn split_region(region: &Region, split: &Split) -> Result<Vec<Region>> {
         region_epoch: Some(epoch),
         peers: match owner {
             None => region.peers.clone(),
-            Some(cut) => region.peers.iter().zip(&cut.peer_ids).map(beside).collect(),
+            Some(cut) => region.peers.iter().zip(&cut.peer_ids).map(on_same_store).collect(),
         },
     });
     Ok(parts.collect())
@@ -86,9 +86,9 @@ pub fn check_split(region: &Region, split: &Split) -> Result<()> {
         check_key_in_region_exclusive(&cut.key, region)?;
         let (ids, peers) = (cut.peer_ids.len(), region.peers.len());
         if ids != peers {
-            let what =
+            let problem =
                 format!("the split has {ids} new peer ids, but region {} has {peers} peers", region.id);
-            return Err(Error::Invalid(what));
+            return Err(Error::Invalid(problem));
         }
     }
     Ok(())
@@ -109,7 +109,7 @@ impl Peer {
     ) {
         match check_split(self.region(), split) {
             Ok(()) => self.propose_normal(config, command, callback),
-            Err(refusal) => self.refuse(callback, &refusal),
+            Err(rejection) => self.refuse(callback, &rejection),
         }
     }
 
@@ -132,13 +132,13 @@ impl Peer {
     /// - The data of the new regions that are not in `born` is deleted. The deletion must never erase a
     ///   snapshot, which another peer may install in such a range as soon as the store map releases it.
     pub fn on_ready_split(&mut self, ctx: &StoreContext, parts: &[Arc<Region>], born: &[u64]) {
-        let own_id = self.region_id();
-        let is_here = |part: &Arc<Region>| part.id == own_id || born.contains(&part.id);
-        let (here, elsewhere): (Vec<_>, Vec<_>) = parts.iter().cloned().partition(is_here);
-        self.clear_ranges(&elsewhere);
-        ctx.lock_meta().split_region(&here);
-        let (own, new): (Vec<_>, Vec<_>) = here.into_iter().partition(|part| part.id == own_id);
-        own.into_iter().for_each(|region| self.set_region(ctx, region));
+        let parent_id = self.region_id();
+        let is_local = |part: &Arc<Region>| part.id == parent_id || born.contains(&part.id);
+        let (local, remote): (Vec<_>, Vec<_>) = parts.iter().cloned().partition(is_local);
+        self.clear_ranges(&remote);
+        ctx.lock_meta().split_region(&local);
+        let (parent, new): (Vec<_>, Vec<_>) = local.into_iter().partition(|part| part.id == parent_id);
+        parent.into_iter().for_each(|region| self.set_region(ctx, region));
         self.bring_to_life(ctx, new);
     }
 
@@ -158,8 +158,8 @@ impl Peer {
     /// campaign immediately.
     fn bring_to_life(&self, ctx: &StoreContext, regions: Vec<Arc<Region>>) {
         let campaigns = self.is_leader();
-        let births = regions.into_iter().map(|region| Birth { region, campaigns }).collect();
-        if ctx.mailboxes.force_send_store(StoreMsg::Births(births)).is_err() {
+        let split_peers = regions.into_iter().map(|region| Birth { region, campaigns }).collect();
+        if ctx.mailboxes.force_send_store(StoreMsg::Births(split_peers)).is_err() {
             log::debug!(
                 "{} skips starting the peers of the regions that its split created, because the store is \
                  stopping",
@@ -193,7 +193,7 @@ impl Apply {
     /// - Errors of the storage engine. They stop the store.
     pub fn exec_split(&mut self, ctx: &mut ApplyContext, split: &Split) -> Result<AdminResponse> {
         let parts = split_region(self.region(), split)?;
-        let mut born = Vec::new();
+        let mut created_ids = Vec::new();
         for part in parts.iter().filter(|part| part.id != self.region_id()) {
             if self.may_be_born(ctx, part)? {
                 let state = RegionLocalState {
@@ -203,14 +203,14 @@ impl Apply {
                 };
                 ctx.batch.put_msg(Cf::Raft, keys::region_state_key(part.id), &state);
                 write_initial_apply_state(&mut ctx.batch, part.id);
-                born.push(part.id);
+                created_ids.push(part.id);
             }
         }
         let shared: Vec<Arc<Region>> = parts.iter().cloned().map(Arc::new).collect();
-        if let Some(own) = shared.iter().find(|part| part.id == self.region_id()) {
-            self.set_region(ctx, Arc::clone(own));
+        if let Some(parent) = shared.iter().find(|part| part.id == self.region_id()) {
+            self.set_region(ctx, Arc::clone(parent));
         }
-        self.push_exec_result(ExecResult::Split { parts: shared, born });
+        self.push_exec_result(ExecResult::Split { parts: shared, born: created_ids });
         let splits = Some(BatchSplitResponse { regions: parts });
         Ok(AdminResponse { splits, ..cmd_resp::empty_admin(AdminCmdType::BatchSplit) })
     }
@@ -224,15 +224,15 @@ impl Apply {
     /// initialized.
     fn may_be_born(&self, ctx: &ApplyContext, region: &Region) -> Result<bool> {
         let store = &ctx.store;
-        let Some(own) = find_peer(region, store.store_id) else { return Ok(false) };
+        let Some(local_peer) = find_peer(region, store.store_id) else { return Ok(false) };
         // The order of these two checks matters: a peer that is being destroyed writes its tombstone before
         // it is removed from `newcomers`.
-        let may = store.lock_meta().newcomers.try_begin_split(region.id, own.id);
+        let is_reserved = store.lock_meta().newcomers.try_begin_split(region.id, local_peer.id);
         let stored = states::load_region_state(&*store.engines.kv, region.id)?;
         if let Some(other) = stored.as_ref().and_then(|stored| stored.region.as_ref()) {
             check_same_region(region, other)?;
         }
-        Ok(may && stored.is_none())
+        Ok(is_reserved && stored.is_none())
     }
 }
 
@@ -251,11 +251,11 @@ fn check_same_region(part: &Region, stored: &Region) -> Result<()> {
     if ranges_overlap(part, stored) {
         return Ok(());
     }
-    let what =
+    let problem =
         "a split would create this region again with another key range. The scheduler has allocated the \
          region's id twice"
             .to_owned();
-    Err(engine::Error::Corrupt { place: format!("region {}", part.id), what }.into())
+    Err(engine::Error::Corrupt { place: format!("region {}", part.id), what: problem }.into())
 }
 
 #[cfg(test)]
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_region_is_the_first_part_or_the_last() {
+    fn right_derive_selects_which_part_keeps_the_region_id() {
         let part = |id: u64, range: &str| (id, range.to_owned(), vec![id * 10 + 1, id * 10 + 2]);
         assert_eq!(parts(&["m"], false), [part(1, "b-m"), part(2, "m-y")]);
         assert_eq!(parts(&["m"], true), [part(2, "b-m"), part(1, "m-y")]);
@@ -306,13 +306,13 @@ mod tests {
     }
 
     #[test]
-    fn no_part_may_be_empty_and_each_peer_has_an_id() {
+    fn split_with_an_empty_part_or_missing_peer_ids_is_rejected() {
         for key in ["a", "b", "y", "z"] {
-            let refused = split_region(&region(), &split(&["m", key], false)).unwrap_err();
-            assert!(matches!(refused, Error::KeyNotInRegion { .. }), "{key}: {refused}");
+            let error = split_region(&region(), &split(&["m", key], false)).unwrap_err();
+            assert!(matches!(error, Error::KeyNotInRegion { .. }), "{key}: {error}");
         }
-        let mut short = split(&["m"], false);
-        short.cuts[0].peer_ids.pop();
-        assert!(matches!(split_region(&region(), &short), Err(Error::Invalid(_))));
+        let mut missing_peer_id = split(&["m"], false);
+        missing_peer_id.cuts[0].peer_ids.pop();
+        assert!(matches!(split_region(&region(), &missing_peer_id), Err(Error::Invalid(_))));
     }
 }

@@ -12,19 +12,19 @@ use crate::raftstore::peer::Peer;
 
 impl Peer {
     /// Builds the response to a status query from this peer's local state.
-    pub fn status_response(&self, question: StatusQuestion) -> RaftCmdResponse {
+    pub fn status_response(&self, query: StatusQuestion) -> RaftCmdResponse {
         let leader = self.get_peer_from_cache(self.leader_id());
-        let mut answer =
-            StatusResponse { cmd_type: StatusCmdType::from(question).into(), ..StatusResponse::default() };
-        match question {
-            StatusQuestion::RegionLeader => answer.region_leader = Some(RegionLeaderResponse { leader }),
+        let mut status =
+            StatusResponse { cmd_type: StatusCmdType::from(query).into(), ..StatusResponse::default() };
+        match query {
+            StatusQuestion::RegionLeader => status.region_leader = Some(RegionLeaderResponse { leader }),
             StatusQuestion::RegionDetail => {
                 let region = Some(Region::clone(self.region()));
-                answer.region_detail = Some(RegionDetailResponse { region, leader });
+                status.region_detail = Some(RegionDetailResponse { region, leader });
             }
         }
         let mut response = cmd_resp::new_response(Vec::new(), self.term());
-        response.status_response = Some(answer);
+        response.status_response = Some(status);
         response
     }
 }

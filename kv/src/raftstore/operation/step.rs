@@ -17,17 +17,17 @@ impl Peer {
     /// For example, with three replicas, the first of the two responses to an append already completes the
     /// quorum. The leader handles the second one when it is next polled, at the next tick at the latest.
     pub fn expects_nothing_of(&self, message: &PeerMessage) -> bool {
-        let PeerContent::Raft(answer) = &message.content else { return false };
+        let PeerContent::Raft(response) = &message.content else { return false };
         let (raft, last) = (&self.raft_group, self.raft_group.last_index());
-        let is_awaited = match answer.msg_type() {
+        let is_awaited = match response.msg_type() {
             MessageType::MsgAppendResponse => false,
             MessageType::MsgHeartbeatResponse => self.pending_reads.has_request_in_flight(),
             _ => true,
         };
         let is_settled = raft.commit_index() == last && raft.transferee() == raft::NONE;
-        let holds_all =
-            raft.progress(answer.from).is_some_and(|known| known.matched.max(answer.index) == last);
-        !is_awaited && !answer.reject && answer.term == raft.term() && is_settled && holds_all
+        let has_whole_log =
+            raft.progress(response.from).is_some_and(|progress| progress.matched.max(response.index) == last);
+        !is_awaited && !response.reject && response.term == raft.term() && is_settled && has_whole_log
     }
 
     /// Handles a message from another peer, and passes it to Raft unless it must be dropped.
@@ -64,7 +64,7 @@ impl Peer {
         }
         let snapshot = match self.admit_snapshot(ctx, &message) {
             Ok(pin) => pin,
-            Err(refusal) => return log::info!("{refusal}"),
+            Err(rejection) => return log::info!("{rejection}"),
         };
         self.peer_cache.insert(from);
         let first_index_before = self.raft_group.first_index();
@@ -90,7 +90,7 @@ impl Peer {
     ///   messages need no reply.
     fn concerns_me(&mut self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerMessage { to, epoch, content, .. } = message;
-        let own_epoch = self.region().region_epoch.unwrap_or_default();
+        let local_epoch = self.region().region_epoch.unwrap_or_default();
         if to.id > self.peer_id() {
             self.begin_destroy(ctx);
             return false;
@@ -113,7 +113,7 @@ impl Peer {
             }
             PeerContent::Raft(content) if is_from_removed_peer(message, self.region()) => {
                 if is_vote_msg(content) {
-                    send_tombstone(ctx, message, own_epoch);
+                    send_tombstone(ctx, message, local_epoch);
                 }
                 false
             }
@@ -126,21 +126,21 @@ impl Peer {
 
     /// Returns whether this peer should believe a notice that it has been removed from its region.
     ///
-    /// The notice says that the peer is not a member at the epoch `since`. An old notice could date from
-    /// before the peer was added. So its membership version, `since.conf_ver`, must be higher than both of
-    /// these:
+    /// The notice says that the peer is not a member at the epoch `removal_epoch`. An old notice could date
+    /// from before the peer was added. So its membership version, `since.conf_ver`, must be higher than both
+    /// of these:
     /// - The `conf_ver` of this peer's region.
     /// - The highest `conf_ver` in the messages that this peer received while it was uninitialized. An
     ///   uninitialized peer has no epoch of its own, and these messages show when it was a member.
-    fn may_be_gone(&self, since: RegionEpoch) -> bool {
-        let own_epoch = self.region().region_epoch.unwrap_or_default();
-        since.conf_ver > own_epoch.conf_ver.max(self.contact.member_conf_ver())
+    fn may_be_gone(&self, removal_epoch: RegionEpoch) -> bool {
+        let local_epoch = self.region().region_epoch.unwrap_or_default();
+        removal_epoch.conf_ver > local_epoch.conf_ver.max(self.contact.member_conf_ver())
     }
 
-    /// Handles the scheduler's report that `peer_id` is not a member of the region at the epoch `since`.
-    /// Destroys this peer if the report is about it and is current.
-    pub fn on_gone(&mut self, ctx: &StoreContext, peer_id: u64, since: RegionEpoch) {
-        if peer_id == self.peer_id() && self.may_be_gone(since) {
+    /// Handles the scheduler's report that `peer_id` is not a member of the region at the epoch
+    /// `removal_epoch`. Destroys this peer if the report is about it and is current.
+    pub fn on_gone(&mut self, ctx: &StoreContext, peer_id: u64, removal_epoch: RegionEpoch) {
+        if peer_id == self.peer_id() && self.may_be_gone(removal_epoch) {
             self.begin_destroy(ctx);
         }
     }

@@ -21,17 +21,17 @@ impl Peer {
     ///   with the current term. That means only that the transfer has started.
     /// - Otherwise the callback gets the error `Invalid`, and no transfer starts.
     pub fn propose_transfer_leader(&mut self, target: metapb::Peer, callback: Callback) {
-        if find_peer_by_id(self.region(), target.id).is_none_or(|known| known.is_learner()) {
-            let stranger = Error::Invalid(format!(
+        if find_peer_by_id(self.region(), target.id).is_none_or(|member| member.is_learner()) {
+            let not_a_voter = Error::Invalid(format!(
                 "cannot transfer leadership to peer {}: it is not a voter of region {}",
                 target.id,
                 self.region_id()
             ));
-            return self.refuse(callback, &stranger);
+            return self.refuse(callback, &not_a_voter);
         }
         log::info!("{} transfers leadership to peer {}", self.tag(), target.id);
         self.raft_group.transfer_leader(target.id);
-        let answer = cmd_resp::empty_admin(AdminCmdType::TransferLeader);
-        callback.respond(cmd_resp::new_admin_response(answer, self.term()));
+        let response = cmd_resp::empty_admin(AdminCmdType::TransferLeader);
+        callback.respond(cmd_resp::new_admin_response(response, self.term()));
     }
 }

@@ -92,29 +92,29 @@ impl Apply {
             return Ok(());
         }
         let in_range = |key: &[u8]| key >= start && (end.is_empty() || key < end);
-        let mut doomed = WriteBatch::new();
+        let mut deletions = WriteBatch::new();
         for op in batch.ops() {
-            if let Op::Put { cf: other, key, .. } = op
-                && *other == cf
+            if let Op::Put { cf: put_cf, key, .. } = op
+                && *put_cf == cf
                 && in_range(key)
             {
-                doomed.delete(cf, key.clone());
+                deletions.delete(cf, key.clone());
             }
         }
         // These deletions must follow the puts that they undo, which are still in `batch`.
-        batch.append(std::mem::take(&mut doomed));
+        batch.append(std::mem::take(&mut deletions));
         let kvdb = &ctx.store.engines.kv;
         for pair in kvdb.range(cf, Bound::Included(start), end_bound(end))? {
-            if doomed.bytes() >= ctx.store.config.apply_batch_bytes_max {
+            if deletions.bytes() >= ctx.store.config.apply_batch_bytes_max {
                 if ctx.store.fatal.is_stopped() {
                     // The store has stopped writing, so this entry will not be marked as applied.
                     return Ok(());
                 }
-                kvdb.write(std::mem::take(&mut doomed))?;
+                kvdb.write(std::mem::take(&mut deletions))?;
             }
-            doomed.delete(cf, pair?.0);
+            deletions.delete(cf, pair?.0);
         }
-        batch.append(doomed);
+        batch.append(deletions);
         Ok(())
     }
 }

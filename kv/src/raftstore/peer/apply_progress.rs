@@ -127,10 +127,10 @@ impl ApplyProgress {
     pub fn maybe_ask_report(&mut self, applied_index: u64) -> bool {
         // Do not ask if everything is applied. No report would come, and the outstanding request would block
         // later ones.
-        let asks =
+        let should_request =
             std::mem::take(&mut self.wants_report) && !self.report_asked && applied_index != self.last_index;
-        self.report_asked |= asks;
-        asks
+        self.report_asked |= should_request;
+        should_request
     }
 
     /// Records that a progress report from the apply FSM has arrived.
@@ -146,11 +146,11 @@ impl ApplyProgress {
         }
         self.truncated_index = truncated_index;
         // Assume that all entries have the same size, because their actual sizes are no longer known.
-        let before = u128::from(self.last_index.saturating_sub(first_index - 1));
-        let left = u128::from(self.last_index.saturating_sub(truncated_index));
+        let entries_before = u128::from(self.last_index.saturating_sub(first_index - 1));
+        let entries_left = u128::from(self.last_index.saturating_sub(truncated_index));
         // The result is at most the old value, so it fits into a `u64`.
-        self.bytes = (u128::from(self.bytes) * left).checked_div(before).unwrap_or(0) as u64;
-        if left <= 1 {
+        self.bytes = (u128::from(self.bytes) * entries_left).checked_div(entries_before).unwrap_or(0) as u64;
+        if entries_left <= 1 {
             // Only the compaction's own entry is left.
             self.bytes_at_most = 0;
         }
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_grow_with_what_is_handed_on_and_shrink_with_the_log() {
+    fn log_bytes_grow_on_push_and_shrink_on_truncation() {
         let mut log = ApplyProgress::new(5, 0);
         log.push(&[entry(6, 100), entry(7, 0)]);
         log.push(&[]);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_counts_in_its_term_only_and_survives_a_snapshot() {
+    fn proposed_compact_index_is_per_term_and_survives_a_snapshot() {
         let mut log = ApplyProgress::new(5, 70);
         assert_eq!(log.proposed_compact_index(6), 0);
         log.on_compaction_proposed(6, 20);
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "does not follow the previous entry 6")]
-    fn a_gap_is_a_bug() {
+    fn gap_in_pushed_entries_panics() {
         ApplyProgress::new(5, 0).push(&[entry(6, 1), entry(8, 1)]);
     }
 }

@@ -43,11 +43,11 @@ impl CatchingUp {
         let mut floor = None;
         self.snapshots.retain(|&peer_id, &mut index| {
             let Some(matched) = matched(peer_id).filter(|matched| *matched < caught_up) else { return false };
-            let holds = index.max(matched);
-            if holds < truncated {
+            let peer_last_index = index.max(matched);
+            if peer_last_index < truncated {
                 return false;
             }
-            floor = Some(floor.map_or(holds, |floor: u64| floor.min(holds)));
+            floor = Some(floor.map_or(peer_last_index, |floor: u64| floor.min(peer_last_index)));
             true
         });
         floor
@@ -102,14 +102,14 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_kept_behind_the_snapshot_and_then_behind_what_its_peer_holds() {
+    fn log_is_kept_after_the_snapshot_index_then_after_the_matched_index() {
         assert_eq!(floor([Some(0), Some(0)], 5, 90), Some(20));
         assert_eq!(floor([Some(25), Some(0)], 5, 90), Some(25));
         assert_eq!(floor([Some(60), Some(40)], 5, 90), Some(40));
     }
 
     #[test]
-    fn whoever_has_caught_up_or_is_gone_or_too_late_keeps_nothing() {
+    fn caught_up_removed_or_truncated_peer_does_not_hold_back_compaction() {
         assert_eq!(floor([Some(90), Some(0)], 5, 90), Some(30));
         assert_eq!(floor([None, Some(0)], 5, 90), Some(30));
         assert_eq!(floor([Some(0), Some(0)], 20, 90), Some(20), "the log begins right behind it");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_has_caught_up_stays_so_and_a_new_term_knows_nothing() {
+    fn peer_is_forgotten_after_catching_up_or_in_a_new_term() {
         let mut peers = CatchingUp::default();
         peers.sent(6, 2, 20);
         assert_eq!(peers.log_floor(6, (5, 40), |_| Some(40)), None);

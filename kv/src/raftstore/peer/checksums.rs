@@ -53,8 +53,14 @@ impl Checksums {
 
     fn compare(&self) -> Compared {
         match (&self.own, &self.expected) {
-            (Some((at, own)), Some((index, expected))) if at == index && *at >= self.valid_from => {
-                if own == expected { Compared::Equal } else { Compared::Different { index: *index } }
+            (Some((local_index, local)), Some((index, expected)))
+                if local_index == index && *local_index >= self.valid_from =>
+            {
+                if local == expected {
+                    Compared::Equal
+                } else {
+                    Compared::Different { index: *index }
+                }
             }
             _ => Compared::Nothing,
         }
@@ -148,21 +154,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_compared_when_both_are_there_whichever_comes_first() {
-        let mut sums = Checksums::default();
-        assert_eq!(sums.set_expected(7, "a".into()), Compared::Nothing);
-        assert_eq!(sums.set_own(6, "b".into()), Compared::Nothing);
-        assert_eq!(sums.set_own(7, "a".into()), Compared::Equal);
-        assert_eq!(sums.set_own(9, "b".into()), Compared::Nothing);
-        assert_eq!(sums.set_expected(9, "a".into()), Compared::Different { index: 9 });
+    fn local_and_expected_checksums_are_compared_in_either_arrival_order() {
+        let mut checksums = Checksums::default();
+        assert_eq!(checksums.set_expected(7, "a".into()), Compared::Nothing);
+        assert_eq!(checksums.set_own(6, "b".into()), Compared::Nothing);
+        assert_eq!(checksums.set_own(7, "a".into()), Compared::Equal);
+        assert_eq!(checksums.set_own(9, "b".into()), Compared::Nothing);
+        assert_eq!(checksums.set_expected(9, "a".into()), Compared::Different { index: 9 });
     }
 
     #[test]
     fn a_checksum_of_data_that_a_snapshot_replaced_is_not_compared() {
-        let mut sums = Checksums::default();
-        sums.discard_before(8);
-        sums.set_own(7, "a".into());
-        assert_eq!(sums.set_expected(7, "b".into()), Compared::Nothing);
+        let mut checksums = Checksums::default();
+        checksums.discard_before(8);
+        checksums.set_own(7, "a".into());
+        assert_eq!(checksums.set_expected(7, "b".into()), Compared::Nothing);
     }
 
     /// Returns the result of comparing the checksums of a region with one member per character of `voters`

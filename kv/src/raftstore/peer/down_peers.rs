@@ -18,8 +18,8 @@ impl DownPeers {
     pub fn on_tick(&mut self, followers: impl Iterator<Item = u64> + Clone, down_ticks: u32) {
         self.ticks_until_down.retain(|id, _| followers.clone().any(|follower| follower == *id));
         for id in followers {
-            let left = self.ticks_until_down.entry(id).or_insert(down_ticks);
-            *left = left.saturating_sub(1);
+            let ticks_left = self.ticks_until_down.entry(id).or_insert(down_ticks);
+            *ticks_left = ticks_left.saturating_sub(1);
         }
     }
 
@@ -31,7 +31,7 @@ impl DownPeers {
 
     /// Returns the Raft ids of the followers that are down.
     pub fn down(&self) -> impl Iterator<Item = u64> + '_ {
-        self.ticks_until_down.iter().filter(|(_, left)| **left == 0).map(|(id, _)| *id)
+        self.ticks_until_down.iter().filter(|(_, ticks_left)| **ticks_left == 0).map(|(id, _)| *id)
     }
 }
 

@@ -64,13 +64,17 @@ impl Hibernation {
         false
     }
 
-    /// Records on the leader that the follower `peer_id` has confirmed that it is hibernating. `others` lists
-    /// all peers of the region except the leader. Once all of them have confirmed, the leader hibernates too,
-    /// and this function returns `true`.
-    pub fn on_follower_hibernated(&mut self, peer_id: u64, others: impl IntoIterator<Item = u64>) -> bool {
+    /// Records on the leader that the follower `peer_id` has confirmed that it is hibernating. `follower_ids`
+    /// lists all peers of the region except the leader. Once all of them have confirmed, the leader
+    /// hibernates too, and this function returns `true`.
+    pub fn on_follower_hibernated(
+        &mut self,
+        peer_id: u64,
+        follower_ids: impl IntoIterator<Item = u64>,
+    ) -> bool {
         let Hibernation::Asking { asleep, .. } = self else { return false };
         asleep.insert(peer_id);
-        if !others.into_iter().all(|other| asleep.contains(&other)) {
+        if !follower_ids.into_iter().all(|id| asleep.contains(&id)) {
             return false;
         }
         self.sleep();
@@ -104,11 +108,11 @@ impl Hibernation {
 
     /// Wakes the peer if it is hibernating, and returns whether it was.
     pub fn wake(&mut self) -> bool {
-        let slept = self.is_asleep();
-        if slept {
+        let was_hibernating = self.is_asleep();
+        if was_hibernating {
             *self = Hibernation::default();
         }
-        slept
+        was_hibernating
     }
 
     /// Returns whether the peer is hibernating.
@@ -127,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_asks_when_it_was_quiet_for_long_and_sleeps_when_all_others_do() {
+    fn idle_leader_hibernates_after_all_followers_confirm() {
         let mut state = Hibernation::default();
         assert!(!state.on_tick(true, 2) && !state.on_tick(false, 2));
         assert!(!state.on_tick(true, 2) && !state.on_tick(true, 2));
@@ -139,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_one_that_does_not_answer() {
+    fn leader_stops_waiting_for_hibernation_confirmations_after_a_timeout() {
         let mut state = Hibernation::default();
         assert!((0..3).filter(|_| state.on_tick(true, 2)).count() == 1);
         assert!(!state.on_tick(true, 2) && !state.on_tick(true, 2) && state.is_awaiting_confirmations());

@@ -148,7 +148,7 @@ mod tests {
     /// receives the heartbeat at once and ticks right afterwards, its fifth tick comes at 1400 ms, and it may
     /// vote from then on.
     #[test]
-    fn a_lease_ends_before_the_first_voter_is_free() {
+    fn lease_expires_before_a_follower_may_vote() {
         let mut lease = lease(5, at(0));
         (1..=10).for_each(|tick| lease.on_tick(at(tick * 100)));
         for age in 0..3 {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_has_just_begun_counts_from_its_beginning() {
+    fn lease_of_a_new_peer_counts_from_its_start_time() {
         let mut lease = lease(10, at(1000));
         assert_eq!(until(&lease, 0), Some(at(1810)));
         assert_eq!(until(&lease, 1), None, "nothing was sent so long ago");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_that_come_late_or_together_do_not_make_a_lease_longer() {
+    fn late_or_bunched_ticks_do_not_extend_a_lease() {
         let mut lease = lease(10, at(0));
         (1..=20).for_each(|tick| lease.on_tick(at(tick * 100)));
         assert!(!lease.has_expired_by_clock(Some(Ticks(0)), at(2809)));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[derive(Debug, Clone)]
-    struct Story {
+    struct Timing {
         election_ticks: u32,
         /// Milliseconds between the leader's ticks.
         gaps: Vec<u64>,
@@ -195,34 +195,36 @@ mod tests {
         /// earlier tick, and 1000 is the later one.
         sent: u64,
         /// Network delay of the heartbeat, in microseconds.
-        under_way: u64,
+        network_delay: u64,
         /// The time until a voter's first tick, in microseconds, measured from the arrival of the leader's
         /// heartbeat. The voter's election timeout starts to count down with that tick.
-        first: u64,
-        longer: Vec<u64>,
+        first_tick_delay: u64,
+        tick_delays: Vec<u64>,
     }
 
-    fn story() -> impl Strategy<Value = Story> {
+    fn timing() -> impl Strategy<Value = Timing> {
         (3..30u32).prop_flat_map(|election_ticks| {
             let gap = prop_oneof![4 => 90..110u64, 1 => Just(0), 1 => 0..2000u64];
-            let longer = prop_oneof![3 => Just(0), 1 => 0..20_000u64];
+            let tick_delays = prop_oneof![3 => Just(0), 1 => 0..20_000u64];
             (
                 prop::collection::vec(gap, 0..40),
                 0..election_ticks as usize,
                 0..=1000u64,
                 prop_oneof![Just(0), 0..50_000u64],
                 prop_oneof![Just(0), 0..100_000u64],
-                prop::collection::vec(longer, election_ticks as usize - 1),
+                prop::collection::vec(tick_delays, election_ticks as usize - 1),
             )
-                .prop_map(move |(gaps, age, sent, under_way, first, longer)| Story {
-                    election_ticks,
-                    gaps,
-                    age,
-                    sent,
-                    under_way,
-                    first,
-                    longer,
-                })
+                .prop_map(
+                    move |(gaps, age, sent, network_delay, first_tick_delay, tick_delays)| Timing {
+                        election_ticks,
+                        gaps,
+                        age,
+                        sent,
+                        network_delay,
+                        first_tick_delay,
+                        tick_delays,
+                    },
+                )
         })
     }
 
@@ -232,27 +234,30 @@ mod tests {
         /// The leader's lease expires before a follower that acknowledged its heartbeat can vote for another
         /// leader. This holds for any timing of the leader's ticks and of the follower's ticks.
         #[test]
-        fn no_voter_is_free_before_the_lease_ends(story in story()) {
+        fn lease_expires_before_a_follower_may_vote_under_any_tick_timing(timing in timing()) {
             let mut now = at(1000);
-            let mut lease = lease(story.election_ticks, now);
+            let mut lease = lease(timing.election_ticks, now);
             let mut ticks = vec![now];
-            for gap in &story.gaps {
+            for gap in &timing.gaps {
                 now = now.plus_millis(*gap);
                 lease.on_tick(now);
                 ticks.push(now);
             }
-            let max_age = (story.election_ticks as usize - 1) * 9 / 10;
-            let until = until(&lease, u32::try_from(story.age).unwrap());
-            prop_assert_eq!(until.is_some(), story.age < ticks.len().min(max_age));
+            let max_age = (timing.election_ticks as usize - 1) * 9 / 10;
+            let until = until(&lease, u32::try_from(timing.age).unwrap());
+            prop_assert_eq!(until.is_some(), timing.age < ticks.len().min(max_age));
             if let Some(until) = until {
-                let before = ticks.len() - 1 - story.age;
+                let before = ticks.len() - 1 - timing.age;
                 let next = ticks.get(before + 1).map_or(100_000, |next| next.since(ticks[before]));
-                let sent = Micros(ticks[before].0 + next * story.sent / 1000);
-                let fastest = 90_000 * u64::from(story.election_ticks - 1);
-                prop_assert!(until.0 <= sent.0 + fastest);
-                let heard = sent.0 + story.under_way;
-                let votes = heard + story.first + fastest + story.longer.iter().sum::<u64>();
-                prop_assert!(until.0 <= votes);
+                let sent = Micros(ticks[before].0 + next * timing.sent / 1000);
+                let shortest_timeout = 90_000 * u64::from(timing.election_ticks - 1);
+                prop_assert!(until.0 <= sent.0 + shortest_timeout);
+                let received_at = sent.0 + timing.network_delay;
+                let may_vote_at = received_at
+                    + timing.first_tick_delay
+                    + shortest_timeout
+                    + timing.tick_delays.iter().sum::<u64>();
+                prop_assert!(until.0 <= may_vote_at);
             }
         }
     }

@@ -35,11 +35,11 @@ enum Stage {
 }
 
 impl Lifecycle {
-    /// Returns the initial lifecycle state of a peer. `differs` says that the peer's data has failed a
-    /// consistency check. The peer is then *halted*, and takes no part in Raft. Otherwise it operates
+    /// Returns the initial lifecycle state of a peer. `is_inconsistent` says that the peer's data has failed
+    /// a consistency check. The peer is then *halted*, and takes no part in Raft. Otherwise it operates
     /// normally.
-    pub fn at_start(differs: bool) -> Lifecycle {
-        Lifecycle(if differs { Stage::Halted } else { Stage::Alive })
+    pub fn at_start(is_inconsistent: bool) -> Lifecycle {
+        Lifecycle(if is_inconsistent { Stage::Halted } else { Stage::Alive })
     }
 
     /// Records that the peer has applied its own removal.
@@ -191,21 +191,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_are_no_ways_but_those_of_the_picture() {
-        let ways = |news: fn(&mut Lifecycle)| {
-            let after = |stage| {
-                let mut life = Lifecycle(stage);
-                news(&mut life);
-                (stage != life.0).then_some((stage, life.0))
+    fn only_the_documented_lifecycle_transitions_occur() {
+        let transitions = |event: fn(&mut Lifecycle)| {
+            let transition_from = |stage| {
+                let mut lifecycle = Lifecycle(stage);
+                event(&mut lifecycle);
+                (stage != lifecycle.0).then_some((stage, lifecycle.0))
             };
-            let all = [Alive, Leaving, Halted, Ending, Ended, Fading, Destroyed];
-            all.into_iter().filter_map(after).collect::<Vec<_>>()
+            let stages = [Alive, Leaving, Halted, Ending, Ended, Fading, Destroyed];
+            stages.into_iter().filter_map(transition_from).collect::<Vec<_>>()
         };
-        assert_eq!(ways(Lifecycle::leave), [(Alive, Leaving)]);
-        assert_eq!(ways(Lifecycle::halt), [(Alive, Halted)]);
-        assert_eq!(ways(Lifecycle::begin_end), [(Alive, Ending), (Leaving, Ending), (Halted, Ending)]);
-        assert_eq!(ways(Lifecycle::on_apply_stopped), [(Ending, Ended)]);
-        assert_eq!(ways(Lifecycle::fade), [(Ended, Fading)]);
-        assert_eq!(ways(|life| _ = life.maybe_finish_destroy()), [(Fading, Destroyed)]);
+        assert_eq!(transitions(Lifecycle::leave), [(Alive, Leaving)]);
+        assert_eq!(transitions(Lifecycle::halt), [(Alive, Halted)]);
+        assert_eq!(transitions(Lifecycle::begin_end), [(Alive, Ending), (Leaving, Ending), (Halted, Ending)]);
+        assert_eq!(transitions(Lifecycle::on_apply_stopped), [(Ending, Ended)]);
+        assert_eq!(transitions(Lifecycle::fade), [(Ended, Fading)]);
+        assert_eq!(transitions(|lifecycle| _ = lifecycle.maybe_finish_destroy()), [(Fading, Destroyed)]);
     }
 }

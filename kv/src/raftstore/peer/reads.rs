@@ -134,7 +134,7 @@ mod tests {
 
     /// Queues `count` reads when the peer's clock is at the tick `now`. Returns the sequence number of the
     /// resulting `ReadIndex` request, or `None` if no request is made.
-    fn ask_after(reads: &mut PendingReads, count: usize, now: u64) -> Option<u64> {
+    fn queue_and_request(reads: &mut PendingReads, count: usize, now: u64) -> Option<u64> {
         let read = || PendingRead {
             header: CommandHeader::default(),
             reads: vec![ReadOp::Snap],
@@ -145,28 +145,28 @@ mod tests {
     }
 
     #[test]
-    fn reads_wait_for_the_answer_to_those_before_them_and_go_together() {
+    fn reads_queued_behind_a_read_index_request_share_the_next_request() {
         let mut reads = PendingReads::default();
-        assert_eq!(ask_after(&mut reads, 0, 1), None);
-        assert_eq!(ask_after(&mut reads, 1, 1), Some(1));
-        assert_eq!(ask_after(&mut reads, 2, 1), None);
-        assert_eq!(ask_after(&mut reads, 1, 1), None);
+        assert_eq!(queue_and_request(&mut reads, 0, 1), None);
+        assert_eq!(queue_and_request(&mut reads, 1, 1), Some(1));
+        assert_eq!(queue_and_request(&mut reads, 2, 1), None);
+        assert_eq!(queue_and_request(&mut reads, 1, 1), None);
         reads.confirm(1, 7);
         assert!(reads.needs_read_index(1));
         assert_eq!(reads.take_ready(7).len(), 1, "the answer is for the first alone");
-        assert_eq!(ask_after(&mut reads, 0, 1), Some(2));
+        assert_eq!(queue_and_request(&mut reads, 0, 1), Some(2));
         reads.confirm(2, 7);
         assert_eq!(reads.take_ready(7).len(), 3);
         assert!(!reads.needs_read_index(1));
     }
 
     #[test]
-    fn an_answer_that_got_lost_is_waited_for_until_the_next_tick() {
+    fn unanswered_read_index_request_is_retried_on_the_next_tick() {
         let mut reads = PendingReads::default();
-        assert_eq!(ask_after(&mut reads, 1, 1), Some(1));
-        assert_eq!(ask_after(&mut reads, 1, 1), None);
+        assert_eq!(queue_and_request(&mut reads, 1, 1), Some(1));
+        assert_eq!(queue_and_request(&mut reads, 1, 1), None);
         assert!(!reads.has_recent_request(2) && reads.has_request_in_flight(), "a late answer is an answer");
-        assert_eq!(ask_after(&mut reads, 0, 2), Some(2));
+        assert_eq!(queue_and_request(&mut reads, 0, 2), Some(2));
         reads.confirm(2, 7);
         assert!(!reads.has_request_in_flight());
         assert_eq!(reads.take_ready(7).len(), 2, "the later answer counts for both");

@@ -163,47 +163,47 @@ mod tests {
     }
 
     #[test]
-    fn a_ready_goes_its_way() {
-        let mut work = ReadyState::at_start(false);
-        assert!(work.finish().is_none() && work.take_postponed().is_none());
-        work.postpone(Ready::default());
-        assert!(work.is_postponed() && work.finish().is_none() && work.writing_mut().is_none());
-        assert!(work.take_postponed().is_some());
-        work.begin(writing());
-        assert!(work.writing_mut().is_some() && work.take_postponed().is_none());
-        assert!(work.finish().is_some());
-        work.hold(Held { messages: vec![Message::default()], committed: Vec::new() });
-        assert!(work.is_installing() && !work.is_postponed());
-        assert!(work.finish().is_none() && work.take_postponed().is_none());
-        assert_eq!(work.take_held().messages.len(), 1);
-        assert!(!work.is_installing());
+    fn ready_passes_through_postponed_writing_and_installing() {
+        let mut state = ReadyState::at_start(false);
+        assert!(state.finish().is_none() && state.take_postponed().is_none());
+        state.postpone(Ready::default());
+        assert!(state.is_postponed() && state.finish().is_none() && state.writing_mut().is_none());
+        assert!(state.take_postponed().is_some());
+        state.begin(writing());
+        assert!(state.writing_mut().is_some() && state.take_postponed().is_none());
+        assert!(state.finish().is_some());
+        state.hold(Held { messages: vec![Message::default()], committed: Vec::new() });
+        assert!(state.is_installing() && !state.is_postponed());
+        assert!(state.finish().is_none() && state.take_postponed().is_none());
+        assert_eq!(state.take_held().messages.len(), 1);
+        assert!(!state.is_installing());
     }
 
     #[test]
-    fn an_installation_that_was_interrupted_holds_nothing_back() {
-        let mut work = ReadyState::at_start(true);
-        assert!(work.is_installing());
-        assert!(work.take_held().messages.is_empty());
-        work.begin(writing());
+    fn interrupted_snapshot_installation_resumes_without_deferred_messages() {
+        let mut state = ReadyState::at_start(true);
+        assert!(state.is_installing());
+        assert!(state.take_held().messages.is_empty());
+        state.begin(writing());
     }
 
     #[test]
     #[should_panic(expected = "the current state is Installing")]
-    fn no_ready_is_taken_while_a_snapshot_is_installed() {
+    fn beginning_a_ready_during_snapshot_installation_panics() {
         ReadyState::at_start(true).begin(writing());
     }
 
     #[test]
     #[should_panic(expected = "the current state is Postponed")]
-    fn no_ready_overtakes_one_that_waits() {
-        let mut work = ReadyState::at_start(false);
-        work.postpone(Ready::default());
-        work.begin(writing());
+    fn beginning_a_ready_while_another_is_postponed_panics() {
+        let mut state = ReadyState::at_start(false);
+        state.postpone(Ready::default());
+        state.begin(writing());
     }
 
     #[test]
     #[should_panic(expected = "expected a snapshot installation")]
-    fn nothing_is_released_that_was_not_held() {
+    fn taking_a_deferred_ready_without_an_installation_panics() {
         ReadyState::at_start(false).take_held();
     }
 }

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_look_is_due_at_first_and_when_enough_was_written_since() {
+    fn size_scan_is_due_at_start_and_after_enough_writes() {
         let mut size = RegionSize::default();
         assert!(size.maybe_begin_scan(100) && !size.maybe_begin_scan(100), "one at a time");
         size.on_written(60);

@@ -26,8 +26,8 @@ impl TickRate {
     /// then renew the lease in time, and also satisfy a follower that runs at the full rate.
     pub(crate) fn new(config: &RaftStoreConfig) -> TickRate {
         let heartbeat_ticks = config.raft_heartbeat_ticks.max(1);
-        let fitting = config.raft_election_timeout_ticks.saturating_mul(3) / 5 / heartbeat_ticks;
-        let stride = if config.hibernate_ticks == 0 { 1 } else { fitting.clamp(1, STRIDE_MAX) };
+        let max_safe_stride = config.raft_election_timeout_ticks.saturating_mul(3) / 5 / heartbeat_ticks;
+        let stride = if config.hibernate_ticks == 0 { 1 } else { max_safe_stride.clamp(1, STRIDE_MAX) };
         let overdue_ticks = u64::from(stride) * (u64::from(heartbeat_ticks) + 1);
         TickRate { stride, overdue_ticks, skipped: 0, uncounted: 0, required: 0 }
     }
@@ -40,10 +40,10 @@ impl TickRate {
 
     /// Skips a tick of a steady peer and returns `true`, unless the peer must receive this one.
     pub(crate) fn try_skip(&mut self) -> bool {
-        let skips = self.required == 0 && self.skipped + 1 < self.stride;
-        self.skipped += u32::from(skips);
-        self.uncounted += u32::from(skips);
-        skips
+        let should_skip = self.required == 0 && self.skipped + 1 < self.stride;
+        self.skipped += u32::from(should_skip);
+        self.uncounted += u32::from(should_skip);
+        should_skip
     }
 
     /// Records that the peer has received a tick.

@@ -13,9 +13,9 @@ impl TransferTargets {
         if voters.iter().all(|id| self.was_tried(*id)) {
             self.0.clear();
         }
-        let heir = voters.iter().copied().filter(|id| !self.was_tried(*id)).max_by_key(|id| rank(*id))?;
-        self.record(heir);
-        Some(heir)
+        let target = voters.iter().copied().filter(|id| !self.was_tried(*id)).max_by_key(|id| rank(*id))?;
+        self.record(target);
+        Some(target)
     }
 
     /// Records that `peer_id` has been chosen as the target of a leader transfer.
@@ -40,9 +40,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_best_is_asked_first_and_again_after_all_others() {
-        let mut heirs = TransferTargets::default();
-        assert_eq!([(); 4].map(|()| heirs.ask(&[2, 4, 3], |id| id)), [4, 3, 2, 4].map(Some));
-        assert_eq!(heirs.ask(&[], |id| id), None);
+    fn transfer_targets_are_tried_best_first_then_cyclically() {
+        let mut targets = TransferTargets::default();
+        assert_eq!([(); 4].map(|()| targets.ask(&[2, 4, 3], |id| id)), [4, 3, 2, 4].map(Some));
+        assert_eq!(targets.ask(&[], |id| id), None);
     }
 }

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_empties_it() {
+    fn appending_after_a_gap_clears_the_cache() {
         let mut cache = EntryCache::new(CacheBudget::new(10_000));
         cache.append(&[entry(6, 5, 1)]);
         cache.append(&[entry(9, 5, 1)]);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_go_first_when_it_is_full() {
+    fn full_cache_evicts_the_oldest_entries_first() {
         let mut cache = EntryCache::new(CacheBudget::new(3 * (100 + ENTRY_OVERHEAD_BYTES)));
         for index in 1..=5 {
             cache.append(&[entry(index, 1, 100)]);
@@ -174,8 +174,8 @@ mod tests {
         }
         drop(caches);
         assert_eq!(budget.used(), 0);
-        let mut alone = EntryCache::new(budget);
-        (1..=200).for_each(|index| alone.append(&[entry(index, 1, 100)]));
-        assert_eq!(alone.entries.len(), 100);
+        let mut sole_cache = EntryCache::new(budget);
+        (1..=200).for_each(|index| sole_cache.append(&[entry(index, 1, 100)]));
+        assert_eq!(sole_cache.entries.len(), 100);
     }
 }

@@ -52,8 +52,8 @@ pub fn clear_meta(engines: &Engines, region_id: RegionId, writes: &mut RoundWrit
 pub fn clear_ended(engines: &Engines, region_id: RegionId, writes: &mut RoundWrites) -> Result<()> {
     let state = states::load_raft_state(&*engines.raft, region_id)?;
     clear_meta(engines, region_id, writes)?;
-    if let Some(promised) = state.and_then(|state| state.hard_state) {
-        let hard_state = Some(HardState { commit: 0, ..promised });
+    if let Some(persisted) = state.and_then(|state| state.hard_state) {
+        let hard_state = Some(HardState { commit: 0, ..persisted });
         let kept = RaftLocalState { hard_state, last_index: 0 };
         writes.raft.put_msg(Cf::Raft, keys::raft_state_key(region_id), &kept);
     }
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_region_loses_is_what_lies_before_and_behind_the_new_one() {
+    fn extra_ranges_are_the_parts_of_the_old_range_outside_the_new_one() {
         let pair = |start: &str, end: &str| (start.to_owned(), end.to_owned());
         assert_eq!(extra(("a", "z"), ("a", "z")), []);
         assert_eq!(extra(("a", "z"), ("a", "m")), [pair("m", "z")]);

@@ -107,11 +107,11 @@ impl LoadedStates {
 /// The changes are one fsynced batch. Until that batch is durable, each start repeats this step.
 fn resume_snapshot(engines: &Engines, region_id: RegionId) -> Result<()> {
     let Some(at_snapshot) = states::load_snapshot_raft_state(&*engines.kv, region_id)? else {
-        let what = format!(
+        let problem = format!(
             "region {region_id} was installing a snapshot, but the Raft state for that snapshot is \
              missing"
         );
-        return Err(Error::Corrupt(what));
+        return Err(Error::Corrupt(problem));
     };
     let in_raftdb = states::load_raft_state(&*engines.raft, region_id)?.unwrap_or_default();
     // The commit index was below the snapshot's index before the installation. If it no longer is, raftdb was
@@ -147,8 +147,8 @@ fn init_raft_state(raftdb: &dyn Engine, region: &Region) -> Result<RaftLocalStat
         return Ok(stored);
     }
     let mut state = initial_raft_state();
-    if let Some(voted) = stored.hard_state.filter(|voted| voted.term >= RAFT_INIT_LOG_TERM) {
-        state.hard_state = Some(HardState { commit: RAFT_INIT_LOG_INDEX, ..voted });
+    if let Some(persisted) = stored.hard_state.filter(|persisted| persisted.term >= RAFT_INIT_LOG_TERM) {
+        state.hard_state = Some(HardState { commit: RAFT_INIT_LOG_INDEX, ..persisted });
     }
     let mut batch = WriteBatch::new();
     batch.put_msg(Cf::Raft, keys::raft_state_key(region.id), &state);
@@ -167,23 +167,23 @@ fn init_apply_state(kvdb: &dyn Read, region: &Region) -> Result<RaftApplyState> 
 fn check_states(region: &Region, raft: &RaftLocalState, apply: &RaftApplyState) -> Result<()> {
     let truncated = apply.truncated_state.unwrap_or_default().index;
     let (applied, last, commit) = (apply.applied_index, raft.last_index, commit_of(raft));
-    let complain = |what: String| Err(Error::Corrupt(format!("region {}: {what}", region.id)));
+    let corrupt = |problem: String| Err(Error::Corrupt(format!("region {}: {problem}", region.id)));
     if region.peers.is_empty() && last > 0 {
-        return complain(format!(
+        return corrupt(format!(
             "the Raft log has entries up to index {last}, but kvdb has no state for the region (its key \
              range and peers)"
         ));
     }
     if truncated > applied {
-        return complain(format!(
+        return corrupt(format!(
             "the Raft log is truncated up to index {truncated}, but the applied index is only {applied}"
         ));
     }
     if applied > last {
-        return complain(format!("the applied index is {applied}, but the Raft log ends at index {last}"));
+        return corrupt(format!("the applied index is {applied}, but the Raft log ends at index {last}"));
     }
     if commit > last {
-        return complain(format!("the commit index is {commit}, but the Raft log ends at index {last}"));
+        return corrupt(format!("the commit index is {commit}, but the Raft log ends at index {last}"));
     }
     Ok(())
 }
@@ -199,8 +199,8 @@ fn init_terms(
 ) -> Result<LogTerms> {
     let RaftTruncatedState { index: truncated, term } = apply.truncated_state.unwrap_or_default();
     let mut terms = LogTerms { applied: term, last: term, applied_bytes: 0 };
-    let complain = |index: u64, what: &str| {
-        Err(Error::Corrupt(format!("raft log of region {region_id}: entry {index} {what}")))
+    let corrupt = |index: u64, problem: &str| {
+        Err(Error::Corrupt(format!("raft log of region {region_id}: entry {index} {problem}")))
     };
     let (lower, upper) =
         (keys::raft_log_key(region_id, truncated + 1), keys::raft_log_key(region_id, raft.last_index));
@@ -211,14 +211,14 @@ fn init_terms(
     for index in truncated + 1..=raft.last_index {
         let (key, value) = match pairs.next() {
             Some(pair) => pair?,
-            None => return complain(index, "is missing"),
+            None => return corrupt(index, "is missing"),
         };
         if key != keys::raft_log_key(region_id, index) {
-            return complain(index, "is missing");
+            return corrupt(index, "is missing");
         }
         let entry = states::decode_entry(region_id, index, value)?;
         if entry.term < terms.last {
-            return complain(index, "has a lower term than the previous entry");
+            return corrupt(index, "has a lower term than the previous entry");
         }
         terms.last = entry.term;
         if index <= apply.applied_index {
@@ -227,7 +227,7 @@ fn init_terms(
         }
     }
     if terms.last > raft.hard_state.unwrap_or_default().term {
-        return complain(raft.last_index, "has a higher term than the peer's persisted term");
+        return corrupt(raft.last_index, "has a higher term than the peer's persisted term");
     }
     Ok(terms)
 }
@@ -266,7 +266,7 @@ pub fn applying_snapshots(kvdb: &dyn Read) -> Result<BTreeSet<SnapKey>> {
 pub fn applying_snapshot(kvdb: &dyn Read, region_id: RegionId) -> Result<Option<SnapKey>> {
     let apply_state = states::load_apply_state(kvdb, region_id)?;
     let truncated = apply_state.and_then(|state| state.truncated_state);
-    Ok(truncated.map(|at| SnapKey { region_id, term: at.term, index: at.index }))
+    Ok(truncated.map(|truncated| SnapKey { region_id, term: truncated.term, index: truncated.index }))
 }
 
 fn initial_raft_state() -> RaftLocalState {
@@ -287,9 +287,9 @@ fn commit_of(state: &RaftLocalState) -> u64 {
 /// Returns other errors unchanged.
 fn add_corruption_context(tag: &str, error: Error) -> Error {
     match error {
-        Error::Corrupt(what) => Error::Corrupt(format!("{tag}: {what}; {AFTER_DAMAGE}")),
-        Error::Engine(engine::Error::Corrupt { place, what }) => {
-            Error::Corrupt(format!("{tag}: {place} is corrupt: {what}; {AFTER_DAMAGE}"))
+        Error::Corrupt(problem) => Error::Corrupt(format!("{tag}: {problem}; {AFTER_DAMAGE}")),
+        Error::Engine(engine::Error::Corrupt { place, what: problem }) => {
+            Error::Corrupt(format!("{tag}: {place} is corrupt: {problem}; {AFTER_DAMAGE}"))
         }
         other => other,
     }

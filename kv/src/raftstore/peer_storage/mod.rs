@@ -221,8 +221,8 @@ impl PeerStorage {
     /// error, so that the peer can find it and stop the store.
     fn record_read_error<T>(&self, read: raft::Result<T>) -> raft::Result<T> {
         read.inspect_err(|error| {
-            if let raft::Error::Storage(StorageError::Failed(why)) = error {
-                self.unreadable.replace(Some(why.clone()));
+            if let raft::Error::Storage(StorageError::Failed(reason)) = error {
+                self.unreadable.replace(Some(reason.clone()));
             }
         })
     }
@@ -299,8 +299,8 @@ impl raft::Storage for PeerStorage {
 /// Converts the member list of `region` to Raft's `ConfState` of voters and learners.
 pub fn conf_state_of(region: &Region) -> ConfState {
     let ids = |learners: bool| {
-        let those = region.peers.iter().filter(move |peer| peer.is_learner() == learners);
-        those.map(|peer| peer.id).collect()
+        let members = region.peers.iter().filter(move |peer| peer.is_learner() == learners);
+        members.map(|peer| peer.id).collect()
     };
     ConfState { voters: ids(false), learners: ids(true) }
 }

@@ -145,7 +145,7 @@ impl PeerStorage {
     }
 
     fn region_of(&self, snapshot: &Snapshot) -> Result<proto::metapb::Region> {
-        let invalid = |what: &str| Error::Invalid(format!("{}: invalid snapshot: {what}", self.tag));
+        let invalid = |problem: &str| Error::Invalid(format!("{}: invalid snapshot: {problem}", self.tag));
         let data =
             RaftSnapshotData::decode(&snapshot.data[..]).map_err(|error| invalid(&error.to_string()))?;
         let region = data.region.ok_or_else(|| invalid("the snapshot contains no region"))?;

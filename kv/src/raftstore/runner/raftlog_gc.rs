@@ -47,20 +47,20 @@ impl RaftLogGcRunner {
     /// # Errors
     /// Fails if either engine fails.
     fn delete_entries(&self, ends: &BTreeMap<RegionId, u64>) -> Result<Vec<(RegionId, u64)>> {
-        let mut doomed = Vec::new();
+        let mut to_delete = Vec::new();
         for (&region_id, &end_index) in ends {
             let Some(apply_state) = states::load_apply_state(&*self.engines.kv, region_id)? else { continue };
             let truncated = apply_state.truncated_state.unwrap_or_default().index;
             let last = truncated.min(end_index.saturating_sub(1));
             let deleted = states::load_raft_gc_index(&*self.engines.raft, region_id)?;
             if deleted < last {
-                doomed.push((region_id, deleted, last));
+                to_delete.push((region_id, deleted, last));
             }
         }
-        if !doomed.is_empty() {
+        if !to_delete.is_empty() {
             self.engines.kv.sync()?;
         }
-        for &(region_id, mut deleted, last) in &doomed {
+        for &(region_id, mut deleted, last) in &to_delete {
             while deleted < last {
                 let chunk_end = last.min(deleted + ENTRIES_PER_BATCH);
                 let mut batch = WriteBatch::new();
@@ -72,7 +72,7 @@ impl RaftLogGcRunner {
                 deleted = chunk_end;
             }
         }
-        Ok(doomed.into_iter().map(|(region_id, _, last)| (region_id, last)).collect())
+        Ok(to_delete.into_iter().map(|(region_id, _, last)| (region_id, last)).collect())
     }
 }
 
@@ -86,19 +86,19 @@ impl Runnable for RaftLogGcRunner {
         if self.fatal.is_stopped() {
             return;
         }
-        let mut ends = BTreeMap::new();
+        let mut end_indexes = BTreeMap::new();
         for RaftLogGcTask { region_id, end_index } in tasks {
-            let end = ends.entry(region_id).or_default();
+            let end = end_indexes.entry(region_id).or_default();
             *end = end_index.max(*end);
         }
-        match self.delete_entries(&ends) {
-            Ok(lasts) => {
-                for (region_id, index) in lasts {
+        match self.delete_entries(&end_indexes) {
+            Ok(last_deleted) => {
+                for (region_id, index) in last_deleted {
                     self.observer.on_event(StoreEvent::LogCompacted { region_id, index });
                 }
             }
             Err(error) => {
-                let regions: Vec<RegionId> = ends.into_keys().collect();
+                let regions: Vec<RegionId> = end_indexes.into_keys().collect();
                 self.fatal.stop(format!("cannot delete log entries of regions {regions:?}: {error}"));
             }
         }

@@ -85,9 +85,10 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     fn finish_cf(&mut self) -> Result<bool> {
         let start = Bound::Included(self.region.start_key.clone());
         let (lower, region) = (std::mem::replace(&mut self.lower, start), self.region);
-        let goes_on = self.replace_range((as_slice(&lower), end_bound(&region.end_key)), Vec::new())?;
+        let should_continue =
+            self.replace_range((as_slice(&lower), end_bound(&region.end_key)), Vec::new())?;
         self.cf_index += 1;
-        Ok(goes_on)
+        Ok(should_continue)
     }
 
     /// Installs one part of a snapshot in the current column family. Writes and deletes keys until the range
@@ -101,18 +102,18 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         let (kvdb, cf) = (self.kvdb, Cf::DATA[self.cf_index]);
         let mut found = kvdb.range(cf, lower, upper)?.peekable();
         for (key, value) in wanted {
-            let mut is_there = false;
+            let mut is_present = false;
             while let Some(pair) =
-                found.next_if(|pair| pair.as_ref().map_or(true, |(other, _)| *other <= key))
+                found.next_if(|pair| pair.as_ref().map_or(true, |(stored_key, _)| *stored_key <= key))
             {
-                let (other, old) = pair?;
-                if other == key {
-                    is_there = old == value;
-                } else if !self.delete(cf, other)? {
+                let (stored_key, old) = pair?;
+                if stored_key == key {
+                    is_present = old == value;
+                } else if !self.delete(cf, stored_key)? {
                     return Ok(false);
                 }
             }
-            if !is_there {
+            if !is_present {
                 self.batch.put(cf, key, value);
                 if !self.write_if_full()? {
                     return Ok(false);
@@ -148,7 +149,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     }
 
     fn check(&self, block: &Block) -> Result<()> {
-        let mut before = match &self.lower {
+        let mut previous_key = match &self.lower {
             Bound::Excluded(last) => Some(last),
             Bound::Included(_) | Bound::Unbounded => None,
         };
@@ -158,12 +159,12 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
                     "the snapshot file contains the key {key:?}, which is outside the region's range"
                 ))
             })?;
-            if let Some(before) = before.filter(|before| *before >= key) {
+            if let Some(previous_key) = previous_key.filter(|previous_key| *previous_key >= key) {
                 return Err(Error::Corrupt(format!(
-                    "the keys in the snapshot file are out of order: {key:?} follows {before:?}"
+                    "the keys in the snapshot file are out of order: {key:?} follows {previous_key:?}"
                 )));
             }
-            before = Some(key);
+            previous_key = Some(key);
         }
         Ok(())
     }
@@ -182,12 +183,12 @@ mod tests {
 
     /// An engine that records every batch that is written to it.
     #[derive(Default)]
-    struct Noted {
+    struct RecordingEngine {
         engine: MemEngine,
         batches: Mutex<Vec<WriteBatch>>,
     }
 
-    impl Read for Noted {
+    impl Read for RecordingEngine {
         fn get(&self, cf: Cf, key: &[u8]) -> EngineResult<Option<Bytes>> {
             self.engine.get(cf, key)
         }
@@ -197,7 +198,7 @@ mod tests {
         }
     }
 
-    impl Engine for Noted {
+    impl Engine for RecordingEngine {
         fn write(&self, batch: WriteBatch) -> EngineResult<()> {
             self.batches.lock().unwrap().push(batch.clone());
             self.engine.write(batch)
@@ -218,8 +219,8 @@ mod tests {
         Region { start_key: "b".into(), end_key: "y".into(), ..Region::default() }
     }
 
-    fn engine(pairs: &[Pair]) -> Noted {
-        let engine = Noted::default();
+    fn engine(pairs: &[Pair]) -> RecordingEngine {
+        let engine = RecordingEngine::default();
         let mut batch = WriteBatch::new();
         pairs.iter().for_each(|(cf, key, value)| batch.put(*cf, *key, *value));
         engine.engine.write(batch).unwrap();
@@ -230,7 +231,7 @@ mod tests {
         Block { cf, pairs: pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect() }
     }
 
-    fn all(engine: &Noted) -> Vec<String> {
+    fn all(engine: &RecordingEngine) -> Vec<String> {
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
         let mut all = Vec::new();
         for cf in Cf::DATA {
@@ -242,7 +243,7 @@ mod tests {
         all
     }
 
-    fn replace(engine: &Noted, blocks: Vec<Block>) -> Result<bool> {
+    fn replace(engine: &RecordingEngine, blocks: Vec<Block>) -> Result<bool> {
         let region = region();
         let mut replacement = Replacement::new(engine, &region, || true);
         for block in blocks {
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_is_written() {
+    fn only_changed_keys_are_written() {
         let engine = engine(&[
             (Cf::Default, "a", "others"),
             (Cf::Default, "c", "same"),
@@ -289,18 +290,18 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_file_leaves_nothing() {
+    fn empty_snapshot_deletes_all_region_data() {
         let engine = engine(&[(Cf::Default, "b", "1"), (Cf::Lock, "c", "1"), (Cf::Write, "xx", "1")]);
         assert!(replace(&engine, Vec::new()).unwrap());
         assert!(all(&engine).is_empty());
     }
 
     #[test]
-    fn batches_are_bounded_and_it_stops_before_any_of_them() {
+    fn batches_are_bounded_and_cancellation_is_checked_before_each() {
         const KEYS: usize = 20_000;
         let region = region();
         for batches_max in [0, 1, 3, usize::MAX] {
-            let engine = Noted::default();
+            let engine = RecordingEngine::default();
             let mut old = WriteBatch::new();
             (0..KEYS).for_each(|n| old.put(Cf::Default, format!("c{n:09}"), "1"));
             engine.engine.write(old).unwrap();
@@ -316,9 +317,9 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_others_and_keys_in_disorder_are_refused() {
-        // `placed` is the number of keys that earlier, valid blocks have written before the error.
-        for (placed, blocks) in [
+    fn out_of_range_or_unsorted_keys_are_rejected() {
+        // `written_keys` is the number of keys that earlier, valid blocks have written before the error.
+        for (written_keys, blocks) in [
             (0, vec![block(Cf::Default, &[("a", "1")])]),
             (0, vec![block(Cf::Default, &[("c", "1"), ("y", "1")])]),
             (0, vec![block(Cf::Default, &[("d", "1"), ("c", "1")])]),
@@ -326,7 +327,7 @@ mod tests {
         ] {
             let engine = engine(&[(Cf::Default, "a", "1"), (Cf::Default, "y", "1")]);
             assert!(matches!(replace(&engine, blocks), Err(Error::Corrupt(_))));
-            assert_eq!(all(&engine).len(), 2 + placed);
+            assert_eq!(all(&engine).len(), 2 + written_keys);
         }
     }
 }

@@ -56,12 +56,12 @@ impl SnapshotRunner {
     }
 
     fn compute_hash(&self, region: &Region, index: u64, data: &dyn engine::Read) {
-        let began = self.clock.now();
+        let started_at = self.clock.now();
         match survey::checksum(data, region) {
             Ok((hash, bytes)) => {
                 let now = self.clock.now();
                 let mut meta = self.store_meta.lock().expect("the lock is not poisoned");
-                meta.charge_check(region.id, bytes, began, now);
+                meta.charge_check(region.id, bytes, started_at, now);
                 drop(meta);
                 wake(&*self.mailboxes, region.id, CasualMsg::HashComputed { index, hash });
             }
@@ -84,23 +84,23 @@ impl SnapshotRunner {
         }
     }
 
-    /// Generates a snapshot file from `data`, a consistent view of the engine. `order` says which region and
-    /// log position the snapshot is for. If the region's previous snapshot file is still valid, it is reused
-    /// instead.
+    /// Generates a snapshot file from `data`, a consistent view of the engine. `request` says which region
+    /// and log position the snapshot is for. If the region's previous snapshot file is still valid, it is
+    /// reused instead.
     ///
     /// On success, sends the snapshot's description to the waiting peer through `notifier`. On failure,
     /// closes `notifier` without sending, and the peer retries when Raft next asks for a snapshot. Wakes the
     /// peer in both cases.
-    fn generate(&self, order: &SnapshotRequest, data: engine::Snapshot, notifier: SyncSender<Snapshot>) {
-        if let Some((key, built)) = self.snaps.reusable(&order.region, order.truncated) {
+    fn generate(&self, request: &SnapshotRequest, data: engine::Snapshot, notifier: SyncSender<Snapshot>) {
+        if let Some((key, built)) = self.snaps.reusable(&request.region, request.truncated) {
             // The previous transfer failed, or another follower also needs a snapshot.
             drop(data);
-            let _ = notifier.try_send(order.message(&key, built));
+            let _ = notifier.try_send(request.message(&key, built));
             drop(notifier);
             return wake(&*self.mailboxes, key.region_id, CasualMsg::SnapshotGenerated);
         }
-        let key = order.key();
-        let built = self.snaps.build(&key, &order.region, &*data);
+        let key = request.key();
+        let built = self.snaps.build(&key, &request.region, &*data);
         // Release the engine snapshot early, because it keeps all overwritten versions alive.
         drop(data);
         match built {
@@ -108,7 +108,7 @@ impl SnapshotRunner {
                 let (region_id, index) = (key.region_id, key.index);
                 self.observer.on_event(StoreEvent::SnapshotGenerated { region_id, index });
                 // The send fails if the peer has stepped down or was destroyed, which is harmless.
-                let _ = notifier.try_send(order.message(&key, built));
+                let _ = notifier.try_send(request.message(&key, built));
             }
             Err(snap::Error::Engine(error)) => {
                 self.fatal.stop(format!("cannot read the data for the snapshot of {key}: {error}"))
@@ -132,8 +132,8 @@ impl Runnable for SnapshotRunner {
                 SnapshotTask::Generate { region, apply_state, applied_term, snapshot, notifier } => {
                     let truncated = apply_state.truncated_state.map_or(0, |state| state.index);
                     let index = apply_state.applied_index;
-                    let order = SnapshotRequest { region, index, term: applied_term, truncated };
-                    self.generate(&order, snapshot, notifier);
+                    let request = SnapshotRequest { region, index, term: applied_term, truncated };
+                    self.generate(&request, snapshot, notifier);
                 }
                 SnapshotTask::ComputeHash { region, index, snapshot } => {
                     self.compute_hash(&region, index, &*snapshot);

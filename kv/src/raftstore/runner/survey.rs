@@ -17,17 +17,19 @@ fn pairs_of<'a>(data: &'a dyn Read, region: &Region, cf: Cf) -> Result<Iter<'a>>
 
 /// Calls `visit` for each key and value of a region, in key order across all data column families.
 fn for_each_pair(data: &dyn Read, region: &Region, mut visit: impl FnMut(Bytes, &[u8])) -> Result<()> {
-    let mut families = Vec::new();
-    // A min-heap of the next pair from each column family, with that family's position in `families`.
+    let mut cf_iters = Vec::new();
+    // A min-heap of the next pair from each column family, with that family's position in `cf_iters`.
     let mut heads = BinaryHeap::new();
-    for (place, cf) in Cf::DATA.into_iter().enumerate() {
+    for (cf_index, cf) in Cf::DATA.into_iter().enumerate() {
         let mut pairs = pairs_of(data, region, cf)?;
-        heads.extend(pairs.next().transpose()?.map(|(key, value)| Reverse((key, place, value))));
-        families.push(pairs);
+        heads.extend(pairs.next().transpose()?.map(|(key, value)| Reverse((key, cf_index, value))));
+        cf_iters.push(pairs);
     }
-    while let Some(Reverse((key, place, value))) = heads.pop() {
+    while let Some(Reverse((key, cf_index, value))) = heads.pop() {
         visit(key, &value);
-        heads.extend(families[place].next().transpose()?.map(|(key, value)| Reverse((key, place, value))));
+        heads.extend(
+            cf_iters[cf_index].next().transpose()?.map(|(key, value)| Reverse((key, cf_index, value))),
+        );
     }
     Ok(())
 }
@@ -64,26 +66,26 @@ pub(super) fn measure(
     bytes_max: u64,
     split_bytes: u64,
 ) -> Result<(u64, Vec<Bytes>)> {
-    let (mut bytes, mut part, mut cuts) = (0, 0, Vec::<(Bytes, u64)>::new());
+    let (mut bytes, mut part_bytes, mut split_points) = (0, 0, Vec::<(Bytes, u64)>::new());
     for_each_pair(data, region, |key, value| {
         let key_and_value = (key.len() + value.len()) as u64;
-        if part >= split_bytes {
-            let cut = strip_timestamp(&key);
-            if cut > region.start_key {
-                cuts.push((cut, bytes));
+        if part_bytes >= split_bytes {
+            let split_key = strip_timestamp(&key);
+            if split_key > region.start_key {
+                split_points.push((split_key, bytes));
             }
-            part = 0;
+            part_bytes = 0;
         }
-        part += key_and_value;
+        part_bytes += key_and_value;
         bytes += key_and_value;
     })?;
     if bytes <= bytes_max {
         return Ok((bytes, Vec::new()));
     }
-    if cuts.last().is_some_and(|(_, before)| bytes - before < split_bytes / 2) {
-        cuts.pop();
+    if split_points.last().is_some_and(|(_, bytes_before)| bytes - bytes_before < split_bytes / 2) {
+        split_points.pop();
     }
-    let mut keys: Vec<Bytes> = cuts.into_iter().map(|(key, _)| key).collect();
+    let mut keys: Vec<Bytes> = split_points.into_iter().map(|(key, _)| key).collect();
     keys.sort();
     keys.dedup();
     Ok((bytes, keys))
@@ -120,46 +122,46 @@ mod tests {
     }
 
     #[test]
-    fn a_checksum_is_of_the_regions_data_and_of_each_byte_of_it() {
+    fn checksum_covers_exactly_the_data_of_the_region() {
         let pairs = [(Cf::Default, "b", 3), (Cf::Write, "c", 3)];
         let sum = |pairs: &[_]| checksum(&engine(pairs), &region("b", "m")).unwrap().0;
-        let same = sum(&pairs);
-        assert_eq!(sum(&[pairs[0], pairs[1], (Cf::Default, "m", 1), (Cf::Lock, "a", 1)]), same);
+        let baseline = sum(&pairs);
+        assert_eq!(sum(&[pairs[0], pairs[1], (Cf::Default, "m", 1), (Cf::Lock, "a", 1)]), baseline);
         for other in [
             &pairs[..1],
             &[pairs[0], (Cf::Write, "c", 4)],
             &[pairs[0], (Cf::Lock, "c", 3)],
             &[pairs[0], (Cf::Write, "d", 3)],
         ] {
-            assert_ne!(sum(other), same, "{other:?}");
+            assert_ne!(sum(other), baseline, "{other:?}");
         }
     }
 
     #[test]
-    fn a_large_region_is_cut_into_parts_of_about_one_size() {
+    fn large_region_is_split_into_parts_of_similar_size() {
         let pairs: Vec<(Cf, String, usize)> = (10..50).map(|n| (Cf::Default, format!("k{n}"), 97)).collect();
         let pairs: Vec<(Cf, &str, usize)> =
             pairs.iter().map(|(cf, key, bytes)| (*cf, &key[..], *bytes)).collect();
-        let cut = |max, split| {
+        let split_keys = |max, split| {
             let (bytes, keys) = measure(&engine(&pairs), &region("", ""), max, split).unwrap();
             assert_eq!(bytes, 4000);
             keys.iter().map(|key| String::from_utf8(key.to_vec()).unwrap()).collect::<Vec<String>>().join(" ")
         };
-        assert_eq!(cut(4000, 1000), "");
-        assert_eq!(cut(3999, 1000), "k20 k30 k40");
-        assert_eq!(cut(3000, 1800), "k28", "what is left is no part of its own");
-        assert_eq!(cut(3000, 9000), "", "nothing can be gained");
+        assert_eq!(split_keys(4000, 1000), "");
+        assert_eq!(split_keys(3999, 1000), "k20 k30 k40");
+        assert_eq!(split_keys(3000, 1800), "k28", "what is left is no part of its own");
+        assert_eq!(split_keys(3000, 9000), "", "nothing can be gained");
     }
 
     #[test]
-    fn all_families_count_for_a_part() {
+    fn all_column_families_count_towards_the_split_size() {
         let pairs = ["a", "b", "c", "d"].map(|key| [(Cf::Default, key, 99), (Cf::Write, key, 99)]);
         let found = measure(&engine(pairs.as_flattened()), &region("", ""), 600, 400).unwrap();
         assert_eq!(found, (800, vec!["c".into()]));
     }
 
     #[test]
-    fn versions_of_a_key_stay_together() {
+    fn split_key_never_separates_versions_of_a_key() {
         for key in [&b""[..], b"a", b"12345678", b"123456789012345", b"\xff\xff"] {
             let encoded = encode_key(key);
             let with_version = Bytes::from([&encoded[..], &42u64.to_be_bytes()].concat());

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::{Context, RawDeleteRangeRequest, RawScanRequest};
 use proto::metapb::Region;
 
-use super::{answer, taken};
+use super::{callback_slot, take_result};
 use crate::engine::{Cf, Engine, MemEngine, WriteBatch};
 use crate::raftstore::msg::RegionSnapshot;
 use crate::service::KvService;
@@ -56,7 +56,7 @@ fn one_region((start, end): (&'static str, &'static str)) -> OneRegion {
 }
 
 /// Returns whether `key` is in `start..end`. An empty `end` means no upper bound.
-fn lies(key: &str, (start, end): (&str, &str)) -> bool {
+fn is_in_range(key: &str, (start, end): (&str, &str)) -> bool {
     key >= start && (end.is_empty() || key < end)
 }
 
@@ -74,22 +74,26 @@ fn a_scan_sees_the_keys_of_the_region_that_lie_between_its_bounds() {
                     reverse,
                     ..RawScanRequest::default()
                 };
-                let (callback, slot) = answer();
+                let (callback, slot) = callback_slot();
                 service.raw_scan(request, callback);
-                let got: Vec<Bytes> = taken(&slot).unwrap().kvs.into_iter().map(|pair| pair.key).collect();
+                let scanned: Vec<Bytes> =
+                    take_result(&slot).unwrap().kvs.into_iter().map(|pair| pair.key).collect();
                 let mut expected = KEYS.to_vec();
-                expected.retain(|key| lies(key, region) && lies(key, (lower, upper)));
+                expected.retain(|key| is_in_range(key, region) && is_in_range(key, (lower, upper)));
                 if reverse {
                     expected.reverse();
                 }
-                assert_eq!(got, expected, "region {region:?}, from {start:?} to {end:?}, reverse: {reverse}");
+                assert_eq!(
+                    scanned, expected,
+                    "region {region:?}, from {start:?} to {end:?}, reverse: {reverse}"
+                );
             }
         }
     }
 }
 
 #[test]
-fn an_empty_bound_of_a_range_to_be_removed_is_that_of_the_region() {
+fn empty_delete_range_bound_defaults_to_the_region_bound() {
     for region in REGIONS {
         for (start, end) in BOUNDS.iter().flat_map(|start| BOUNDS.map(|end| (*start, end))) {
             let storage = one_region(region);
@@ -99,12 +103,13 @@ fn an_empty_bound_of_a_range_to_be_removed_is_that_of_the_region() {
                 end_key: end.into(),
                 ..RawDeleteRangeRequest::default()
             };
-            let (callback, slot) = answer();
+            let (callback, slot) = callback_slot();
             service.raw_delete_range(request, callback);
-            assert_eq!(taken(&slot).unwrap(), Default::default());
-            let doomed = KEYS.into_iter().filter(|key| lies(key, region) && lies(key, (start, end)));
+            assert_eq!(take_result(&slot).unwrap(), Default::default());
+            let deleted_keys =
+                KEYS.into_iter().filter(|key| is_in_range(key, region) && is_in_range(key, (start, end)));
             let expected: Vec<Modify> =
-                doomed.map(|key| Modify::Delete { cf: Cf::Default, key: key.into() }).collect();
+                deleted_keys.map(|key| Modify::Delete { cf: Cf::Default, key: key.into() }).collect();
             let written = storage.written.lock().unwrap().clone();
             assert_eq!(written, expected, "region {region:?}, {start:?} to {end:?}");
         }

@@ -10,7 +10,7 @@ use crate::engine::Cf;
 use crate::service::{CommandId, LatchGuard, LatchLimits, LatchSet, LatchTableFull, Latches};
 use crate::storage::KeyRange;
 
-type Done = Arc<Mutex<Vec<&'static str>>>;
+type Acquired = Arc<Mutex<Vec<&'static str>>>;
 type Slot = Arc<Mutex<Option<LatchGuard>>>;
 
 const NO_LIMITS: LatchLimits = LatchLimits { waiting_max: usize::MAX, bytes_max: u64::MAX };
@@ -23,59 +23,59 @@ fn range(start: &'static str, end: &'static str) -> LatchSet {
     LatchSet::Range(Cf::Default, KeyRange { start: start.into(), end: end.into() })
 }
 
-/// Requests the `wanted` latches. Once they are acquired, appends `name` to `done` and stores the guard in
-/// the returned slot, from which the test can release it.
-fn take(latches: &Latches, name: &'static str, wanted: LatchSet, done: &Done) -> Slot {
+/// Requests the `wanted` latches. Once they are acquired, appends `name` to `acquired` and stores the guard
+/// in the returned slot, from which the test can release it.
+fn acquire_named(latches: &Latches, name: &'static str, wanted: LatchSet, acquired: &Acquired) -> Slot {
     let slot = Slot::default();
-    let (kept, done) = (slot.clone(), done.clone());
-    latches.acquire(wanted, 1, move |held| {
-        done.lock().unwrap().push(name);
-        *kept.lock().unwrap() = Some(held.unwrap());
+    let (guard_slot, acquired) = (slot.clone(), acquired.clone());
+    latches.acquire(wanted, 1, move |guard| {
+        acquired.lock().unwrap().push(name);
+        *guard_slot.lock().unwrap() = Some(guard.unwrap());
     });
     slot
 }
 
-fn let_go(slot: &Slot) {
-    let held = slot.lock().unwrap().take();
-    drop(held.expect("it holds its latches"));
+fn release(slot: &Slot) {
+    let guard = slot.lock().unwrap().take();
+    drop(guard.expect("it holds its latches"));
 }
 
 #[test]
-fn keys_are_taken_in_the_order_of_arrival_and_others_pass_by() {
-    let (latches, done) = (Latches::new(NO_LIMITS), Done::default());
-    let a = take(&latches, "a", keys(&["a"]), &done);
-    let ab = take(&latches, "ab", keys(&["a", "b"]), &done);
-    let b = take(&latches, "b", keys(&["b"]), &done);
-    let c = take(&latches, "c", keys(&["c"]), &done);
+fn latches_are_granted_in_arrival_order_without_blocking_other_keys() {
+    let (latches, acquired) = (Latches::new(NO_LIMITS), Acquired::default());
+    let a = acquire_named(&latches, "a", keys(&["a"]), &acquired);
+    let ab = acquire_named(&latches, "ab", keys(&["a", "b"]), &acquired);
+    let b = acquire_named(&latches, "b", keys(&["b"]), &acquired);
+    let c = acquire_named(&latches, "c", keys(&["c"]), &acquired);
     let lock_a = LatchSet::Keys(Cf::Lock, BTreeSet::from([Bytes::from_static(b"a")]));
-    let other_family = take(&latches, "lock", lock_a, &done);
-    assert_eq!(*done.lock().unwrap(), ["a", "c", "lock"], "b waits behind ab, which came first");
-    let_go(&a);
-    assert_eq!(*done.lock().unwrap(), ["a", "c", "lock", "ab"]);
-    let_go(&ab);
-    assert_eq!(*done.lock().unwrap(), ["a", "c", "lock", "ab", "b"]);
+    let other_family = acquire_named(&latches, "lock", lock_a, &acquired);
+    assert_eq!(*acquired.lock().unwrap(), ["a", "c", "lock"], "b waits behind ab, which came first");
+    release(&a);
+    assert_eq!(*acquired.lock().unwrap(), ["a", "c", "lock", "ab"]);
+    release(&ab);
+    assert_eq!(*acquired.lock().unwrap(), ["a", "c", "lock", "ab", "b"]);
     for slot in [b, c, other_family] {
-        let_go(&slot);
+        release(&slot);
     }
     assert!(latches.is_empty());
 }
 
 #[test]
-fn a_range_keeps_its_own_keys_away_and_no_others() {
-    let (latches, done) = (Latches::new(NO_LIMITS), Done::default());
-    let b = take(&latches, "b", keys(&["b"]), &done);
-    let range_bd = take(&latches, "b..d", range("b", "d"), &done);
-    let c = take(&latches, "c", keys(&["c"]), &done);
-    let others = ["a", "d", "z"].map(|key| take(&latches, key, keys(&[key]), &done));
-    let beside = take(&latches, "d..", range("e", "f"), &done);
+fn range_latch_blocks_only_keys_in_its_range() {
+    let (latches, acquired) = (Latches::new(NO_LIMITS), Acquired::default());
+    let b = acquire_named(&latches, "b", keys(&["b"]), &acquired);
+    let range_bd = acquire_named(&latches, "b..d", range("b", "d"), &acquired);
+    let c = acquire_named(&latches, "c", keys(&["c"]), &acquired);
+    let others = ["a", "d", "z"].map(|key| acquire_named(&latches, key, keys(&[key]), &acquired));
+    let disjoint_range = acquire_named(&latches, "d..", range("e", "f"), &acquired);
     let other_family = LatchSet::Range(Cf::Lock, KeyRange::default());
-    let other_family = take(&latches, "lock", other_family, &done);
-    assert_eq!(*done.lock().unwrap(), ["b", "a", "d", "z", "d..", "lock"]);
-    let_go(&b);
-    assert_eq!(done.lock().unwrap().last(), Some(&"b..d"));
-    let_go(&range_bd);
-    assert_eq!(done.lock().unwrap().last(), Some(&"c"));
-    [c, beside, other_family].iter().chain(&others).for_each(let_go);
+    let other_family = acquire_named(&latches, "lock", other_family, &acquired);
+    assert_eq!(*acquired.lock().unwrap(), ["b", "a", "d", "z", "d..", "lock"]);
+    release(&b);
+    assert_eq!(acquired.lock().unwrap().last(), Some(&"b..d"));
+    release(&range_bd);
+    assert_eq!(acquired.lock().unwrap().last(), Some(&"c"));
+    [c, disjoint_range, other_family].iter().chain(&others).for_each(release);
     assert!(latches.is_empty());
 }
 
@@ -83,47 +83,47 @@ fn a_range_keeps_its_own_keys_away_and_no_others() {
 fn a_long_queue_does_not_overflow_the_stack() {
     let latches = Latches::new(NO_LIMITS);
     let count = Arc::new(Mutex::new(0));
-    let first = take(&latches, "first", keys(&["a"]), &Done::default());
+    let first = acquire_named(&latches, "first", keys(&["a"]), &Acquired::default());
     for _ in 0..100_000 {
         let count = count.clone();
-        latches.acquire(keys(&["a"]), 1, move |held| {
+        latches.acquire(keys(&["a"]), 1, move |guard| {
             *count.lock().unwrap() += 1;
-            drop(held);
+            drop(guard);
         });
     }
-    let_go(&first);
+    release(&first);
     assert_eq!(*count.lock().unwrap(), 100_000);
     assert!(latches.is_empty());
 }
 
 #[test]
-fn what_is_too_much_is_refused_at_once_and_leaves_nothing_behind() {
+fn request_over_the_limits_is_rejected_immediately_and_leaks_nothing() {
     let latches = Latches::new(LatchLimits { waiting_max: 2, bytes_max: 10 });
-    let told: Arc<Mutex<Vec<Option<LatchTableFull>>>> = Arc::default();
-    let (held, done) = (Slot::default(), Done::default());
-    let ask = |key: &'static str, bytes| {
-        let (told, held) = (told.clone(), held.clone());
+    let outcomes: Arc<Mutex<Vec<Option<LatchTableFull>>>> = Arc::default();
+    let (guard_slot, acquired) = (Slot::default(), Acquired::default());
+    let try_acquire = |key: &'static str, bytes| {
+        let (outcomes, guard_slot) = (outcomes.clone(), guard_slot.clone());
         latches.acquire(keys(&[key]), bytes, move |outcome| {
-            told.lock().unwrap().push(outcome.as_ref().err().copied());
-            if let Ok(one) = outcome {
-                held.lock().unwrap().get_or_insert(one);
+            outcomes.lock().unwrap().push(outcome.as_ref().err().copied());
+            if let Ok(guard) = outcome {
+                guard_slot.lock().unwrap().get_or_insert(guard);
             }
         })
     };
-    assert!(ask("a", 100).is_some(), "one that is alone always gets in");
-    assert_eq!(ask("b", 1), None, "100 of 10 bytes are in use");
-    let_go(&held);
-    let first = take(&latches, "first", keys(&["a"]), &done);
-    let second = ask("a", 1).expect("the first that waits");
-    ask("a", 1).expect("the second that waits");
-    assert_eq!(ask("a", 1), None, "two wait already");
-    assert!(ask("z", 1).is_some(), "one that need not wait");
-    assert_eq!(ask("z", 9), None, "bytes");
+    assert!(try_acquire("a", 100).is_some(), "one that is alone always gets in");
+    assert_eq!(try_acquire("b", 1), None, "100 of 10 bytes are in use");
+    release(&guard_slot);
+    let first = acquire_named(&latches, "first", keys(&["a"]), &acquired);
+    let second = try_acquire("a", 1).expect("the first that waits");
+    try_acquire("a", 1).expect("the second that waits");
+    assert_eq!(try_acquire("a", 1), None, "two wait already");
+    assert!(try_acquire("z", 1).is_some(), "one that need not wait");
+    assert_eq!(try_acquire("z", 9), None, "bytes");
     latches.cancel(second);
-    assert!(ask("a", 1).is_some(), "who has gone has left his place");
-    let refused = told.lock().unwrap().iter().filter(|told| told.is_some()).count();
-    assert_eq!(refused, 3);
-    let_go(&first);
+    assert!(try_acquire("a", 1).is_some(), "who has gone has left his place");
+    let rejected = outcomes.lock().unwrap().iter().filter(|rejection| rejection.is_some()).count();
+    assert_eq!(rejected, 3);
+    release(&first);
 }
 
 /// One step of a randomized test of the latch table, which gives commands exclusive access to keys. The step
@@ -143,11 +143,11 @@ struct Step {
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let key = || prop::sample::select(vec!["", "a", "b", "c", "d", "e"]);
     let cf = || prop::sample::select(vec![Cf::Default, Cf::Default, Cf::Lock]);
-    let some = (cf(), prop::collection::btree_set(key().prop_map(Bytes::from), 1..4))
+    let key_set = (cf(), prop::collection::btree_set(key().prop_map(Bytes::from), 1..4))
         .prop_map(|(cf, keys)| LatchSet::Keys(cf, keys));
     let range = (cf(), key(), key())
         .prop_map(|(cf, start, end)| LatchSet::Range(cf, KeyRange { start: start.into(), end: end.into() }));
-    let wanted = prop_oneof![3 => some, 1 => range];
+    let wanted = prop_oneof![3 => key_set, 1 => range];
     let ends = prop::collection::vec(any::<(bool, prop::sample::Index)>(), 0..4);
     let step = (prop::collection::vec(wanted, 1..4), ends);
     prop::collection::vec(step.prop_map(|(wanted, ends)| Step { wanted, ends }), 1..40)
@@ -156,12 +156,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 /// A key with its column family.
 type Key = (Cf, &'static str);
 /// All running and waiting commands in arrival order, each with its id and the keys that it needs.
-type Here = BTreeMap<u64, (CommandId, BTreeSet<Key>)>;
+type ActiveCommands = BTreeMap<u64, (CommandId, BTreeSet<Key>)>;
 
 /// Returns the keys that lie in `wanted`, which is a set of keys or a key range. A range holds infinitely
 /// many keys, so the result is limited to eleven sample keys: the six that the test uses, and five near them.
-fn touches(wanted: &LatchSet) -> BTreeSet<Key> {
-    let universe = ["", "a", "aa", "b", "bb", "c", "cc", "d", "dd", "e", "ee"];
+fn covered_keys(wanted: &LatchSet) -> BTreeSet<Key> {
+    let sample_keys = ["", "a", "aa", "b", "bb", "c", "cc", "d", "dd", "e", "ee"];
     let is_wanted = |key: &str| match wanted {
         LatchSet::Keys(_, keys) => keys.contains(key.as_bytes()),
         LatchSet::Range(_, KeyRange { start, end }) => {
@@ -169,7 +169,7 @@ fn touches(wanted: &LatchSet) -> BTreeSet<Key> {
         }
     };
     let (LatchSet::Keys(cf, _) | LatchSet::Range(cf, _)) = wanted;
-    universe.into_iter().filter(|key| is_wanted(key)).map(|key| (*cf, key)).collect()
+    sample_keys.into_iter().filter(|key| is_wanted(key)).map(|key| (*cf, key)).collect()
 }
 
 proptest! {
@@ -178,66 +178,67 @@ proptest! {
     /// At all times, a command runs if and only if it shares no key with an earlier command that has not
     /// ended.
     #[test]
-    fn exactly_those_run_whose_keys_no_earlier_one_has(steps in steps()) {
+    fn command_runs_exactly_when_no_earlier_command_shares_a_key(steps in steps()) {
         let latches = Latches::new(NO_LIMITS);
         let running: Arc<Mutex<BTreeMap<u64, LatchGuard>>> = Arc::default();
         // The reference model: a plain list of the commands that have not ended.
-        let mut here = Here::new();
+        let mut active = ActiveCommands::new();
         let mut count = 0;
         for step in steps {
             for wanted in step.wanted {
                 count += 1;
-                let (name, kept) = (count, running.clone());
-                let touched = touches(&wanted);
-                let id = latches.acquire(wanted, 1, move |held| {
-                    kept.lock().unwrap().insert(name, held.unwrap());
+                let (name, running_guards) = (count, running.clone());
+                let covered = covered_keys(&wanted);
+                let id = latches.acquire(wanted, 1, move |guard| {
+                    running_guards.lock().unwrap().insert(name, guard.unwrap());
                 });
-                here.insert(name, (id.unwrap(), touched));
-                check(&latches, &running, &here)?;
+                active.insert(name, (id.unwrap(), covered));
+                check(&latches, &running, &active)?;
             }
-            for (lets_go, index) in step.ends {
-                let runs: BTreeSet<u64> = running.lock().unwrap().keys().copied().collect();
-                let those: Vec<u64> = here.keys().copied().filter(|name| runs.contains(name) == lets_go).collect();
-                if those.is_empty() {
+            for (is_release, index) in step.ends {
+                let running_ids: BTreeSet<u64> = running.lock().unwrap().keys().copied().collect();
+                let candidates: Vec<u64> =
+                    active.keys().copied().filter(|name| running_ids.contains(name) == is_release).collect();
+                if candidates.is_empty() {
                     continue;
                 }
-                let name = *index.get(&those);
-                let (id, _) = here.remove(&name).unwrap();
-                if lets_go {
-                    let held = running.lock().unwrap().remove(&name);
-                    drop(held);
+                let name = *index.get(&candidates);
+                let (id, _) = active.remove(&name).unwrap();
+                if is_release {
+                    let guard = running.lock().unwrap().remove(&name);
+                    drop(guard);
                 } else {
                     latches.cancel(id);
                 }
-                check(&latches, &running, &here)?;
+                check(&latches, &running, &active)?;
             }
         }
         // No command starves: releasing the running commands one by one lets all the others run.
         let next = || running.lock().unwrap().pop_first();
-        while let Some((name, held)) = next() {
-            here.remove(&name);
-            drop(held);
-            check(&latches, &running, &here)?;
+        while let Some((name, guard)) = next() {
+            active.remove(&name);
+            drop(guard);
+            check(&latches, &running, &active)?;
         }
-        prop_assert!(latches.is_empty() && here.is_empty(), "{} wait for ever", here.len());
+        prop_assert!(latches.is_empty() && active.is_empty(), "{} wait for ever", active.len());
     }
 }
 
 fn check(
     latches: &Latches,
     running: &Mutex<BTreeMap<u64, LatchGuard>>,
-    here: &Here,
+    active: &ActiveCommands,
 ) -> std::result::Result<(), TestCaseError> {
-    let mut taken: BTreeSet<Key> = BTreeSet::new();
+    let mut claimed_keys: BTreeSet<Key> = BTreeSet::new();
     let mut expected = BTreeSet::new();
-    for (name, (_, touched)) in here {
-        if taken.is_disjoint(touched) {
+    for (name, (_, covered)) in active {
+        if claimed_keys.is_disjoint(covered) {
             expected.insert(*name);
         }
-        taken.extend(touched);
+        claimed_keys.extend(covered);
     }
-    let runs: BTreeSet<u64> = running.lock().unwrap().keys().copied().collect();
-    prop_assert_eq!(runs, expected);
-    prop_assert_eq!(latches.len(), here.len());
+    let running_ids: BTreeSet<u64> = running.lock().unwrap().keys().copied().collect();
+    prop_assert_eq!(running_ids, expected);
+    prop_assert_eq!(latches.len(), active.len());
     Ok(())
 }

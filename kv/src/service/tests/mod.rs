@@ -26,12 +26,12 @@ use crate::storage::{Callback, Error, KeyRange, Modify, Reader, Result, Standalo
 
 /// A standalone storage that queues each call until the test serves it or makes it fail.
 #[derive(Clone)]
-struct Slow {
+struct ManualStorage {
     storage: Arc<StandaloneStorage>,
     waiting: Arc<Mutex<VecDeque<Call>>>,
     term: u64,
     /// If set, the error with which writes are rejected before they wait for latches.
-    elsewhere: Arc<Mutex<Option<Error>>>,
+    write_rejection: Arc<Mutex<Option<Error>>>,
 }
 
 enum Call {
@@ -39,9 +39,9 @@ enum Call {
     Write(u64, Vec<Modify>, Callback<()>),
 }
 
-struct InTerm(Box<dyn Reader>, u64);
+struct ReaderWithTerm(Box<dyn Reader>, u64);
 
-impl Reader for InTerm {
+impl Reader for ReaderWithTerm {
     fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
         self.0.get_cf(cf, key)
     }
@@ -55,7 +55,7 @@ impl Reader for InTerm {
     }
 }
 
-impl Storage for Slow {
+impl Storage for ManualStorage {
     fn async_snapshot(&self, _: &Context, callback: Callback<Box<dyn Reader>>) {
         self.waiting.lock().unwrap().push_back(Call::Snapshot(callback));
     }
@@ -65,15 +65,15 @@ impl Storage for Slow {
     }
 
     fn writable_range(&self, _: &Context) -> Result<KeyRange> {
-        self.elsewhere.lock().unwrap().clone().map_or_else(|| Ok(KeyRange::default()), Err)
+        self.write_rejection.lock().unwrap().clone().map_or_else(|| Ok(KeyRange::default()), Err)
     }
 }
 
-impl Slow {
-    fn new(term: u64) -> (Slow, MemEngine) {
+impl ManualStorage {
+    fn new(term: u64) -> (ManualStorage, MemEngine) {
         let engine = MemEngine::new();
         let storage = Arc::new(StandaloneStorage::new(Arc::new(engine.clone())));
-        (Slow { storage, waiting: Arc::default(), term, elsewhere: Arc::default() }, engine)
+        (ManualStorage { storage, waiting: Arc::default(), term, write_rejection: Arc::default() }, engine)
     }
 
     /// Completes the oldest snapshot or write request that this mock storage is holding back. For a write,
@@ -82,7 +82,7 @@ impl Slow {
         let call = self.waiting.lock().unwrap().pop_front().expect("a call waits");
         match call {
             Call::Snapshot(callback) => {
-                callback(Ok(Box::new(InTerm(Box::new(self.storage.reader()), self.term))))
+                callback(Ok(Box::new(ReaderWithTerm(Box::new(self.storage.reader()), self.term))))
             }
             Call::Write(guard, modifies, callback) => {
                 assert_eq!(guard, guard_term, "guard of a write");
@@ -118,31 +118,36 @@ fn swap(from: Option<&'static str>, to: &'static str) -> RawCasRequest {
 type Slot<T> = Arc<Mutex<Option<Result<T>>>>;
 
 /// Returns a callback, and the slot in which it stores its result.
-fn answer<T: Send + 'static>() -> (Callback<T>, Slot<T>) {
+fn callback_slot<T: Send + 'static>() -> (Callback<T>, Slot<T>) {
     let slot = Arc::new(Mutex::new(None));
-    let kept = slot.clone();
-    (Box::new(move |result| assert!(kept.lock().unwrap().replace(result).is_none(), "a second answer")), slot)
+    let shared_slot = slot.clone();
+    (
+        Box::new(move |result| {
+            assert!(shared_slot.lock().unwrap().replace(result).is_none(), "a second answer")
+        }),
+        slot,
+    )
 }
 
-fn taken<T>(slot: &Slot<T>) -> Result<T> {
+fn take_result<T>(slot: &Slot<T>) -> Result<T> {
     slot.lock().unwrap().take().expect("there is an answer")
 }
 
 #[test]
-fn two_swaps_of_one_key_take_turns_and_one_fails() {
-    let (storage, engine) = Slow::new(7);
+fn concurrent_swaps_of_one_key_are_serialized_and_one_fails() {
+    let (storage, engine) = ManualStorage::new(7);
     let service = KvService::new(Arc::new(storage.clone()));
-    let ((first, first_answer), (second, second_answer)) = (answer(), answer());
+    let ((first, first_slot), (second, second_slot)) = (callback_slot(), callback_slot());
     service.raw_compare_and_swap(swap(None, "1"), first);
     service.raw_compare_and_swap(swap(None, "2"), second);
     assert_eq!(storage.waiting(), 1, "the second swap must not read before the first has written");
     storage.serve(7);
     assert_eq!(storage.waiting(), 1);
-    assert!(first_answer.lock().unwrap().is_none(), "the answer came before the write");
+    assert!(first_slot.lock().unwrap().is_none(), "the answer came before the write");
     storage.serve(7);
-    assert!(taken(&first_answer).unwrap().succeed);
+    assert!(take_result(&first_slot).unwrap().succeed);
     storage.serve(7);
-    let response: RawCasResponse = taken(&second_answer).unwrap();
+    let response: RawCasResponse = take_result(&second_slot).unwrap();
     assert!(!response.succeed && !response.previous_not_exist);
     assert_eq!(response.previous_value, "1");
     assert_eq!(engine.get(Cf::Default, b"k").unwrap().as_deref(), Some("1".as_bytes()));
@@ -151,15 +156,15 @@ fn two_swaps_of_one_key_take_turns_and_one_fails() {
 }
 
 #[test]
-fn other_writes_wait_for_a_swap_of_the_same_key_alone() {
-    let (storage, _engine) = Slow::new(7);
+fn writes_wait_only_for_a_swap_of_the_same_key() {
+    let (storage, _engine) = ManualStorage::new(7);
     let service = KvService::new(Arc::new(storage.clone()));
-    service.raw_compare_and_swap(swap(None, "1"), answer().0);
+    service.raw_compare_and_swap(swap(None, "1"), callback_slot().0);
     let put = |key: &'static str| RawPutRequest { key: key.into(), ..RawPutRequest::default() };
-    service.raw_put(put("k"), answer().0);
-    service.raw_delete_range(RawDeleteRangeRequest::default(), answer().0);
+    service.raw_put(put("k"), callback_slot().0);
+    service.raw_delete_range(RawDeleteRangeRequest::default(), callback_slot().0);
     assert_eq!(storage.waiting(), 1, "a write passed a swap of the same key");
-    service.raw_put(RawPutRequest { cf: "lock".to_owned(), ..put("k") }, answer().0);
+    service.raw_put(RawPutRequest { cf: "lock".to_owned(), ..put("k") }, callback_slot().0);
     assert_eq!(storage.waiting(), 2, "a write waits for a swap in another column family");
     storage.serve(7);
     storage.serve(0);
@@ -173,45 +178,45 @@ fn other_writes_wait_for_a_swap_of_the_same_key_alone() {
 }
 
 #[test]
-fn a_failure_lets_go_of_the_latch_and_is_told() {
-    let (storage, _engine) = Slow::new(7);
+fn storage_failure_releases_the_latch_and_is_returned() {
+    let (storage, _engine) = ManualStorage::new(7);
     let service = KvService::new(Arc::new(storage.clone()));
     let region =
         || Error::Region(Box::new(errorpb::Error { message: "elsewhere".to_owned(), ..Default::default() }));
     for serve_first in [false, true] {
-        let (callback, slot) = answer();
+        let (callback, slot) = callback_slot();
         service.raw_compare_and_swap(swap(None, "1"), callback);
         if serve_first {
             storage.serve(7);
         }
         storage.fail(region());
-        assert_eq!(taken(&slot).unwrap().region_error.unwrap().message, "elsewhere");
+        assert_eq!(take_result(&slot).unwrap().region_error.unwrap().message, "elsewhere");
         assert!(service.latches().is_empty());
     }
-    let (callback, slot) = answer();
+    let (callback, slot) = callback_slot();
     service.raw_put(RawPutRequest { key: "k".into(), ..RawPutRequest::default() }, callback);
     storage.fail(Error::Engine("the disk is gone".to_owned()));
-    assert!(matches!(taken(&slot), Err(Error::Engine(_))));
+    assert!(matches!(take_result(&slot), Err(Error::Engine(_))));
     assert!(service.latches().is_empty());
 }
 
 #[test]
-fn wrong_requests_are_answered_in_the_message_where_it_has_a_place() {
-    let (storage, _engine) = Slow::new(0);
+fn invalid_request_is_reported_in_the_error_field_if_the_response_has_one() {
+    let (storage, _engine) = ManualStorage::new(0);
     let service = KvService::new(Arc::new(storage.clone()));
-    let (callback, slot) = answer();
+    let (callback, slot) = callback_slot();
     service.raw_put(RawPutRequest::default(), callback);
-    assert_eq!(taken(&slot).unwrap().error, "the key is empty");
-    let (callback, slot) = answer();
+    assert_eq!(take_result(&slot).unwrap().error, "the key is empty");
+    let (callback, slot) = callback_slot();
     service.raw_compare_and_swap(RawCasRequest { cf: "raft".to_owned(), ..swap(None, "1") }, callback);
-    assert!(taken(&slot).unwrap().error.contains("choose default, lock or write"));
+    assert!(take_result(&slot).unwrap().error.contains("choose default, lock or write"));
     assert_eq!(storage.waiting(), 0, "a wrong write went further than here");
-    let (callback, slot) = answer();
+    let (callback, slot) = callback_slot();
     service.raw_scan(RawScanRequest::default(), callback);
     storage.serve(0);
-    assert!(matches!(taken(&slot), Err(Error::Invalid(_))));
-    let (callback, slot) = answer();
+    assert!(matches!(take_result(&slot), Err(Error::Invalid(_))));
+    let (callback, slot) = callback_slot();
     service.raw_batch_put(RawBatchPutRequest::default(), callback);
-    assert_eq!(taken(&slot).unwrap().error, "", "a batch of nothing is done at once");
+    assert_eq!(take_result(&slot).unwrap().error, "", "a batch of nothing is done at once");
     assert!(service.latches().is_empty());
 }

@@ -4,7 +4,7 @@
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::*;
 
-use super::txn::{ask, commit, everything, prewrite, put, service};
+use super::txn::{all_records, call_handler, commit, prewrite, put, service};
 use super::*;
 use crate::codec::encode_key;
 use crate::service::TimestampOracle;
@@ -15,15 +15,15 @@ type Done = Box<dyn FnOnce(Option<u64>) + Send>;
 
 /// A timestamp oracle that holds back each request until the test responds to it.
 #[derive(Default)]
-struct SlowOracle(Mutex<VecDeque<Done>>);
+struct ManualOracle(Mutex<VecDeque<Done>>);
 
-impl TimestampOracle for SlowOracle {
+impl TimestampOracle for ManualOracle {
     fn timestamp(&self, done: Done) {
         self.0.lock().unwrap().push_back(done);
     }
 }
 
-impl SlowOracle {
+impl ManualOracle {
     fn respond(&self, ts: Option<u64>) {
         let done = self.0.lock().unwrap().pop_front().expect("a commit waits for its timestamp");
         done(ts);
@@ -51,7 +51,7 @@ fn one_phase(mutations: Vec<Mutation>) -> PrewriteRequest {
 
 /// Sends `request`, and returns its commit timestamp, or `None` if it fails.
 fn outcome(service: &KvService, request: PrewriteRequest) -> Option<u64> {
-    let response = ask(service, KvService::kv_prewrite_or_commit, request).unwrap();
+    let response = call_handler(service, KvService::kv_prewrite_or_commit, request).unwrap();
     response.errors.is_empty().then_some(response.one_pc_commit_ts)
 }
 
@@ -63,7 +63,7 @@ fn lock(service: &KvService, key: &'static str, for_update_ts: u64) {
         for_update_ts,
         ..Default::default()
     };
-    assert_eq!(ask(service, KvService::kv_pessimistic_lock, request).unwrap().errors, []);
+    assert_eq!(call_handler(service, KvService::kv_pessimistic_lock, request).unwrap().errors, []);
 }
 
 fn pessimistic(request: PrewriteRequest, for_update_ts: u64) -> PrewriteRequest {
@@ -72,31 +72,31 @@ fn pessimistic(request: PrewriteRequest, for_update_ts: u64) -> PrewriteRequest 
 }
 
 #[test]
-fn one_phase_stores_the_same_records_as_two() {
-    let with = |op: Op, key| Mutation { op: op.into(), ..put(key) };
+fn one_phase_commit_stores_the_same_records_as_two_phase_commit() {
+    let mutation_with = |op: Op, key| Mutation { op: op.into(), ..put(key) };
     let mutations = vec![
-        with(Op::CheckNotExists, "absent"),
+        mutation_with(Op::CheckNotExists, "absent"),
         put("k"),
         Mutation { value: vec![7; 300].into(), ..put("long") },
-        with(Op::Del, "deleted"),
-        with(Op::Lock, "locked"),
-        with(Op::Insert, "new"),
+        mutation_with(Op::Del, "deleted"),
+        mutation_with(Op::Lock, "locked"),
+        mutation_with(Op::Insert, "new"),
     ];
-    let (one, in_one) = service_at(Some(20));
-    let (two, in_two) = service();
-    ask(&two, KvService::kv_prewrite, prewrite(mutations.clone())).unwrap();
+    let (service_1pc, engine_1pc) = service_at(Some(20));
+    let (service_2pc, engine_2pc) = service();
+    call_handler(&service_2pc, KvService::kv_prewrite, prewrite(mutations.clone())).unwrap();
     let keys = mutations[1..].iter().map(|mutation| mutation.key.clone()).collect();
-    ask(&two, KvService::kv_commit, commit(keys, 10, 20)).unwrap();
+    call_handler(&service_2pc, KvService::kv_commit, commit(keys, 10, 20)).unwrap();
 
-    assert_eq!(outcome(&one, one_phase(mutations.clone())), Some(20));
-    assert_eq!(everything(&in_one), everything(&in_two));
+    assert_eq!(outcome(&service_1pc, one_phase(mutations.clone())), Some(20));
+    assert_eq!(all_records(&engine_1pc), all_records(&engine_2pc));
 
-    let later = one.with_oracle(Arc::new(FixedOracle(Some(30))));
-    assert_eq!(outcome(&later, one_phase(mutations.clone())), Some(20), "a retry");
-    assert_eq!(outcome(&later, prewrite(mutations.clone())), Some(0), "a retry after a split");
-    later.set_safe_point(15);
-    assert_eq!(outcome(&later, one_phase(mutations)), Some(20), "a retry of an old transaction");
-    assert_eq!(everything(&in_one), everything(&in_two));
+    let later_service = service_1pc.with_oracle(Arc::new(FixedOracle(Some(30))));
+    assert_eq!(outcome(&later_service, one_phase(mutations.clone())), Some(20), "a retry");
+    assert_eq!(outcome(&later_service, prewrite(mutations.clone())), Some(0), "a retry after a split");
+    later_service.set_safe_point(15);
+    assert_eq!(outcome(&later_service, one_phase(mutations)), Some(20), "a retry of an old transaction");
+    assert_eq!(all_records(&engine_1pc), all_records(&engine_2pc));
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_pessimistic_transaction_releases_its_locks_and_can_retry() {
     lock(&service, "k", 15);
     for _ in 0..2 {
         assert_eq!(outcome(&service, pessimistic(one_phase(vec![put("k")]), 15)), Some(20));
-        assert_eq!(everything(&engine).iter().map(|(cf, ..)| *cf).collect::<Vec<_>>(), [Cf::Write]);
+        assert_eq!(all_records(&engine).iter().map(|(cf, ..)| *cf).collect::<Vec<_>>(), [Cf::Write]);
     }
 }
 
@@ -117,40 +117,40 @@ fn a_conflict_or_a_rollback_prevents_the_commit() {
         Some(20)
     );
     let rollback = BatchRollbackRequest { start_version: 10, keys: vec!["b".into()], context: None };
-    ask(&service, KvService::kv_batch_rollback, rollback).unwrap();
-    let before = everything(&engine);
+    call_handler(&service, KvService::kv_batch_rollback, rollback).unwrap();
+    let before = all_records(&engine);
     for key in ["a", "b"] {
         assert_eq!(outcome(&service, one_phase(vec![put(key), put("k")])), None, "{key}");
     }
     service.set_safe_point(10);
     assert_eq!(outcome(&service, one_phase(vec![put("k")])), None, "too old");
-    assert_eq!(everything(&engine), before);
+    assert_eq!(all_records(&engine), before);
 }
 
 #[test]
-fn the_store_falls_back_to_locks() {
-    let usual = || one_phase(vec![put("k")]);
+fn one_phase_commit_falls_back_to_prewrite_locks() {
+    let default_request = || one_phase(vec![put("k")]);
     let (prewritten, locked) = (service_at(Some(20)), service_at(Some(20)));
-    ask(&prewritten.0, KvService::kv_prewrite, usual()).unwrap();
+    call_handler(&prewritten.0, KvService::kv_prewrite, default_request()).unwrap();
     lock(&locked.0, "k", 20);
-    for (why, (service, engine), request) in [
+    for (case, (service, engine), request) in [
         ("not asked for", service_at(Some(20)), prewrite(vec![put("k")])),
-        ("no oracle", service(), usual()),
-        ("no timestamp", service_at(None), usual()),
-        ("not after the start", service_at(Some(10)), usual()),
-        ("not after for_update_ts", locked, pessimistic(usual(), 20)),
-        ("too late", service_at(Some(20)), PrewriteRequest { max_commit_ts: 19, ..usual() }),
-        ("already prewritten", prewritten, usual()),
+        ("no oracle", service(), default_request()),
+        ("no timestamp", service_at(None), default_request()),
+        ("not after the start", service_at(Some(10)), default_request()),
+        ("not after for_update_ts", locked, pessimistic(default_request(), 20)),
+        ("too late", service_at(Some(20)), PrewriteRequest { max_commit_ts: 19, ..default_request() }),
+        ("already prewritten", prewritten, default_request()),
     ] {
-        assert_eq!(outcome(&service, request), Some(0), "{why}");
-        assert_eq!(everything(&engine).iter().map(|(cf, ..)| *cf).collect::<Vec<_>>(), [Cf::Lock], "{why}");
+        assert_eq!(outcome(&service, request), Some(0), "{case}");
+        assert_eq!(all_records(&engine).iter().map(|(cf, ..)| *cf).collect::<Vec<_>>(), [Cf::Lock], "{case}");
     }
 }
 
 /// Starts a read at the timestamp `version`. `kind` names the request, such as `"get"` or `"reverse scan"`.
 /// Returns a cell that receives the number of values that the read finds.
 fn read(service: &KvService, kind: &str, version: u64) -> Slot<usize> {
-    let (done, slot) = answer();
+    let (done, slot) = callback_slot();
     let scan = |start: &'static str, end: &'static str, reverse| {
         let (start_key, end_key) = (start.into(), end.into());
         ScanRequest { start_key, end_key, reverse, version, limit: 9, ..Default::default() }
@@ -158,12 +158,15 @@ fn read(service: &KvService, kind: &str, version: u64) -> Slot<usize> {
     let request = match kind {
         "get" => {
             let request = GetRequest { key: "k".into(), version, ..Default::default() };
-            service.kv_get(request, Box::new(|got| done(got.map(|got| usize::from(!got.not_found)))));
+            service.kv_get(
+                request,
+                Box::new(|result| done(result.map(|result| usize::from(!result.not_found)))),
+            );
             return slot;
         }
         "batch get" => {
             let request = BatchGetRequest { keys: vec!["a".into(), "k".into()], version, context: None };
-            service.kv_batch_get(request, Box::new(|got| done(got.map(|got| got.pairs.len()))));
+            service.kv_batch_get(request, Box::new(|result| done(result.map(|result| result.pairs.len()))));
             return slot;
         }
         "scan" => scan("k", "", false),
@@ -173,12 +176,12 @@ fn read(service: &KvService, kind: &str, version: u64) -> Slot<usize> {
         "reverse scan below" => scan("k", "", true),
         _ => scan("l", "a", false),
     };
-    service.kv_scan(request, Box::new(|got| done(got.map(|got| got.pairs.len()))));
+    service.kv_scan(request, Box::new(|result| done(result.map(|result| result.pairs.len()))));
     slot
 }
 
 #[test]
-fn reads_wait_from_before_the_timestamp_until_after_the_write() {
+fn conflicting_reads_wait_until_a_one_phase_commit_is_written() {
     for (kind, version, must_wait) in [
         ("get", 30, true),
         ("batch get", 30, true),
@@ -190,39 +193,43 @@ fn reads_wait_from_before_the_timestamp_until_after_the_write() {
         ("reverse scan below", 30, false),
         ("empty scan", 30, false),
     ] {
-        let (storage, oracle) = (Slow::new(7).0, Arc::new(SlowOracle::default()));
+        let (storage, oracle) = (ManualStorage::new(7).0, Arc::new(ManualOracle::default()));
         let service = KvService::new(Arc::new(storage.clone())).with_oracle(oracle.clone());
-        let (done, committed) = answer();
+        let (done, committed) = callback_slot();
         service.kv_prewrite_or_commit(one_phase(vec![put("k")]), done);
         storage.serve(7);
 
         let readers = service.with_storage(storage.storage.clone());
-        let early = read(&readers, kind, version);
+        let early_read = read(&readers, kind, version);
         oracle.respond(Some(20));
-        let late = read(&readers, kind, version);
+        let late_read = read(&readers, kind, version);
         storage.serve(7);
 
-        assert_eq!(taken(&committed).unwrap().one_pc_commit_ts, 20);
-        assert_eq!([taken(&early), taken(&late)], [Ok(must_wait.into()), Ok(must_wait.into())], "{kind}");
+        assert_eq!(take_result(&committed).unwrap().one_pc_commit_ts, 20);
+        assert_eq!(
+            [take_result(&early_read), take_result(&late_read)],
+            [Ok(must_wait.into()), Ok(must_wait.into())],
+            "{kind}"
+        );
         assert!(service.latches().is_empty());
         assert_eq!(service.committing.all(), []);
     }
 }
 
 #[test]
-fn the_lock_scan_of_a_backup_waits() {
-    let oracle = Arc::new(SlowOracle::default());
+fn backup_lock_scan_waits_for_a_one_phase_commit() {
+    let oracle = Arc::new(ManualOracle::default());
     let service = service().0.with_oracle(oracle.clone());
-    service.kv_prewrite_or_commit(one_phase(vec![put("k")]), answer().0);
-    let (done, scanned) = answer();
+    service.kv_prewrite_or_commit(one_phase(vec![put("k")]), callback_slot().0);
+    let (done, scanned) = callback_slot();
     service.raw_scan(RawScanRequest { cf: "lock".into(), limit: 1, ..Default::default() }, done);
     assert!(scanned.lock().unwrap().is_none());
     oracle.respond(Some(20));
-    assert_eq!(taken(&scanned).unwrap().kvs, []);
+    assert_eq!(take_result(&scanned).unwrap().kvs, []);
 }
 
 #[test]
-fn a_nearly_full_store_can_tell_that_the_commit_adds_data() {
+fn one_phase_commit_counts_as_a_write_that_adds_data() {
     let lock =
         Lock { primary: "k".into(), ts: 10, ttl_ms: 1, kind: Kind::Put, short_value: Some("v".into()) };
     let prewritten = vec![Modify::Put { cf: Cf::Lock, key: encode_key(b"k").into(), value: lock.encode() }];
@@ -234,12 +241,12 @@ fn a_nearly_full_store_can_tell_that_the_commit_adds_data() {
 
 #[test]
 fn a_read_does_not_wait_on_a_deposed_leader() {
-    let (storage, oracle) = (Slow::new(7).0, Arc::new(SlowOracle::default()));
+    let (storage, oracle) = (ManualStorage::new(7).0, Arc::new(ManualOracle::default()));
     let service = KvService::new(Arc::new(storage.clone())).with_oracle(oracle);
-    service.kv_prewrite_or_commit(one_phase(vec![put("k")]), answer().0);
+    service.kv_prewrite_or_commit(one_phase(vec![put("k")]), callback_slot().0);
     storage.serve(7);
     let not_leader = errorpb::Error { not_leader: Some(errorpb::NotLeader::default()), ..Default::default() };
-    *storage.elsewhere.lock().unwrap() = Some(not_leader.clone().into());
+    *storage.write_rejection.lock().unwrap() = Some(not_leader.clone().into());
     let get = GetRequest { key: "k".into(), version: 30, ..Default::default() };
-    assert_eq!(ask(&service, KvService::kv_get, get).unwrap().region_error, Some(not_leader));
+    assert_eq!(call_handler(&service, KvService::kv_get, get).unwrap().region_error, Some(not_leader));
 }

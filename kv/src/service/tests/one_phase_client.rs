@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 
-use super::txn::{everything, service};
+use super::txn::{all_records, service};
 use super::*;
 use crate::client::{self, Call, Link, RpcError, Transaction};
 use crate::codec::encode_key;
@@ -13,15 +13,15 @@ use crate::service::TimestampOracle;
 
 /// A timestamp oracle that issues the timestamps 1, 2, 3 and so on.
 #[derive(Default)]
-struct Counter(AtomicU64);
+struct CountingOracle(AtomicU64);
 
-impl Counter {
+impl CountingOracle {
     fn next(&self) -> u64 {
         self.0.fetch_add(1, Ordering::SeqCst) + 1
     }
 }
 
-impl TimestampOracle for Counter {
+impl TimestampOracle for CountingOracle {
     fn timestamp(&self, done: Box<dyn FnOnce(Option<u64>) + Send>) {
         done(Some(self.next()));
     }
@@ -29,7 +29,7 @@ impl TimestampOracle for Counter {
 
 /// The fault that the test injects when the transaction client sends its first one-phase commit request.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Fate {
+enum Fault {
     /// The store executes the request, but the response is lost.
     ResponseLost,
     /// The network delays the commit request. It reaches the store only after the client's commit call has
@@ -41,7 +41,7 @@ enum Fate {
 
 /// The event that happens in the cluster right after the client's first request has failed.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Then {
+enum NextEvent {
     Nothing,
     /// The test splits the region, so that the keys of the committing transaction end up in different
     /// regions.
@@ -51,25 +51,25 @@ enum Then {
     Collected,
 }
 
-struct Flaky {
+struct FlakyLink {
     service: KvService,
     engine: MemEngine,
-    oracle: Arc<Counter>,
-    script: Option<(Fate, Then)>,
+    oracle: Arc<CountingOracle>,
+    script: Option<(Fault, NextEvent)>,
     delayed: Option<Box<dyn FnOnce() + Send>>,
     is_split: bool,
 }
 
-impl Flaky {
+impl FlakyLink {
     fn collect_garbage(&self) {
         self.service.set_safe_point(self.oracle.next());
         let mut batch = WriteBatch::default();
-        everything(&self.engine).into_iter().for_each(|(cf, key, _)| batch.delete(cf, key));
+        all_records(&self.engine).into_iter().for_each(|(cf, key, _)| batch.delete(cf, key));
         self.engine.write(batch).unwrap();
     }
 }
 
-impl Link for Flaky {
+impl Link for FlakyLink {
     async fn timestamp(&mut self) -> std::result::Result<u64, RpcError> {
         Ok(self.oracle.next())
     }
@@ -80,23 +80,23 @@ impl Link for Flaky {
     }
 
     async fn send<C: Call>(&mut self, _: &[u8], call: C) -> std::result::Result<C::Answer, RpcError> {
-        let (service, (done, response)) = (self.service.clone(), answer());
+        let (service, (done, response)) = (self.service.clone(), callback_slot());
         let serve = move || call.serve(&service, done);
-        let Some((fate, then)) = self.script.take() else {
+        let Some((fault, next_event)) = self.script.take() else {
             serve();
-            return Ok(taken(&response).unwrap());
+            return Ok(take_result(&response).unwrap());
         };
-        match fate {
-            Fate::ResponseLost => serve(),
-            Fate::Delayed => self.delayed = Some(Box::new(serve)),
-            Fate::Rejected => {}
+        match fault {
+            Fault::ResponseLost => serve(),
+            Fault::Delayed => self.delayed = Some(Box::new(serve)),
+            Fault::Rejected => {}
         }
-        self.is_split = then == Then::Split;
-        if then == Then::Collected {
+        self.is_split = next_event == NextEvent::Split;
+        if next_event == NextEvent::Collected {
             self.collect_garbage();
         }
-        let is_refused = fate == Fate::Rejected;
-        Err(RpcError { may_have_effect: !is_refused, is_refused, why: format!("{fate:?}") })
+        let is_refused = fault == Fault::Rejected;
+        Err(RpcError { may_have_effect: !is_refused, is_refused, why: format!("{fault:?}") })
     }
 
     fn now_ms(&self) -> u64 {
@@ -122,19 +122,19 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[test]
-fn the_client_reports_what_has_happened() {
-    for (fate, then, reported, values) in [
-        (Fate::ResponseLost, Then::Nothing, "committed at 2", 2),
-        (Fate::ResponseLost, Then::Split, "committed at 2", 2),
-        (Fate::ResponseLost, Then::Collected, "unknown", 0),
-        (Fate::Delayed, Then::Nothing, "committed at 2", 2),
-        (Fate::Delayed, Then::Split, "conflict", 0),
-        (Fate::Rejected, Then::Nothing, "committed at 2", 2),
+fn client_reports_the_true_outcome_after_a_failed_one_phase_request() {
+    for (fault, next_event, reported, values) in [
+        (Fault::ResponseLost, NextEvent::Nothing, "committed at 2", 2),
+        (Fault::ResponseLost, NextEvent::Split, "committed at 2", 2),
+        (Fault::ResponseLost, NextEvent::Collected, "unknown", 0),
+        (Fault::Delayed, NextEvent::Nothing, "committed at 2", 2),
+        (Fault::Delayed, NextEvent::Split, "conflict", 0),
+        (Fault::Rejected, NextEvent::Nothing, "committed at 2", 2),
     ] {
-        let ((service, engine), oracle) = (service(), Arc::new(Counter::default()));
+        let ((service, engine), oracle) = (service(), Arc::new(CountingOracle::default()));
         let service = service.with_oracle(oracle.clone());
-        let script = Some((fate, then));
-        let mut link = Flaky { service, engine, oracle, script, delayed: None, is_split: false };
+        let script = Some((fault, next_event));
+        let mut link = FlakyLink { service, engine, oracle, script, delayed: None, is_split: false };
         let mut txn = run(Transaction::begin(&mut link)).unwrap();
         txn.put("a", "1");
         txn.put("z", "1");
@@ -147,6 +147,6 @@ fn the_client_reports_what_has_happened() {
         link.delayed.take().into_iter().for_each(|serve| serve());
         let found = run(run(Transaction::begin(&mut link)).unwrap().get_all(&["a".into(), "z".into()]));
         let found = found.unwrap().into_iter().flatten().count();
-        assert_eq!((&outcome[..], found), (reported, values), "{fate:?}, then {then:?}");
+        assert_eq!((&outcome[..], found), (reported, values), "{fault:?}, then {next_event:?}");
     }
 }

@@ -30,26 +30,26 @@ pub fn check_txn_status(
     request: &CheckTxnStatusRequest,
 ) -> Result<CheckTxnStatusResponse> {
     let key = &request.primary_key;
-    let mut answer = CheckTxnStatusResponse::default();
+    let mut response = CheckTxnStatusResponse::default();
     if let Some(lock) = txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts) {
-        let dies_ms = physical_ms(lock.ts).saturating_add(lock.ttl_ms);
-        if physical_ms(request.current_ts) >= dies_ms {
+        let expires_ms = physical_ms(lock.ts).saturating_add(lock.ttl_ms);
+        if physical_ms(request.current_ts) >= expires_ms {
             rollback_key(txn, key, Some(&lock))?;
-            answer.set_action(Action::TtlExpireRollback);
+            response.set_action(Action::TtlExpireRollback);
         } else {
-            answer.lock_ttl = lock.ttl_ms;
-            answer.lock_info = Some(lock.info(key));
+            response.lock_ttl = lock.ttl_ms;
+            response.lock_info = Some(lock.info(key));
         }
-        return Ok(answer);
+        return Ok(response);
     }
     match txn.reader.current_write(key, txn.start_ts)? {
         Some((_, write)) if write.kind == Kind::Rollback => {}
-        Some((commit_ts, _)) => answer.commit_version = commit_ts,
+        Some((commit_ts, _)) => response.commit_version = commit_ts,
         None if !request.rollback_if_not_exist => return Err(Error::not_found(key, txn.start_ts)),
         None => {
             rollback_key(txn, key, None)?;
-            answer.set_action(Action::LockNotExistRollback);
+            response.set_action(Action::LockNotExistRollback);
         }
     }
-    Ok(answer)
+    Ok(response)
 }

@@ -23,14 +23,14 @@ pub fn cleanup(txn: &mut MvccTxn<'_>, request: &CleanupRequest) -> Result<Cleanu
         rollback_key(txn, &request.key, Some(&lock))?;
         return Ok(CleanupResponse::default());
     }
-    let question = CheckTxnStatusRequest {
+    let status_request = CheckTxnStatusRequest {
         primary_key: request.key.clone(),
         lock_ts: request.start_version,
         current_ts: request.current_ts,
         rollback_if_not_exist: true,
         ..CheckTxnStatusRequest::default()
     };
-    let status = check_txn_status(txn, &question)?;
+    let status = check_txn_status(txn, &status_request)?;
     let error = status.lock_info.map(|lock| KeyError { locked: Some(lock), ..KeyError::default() });
     Ok(CleanupResponse { commit_version: status.commit_version, error, region_error: None })
 }

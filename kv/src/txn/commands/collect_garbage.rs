@@ -47,14 +47,14 @@ pub fn collect_garbage(
     max: GarbageMax,
 ) -> Result<(Vec<Modify>, Option<Bytes>)> {
     let (mut garbage, start) = Garbage::resume(reader, start)?;
-    for (looks, record) in reader.raw().scan_cf(Cf::Write, start, b"")?.enumerate() {
+    for (examined, record) in reader.raw().scan_cf(Cf::Write, start, b"")?.enumerate() {
         let (version, record) = record?;
         let (encoded, commit_ts) = split_version(&version).ok_or_else(|| not_of_a_transaction(&version))?;
         if encoded != &garbage.key[..] {
             garbage.start_key(version.slice(..encoded.len()));
         }
         let is_enough = garbage.removals.len() >= max.removals || garbage.bytes >= max.bytes;
-        if looks >= max.looks || is_enough {
+        if examined >= max.looks || is_enough {
             let position = garbage.position(&version);
             return Ok((garbage.removals, Some(position)));
         }
@@ -133,14 +133,14 @@ impl Garbage {
     /// for deletion. `version` is the key under which the record is stored. Its `commit_ts` is at or before
     /// the GC safe point.
     fn visit_version(&mut self, version: Bytes, commit_ts: u64, write: Write) {
-        let decides = self.decided_at.is_none() && matches!(write.kind, Kind::Put | Kind::Delete);
-        if decides {
+        let is_newest_visible = self.decided_at.is_none() && matches!(write.kind, Kind::Put | Kind::Delete);
+        if is_newest_visible {
             self.decided_at = Some(commit_ts);
         }
-        if decides && write.kind == Kind::Put {
+        if is_newest_visible && write.kind == Kind::Put {
             return;
         }
-        if decides {
+        if is_newest_visible {
             self.deletion = Some(version);
             return;
         }
@@ -202,9 +202,9 @@ mod tests {
     /// Returns the value of every key at every timestamp from `safe_point` on.
     fn visible_values(storage: &StandaloneStorage, safe_point: u64) -> Vec<Option<Bytes>> {
         let reader = storage.reader();
-        let at = |ts| (0..3).map(move |number| (number, ts));
-        let all = (safe_point..=END + 1).flat_map(at);
-        all.map(|(number, ts)| get(MvccReader::new(&reader), &key(number), ts).unwrap()).collect()
+        let reads_at = |ts| (0..3).map(move |number| (number, ts));
+        let reads = (safe_point..=END + 1).flat_map(reads_at);
+        reads.map(|(number, ts)| get(MvccReader::new(&reader), &key(number), ts).unwrap()).collect()
     }
 
     proptest! {
@@ -239,9 +239,9 @@ mod tests {
         engine: &MemEngine,
         safe_point: u64,
     ) -> std::result::Result<(), TestCaseError> {
-        let all = std::ops::Bound::Unbounded;
+        let unbounded = std::ops::Bound::Unbounded;
         let (mut old, mut values) = (BTreeSet::new(), BTreeSet::new());
-        for pair in engine.range(Cf::Write, all, all).unwrap() {
+        for pair in engine.range(Cf::Write, unbounded, unbounded).unwrap() {
             let (version, record) = pair.unwrap();
             let (encoded, commit_ts) = split_version(&version).unwrap();
             let write = Write::decode(record).unwrap();
@@ -253,8 +253,9 @@ mod tests {
                 prop_assert!(old.insert(encoded.to_vec()), "two old versions of {:?}", encoded);
             }
         }
-        let there = engine.range(Cf::Default, all, all).unwrap().map(|pair| pair.unwrap().0.to_vec());
-        prop_assert_eq!(there.collect::<BTreeSet<_>>(), values);
+        let stored_values =
+            engine.range(Cf::Default, unbounded, unbounded).unwrap().map(|pair| pair.unwrap().0.to_vec());
+        prop_assert_eq!(stored_values.collect::<BTreeSet<_>>(), values);
         Ok(())
     }
 }

@@ -57,7 +57,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn records_are_read_as_they_were_written(
+        fn lock_and_write_records_round_trip(
             kind in kinds(), start_ts: u64, ttl_ms: u64, primary: Vec<u8>, short_value in values()
         ) {
             let write = Write { kind, start_ts, short_value: short_value.clone() };
@@ -67,14 +67,14 @@ mod tests {
         }
 
         #[test]
-        fn what_is_no_record_is_an_error_and_no_panic(bytes: Vec<u8>) {
+        fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>) {
             let _ = Lock::decode(bytes.clone().into());
             let _ = Write::decode(bytes.into());
         }
     }
 
     #[test]
-    fn records_are_as_tikv_writes_them() {
+    fn record_encoding_matches_tikv() {
         let write = Write { kind: Kind::Put, start_ts: 300, short_value: Some("abc".into()) };
         assert_eq!(&write.encode()[..], b"P\xac\x02v\x03abc");
         assert_eq!(&Write::rollback(1).encode()[..], b"R\x01");
