@@ -74,7 +74,7 @@ const STALE_TERM: Convention = Convention::new(
 
 /// > `StaleCommand` | The sender gave a term, and it is more than one behind this peer's.
 ///
-/// > A `known` of 0 means that the sender gave no term.
+/// > A `request_term` of 0 means that the sender gave no term.
 const CURRENT_TERM: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command, \
      kv::raftstore::operation::check::is_term_stale",
