@@ -32,24 +32,24 @@ pub fn audit(grader: &mut Grader, submissions: &[PathBuf], out: &Path, percent: 
 /// # Errors
 /// The grader fails, or `out` has no results for the assignment being graded.
 pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, percent: u8) -> Result<u8> {
-    let (book, target) = (Gradebook::open(out)?, grader.blank()?.target);
-    let download = Ledger::open(out, &book)?.with_stored_names(&target, download);
+    let (gradebook, target) = (Gradebook::open(out)?, grader.blank()?.target);
+    let download = Ledger::open(out, &gradebook)?.with_stored_names(&target, download);
     let names: BTreeMap<String, &Path> =
-        download.with_code().map(|(found, path)| (found.name.clone(), path)).collect();
-    let grades: Vec<_> = book.grades().filter(|grade| grade.target == target).collect();
+        download.with_code().map(|(submission, path)| (submission.name.clone(), path)).collect();
+    let grades: Vec<_> = gradebook.grades().filter(|grade| grade.target == target).collect();
     ensure!(
         !grades.is_empty(),
         "the folder {} holds no results for {target}: run `grade-all` first",
         out.display()
     );
-    let mut wrong = 0;
-    let mut complain = |name: &str, what: &str| {
-        wrong += 1;
-        say(format!("{name}: {what}"));
+    let mut problem_count = 0;
+    let mut report_problem = |name: &str, problem: &str| {
+        problem_count += 1;
+        say(format!("{name}: {problem}"));
     };
     for grade in &grades {
-        if grade.sealed(&grader.seeds, &book.result(grade)?) != grade.seal {
-            complain(
+        if grade.sealed(&grader.seeds, &gradebook.result(grade)?) != grade.seal {
+            report_problem(
                 &grade.submission,
                 "the signature is invalid: this submission's row in grades.csv or its result file was \
                  changed, or was signed with another key",
@@ -58,64 +58,69 @@ pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, perc
     }
     let sample = random_sample(names.keys().cloned().collect(), percent, &key::random()?);
     for name in &sample {
-        let (submission, shown) = (names[name], plain(name));
-        let Some(grade) = book.grade_for(name, &target) else {
-            complain(&shown, "this submission has no result: run `grade-all` first");
+        let (submission, display_name) = (names[name], plain(name));
+        let Some(grade) = gradebook.grade_for(name, &target) else {
+            report_problem(&display_name, "this submission has no result: run `grade-all` first");
             continue;
         };
         if grader.turn_to(submission)? != grade.digest {
-            complain(
-                &shown,
+            report_problem(
+                &display_name,
                 "the submission, the course or the secret key (--key) has changed since this submission was \
                  graded: run `grade-all` again",
             );
             continue;
         }
-        let again = grader.grade(submission, &Silent)?;
-        match differs(&book.result(grade)?, &grader.json(&again)) {
-            None => {
-                say(format!("{shown}: regrading gave the same result, {}/{} points", again.points, again.max))
-            }
-            Some(what) => {
-                complain(&shown, &format!("regrading gave a different result; the first difference: {what}"))
-            }
+        let regraded = grader.grade(submission, &Silent)?;
+        match differs(&gradebook.result(grade)?, &grader.json(&regraded)) {
+            None => say(format!(
+                "{display_name}: regrading gave the same result, {}/{} points",
+                regraded.points, regraded.max
+            )),
+            Some(difference) => report_problem(
+                &display_name,
+                &format!("regrading gave a different result; the first difference: {difference}"),
+            ),
         }
     }
-    let all = grades.len();
+    let signature_count = grades.len();
     say(format!(
-        "checked {all} signatures and regraded {} of {} submissions: {wrong} problems found",
+        "checked {signature_count} signatures and regraded {} of {} submissions: {problem_count} problems \
+         found",
         sample.len(),
         names.len()
     ));
-    Ok(u8::from(wrong > 0))
+    Ok(u8::from(problem_count > 0))
 }
 
-/// Returns a random sample of `percent` percent of `names`, and at least one. The string `chance` seeds the
-/// choice.
-fn random_sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
+/// Returns a random sample of `percent` percent of `names`, and at least one. The string `seed` determines
+/// the choice.
+fn random_sample(mut names: Vec<String>, percent: u8, seed: &str) -> Vec<String> {
     let count = (names.len() * usize::from(percent.min(100))).div_ceil(100).max(1);
-    names.sort_by_key(|name| *blake3::hash(format!("{chance} {name}").as_bytes()).as_bytes());
+    names.sort_by_key(|name| *blake3::hash(format!("{seed} {name}").as_bytes()).as_bytes());
     names.truncate(count);
     names.sort();
     names
 }
 
-/// Compares two JSON results for the same submission: `one` is the stored result, and `other` comes from
-/// grading again. Describes the first difference, or returns `None` if there is none.
+/// Compares two JSON results for the same submission: `stored` is the stored result, and `regraded` comes
+/// from grading again. Describes the first difference, or returns `None` if there is none.
 ///
 /// The sandbox level and the grader's version are ignored, because they depend on the installation. If the
 /// submission was found to be nondeterministic, only the points are compared, because such code fails
 /// differently each time.
-pub fn differs(one: &str, other: &str) -> Option<String> {
-    let is_by_chance = one.lines().any(|line| line.trim() == r#""kind": "not-deterministic","#);
+pub fn differs(stored: &str, regraded: &str) -> Option<String> {
+    let is_nondeterministic = stored.lines().any(|line| line.trim() == r#""kind": "not-deterministic","#);
     let is_ignored =
         |line: &str| line.starts_with(r#"  "sandbox": "#) || line.starts_with(r#"  "harness": "#);
-    let counts =
-        |line: &&str| !is_ignored(line) && (!is_by_chance || line.trim().starts_with(r#""points": "#));
-    let [one, other] = [one, other].map(|text| text.split_inclusive('\n').filter(counts).collect::<String>());
-    let line = one.lines().zip(other.lines()).find(|(one, other)| one != other);
-    let (was, is) = line.unwrap_or(("end of the result", "a result of another length"));
-    (one != other).then(|| format!("was `{}`, now `{}`", plain(was.trim()), plain(is.trim())))
+    let is_compared =
+        |line: &&str| !is_ignored(line) && (!is_nondeterministic || line.trim().starts_with(r#""points": "#));
+    let [stored, regraded] =
+        [stored, regraded].map(|text| text.split_inclusive('\n').filter(is_compared).collect::<String>());
+    let line = stored.lines().zip(regraded.lines()).find(|(stored, regraded)| stored != regraded);
+    let (old_line, new_line) = line.unwrap_or(("end of the result", "a result of another length"));
+    (stored != regraded)
+        .then(|| format!("was `{}`, now `{}`", plain(old_line.trim()), plain(new_line.trim())))
 }
 
 #[cfg(test)]
@@ -123,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sample_has_its_size_and_another_one_each_time() {
+    fn random_sample_has_the_requested_size_and_varies_with_the_seed() {
         let names: Vec<String> = (0..200).map(|n| format!("student {n:03}")).collect();
         assert_eq!(random_sample(names.clone(), 5, "a").len(), 10);
         assert_ne!(random_sample(names.clone(), 5, "a"), random_sample(names.clone(), 5, "b"));
@@ -132,11 +137,11 @@ mod tests {
     }
 
     #[test]
-    fn results_may_differ_in_no_byte() {
-        let one = "{\n  \"story\": \"long\"\n}";
-        assert_eq!(differs(one, one), None);
-        assert!(differs(one, &one.replace("long", "short")).unwrap().contains("short"));
-        assert!(differs(one, &format!("{one}\n")).is_some());
+    fn audit_reports_any_byte_difference_between_results() {
+        let stored = "{\n  \"story\": \"long\"\n}";
+        assert_eq!(differs(stored, stored), None);
+        assert!(differs(stored, &stored.replace("long", "short")).unwrap().contains("short"));
+        assert!(differs(stored, &format!("{stored}\n")).is_some());
     }
 
     #[test]
@@ -148,9 +153,9 @@ mod tests {
     }
 
     #[test]
-    fn code_that_is_not_deterministic_has_to_get_the_same_points() {
-        let result = |points: u32, seen: &str| {
-            let failure = serde_json::json!({ "kind": "not-deterministic", "seen": seen });
+    fn audit_compares_only_points_for_nondeterministic_code() {
+        let result = |points: u32, observation: &str| {
+            let failure = serde_json::json!({ "kind": "not-deterministic", "seen": observation });
             format!("{:#}", serde_json::json!({ "failure": failure, "points": points }))
         };
         assert_eq!(differs(&result(7, "this"), &result(7, "that")), None);

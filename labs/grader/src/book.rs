@@ -28,14 +28,14 @@ pub fn add_book_to(root: &Path, files: &mut Files) {
 }
 
 fn build(root: &Path, files: &Files) -> Result<Files> {
-    let place = tempfile::tempdir()?;
-    tree::write(files, place.path(), false)?;
+    let temp_dir = tempfile::tempdir()?;
+    tree::write(files, temp_dir.path(), false)?;
     let output = Command::new(compile_builder(root)?)
-        .current_dir(&place)
+        .current_dir(&temp_dir)
         .output()
         .context("cannot run the book's builder")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim_end());
-    tree::files(&place.path().join("target/book"), &[])
+    tree::files(&temp_dir.path().join("target/book"), &[])
 }
 
 /// Compiles the book's builder in the course at `root`, and returns the path of the program.

@@ -104,13 +104,13 @@ impl BuildDir {
         let Prepared { assembly, written, release, .. } = prepared;
         // Additions to given files count, too. Otherwise a student could adapt them to known seeds.
         let source = hash_course_files(&written.clone().into_iter().chain(assembly.own.clone()).collect());
-        let all = format!(
+        let digest_input = format!(
             "{source}{}{}{:?}{release:?}",
             hash_course_files(&assembly.files),
             hash_course_files(self.unsolved_files()),
             assembly.notes
         );
-        Digests { source, all: blake3::hash(all.as_bytes()).to_hex()[..16].to_owned() }
+        Digests { source, all: blake3::hash(digest_input.as_bytes()).to_hex()[..16].to_owned() }
     }
 
     /// Returns the reference solution of each part, by part id: only the function bodies that students must
@@ -243,13 +243,13 @@ impl BuildDir {
     fn build_unsolved(&self, selection: &Selection, builder: &[String]) -> Result<PathBuf> {
         match selection.build_without_time_limit(&self.tree(), builder)? {
             Build::Done { worker, .. } => Ok(worker),
-            Build::Broken(broken) => bail!(
+            Build::Broken(errors) => bail!(
                 "the course does not compile even without a submission: read cargo's errors. If they say \
                  \"Permission denied\", your cargo configuration names a program or a folder that the compiler may \
                  not read: docs/src/sandbox.md lists what it may. If `make test` compiles and the disk is not full, \
                  delete {}\n{}",
                 self.folder.display(),
-                String::from_iter(broken.errors.iter().take(3).map(|error| error.rendered.as_str()))
+                String::from_iter(errors.errors.iter().take(3).map(|error| error.rendered.as_str()))
             ),
         }
     }
@@ -326,10 +326,10 @@ fn solutions(stamper: &Stamper) -> Result<BTreeMap<String, Files>> {
         bodies.sort_by_key(|(_, body)| body.range.start);
         for (file, body) in bodies {
             let text = stamper.read(&file)?;
-            let kept = &mut files.entry(file).or_insert_with(|| Content::new("")).bytes;
+            let bytes = &mut files.entry(file).or_insert_with(|| Content::new("")).bytes;
             let lines = |text: &[u8]| text.iter().filter(|byte| **byte == b'\n').count();
-            let between = lines(&text.as_bytes()[..body.range.start]) - lines(kept);
-            kept.extend("\n".repeat(between).bytes().chain(text[body.range].bytes()));
+            let blank_lines = lines(&text.as_bytes()[..body.range.start]) - lines(bytes);
+            bytes.extend("\n".repeat(blank_lines).bytes().chain(text[body.range].bytes()));
         }
         solutions.insert(part.id.clone(), files);
     }

@@ -25,24 +25,24 @@ impl Builtin<'static> {
 }
 
 impl Builtin<'_> {
-    /// Returns the course to use when `--course` is not given. `here` is the current folder. The first of
-    /// these that exists is chosen: `here` itself if it is a course or a student tree, a course that contains
-    /// `here`, and the course that is built into the grader.
+    /// Returns the course to use when `--course` is not given. `working_dir` is the current folder. The first
+    /// of these that exists is chosen: `working_dir` itself if it is a course or a student tree, a course
+    /// that contains `working_dir`, and the course that is built into the grader.
     ///
     /// # Errors
     /// There is no such course, or the cache directory cannot be written.
-    pub fn default_course(self, here: &Path) -> Result<PathBuf> {
-        if here.join("labs/parts").is_dir() {
-            if !here.join("labs/grader").is_dir() {
+    pub fn default_course(self, working_dir: &Path) -> Result<PathBuf> {
+        if working_dir.join("labs/parts").is_dir() {
+            if !working_dir.join("labs/grader").is_dir() {
                 anstream::eprintln!(
                     "grader: warning: the current folder is a student tree, and the grader takes the tests \
                      and build scripts from it, including any changes that the student made. To grade it as \
                      an untrusted submission, run the grader in another folder."
                 );
             }
-            return Ok(here.to_owned());
+            return Ok(working_dir.to_owned());
         }
-        match here.ancestors().find(|folder| has_solutions(folder)) {
+        match working_dir.ancestors().find(|folder| has_solutions(folder)) {
             Some(root) => Ok(root.to_owned()),
             None => self.unpacked_folder(&cache_directory()?),
         }
@@ -83,9 +83,10 @@ impl Builtin<'_> {
     fn install(self, cache: &Path, root: &Path) -> Result<()> {
         std::fs::create_dir_all(cache)?;
         // Other users of the machine must not read the solutions.
-        let fresh = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(cache)?;
-        self.unpack(fresh.path())?;
-        match std::fs::rename(fresh.path(), root) {
+        let staging_dir =
+            tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(cache)?;
+        self.unpack(staging_dir.path())?;
+        match std::fs::rename(staging_dir.path(), root) {
             // Another grader has unpacked the same course in the meantime.
             Err(_) if root.is_dir() => Ok(()),
             renamed => Ok(renamed?),
@@ -137,16 +138,17 @@ mod tests {
 
     #[test]
     fn each_course_is_unpacked_once_into_a_private_folder() {
-        let (cache, one, other) = (tempfile::tempdir().unwrap(), archive("one"), archive("other"));
-        let root = Builtin(&one).unpacked_folder(cache.path()).unwrap();
+        let (cache, first_archive, second_archive) =
+            (tempfile::tempdir().unwrap(), archive("one"), archive("other"));
+        let root = Builtin(&first_archive).unpacked_folder(cache.path()).unwrap();
         assert_eq!(root.metadata().unwrap().permissions().mode() & 0o077, 0);
         std::fs::write(root.join("build"), "").unwrap();
         // Simulate a grader that has lost the race to unpack the course.
-        Builtin(&one).install(cache.path(), &root).unwrap();
-        assert!(Builtin(&one).unpacked_folder(cache.path()).unwrap().join("build").exists());
-        let root = Builtin(&other).unpacked_folder(cache.path()).unwrap();
+        Builtin(&first_archive).install(cache.path(), &root).unwrap();
+        assert!(Builtin(&first_archive).unpacked_folder(cache.path()).unwrap().join("build").exists());
+        let root = Builtin(&second_archive).unpacked_folder(cache.path()).unwrap();
         assert_eq!(std::fs::read(root.join("course.toml")).unwrap(), b"other");
-        assert!(Builtin(&one[..one.len() / 2]).unpacked_folder(cache.path()).is_err());
+        assert!(Builtin(&first_archive[..first_archive.len() / 2]).unpacked_folder(cache.path()).is_err());
         assert_eq!(cache.path().read_dir().unwrap().count(), 2, "an unfinished folder is left");
     }
 
@@ -159,10 +161,10 @@ mod tests {
     }
 
     #[test]
-    fn the_surrounding_course_is_preferred() {
+    fn course_around_the_working_directory_is_preferred_to_the_builtin_one() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
-        for here in [root.clone(), root.join("docs/src")] {
-            assert_eq!(Builtin(&[]).default_course(&here).unwrap(), root);
+        for working_dir in [root.clone(), root.join("docs/src")] {
+            assert_eq!(Builtin(&[]).default_course(&working_dir).unwrap(), root);
         }
         let error = Builtin(&[]).default_course(Path::new("/")).unwrap_err();
         assert!(error.to_string().contains("--course FOLDER"), "{error}");

@@ -35,15 +35,15 @@ pub mod intake {
         pub objections: Vec<Rejection>,
     }
 
-    /// Reads the submission at `path`, and returns the files for which `wanted` returns `true`. The
+    /// Reads the submission at `path`, and returns the files for which `is_wanted` returns `true`. The
     /// submission is expected to contain the directory `raft/src`.
-    pub fn read(path: &Path, wanted: &dyn Fn(&Path) -> bool) -> Result<Submission> {
+    pub fn read(path: &Path, is_wanted: &dyn Fn(&Path) -> bool) -> Result<Submission> {
         let (sources, _) = crate::intake::open(path, &Releases::load()?.first)?;
         let mut submission = Submission::default();
-        for (file, content) in sources.files.into_iter().filter(|(file, _)| wanted(file)) {
+        for (file, content) in sources.files.into_iter().filter(|(file, _)| is_wanted(file)) {
             match content {
                 Ok(bytes) => drop(submission.files.insert(file, bytes)),
-                Err(why) => submission.objections.push(Rejection::new(file.display().to_string(), why)),
+                Err(reason) => submission.objections.push(Rejection::new(file.display().to_string(), reason)),
             }
         }
         Ok(submission)
@@ -72,14 +72,14 @@ pub mod rules {
             self.is_students(file)
         }
 
-        /// Filters the submitted files `handed_in`, and returns those that students may edit.
+        /// Filters the `submitted` files, and returns those that students may edit.
         ///
         /// The second return value exists only for compatibility with an earlier release, which listed
         /// rejected files in it. It is now always empty, because the grader ignores the other files.
-        pub fn sort(&self, handed_in: &Files, _: &Files) -> (Files, Vec<Rejection>) {
-            let mut own = handed_in.clone();
-            own.retain(|file, _| self.is_students(file));
-            (own, Vec::new())
+        pub fn sort(&self, submitted: &Files, _: &Files) -> (Files, Vec<Rejection>) {
+            let mut student_files = submitted.clone();
+            student_files.retain(|file, _| self.is_students(file));
+            (student_files, Vec::new())
         }
     }
 }
@@ -92,11 +92,13 @@ pub mod scan {
     pub fn scan(file: &Path, text: &[u8]) -> Vec<Rejection> {
         let modules = match scan::check_text(text) {
             Ok(text) => [text.to_owned()],
-            Err(why) => return vec![Rejection::new(file.display().to_string(), why)],
+            Err(reason) => return vec![Rejection::new(file.display().to_string(), reason)],
         };
-        let found = scan::scan_file(&modules[0], &MutableTypes::new(&modules)).into_iter();
-        found
-            .map(|(line, what)| Rejection::new(format!("{}:{line}", file.display()), what.message()))
+        let violations = scan::scan_file(&modules[0], &MutableTypes::new(&modules)).into_iter();
+        violations
+            .map(|(line, violation)| {
+                Rejection::new(format!("{}:{line}", file.display()), violation.message())
+            })
             .collect()
     }
 

@@ -215,11 +215,11 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level, guided: &[Str
         "{} is not the course's own tree: use the instructor's copy, which has labs/grader/platforms",
         root.display()
     );
-    let (stamper, all) =
+    let (stamper, no_open_parts) =
         (level.stamper(root)?.with_guided_parts(guided).for_students()?, Open::AllBut(Vec::new()));
     CourseConfig::load(root, stamper.course())?.target(stamper.course(), part)?;
-    let mut students = stamper.files(&all)?.0;
-    let mut secrets = stamper.secrets(&all, &students)?;
+    let mut students = stamper.files(&no_open_parts)?.0;
+    let mut secrets = stamper.secrets(&no_open_parts, &students)?;
     // The grader contains these guided trees, whose helpers the open level withholds.
     for file in FROZEN_TREES.iter().filter(|_| level == Level::Open) {
         secrets.allow(&std::fs::read(root.join(file)).unwrap_or_default());
@@ -229,7 +229,7 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level, guided: &[Str
     students = handout::add_to(students)?;
     let staff_only = ["labs/grader/examples/", "labs/grader/platforms/", "labs/grader/tests/"];
     let stamper = stamper.with("labs/grader/", &staff_only);
-    let mut grader = stamper.files(&all)?.0;
+    let mut grader = stamper.files(&no_open_parts)?.0;
     for (folder, files) in [("students", &mut students), ("grader", &mut grader)] {
         stamper.overlay(&Path::new(PLATFORMS).join(folder), part, files)?;
         files.values_mut().for_each(|content| content.executable |= content.bytes.starts_with(b"#!/"));
@@ -238,9 +238,9 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level, guided: &[Str
         // The reverse would publish the helpers that the open level leaves out.
         let mut open_level = prepare::unsolved(root, Level::Open)?;
         // That tree is cached for grading, and may have files that git does not track.
-        let mut own = Files::new();
-        stamper.overlay(Path::new(labs::stamp::level::OVERLAY), part, &mut own)?;
-        open_level.retain(|file, _| students.contains_key(file) || own.contains_key(file));
+        let mut overlay_files = Files::new();
+        stamper.overlay(Path::new(labs::stamp::level::OVERLAY), part, &mut overlay_files)?;
+        open_level.retain(|file, _| students.contains_key(file) || overlay_files.contains_key(file));
         grader.insert(OPEN_LEVEL_FILE.into(), Content::new(handout::pack(&open_level)?));
     }
     secrets.check(Path::new(""), &grader)?;

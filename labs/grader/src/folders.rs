@@ -16,13 +16,14 @@ use anyhow::{Context, Result};
 /// recorded no change to it since `untouched_since`. A process cannot set that record.
 pub(crate) fn mirror(original: &Path, copy: &Path, untouched_since: SystemTime) -> Result<()> {
     let failed = || format!("cannot copy {} to {}", original.display(), copy.display());
-    let wanted = original.symlink_metadata().with_context(failed)?;
-    let found = copy.symlink_metadata().ok().filter(|found| found.mode() == wanted.mode());
-    if wanted.is_dir() {
-        if found.is_none() {
+    let original_metadata = original.symlink_metadata().with_context(failed)?;
+    let copy_metadata =
+        copy.symlink_metadata().ok().filter(|copy_metadata| copy_metadata.mode() == original_metadata.mode());
+    if original_metadata.is_dir() {
+        if copy_metadata.is_none() {
             remove(copy)?;
             fs::create_dir(copy).with_context(failed)?;
-            fs::set_permissions(copy, wanted.permissions()).with_context(failed)?;
+            fs::set_permissions(copy, original_metadata.permissions()).with_context(failed)?;
         }
         for entry in fs::read_dir(copy).with_context(failed)? {
             let name = entry?.file_name();
@@ -34,16 +35,18 @@ pub(crate) fn mirror(original: &Path, copy: &Path, untouched_since: SystemTime) 
             let name = entry?.file_name();
             mirror(&original.join(&name), &copy.join(name), untouched_since)?;
         }
-    } else if wanted.is_symlink() {
+    } else if original_metadata.is_symlink() {
         remove(copy)?;
         return fs::read_link(original).and_then(|target| symlink(target, copy)).with_context(failed);
-    } else if found.is_some_and(|found| is_unchanged(&found, &wanted, untouched_since)) {
+    } else if copy_metadata
+        .is_some_and(|copy_metadata| is_unchanged(&copy_metadata, &original_metadata, untouched_since))
+    {
         return Ok(());
     } else {
         remove(copy)?;
         fs::copy(original, copy).with_context(failed)?;
     }
-    File::open(copy).and_then(|file| file.set_modified(wanted.modified()?)).with_context(failed)
+    File::open(copy).and_then(|file| file.set_modified(original_metadata.modified()?)).with_context(failed)
 }
 
 fn is_unchanged(copy: &Metadata, original: &Metadata, since: SystemTime) -> bool {
@@ -56,7 +59,9 @@ fn is_unchanged(copy: &Metadata, original: &Metadata, since: SystemTime) -> bool
 pub(crate) fn remove(path: &Path) -> Result<()> {
     let removed = match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Ok(found) if found.is_dir() => fs::remove_dir_all(path).or_else(|error| force_removal(path, error)),
+        Ok(metadata) if metadata.is_dir() => {
+            fs::remove_dir_all(path).or_else(|error| force_removal(path, error))
+        }
         _ => fs::remove_file(path),
     };
     removed.with_context(|| format!("cannot remove {}", path.display()))
@@ -82,8 +87,8 @@ mod tests {
 
     /// Describes every entry below `path`: its name, mode, modification time and content.
     fn describe(path: &Path) -> String {
-        let found = path.symlink_metadata().unwrap();
-        if found.is_symlink() {
+        let metadata = path.symlink_metadata().unwrap();
+        if metadata.is_symlink() {
             return format!("{:?}", fs::read_link(path).unwrap());
         }
         let mut entries = Vec::from_iter(fs::read_dir(path).into_iter().flatten().map(Result::unwrap));
@@ -91,7 +96,7 @@ mod tests {
         let entries =
             entries.iter().map(|entry| format!("{:?} {}\n", entry.file_name(), describe(&entry.path())));
         let (content, entries) = (fs::read_to_string(path).ok(), String::from_iter(entries));
-        format!("{:o} {:?} {content:?} [{entries}]", found.mode(), found.modified().unwrap())
+        format!("{:o} {:?} {content:?} [{entries}]", metadata.mode(), metadata.modified().unwrap())
     }
 
     #[test]
@@ -108,14 +113,14 @@ mod tests {
             "mkdir -p dir/target/closed; touch dir/target/closed/file ._file; chmod 0 dir/target/closed dir",
         ];
         for change in changes {
-            let place = tempfile::tempdir().unwrap();
+            let temp_dir = tempfile::tempdir().unwrap();
             let [original, copy, outside] =
-                ["original", "copy", "outside"].map(|name| place.path().join(name));
-            run(place.path(), "mkdir -p original/dir outside; echo other >outside/file");
+                ["original", "copy", "outside"].map(|name| temp_dir.path().join(name));
+            run(temp_dir.path(), "mkdir -p original/dir outside; echo other >outside/file");
             run(&original, "echo old >dir/file; : >program; chmod +x program; ln -s dir/file link");
             run(&original, "touch -t 202001010000 dir/file dir program");
             let before = [&original, &original, &outside].map(|folder| describe(folder));
-            let started = file_system_time(place.path());
+            let started = file_system_time(temp_dir.path());
             mirror(&original, &copy, SystemTime::UNIX_EPOCH).unwrap();
             run(&copy, change);
             mirror(&original, &copy, started).unwrap();
@@ -130,9 +135,12 @@ mod tests {
 
     #[test]
     fn mirroring_copies_only_the_files_that_differ() {
-        let place = tempfile::tempdir().unwrap();
-        let [original, copy] = ["original", "copy"].map(|name| place.path().join(name));
-        run(place.path(), "mkdir original; cd original; echo a | tee kept >changed; touch -t 202001010000 *");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let [original, copy] = ["original", "copy"].map(|name| temp_dir.path().join(name));
+        run(
+            temp_dir.path(),
+            "mkdir original; cd original; echo a | tee kept >changed; touch -t 202001010000 *",
+        );
         mirror(&original, &copy, SystemTime::UNIX_EPOCH).unwrap();
         run(&copy, "echo b >changed; ln kept changed ..");
         mirror(&original, &copy, SystemTime::now() + Duration::from_secs(3600)).unwrap();

@@ -49,13 +49,13 @@ pub fn grade(grader: &mut Grader, submission: &Path, json: Option<&Path>, output
 
 fn print_result(grader: &Grader, graded: &Graded) {
     match &graded.broken {
-        Some(refused) if refused.crate_name == SUBMISSION => {
+        Some(rejection) if rejection.crate_name == SUBMISSION => {
             say("The submission is rejected:\n".to_owned());
-            refused.errors.iter().for_each(|error| say(format!("  {}", error.rendered)));
+            rejection.errors.iter().for_each(|error| say(format!("  {}", error.rendered)));
         }
         Some(errors) => {
-            let is_students = grader.course.student_crates().contains(errors.crate_name.as_str());
-            say(explain::compile_errors(errors, is_students, width()));
+            let is_student_crate = grader.course.student_crates().contains(errors.crate_name.as_str());
+            say(explain::compile_errors(errors, is_student_crate, width()));
         }
         None => say(notes::advice(graded, width()) + &explain::failures(graded, grader.options())),
     }
@@ -106,12 +106,12 @@ impl Watch for ResultWriter<'_> {
         self.scorecard.begin(part, tests);
     }
 
-    fn progress(&self, test: &str, done: u64, of: u64) {
-        self.scorecard.progress(test, done, of);
+    fn progress(&self, test: &str, done: u64, total: u64) {
+        self.scorecard.progress(test, done, total);
     }
 
-    fn shrinking(&self, done: usize, of: usize) {
-        self.scorecard.shrinking(done, of);
+    fn shrinking(&self, done: usize, total: usize) {
+        self.scorecard.shrinking(done, total);
     }
 
     fn done(&self, result: &TestResult) {

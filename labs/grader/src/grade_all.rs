@@ -97,15 +97,16 @@ impl<'a> Run<'a> {
             "this copy of the course lacks the hidden tests: grade the class with the course's own tree"
         );
         let target = grader.blank()?.target;
-        let mut prints = Fingerprints::open(out, &target)?;
+        let mut fingerprints = Fingerprints::open(out, &target)?;
         for other in others {
-            let found =
+            let other_class =
                 other_class_fingerprints(grader, other, &target).context("in the class to compare with")?;
-            let found =
-                found.into_iter().map(|(name, prints)| (format!("{}: {name}", other.display()), prints));
-            prints.others.extend(found);
+            let other_class = other_class
+                .into_iter()
+                .map(|(name, fingerprints)| (format!("{}: {name}", other.display()), fingerprints));
+            fingerprints.others.extend(other_class);
         }
-        let similarity = Check::new(&grader.build_dir, &grader.course, &target, prints)?;
+        let similarity = Check::new(&grader.build_dir, &grader.course, &target, fingerprints)?;
         Ok(Run {
             grader,
             out,
@@ -118,12 +119,12 @@ impl<'a> Run<'a> {
     }
 
     fn grade(&mut self, download: &Download, roster: Option<Roster>) -> Result<()> {
-        download.skipped.iter().for_each(|(name, why)| say(format!("skipped {}: {why}", plain(name))));
+        download.skipped.iter().for_each(|(name, reason)| say(format!("skipped {}: {reason}", plain(name))));
         let progress = Progress::new(download.with_code().count());
         let is_git = !download.timelines.is_empty();
-        class::record_run(self.out, &self.target, download, roster, |book, submission, path| {
+        class::record_run(self.out, &self.target, download, roster, |gradebook, submission, path| {
             progress.begin(&submission.name);
-            let outcome = grade(self.grader, book, submission, path, is_git, &progress)
+            let outcome = grade(self.grader, gradebook, submission, path, is_git, &progress)
                 .map_err(|error| format!("{error:#}"));
             match &outcome {
                 Ok(None) => progress.end("already graded", false),
@@ -131,7 +132,7 @@ impl<'a> Run<'a> {
                 Err(error) => progress.end(&format!("not graded: {}", plain(error)), false),
             }
             self.failed_count += usize::from(outcome.is_err());
-            let grade = book.grade_for(&submission.name, &self.target);
+            let grade = gradebook.grade_for(&submission.name, &self.target);
             let is_accepted = grade.is_some_and(|grade| grade.status != Standing::Refused);
             let code = (outcome.is_ok() && is_accepted)
                 .then(|| Code::read(path, &self.grader.build_dir.preparer.rules));
@@ -212,7 +213,7 @@ pub fn summarize(scores: &Scores, out: &Path) {
 /// submission that `is_commit` also takes the result of equal code.
 fn grade(
     grader: &mut Grader,
-    book: &mut Gradebook,
+    gradebook: &mut Gradebook,
     submission: &Submission,
     path: &Path,
     is_commit: bool,
@@ -222,14 +223,14 @@ fn grade(
         bail!("{error}");
     }
     let digest = grader.turn_to(path)?;
-    if book.has(&submission.name, &digest)
-        || is_commit && book.reuse(&submission.name, &digest, &grader.seeds)?
+    if gradebook.has(&submission.name, &digest)
+        || is_commit && gradebook.reuse(&submission.name, &digest, &grader.seeds)?
     {
         return Ok(None);
     }
     // A failure for lack of memory or disk space may be temporary, so it is retried once.
     let graded = grader.grade(path, progress).or_else(|_| grader.grade(path, progress))?;
-    book.add(&submission.name, &digest, &graded, &grader.json(&graded), &grader.seeds)?;
+    gradebook.add(&submission.name, &digest, &graded, &grader.json(&graded), &grader.seeds)?;
     Ok(Some(format!("{}/{}", graded.points, graded.max)))
 }
 
@@ -239,13 +240,14 @@ fn other_class_fingerprints(grader: &Grader, other: &Path, target: &str) -> Resu
         return Fingerprints::of_other_class(other, target);
     }
     let download = Download::open(other, &[])?;
-    let (all, mut found) = (download.with_code().count() as u64, BTreeMap::new());
-    let progress = progress::Progress::new("reading the other class", all);
+    let (total, mut code_by_name) = (download.with_code().count() as u64, BTreeMap::new());
+    let progress = progress::Progress::new("reading the other class", total);
     for (submission, path) in download.with_code() {
-        progress.update(found.len() as u64, submission.name.clone());
-        found.insert(submission.name.clone(), Code::read(path, &grader.build_dir.preparer.rules).prints());
+        progress.update(code_by_name.len() as u64, submission.name.clone());
+        code_by_name
+            .insert(submission.name.clone(), Code::read(path, &grader.build_dir.preparer.rules).prints());
     }
-    Ok(found)
+    Ok(code_by_name)
 }
 
 #[cfg(test)]
@@ -253,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_of_two_submissions_never_have_one_name() {
+    fn submissions_with_the_same_file_name_are_rejected() {
         let submissions = ["a/alice.zip", "a/bob.zip", "b/alice.zip"].map(PathBuf::from);
         assert_eq!(names(&submissions[..2]).unwrap().len(), 2);
         assert!(names(&submissions).unwrap_err().to_string().contains("alice.zip"));

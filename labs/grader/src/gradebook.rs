@@ -82,11 +82,11 @@ pub enum Standing {
 impl Standing {
     /// Returns the overall outcome of `graded`, or `None` if the grader failed and there is no valid result.
     pub fn of(graded: &Graded) -> Option<Standing> {
-        let is_refused = graded.broken.as_ref().is_some_and(|broken| broken.crate_name == SUBMISSION);
+        let is_rejected = graded.broken.as_ref().is_some_and(|errors| errors.crate_name == SUBMISSION);
         match graded.status() {
             0 => Some(Standing::Full),
             1 => Some(Standing::Partial),
-            2 if is_refused => Some(Standing::Refused),
+            2 if is_rejected => Some(Standing::Refused),
             2 => Some(Standing::Broken),
             _ => None,
         }
@@ -130,8 +130,8 @@ impl Gradebook {
                 })?;
                 grades.insert((grade.submission.clone(), grade.target.clone()), grade);
             }
-            let is_ours = !grades.is_empty() || reader.headers()?.iter().next() == Some("submission");
-            ensure!(is_ours, "{} is not a gradebook that this grader wrote", file.display());
+            let is_gradebook = !grades.is_empty() || reader.headers()?.iter().next() == Some("submission");
+            ensure!(is_gradebook, "{} is not a gradebook that this grader wrote", file.display());
         }
         let mut subfolder_files = BTreeSet::new();
         for file in grades.values().map(subfolder_file) {
@@ -193,10 +193,10 @@ impl Gradebook {
     /// # Errors
     /// The file cannot be read for another reason, which may pass.
     pub(crate) fn report(&self, grade: &Grade) -> Result<Result<Report>> {
-        let may_pass =
+        let may_be_transient =
             |error: &io::Error| ![ErrorKind::NotFound, ErrorKind::InvalidData].contains(&error.kind());
         match self.result(grade) {
-            Err(error) if error.downcast_ref().is_some_and(may_pass) => Err(error),
+            Err(error) if error.downcast_ref().is_some_and(may_be_transient) => Err(error),
             json => Ok(json.and_then(|json| Report::read(&json))),
         }
     }
@@ -231,11 +231,11 @@ impl Gradebook {
     /// Gives the submission `name` a copy of a correctly signed result with this `digest`, if there is one. Returns
     /// whether there is.
     pub(crate) fn reuse(&mut self, name: &str, digest: &str, seeds: &Seeds) -> Result<bool> {
-        let equal = self.grades().filter(|grade| grade.digest == digest);
-        let found = equal
+        let same_digest = self.grades().filter(|grade| grade.digest == digest);
+        let reusable = same_digest
             .filter_map(|grade| Some((grade.clone(), self.result(grade).ok()?)))
             .find(|(grade, json)| grade.sealed(seeds, json) == grade.seal);
-        let Some((original, json)) = found else { return Ok(false) };
+        let Some((original, json)) = reusable else { return Ok(false) };
         self.store(Grade { submission: plain(name), ..original }, &json, seeds)?;
         Ok(true)
     }
@@ -289,18 +289,18 @@ mod tests {
     use crate::key::Key;
 
     #[test]
-    fn results_stay_until_their_submission_changes() {
+    fn stored_results_are_kept_until_their_submission_changes() {
         let dir = tempfile::tempdir().unwrap();
         let graded = Graded { points: 3, max: 5, ..Graded::new("project2aa") };
         let names = ["alice", "=1+1", "a, \"b\"\n"];
-        let mut book = Gradebook::open(dir.path()).unwrap();
+        let mut gradebook = Gradebook::open(dir.path()).unwrap();
         for name in names {
-            assert!(!book.has(name, "d1"));
-            book.add(name, "d1", &graded, "{}", &Seeds::Open(1)).unwrap();
+            assert!(!gradebook.has(name, "d1"));
+            gradebook.add(name, "d1", &graded, "{}", &Seeds::Open(1)).unwrap();
         }
-        let book = Gradebook::open(dir.path()).unwrap();
+        let gradebook = Gradebook::open(dir.path()).unwrap();
         for name in names {
-            assert!(book.has(name, "d1") && !book.has(name, "d2"), "{name:?}");
+            assert!(gradebook.has(name, "d1") && !gradebook.has(name, "d2"), "{name:?}");
         }
         let text = std::fs::read_to_string(dir.path().join("grades.csv")).unwrap();
         assert!(text.starts_with("submission,target,points,max,status,digest,seal\n"), "{text}");
@@ -313,15 +313,17 @@ mod tests {
     }
 
     #[test]
-    fn a_seal_holds_the_points_and_the_result() {
+    fn grade_signature_covers_the_points_and_the_result() {
         let dir = tempfile::tempdir().unwrap();
         let seeds = Seeds::Hidden(Key::new(&"k".repeat(32)).unwrap());
-        let mut book = Gradebook::open(dir.path()).unwrap();
-        book.add("alice", "d1", &Graded { points: 3, max: 5, ..Graded::new("2aa") }, "{}", &seeds).unwrap();
-        let grade = book.grade("alice").unwrap();
-        assert_eq!(grade.sealed(&seeds, &book.result(grade).unwrap()), grade.seal);
-        let better = Grade { points: 5, ..grade.clone() };
-        assert_ne!(better.sealed(&seeds, "{}"), grade.seal);
+        let mut gradebook = Gradebook::open(dir.path()).unwrap();
+        gradebook
+            .add("alice", "d1", &Graded { points: 3, max: 5, ..Graded::new("2aa") }, "{}", &seeds)
+            .unwrap();
+        let grade = gradebook.grade("alice").unwrap();
+        assert_eq!(grade.sealed(&seeds, &gradebook.result(grade).unwrap()), grade.seal);
+        let forged = Grade { points: 5, ..grade.clone() };
+        assert_ne!(forged.sealed(&seeds, "{}"), grade.seal);
         assert_ne!(grade.sealed(&seeds, "{} "), grade.seal);
     }
 }

@@ -64,29 +64,30 @@ pub struct Grader {
 }
 
 impl Grader {
-    /// Creates a grader for the assignment named `target`, such as `2b`, of the course at `root`. `jailed`
-    /// says whether the sandbox uses Linux's Landlock to restrict the file access of student code.
+    /// Creates a grader for the assignment named `target`, such as `2b`, of the course at `root`.
+    /// `use_landlock` says whether the sandbox uses Linux's Landlock to restrict the file access of student
+    /// code.
     ///
     /// # Errors
-    /// The assignment does not exist, `root` is not a course, or `jailed` is set and the kernel has no
+    /// The assignment does not exist, `root` is not a course, or `use_landlock` is set and the kernel has no
     /// Landlock.
-    pub fn new(root: &Path, target: &str, seeds: Seeds, jailed: bool) -> Result<Grader> {
-        Grader::for_kinds(root, target, seeds, jailed, Options::default().kinds)
+    pub fn new(root: &Path, target: &str, seeds: Seeds, use_landlock: bool) -> Result<Grader> {
+        Grader::for_kinds(root, target, seeds, use_landlock, Options::default().kinds)
     }
 
     /// Creates a grader like [`Grader::new`] that runs only the unit tests, and so needs no optimised build.
     ///
     /// # Errors
     /// Those of [`Grader::new`].
-    pub fn for_unit_tests(root: &Path, target: &str, seeds: Seeds, jailed: bool) -> Result<Grader> {
-        Grader::for_kinds(root, target, seeds, jailed, vec![TestKind::Unit])
+    pub fn for_unit_tests(root: &Path, target: &str, seeds: Seeds, use_landlock: bool) -> Result<Grader> {
+        Grader::for_kinds(root, target, seeds, use_landlock, vec![TestKind::Unit])
     }
 
     fn for_kinds(
         root: &Path,
         target: &str,
         seeds: Seeds,
-        jailed: bool,
+        use_landlock: bool,
         kinds: Vec<TestKind>,
     ) -> Result<Grader> {
         let course = config::graded_course(root)?;
@@ -94,19 +95,19 @@ impl Grader {
         let (_, parts) = config.target(&course, target)?;
         let absent_points = absent_points(root, &parts)?;
         let test_version = TestVersion::of(root, &config, &parts, &course.parts)?;
-        let sandbox = Sandbox::detect(jailed)?;
+        let sandbox = Sandbox::detect(use_landlock)?;
         let build_dir = BuildDir::open(root, &course)?;
         let scratch = Scratch::create_in(&std::env::temp_dir())?;
         let suites = Part::suites(&parts);
         let selections: Vec<_> =
             suites.iter().map(|suite| Selection::of_parts(root, suite, &parts, &kinds)).collect();
         let builder = sandbox.build_prefix(scratch.path(), &build_dir.tree())?;
-        let judges = build_judges(&build_dir, build_dir.preparer.rules.files(), &selections, &builder)?;
+        let verifiers = build_verifiers(&build_dir, build_dir.preparer.rules.files(), &selections, &builder)?;
         let options = Options {
             starter: sandbox.worker_prefix(scratch.path())?,
             builder,
             sandbox: Some(sandbox.level()),
-            judges,
+            judges: verifiers,
             kinds,
             part_time: Some(PART_TIME),
             // A failing run of one submission says nothing about the next, and the result contains its plan.
@@ -181,8 +182,10 @@ impl Grader {
             self.config.dropped_tests, self.config.require_current_tests
         );
         let digest = &blake3::hash(choices.as_bytes()).to_hex()[..16];
-        let jail = if self.sandbox.has_landlock() { "" } else { "-no-jail" };
-        Ok(self.test_version.append_to(&format!("{digest}-{}-{}{jail}", self.target, self.options.base_seed)))
+        let sandbox_suffix = if self.sandbox.has_landlock() { "" } else { "-no-jail" };
+        Ok(self
+            .test_version
+            .append_to(&format!("{digest}-{}-{}{sandbox_suffix}", self.target, self.options.base_seed)))
     }
 
     /// Builds and tests `submission`, and returns its result. Call [`Grader::turn_to`] with the submission
@@ -190,10 +193,10 @@ impl Grader {
     ///
     /// # Errors
     /// The grader itself has failed, and there is no result.
-    pub fn grade(&self, submission: &Path, watch: &dyn Watch) -> Result<Graded> {
+    pub fn grade(&self, submission: &Path, observer: &dyn Watch) -> Result<Graded> {
         let graded = |prepared: &Prepared| {
             let mut graded =
-                Graded { release: prepared.release.clone(), ..self.grade_prepared(prepared, watch)? };
+                Graded { release: prepared.release.clone(), ..self.grade_prepared(prepared, observer)? };
             if self.absent_points > 0 {
                 let message = format!(
                     "The course also has hidden tests for {} more points, which only your instructor can run.",
@@ -249,25 +252,25 @@ impl Grader {
         self.build_dir.preparer.prepare(submission, &Part::suites(&self.parts()?))
     }
 
-    fn grade_prepared(&self, prepared: &Prepared, watch: &dyn Watch) -> Result<Graded> {
+    fn grade_prepared(&self, prepared: &Prepared, observer: &dyn Watch) -> Result<Graded> {
         if prepared.assembly.is_rejected() {
             return self.rejected_result(&prepared.assembly.notes);
         }
         let mut graded = match prepared.uses_first_release() {
-            true => self.grade_first_release(prepared, watch)?,
-            false => self.grade_current(&prepared.assembly, watch)?,
+            true => self.grade_first_release(prepared, observer)?,
+            false => self.grade_current(&prepared.assembly, observer)?,
         };
         let without_later_parts = self.without_later_parts(prepared, &graded)?;
         for fallback in without_later_parts.iter().chain(&prepared.fallback) {
             if graded.broken.is_some() {
-                graded = Some(self.grade_current(fallback, watch)?)
-                    .filter(|again| again.broken.is_none())
+                graded = Some(self.grade_current(fallback, observer)?)
+                    .filter(|retry| retry.broken.is_none())
                     .unwrap_or(graded);
             }
         }
-        if let Some(broken) = graded.broken.as_mut().filter(|broken| broken.has_place()) {
-            explain_compile_errors(prepared, &mut graded.notes, broken);
-            withhold_hidden_tests(self.build_dir.root(), broken)?;
+        if let Some(errors) = graded.broken.as_mut().filter(|errors| errors.has_place()) {
+            explain_compile_errors(prepared, &mut graded.notes, errors);
+            withhold_hidden_tests(self.build_dir.root(), errors)?;
         }
         Ok(graded)
     }
@@ -286,25 +289,25 @@ impl Grader {
     /// baseline if necessary.
     fn options_for(&self, assembly: &Assembly) -> Result<Options> {
         let unsolved = self.build_dir.preparer.rules_of(assembly)?.files();
-        let judges = build_judges(&self.build_dir, unsolved, &self.selections, &self.options.builder)?;
-        Ok(Options { judges, ..self.options.clone() })
+        let verifiers = build_verifiers(&self.build_dir, unsolved, &self.selections, &self.options.builder)?;
+        Ok(Options { judges: verifiers, ..self.options.clone() })
     }
 
-    fn grade_current(&self, assembly: &Assembly, watch: &dyn Watch) -> Result<Graded> {
+    fn grade_current(&self, assembly: &Assembly, observer: &dyn Watch) -> Result<Graded> {
         let options = self.options_for(assembly)?;
         let tree = self.build_dir.write_tree(Skeleton::of(&assembly.files), &assembly.files)?;
         let notes = assembly.notes.clone();
         // The holes depend on the level of the tree.
         let course = config::graded_course(&tree)?;
-        let (sealed, parts) = (seal::parts(&tree, &course)?, self.parts()?);
-        if parts.iter().all(|part| sealed.contains(&part.id)) {
-            let sealed = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
-            return Ok(Graded { sealed, notes, ..self.blank()? });
+        let (obfuscated_parts, parts) = (seal::parts(&tree, &course)?, self.parts()?);
+        if parts.iter().all(|part| obfuscated_parts.contains(&part.id)) {
+            let obfuscated_parts = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
+            return Ok(Graded { sealed: obfuscated_parts, notes, ..self.blank()? });
         }
         let graded =
-            self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, watch))?;
+            self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, observer))?;
         // An error that names no line of code may be the machine's fault, and must then give no result.
-        let may_be_machine_fault = graded.broken.as_ref().is_some_and(|broken| !broken.has_place());
+        let may_be_machine_fault = graded.broken.as_ref().is_some_and(|errors| !errors.has_place());
         if may_be_machine_fault && !self.options.within_deadline(PART_TIME).is_zero() {
             self.selections
                 .iter()
@@ -315,7 +318,7 @@ impl Grader {
 
     /// Grades a submission that is based on the course's first release. Only its Raft parts are graded, with
     /// the tests of that release, because the current tests do not compile against it.
-    fn grade_first_release(&self, prepared: &Prepared, watch: &dyn Watch) -> Result<Graded> {
+    fn grade_first_release(&self, prepared: &Prepared, observer: &dyn Watch) -> Result<Graded> {
         let mut course = self.build_dir.preparer.releases.first.course().clone();
         let (supported, others): (Vec<&Part>, Vec<&Part>) =
             self.parts()?.into_iter().partition(|part| course.part(&part.id).is_ok());
@@ -355,7 +358,7 @@ impl Grader {
             ..self.options.clone()
         };
         let graded =
-            self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, watch))?;
+            self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, observer))?;
         let mut notes = prepared.assembly.notes.clone();
         notes.extend((!others.is_empty()).then(|| too_old(Effect::Review, &others)));
         Ok(Graded { max: self.blank()?.max, notes, ..graded })
@@ -373,7 +376,7 @@ impl Grader {
 }
 
 /// Builds the baseline of the current course's `unsolved` tree, and returns its test executables by suite.
-fn build_judges(
+fn build_verifiers(
     build_dir: &BuildDir,
     unsolved: &Files,
     selections: &[Selection],
@@ -404,10 +407,10 @@ fn absent_points(root: &Path, parts: &[&Part]) -> Result<u32> {
 }
 
 /// Removes the source of the hidden tests of the course at `root` from the compiler's messages.
-fn withhold_hidden_tests(root: &Path, broken: &mut CompileErrors) -> Result<()> {
+fn withhold_hidden_tests(root: &Path, errors: &mut CompileErrors) -> Result<()> {
     for test in config::added_tests(root)?.iter().filter(|test| test.hidden) {
         let file = test.file().display().to_string();
-        for error in broken.errors.iter_mut().filter(|error| error.rendered.contains(&file)) {
+        for error in errors.errors.iter_mut().filter(|error| error.rendered.contains(&file)) {
             let message = format!("The hidden test `{}` does not compile with this code.", test.name);
             *error = compile_error(String::new(), message);
         }
@@ -415,23 +418,24 @@ fn withhold_hidden_tests(root: &Path, broken: &mut CompileErrors) -> Result<()> 
     Ok(())
 }
 
-fn compile_error(at: String, message: String) -> CompileError {
-    let rendered = if at.is_empty() { message.clone() } else { format!("{at}\n    {message}") };
-    CompileError { at, message, rendered }
+fn compile_error(location: String, message: String) -> CompileError {
+    let rendered = if location.is_empty() { message.clone() } else { format!("{location}\n    {message}") };
+    CompileError { at: location, message, rendered }
 }
 
 /// Adds hints on why a submission may fail to compile in the grader although it compiles for the student: the
 /// grader discarded some of the student's changes, or the student's course release is outdated.
-fn explain_compile_errors(prepared: &Prepared, notes: &mut Vec<Note>, broken: &mut CompileErrors) {
+fn explain_compile_errors(prepared: &Prepared, notes: &mut Vec<Note>, errors: &mut CompileErrors) {
     let left_out = notes.iter().filter(|note| matches!(note.effect, Effect::Replaced | Effect::Ignored));
-    let places: Vec<&str> = left_out.map(|note| note.at.as_str()).filter(|at| !at.is_empty()).collect();
-    if prepared.assembly.may_break_build && !places.is_empty() {
-        let places = places.join(", ");
+    let locations: Vec<&str> =
+        left_out.map(|note| note.at.as_str()).filter(|location| !location.is_empty()).collect();
+    if prepared.assembly.may_break_build && !locations.is_empty() {
+        let locations = locations.join(", ");
         let message = format!(
-            "The grader did not use your changes to {places}. If the code compiles on your machine, leaving \
-             out these changes is the cause of the following errors."
+            "The grader did not use your changes to {locations}. If the code compiles on your machine, \
+             leaving out these changes is the cause of the following errors."
         );
-        broken.errors.insert(0, compile_error(String::new(), message));
+        errors.errors.insert(0, compile_error(String::new(), message));
     }
     if prepared.is_outdated && !prepared.uses_first_release() {
         let release = prepared.release.as_deref().unwrap_or("unknown");

@@ -73,7 +73,8 @@ impl Key {
             secret.len() >= SECRET_MIN,
             "a key must have at least {SECRET_MIN} characters: create one with `grader key FILE`"
         );
-        let derive = |what: &str| blake3::derive_key(&format!("tinykv grader 1, {what}"), secret.as_bytes());
+        let derive =
+            |purpose: &str| blake3::derive_key(&format!("tinykv grader 1, {purpose}"), secret.as_bytes());
         Ok(Key { seed_key: derive("seeds"), signing_key: derive("seals") })
     }
 
@@ -102,7 +103,7 @@ impl Key {
             .create_new(true)
             .mode(0o600)
             .open(file)
-            .and_then(|mut open| open.write_all(secret.as_bytes()))
+            .and_then(|mut key_file| key_file.write_all(secret.as_bytes()))
             .with_context(|| format!("cannot create {}", file.display()))
     }
 }
@@ -124,21 +125,21 @@ mod tests {
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn seeds_follow_from_the_key_and_the_source() {
-        let (one, other) = (Key::new(SECRET).unwrap(), Key::new(&SECRET.replace('0', "1")).unwrap());
-        let (one, other) = (Seeds::Hidden(one), Seeds::Hidden(other));
-        assert_eq!(one.base("alice"), one.base("alice"));
-        assert_ne!(one.base("alice"), one.base("alicf"));
-        assert_ne!(one.base("alice"), other.base("alice"));
+    fn seeds_are_derived_from_the_key_and_the_source() {
+        let (seeds, other_seeds) = (Key::new(SECRET).unwrap(), Key::new(&SECRET.replace('0', "1")).unwrap());
+        let (seeds, other_seeds) = (Seeds::Hidden(seeds), Seeds::Hidden(other_seeds));
+        assert_eq!(seeds.base("alice"), seeds.base("alice"));
+        assert_ne!(seeds.base("alice"), seeds.base("alicf"));
+        assert_ne!(seeds.base("alice"), other_seeds.base("alice"));
         for source in 0..1000 {
-            let base = one.base(&source.to_string());
+            let base = seeds.base(&source.to_string());
             assert!((1 << 31..1 << 32).contains(&base), "{base} could be one that is known");
         }
         assert_eq!(Seeds::Open(7).base("alice"), 7);
     }
 
     #[test]
-    fn a_seal_tells_where_one_part_ends() {
+    fn signature_depends_on_field_boundaries() {
         let key = Seeds::Hidden(Key::new(SECRET).unwrap());
         assert_ne!(key.seal(&["ab", "c"]), key.seal(&["a", "bc"]));
         assert_eq!(key.seal(&["ab", "c"]).len(), 32);
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_made_once_and_for_nobody_else() {
+    fn key_file_is_owner_only_and_never_overwritten() {
         use std::os::unix::fs::PermissionsExt as _;
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("course.key");

@@ -35,7 +35,7 @@ enum Command {
     /// rejected; 3: the grader failed, or the submission does not exist.
     Grade {
         #[command(flatten)]
-        how: GraderFlags,
+        flags: GraderFlags,
         /// A folder, or a zip or tar archive.
         submission: PathBuf,
         /// Write the result to this file as JSON.
@@ -56,7 +56,7 @@ enum Command {
     /// Status 0: every submission has a result; 3: some have none.
     GradeAll {
         #[command(flatten)]
-        how: GraderFlags,
+        flags: GraderFlags,
         #[command(flatten)]
         input: Input,
         /// The output folder. It keeps the results of earlier runs and of other parts.
@@ -105,7 +105,7 @@ enum Command {
     /// signature is invalid or a result differs.
     Audit {
         #[command(flatten)]
-        how: GraderFlags,
+        flags: GraderFlags,
         #[command(flatten)]
         input: Input,
         /// The folder with the results.
@@ -206,13 +206,13 @@ impl Input {
     }
 
     /// Finds the submissions. The instructor's own files are left out if they are in the same folder.
-    fn open(&self, how: &GraderFlags, out: &Path, roster: Option<&Path>) -> Result<Download> {
+    fn open(&self, flags: &GraderFlags, out: &Path, roster: Option<&Path>) -> Result<Download> {
         let Some(from) = &self.from else {
             self.submissions.iter().try_for_each(|submission| must_exist(submission))?;
             return Download::of_paths(&self.submissions);
         };
-        let own = [Some(out), roster, how.key.as_deref()];
-        Download::open(from, &own.into_iter().flatten().collect::<Vec<_>>())
+        let grader_files = [Some(out), roster, flags.key.as_deref()];
+        Download::open(from, &grader_files.into_iter().flatten().collect::<Vec<_>>())
     }
 }
 
@@ -313,8 +313,8 @@ fn main() -> ExitCode {
 }
 
 fn grade() -> ExitCode {
-    let done = sandbox::enter_if_asked().map_or_else(|| run(cli::parse::<Cli>().command), Err);
-    done.map(ExitCode::from).unwrap_or_else(|error| {
+    let result = sandbox::enter_if_asked().map_or_else(|| run(cli::parse::<Cli>().command), Err);
+    result.map(ExitCode::from).unwrap_or_else(|error| {
         anstream::eprintln!("grader: {error:#}");
         ExitCode::from(3)
     })
@@ -322,16 +322,16 @@ fn grade() -> ExitCode {
 
 fn run(command: Command) -> Result<u8> {
     match command {
-        Command::Grade { how, submission, json, format, time_limit, unit_tests } => {
+        Command::Grade { flags, submission, json, format, time_limit, unit_tests } => {
             must_exist(&submission)?;
             let deadline = time_limit.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
             let mut grader =
-                how.grader_from(if unit_tests { Grader::for_unit_tests } else { Grader::new })?;
+                flags.grader_from(if unit_tests { Grader::for_unit_tests } else { Grader::new })?;
             deadline.into_iter().for_each(|deadline| grader.set_deadline(deadline));
             grade::grade(&mut grader, &submission, json.as_deref(), &format)
         }
-        Command::GradeAll { how, input, out, roster, compare } => {
-            grade_class(&how, &input, roster.as_deref(), &compare, &out)
+        Command::GradeAll { flags, input, out, roster, compare } => {
+            grade_class(&flags, &input, roster.as_deref(), &compare, &out)
         }
         Command::Collect { roster, repository, into } => {
             collection::collect(&roster, repository.as_deref(), &into)
@@ -346,7 +346,7 @@ fn run(command: Command) -> Result<u8> {
             grade_all::summarize(&scores, &out);
             Ok(0)
         }
-        Command::Audit { how, input, out, sample } => audit_class(&how, &input, &out, sample),
+        Command::Audit { flags, input, out, sample } => audit_class(&flags, &input, &out, sample),
         Command::Convert { result, outputs } => {
             let json = read(&result)?;
             outputs.iter().try_for_each(|output| output.write(&json))?;
@@ -378,7 +378,7 @@ fn run(command: Command) -> Result<u8> {
 }
 
 fn grade_class(
-    how: &GraderFlags,
+    flags: &GraderFlags,
     input: &Input,
     roster: Option<&Path>,
     compare: &[PathBuf],
@@ -388,31 +388,31 @@ fn grade_class(
     let students = roster.map(|file| class::read_roster(file, out)).transpose()?;
     let collection = input.collection()?;
     let mut download =
-        if collection.is_some() { Download::default() } else { input.open(how, out, roster)? };
+        if collection.is_some() { Download::default() } else { input.open(flags, out, roster)? };
     roster.iter().for_each(|file| download.read_times(file));
     if out.exists() {
         Ledger::open(out, &Gradebook::open(out)?)?;
         let check = if collection.is_some() { class::check_time_zone } else { class::check_policy };
-        check(out, &Course::load(&how.course.root()?)?)?;
+        check(out, &Course::load(&flags.course.root()?)?)?;
     }
     match collection {
         Some(collection) => {
             roster.iter().try_for_each(|file| collection.check_addresses(file))?;
-            grade_all::grade_collection(&mut how.grader()?, &collection, students, compare, out)
+            grade_all::grade_collection(&mut flags.grader()?, &collection, students, compare, out)
         }
-        None => grade_all::grade_and_compare(&mut how.grader()?, &download, students, compare, out),
+        None => grade_all::grade_and_compare(&mut flags.grader()?, &download, students, compare, out),
     }
 }
 
-fn audit_class(how: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Result<u8> {
+fn audit_class(flags: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Result<u8> {
     ensure!(out.is_dir(), "the folder {} holds no results: run `grade-all` first", out.display());
     // Creating the grader builds the course, so a folder that cannot be read is reported first.
     Gradebook::open(out)?;
     let Some(collection) = input.collection()? else {
-        let download = input.open(how, out, None)?;
-        return audit::audit_download(&mut how.grader()?, &download, out, sample);
+        let download = input.open(flags, out, None)?;
+        return audit::audit_download(&mut flags.grader()?, &download, out, sample);
     };
-    let mut grader = how.grader()?;
+    let mut grader = flags.grader()?;
     let commits = collection.used_commits(out, &grader.blank()?.target, (&grader.course, &grader.config))?;
     audit::audit_download(&mut grader, &commits, out, sample)
 }

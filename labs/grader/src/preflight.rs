@@ -64,10 +64,10 @@ fn check_added_tests(root: &Path) -> Result<()> {
 fn build(root: &Path, suite: &str, parts: &[&Part]) -> Result<Program> {
     match Selection::of_parts(root, suite, parts, &[TestKind::Unit]).build(root, &[])? {
         Build::Done { worker, .. } => Ok(grade::program(worker)),
-        Build::Broken(broken) => bail!(
+        Build::Broken(errors) => bail!(
             "the tests do not compile. Correct these errors, and check that git tracks each file that they need, \
              and that `leave_out` in labs/stamp.toml lists none:\n{}",
-            String::from_iter(broken.errors.iter().take(3).map(|error| error.rendered.as_str()))
+            String::from_iter(errors.errors.iter().take(3).map(|error| error.rendered.as_str()))
         ),
     }
 }

@@ -125,7 +125,7 @@ impl Preparer {
     /// The operating system cannot read the submission, or it needs a newer grader.
     pub fn prepare(&self, path: &Path, suites: &[&str]) -> Result<Prepared> {
         let (submitted, notes) = match intake::open(path, &self.rules) {
-            Ok(found) => found,
+            Ok(opened_submission) => opened_submission,
             Err(error) if intake::is_system_error(&error) => return Err(error),
             Err(error) => {
                 let notes = vec![Note::general(Effect::Rejected, format!("{UNREADABLE}: {error:#}."))];
@@ -163,8 +163,11 @@ impl Preparer {
         if !origin.is_exact && !origin.is_open_level {
             let mut without_given = submitted.clone();
             without_given.files.retain(|file, _| !is_given(file));
-            let has_given = assembly.is_rejected() || assembly.own.keys().any(|file| is_given(file));
-            fallback = has_given.then(|| rules.assemble(&without_given, &base, suites)).transpose()?;
+            let may_have_changed_given_files =
+                assembly.is_rejected() || assembly.own.keys().any(|file| is_given(file));
+            fallback = may_have_changed_given_files
+                .then(|| rules.assemble(&without_given, &base, suites))
+                .transpose()?;
             fallback = fallback.filter(|fallback| !fallback.is_rejected());
         }
         if let Some(fallback) = &mut fallback {
@@ -177,9 +180,9 @@ impl Preparer {
         {
             assembly = fallback;
         }
-        let mut given = rules.files().iter().filter(|(file, _)| is_given(file));
-        let is_outdated =
-            given.any(|(file, content)| base.files.get(file).is_none_or(|old| old.bytes != content.bytes));
+        let mut given_files = rules.files().iter().filter(|(file, _)| is_given(file));
+        let is_outdated = given_files
+            .any(|(file, content)| base.files.get(file).is_none_or(|old| old.bytes != content.bytes));
         Ok(Prepared { assembly, fallback, is_outdated, ..Prepared::default() })
     }
 

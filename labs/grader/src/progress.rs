@@ -28,11 +28,11 @@ struct State {
 }
 
 impl Progress {
-    /// Starts the progress bar that the terminal shows during grading. `all` is the total number of
+    /// Starts the progress bar that the terminal shows during grading. `total` is the total number of
     /// submissions.
-    pub fn new(all: usize) -> Progress {
-        let bar = progress::Progress::new("grading", all as u64).without_timer();
-        Progress { total: all as u64, started_at: Instant::now(), bar, state: Mutex::default() }
+    pub fn new(total: usize) -> Progress {
+        let bar = progress::Progress::new("grading", total as u64).without_timer();
+        Progress { total: total as u64, started_at: Instant::now(), bar, state: Mutex::default() }
     }
 
     /// Shows that grading of the submission `name` has started.
@@ -41,21 +41,21 @@ impl Progress {
         self.progress("reading", 0, 0);
     }
 
-    /// Prints the outcome `what` of the current submission. `graded` is false if it was not actually graded,
+    /// Prints the `outcome` of the current submission. `graded` is false if it was not actually graded,
     /// which excludes it from the estimate of the remaining time.
-    pub fn end(&self, what: &str, graded: bool) {
+    pub fn end(&self, outcome: &str, graded: bool) {
         let mut state = lock(&self.state);
         (state.finished_count, state.graded_count) =
             (state.finished_count + 1, state.graded_count + u32::from(graded));
-        let since = state.first_graded_at.map_or(Duration::ZERO, |first| first.elapsed());
-        let left = progress::time_left(
-            since,
+        let elapsed = state.first_graded_at.map_or(Duration::ZERO, |first| first.elapsed());
+        let time_left = progress::time_left(
+            elapsed,
             state.graded_count.saturating_sub(1).into(),
             self.total - state.finished_count,
         );
         state.first_graded_at = state.first_graded_at.or(graded.then(Instant::now));
         self.bar.suspend(|| {
-            say(format!("{}/{}  {}: {what}{left}", state.finished_count, self.total, state.name))
+            say(format!("{}/{}  {}: {outcome}{time_left}", state.finished_count, self.total, state.name))
         });
     }
 
@@ -67,8 +67,8 @@ impl Progress {
 }
 
 impl Watch for Progress {
-    fn progress(&self, test: &str, done: u64, of: u64) {
-        let seeds = if of > 0 { format!(", {done} of {of}") } else { String::new() };
+    fn progress(&self, test: &str, done: u64, total: u64) {
+        let seeds = if total > 0 { format!(", {done} of {total}") } else { String::new() };
         let state = lock(&self.state);
         self.bar.update(state.finished_count, format!("{}: {test}{seeds}", state.name));
     }

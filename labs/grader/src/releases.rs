@@ -86,7 +86,7 @@ impl Releases {
             }
             _ => is_closer_to(&self.last_without_handout).then_some(LAST_WITHOUT_HANDOUT),
         };
-        let own = submitted.get(handout::FILE).and_then(|bytes| handout::unpack(bytes).ok());
+        let submitted_handout = submitted.get(handout::FILE).and_then(|bytes| handout::unpack(bytes).ok());
         let stored = match release {
             Some(FIRST) => Some(self.first.files().clone()),
             Some(LAST_WITHOUT_HANDOUT) => Some(self.last_without_handout.clone()),
@@ -99,8 +99,8 @@ impl Releases {
                 .as_ref()
                 .map_or_else(|| self.seems_open_level(submitted, current), Mark::is_open_level),
             is_too_new: mark.is_some_and(|mark| mark.format > handout::FORMAT),
-            is_exact: own.is_some(),
-            base: own.or(stored),
+            is_exact: submitted_handout.is_some(),
+            base: submitted_handout.or(stored),
         }
     }
 
@@ -108,13 +108,14 @@ impl Releases {
     /// modules: one of its crate roots lacks modules that the default (guided) level always declares.
     fn seems_open_level(&self, submitted: &Sources, current: &Rules) -> bool {
         current.folders().map(|folder| folder.join("lib.rs")).any(|file| {
-            let (Some(own), Some(guided)) = (submitted.get(&file), self.last_without_handout.get(&file))
+            let (Some(submitted_file), Some(guided)) =
+                (submitted.get(&file), self.last_without_handout.get(&file))
             else {
                 return false;
             };
-            let own = String::from_utf8_lossy(own);
+            let submitted_file = String::from_utf8_lossy(submitted_file);
             let modules = distinct_lines(&guided.bytes).into_iter().filter(|line| line.starts_with(b"mod "));
-            modules.filter(|line| !own.contains(&*String::from_utf8_lossy(line))).count()
+            modules.filter(|line| !submitted_file.contains(&*String::from_utf8_lossy(line))).count()
                 >= OPEN_LEVEL_MISSING_MODULES
         })
     }
@@ -130,17 +131,17 @@ pub(crate) fn solved_parts<'a>(mark: &[u8], course: &'a Course) -> Vec<&'a str> 
     course.parts[..last_open].iter().filter(|part| !open.contains(&part.id)).map(|part| &*part.id).collect()
 }
 
-/// Determines which of the releases `one` and `other` a submission resembles more, by comparing how many of
-/// its lines occur only in each.
-fn compare_resemblance(submitted: &Sources, one: &Files, other: &Files) -> Ordering {
+/// Determines which of the releases `first` and `second` a submission resembles more, by comparing how many
+/// of its lines occur only in each.
+fn compare_resemblance(submitted: &Sources, first: &Files, second: &Files) -> Ordering {
     let mut counts = (0, 0);
     for (file, bytes) in submitted.iter().filter(|(file, _)| file.extension().is_some_and(|end| end == "rs"))
     {
-        let (Some(one), Some(other)) = (one.get(file), other.get(file)) else { continue };
-        let (own, one, other) =
-            (distinct_lines(bytes), distinct_lines(&one.bytes), distinct_lines(&other.bytes));
-        counts.0 += one.difference(&other).filter(|line| own.contains(*line)).count();
-        counts.1 += other.difference(&one).filter(|line| own.contains(*line)).count();
+        let (Some(first), Some(second)) = (first.get(file), second.get(file)) else { continue };
+        let (submitted_lines, first, second) =
+            (distinct_lines(bytes), distinct_lines(&first.bytes), distinct_lines(&second.bytes));
+        counts.0 += first.difference(&second).filter(|line| submitted_lines.contains(*line)).count();
+        counts.1 += second.difference(&first).filter(|line| submitted_lines.contains(*line)).count();
     }
     counts.0.cmp(&counts.1)
 }

@@ -46,9 +46,9 @@ impl Scratch {
     /// Runs `work` with the folder empty, and empties it again so that the disk has space for the result.
     pub fn with_empty<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.clear()?;
-        let done = work();
+        let result = work();
         self.clear()?;
-        done
+        result
     }
 
     fn clear(&self) -> Result<()> {
@@ -70,7 +70,7 @@ fn is_abandoned(entry: &fs::DirEntry) -> bool {
     entry.file_name().to_string_lossy().starts_with(PREFIX)
         && entry
             .metadata()
-            .is_ok_and(|found| found.is_dir() && found.uid() == rustix::process::geteuid().as_raw())
+            .is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw())
         && File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_ok())
 }
 
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_folder_is_empty_before_and_after_work_that_fails() {
+    fn scratch_folder_is_empty_before_and_after_a_failing_job() {
         let parent = tempfile::tempdir().unwrap();
         let scratch = Scratch::create_in(parent.path()).unwrap();
         let count = || fs::read_dir(scratch.path()).unwrap().count();
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_folders_of_killed_graders_are_removed() {
+    fn cleanup_removes_only_the_scratch_folders_of_killed_graders() {
         let parent = tempfile::tempdir().unwrap();
         let in_use = Scratch::create_in(parent.path()).unwrap();
         let [abandoned, unrelated] = [&format!("{PREFIX}a"), "b"].map(|name| parent.path().join(name));

@@ -77,14 +77,14 @@ impl Seals {
     /// Students who skip a part receive its reference solution as obfuscated function bodies. This allowlist
     /// holds the hashes of the genuine ones. Any other obfuscated body is rejected.
     pub fn foreign(&self, files: &Files) -> Vec<Rejection> {
-        let why = "this obfuscated function body (an encoded reference solution) does not belong to this \
+        let reason = "this obfuscated function body (an encoded reference solution) does not belong to this \
              version of the course: copy the function from the tree that you were given, or write it \
              yourself";
         let foreign = files.iter().flat_map(|(file, content)| {
             let seals = seal::find(&String::from_utf8_lossy(&content.bytes)).into_iter();
             let foreign =
                 seals.filter(|(_, name)| name.as_ref().is_none_or(|name| !self.0.contains(&digest(name))));
-            foreign.map(|(line, _)| Rejection::new(format!("{}:{line}", file.display()), why))
+            foreign.map(|(line, _)| Rejection::new(format!("{}:{line}", file.display()), reason))
         });
         foreign.collect()
     }
@@ -103,18 +103,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_courses_own_seals_pass() {
-        let ours = seal::close("2aa", "{ self.vote() }");
-        let seals = Seals([digest(&seal::name(ours.split('"').nth(1).unwrap()))].into());
-        let told = |text: &str| {
+    fn obfuscated_bodies_not_issued_by_the_course_are_rejected() {
+        let issued_body = seal::close("2aa", "{ self.vote() }");
+        let seals = Seals([digest(&seal::name(issued_body.split('"').nth(1).unwrap()))].into());
+        let rejected_locations = |text: &str| {
             let files = Files::from([(PathBuf::from("raft/src/a.rs"), Content::new(text))]);
             seals.foreign(&files).into_iter().map(|rejection| rejection.at).collect::<Vec<_>>()
         };
-        let one_line = ours.split_whitespace().collect::<Vec<_>>().join(" ");
-        for fine in
-            [format!("fn f() {{\n{ours}\n}}"), format!("fn f() {{ {one_line} }}"), "fn sealed() {}".into()]
-        {
-            assert_eq!(told(&fine), Vec::<String>::new(), "{fine}");
+        let one_line = issued_body.split_whitespace().collect::<Vec<_>>().join(" ");
+        for accepted in [
+            format!("fn f() {{\n{issued_body}\n}}"),
+            format!("fn f() {{ {one_line} }}"),
+            "fn sealed() {}".into(),
+        ] {
+            assert_eq!(rejected_locations(&accepted), Vec::<String>::new(), "{accepted}");
         }
         for foreign in [
             format!("fn f() {{ {} }}", seal::close("2aa", "{ unsafe { steal() } }").replace('\n', " ")),
@@ -125,7 +127,7 @@ mod tests {
             "use {r#sealed_body as f};".into(),
             "fn f() { sealed_body::sealed!(\"\") }".into(),
         ] {
-            assert_eq!(told(&foreign), ["raft/src/a.rs:1"], "{foreign}");
+            assert_eq!(rejected_locations(&foreign), ["raft/src/a.rs:1"], "{foreign}");
         }
     }
 }

@@ -23,11 +23,12 @@ use syn::visit::{self, Visit};
 /// The standard library traits that are safe in a trait object with an associated type, such as
 /// `dyn Iterator<Item = u8>`. The grader flags a trait object of this form for any other trait, because it
 /// can exploit a soundness bug in rustc.
-const HARMLESS: [&str; 6] = ["Iterator", "DoubleEndedIterator", "ExactSizeIterator", "Fn", "FnMut", "FnOnce"];
+const SAFE_OBJECT_TRAITS: [&str; 6] =
+    ["Iterator", "DoubleEndedIterator", "ExactSizeIterator", "Fn", "FnMut", "FnOnce"];
 /// The standard library traits that a submission may use as supertraits of a generic trait. The grader flags
-/// a generic trait whose supertrait is neither here nor in `HARMLESS`, because it can exploit a soundness bug
-/// in rustc.
-const ABOVE: [&str; 14] = [
+/// a generic trait whose supertrait is neither here nor in `SAFE_OBJECT_TRAITS`, because it can exploit a
+/// soundness bug in rustc.
+const ALLOWED_SUPERTRAITS: [&str; 14] = [
     "Clone",
     "Copy",
     "Debug",
@@ -45,10 +46,10 @@ const ABOVE: [&str; 14] = [
 ];
 
 const OBJECT: &str = "a trait object that fixes an associated type";
-const NAMESAKE: &str = "a trait with the name of a standard trait";
-const HEIR: &str = "a generic trait with a custom supertrait";
-const FOR_EVER: &str = "a `'static` bound on a type that is not a callback";
-const POINTER: &str = "a function pointer with explicit lifetimes or inferred parameters";
+const SHADOWED_STANDARD_TRAIT: &str = "a trait with the name of a standard trait";
+const CUSTOM_SUPERTRAIT: &str = "a generic trait with a custom supertrait";
+const STATIC_BOUND: &str = "a `'static` bound on a type that is not a callback";
+const FUNCTION_POINTER: &str = "a function pointer with explicit lifetimes or inferred parameters";
 
 /// A place in a student's source that uses a known soundness bug of the Rust compiler.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,52 +69,58 @@ pub fn find(text: &str) -> Vec<Shape> {
     let Ok(file) = syn::parse_file(text) else { return Vec::new() };
     let mut finder = Finder::default();
     finder.visit_file(&file);
-    finder.found
+    finder.shapes
 }
 
 #[derive(Default)]
 struct Finder<'ast> {
-    found: Vec<Shape>,
+    shapes: Vec<Shape>,
     /// The generic bounds of the `impl` block that encloses the function being visited.
-    impl_bounds: Vec<Demand<'ast>>,
+    impl_bounds: Vec<TypeBounds<'ast>>,
 }
 
 /// One generic constraint in a submission, such as `T: Clone + 'static`. The first element is the constrained
 /// type as text (`T`), and the second lists its bounds.
-type Demand<'ast> = (String, Vec<&'ast syn::TypeParamBound>);
+type TypeBounds<'ast> = (String, Vec<&'ast syn::TypeParamBound>);
 
 impl Finder<'_> {
     /// Flags `name` if the submission uses it to shadow a standard trait such as `Iterator`. The scan for
     /// compiler exploits trusts those traits and recognizes them only by name, so a custom trait with the
     /// same name could bypass it.
     fn check_shadowed_name(&mut self, name: &syn::Ident) {
-        if HARMLESS.iter().any(|known| name == known) {
-            self.record_shape(NAMESAKE, name);
+        if SAFE_OBJECT_TRAITS.iter().any(|standard_trait| name == standard_trait) {
+            self.record_shape(SHADOWED_STANDARD_TRAIT, name);
         }
     }
 
-    fn record_shape(&mut self, what: &'static str, node: &(impl ToTokens + Spanned)) {
+    fn record_shape(&mut self, description: &'static str, node: &(impl ToTokens + Spanned)) {
         let (line, text) = (node.span().start().line, node.to_token_stream().to_string());
-        self.found.push(Shape { line, what, text });
+        self.shapes.push(Shape { line, what: description, text });
     }
 }
 
 impl<'ast> Visit<'ast> for Finder<'ast> {
     fn visit_item_trait(&mut self, block: &'ast syn::ItemTrait) {
-        let of_itself =
-            where_bounds(&block.generics).filter(|(of, _)| of == "Self").flat_map(|(_, bounds)| bounds);
-        let above: Vec<&syn::TypeParamBound> = block.supertraits.iter().chain(of_itself).collect();
-        let is_known = |bound: &&syn::TypeParamBound| {
-            trait_name(bound).is_none_or(|name| HARMLESS.iter().chain(&ABOVE).any(|known| name == *known))
+        let self_bounds = where_bounds(&block.generics)
+            .filter(|(bounded_type, _)| bounded_type == "Self")
+            .flat_map(|(_, bounds)| bounds);
+        let supertraits: Vec<&syn::TypeParamBound> = block.supertraits.iter().chain(self_bounds).collect();
+        let is_standard = |bound: &&syn::TypeParamBound| {
+            trait_name(bound).is_none_or(|name| {
+                SAFE_OBJECT_TRAITS
+                    .iter()
+                    .chain(&ALLOWED_SUPERTRAITS)
+                    .any(|standard_trait| name == *standard_trait)
+            })
         };
-        if has_static_bound(above.iter().copied()) {
-            self.record_shape(FOR_EVER, &block.supertraits);
+        if has_static_bound(supertraits.iter().copied()) {
+            self.record_shape(STATIC_BOUND, &block.supertraits);
         }
-        if above.iter().any(|bound| fixes_associated_type(bound)) {
+        if supertraits.iter().any(|bound| fixes_associated_type(bound)) {
             self.record_shape(OBJECT, &block.supertraits);
         }
-        if !block.generics.params.is_empty() && !above.iter().all(is_known) {
-            self.record_shape(HEIR, &block.ident);
+        if !block.generics.params.is_empty() && !supertraits.iter().all(is_standard) {
+            self.record_shape(CUSTOM_SUPERTRAIT, &block.ident);
         }
         self.check_shadowed_name(&block.ident);
         visit::visit_item_trait(self, block);
@@ -123,7 +130,7 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
         let text = pointer.to_token_stream().to_string();
         let has_inferred = pointer.inputs.iter().any(|input| matches!(input.ty, syn::Type::Infer(_)));
         if has_inferred || text.contains('\'') {
-            self.record_shape(POINTER, pointer);
+            self.record_shape(FUNCTION_POINTER, pointer);
         }
         visit::visit_type_fn_ptr(self, pointer);
     }
@@ -147,46 +154,49 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
 
     fn visit_generics(&mut self, generics: &'ast syn::Generics) {
         // The bounds of one type may be spread over several clauses.
-        let mut all: BTreeMap<String, Vec<&syn::TypeParamBound>> = BTreeMap::new();
-        for (of, bounds) in self.impl_bounds.iter().cloned().chain(bounds_of(generics)) {
-            all.entry(of).or_default().extend(bounds);
+        let mut bounds_by_type: BTreeMap<String, Vec<&syn::TypeParamBound>> = BTreeMap::new();
+        for (bounded_type, bounds) in self.impl_bounds.iter().cloned().chain(bounds_of(generics)) {
+            bounds_by_type.entry(bounded_type).or_default().extend(bounds);
         }
-        if all.into_values().any(|bounds| has_static_bound(bounds.into_iter())) {
-            self.record_shape(FOR_EVER, generics);
+        if bounds_by_type.into_values().any(|bounds| has_static_bound(bounds.into_iter())) {
+            self.record_shape(STATIC_BOUND, generics);
         }
         visit::visit_generics(self, generics);
     }
 
-    fn visit_type_impl_trait(&mut self, of: &'ast syn::TypeImplTrait) {
-        if has_static_bound(of.bounds.iter()) {
-            self.record_shape(FOR_EVER, of);
+    fn visit_type_impl_trait(&mut self, impl_trait: &'ast syn::TypeImplTrait) {
+        if has_static_bound(impl_trait.bounds.iter()) {
+            self.record_shape(STATIC_BOUND, impl_trait);
         }
-        visit::visit_type_impl_trait(self, of);
+        visit::visit_type_impl_trait(self, impl_trait);
     }
 
     /// Flags a macro that contains a trait object with a specified associated type, such as
     /// `dyn Trait<Item = T>`, which can exploit a soundness bug in rustc. This is the only check that is
     /// applied inside macros, because their tokens cannot be parsed before expansion.
-    fn visit_macro(&mut self, of: &'ast syn::Macro) {
-        if has_trait_object(of.tokens.clone()) {
-            self.record_shape(OBJECT, of);
+    fn visit_macro(&mut self, invocation: &'ast syn::Macro) {
+        if has_trait_object(invocation.tokens.clone()) {
+            self.record_shape(OBJECT, invocation);
         }
     }
 }
 
 /// Returns the bounds in the `where` clause of `generics`.
-fn where_bounds(generics: &syn::Generics) -> impl Iterator<Item = Demand<'_>> {
+fn where_bounds(generics: &syn::Generics) -> impl Iterator<Item = TypeBounds<'_>> {
     let predicates = generics.where_clause.iter().flat_map(|clause| &clause.predicates);
     predicates.filter_map(|predicate| match predicate {
-        syn::WherePredicate::Type(of) => {
-            Some((of.bounded_ty.to_token_stream().to_string(), of.bounds.iter().collect()))
-        }
+        syn::WherePredicate::Type(type_predicate) => Some((
+            type_predicate.bounded_ty.to_token_stream().to_string(),
+            type_predicate.bounds.iter().collect(),
+        )),
         _ => None,
     })
 }
 
-fn bounds_of(generics: &syn::Generics) -> Vec<Demand<'_>> {
-    let parameters = generics.type_params().map(|of| (of.ident.to_string(), of.bounds.iter().collect()));
+fn bounds_of(generics: &syn::Generics) -> Vec<TypeBounds<'_>> {
+    let parameters = generics
+        .type_params()
+        .map(|parameter| (parameter.ident.to_string(), parameter.bounds.iter().collect()));
     parameters.chain(where_bounds(generics)).collect()
 }
 
@@ -205,7 +215,7 @@ fn fixes_associated_type(bound: &syn::TypeParamBound) -> bool {
     let is_fixed = |argument: &syn::GenericArgument| {
         matches!(argument, syn::GenericArgument::AssocType(_) | syn::GenericArgument::Constraint(_))
     };
-    arguments.args.iter().any(is_fixed) && !HARMLESS.iter().any(|name| last.ident == name)
+    arguments.args.iter().any(is_fixed) && !SAFE_OBJECT_TRAITS.iter().any(|name| last.ident == name)
 }
 
 /// Returns whether `bounds` include a `'static` bound that the grader must flag, because it could exploit a
@@ -216,9 +226,10 @@ fn fixes_associated_type(bound: &syn::TypeParamBound) -> bool {
 fn has_static_bound<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone) -> bool {
     let is_static = |bound: &syn::TypeParamBound| matches!(bound, syn::TypeParamBound::Lifetime(lifetime) if lifetime.ident == "static");
     let names: Vec<String> = bounds.clone().filter_map(trait_name).collect();
-    let is_called = names.iter().any(|name| name.starts_with("Fn"));
-    let is_plain = names.iter().all(|name| ["Fn", "FnMut", "FnOnce", "Send", "Sync"].contains(&&**name));
-    bounds.clone().any(is_static) && !(is_called && is_plain)
+    let is_callback = names.iter().any(|name| name.starts_with("Fn"));
+    let has_only_callback_bounds =
+        names.iter().all(|name| ["Fn", "FnMut", "FnOnce", "Send", "Sync"].contains(&&**name));
+    bounds.clone().any(is_static) && !(is_callback && has_only_callback_bounds)
 }
 
 /// Returns whether `tokens` appear to contain a trait object that specifies an associated type, such as
@@ -230,8 +241,8 @@ fn has_trait_object(tokens: TokenStream) -> bool {
         match token {
             TokenTree::Group(group) if has_trait_object(group.stream()) => return true,
             TokenTree::Ident(word) if word == "dyn" => after_dyn = true,
-            TokenTree::Punct(sign) if after_dyn && sign.as_char() == '=' => return true,
-            TokenTree::Punct(sign) if sign.as_char() == ';' => after_dyn = false,
+            TokenTree::Punct(punct) if after_dyn && punct.as_char() == '=' => return true,
+            TokenTree::Punct(punct) if punct.as_char() == ';' => after_dyn = false,
             _ => {}
         }
     }
@@ -243,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ways_around_the_borrow_checker_are_found() {
+    fn borrow_checker_soundness_holes_are_detected() {
         for text in [
             "fn other<T, U>(value: T) -> U { same::<dyn Object<U, Output = T>, U>(value) }",
             "m! { type Other<T> = dyn Object<Output = T>; }",

@@ -65,15 +65,15 @@ pub fn read(file: &Path) -> Result<String> {
 pub fn decode(bytes: &[u8]) -> Result<(String, Option<&'static Encoding>)> {
     let is_workbook = bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0");
     ensure!(!is_workbook, "the file is a spreadsheet workbook: save it as CSV");
-    let known = match bytes {
+    let detected_encoding = match bytes {
         [0xff, 0xfe, ..] | [_, 0, ..] => Some(UTF_16LE),
         [0xfe, 0xff, ..] | [0, ..] => Some(UTF_16BE),
         _ => std::str::from_utf8(bytes).is_ok().then_some(UTF_8),
     };
-    let encoding = known.map_or_else(|| guess_encoding(bytes), Ok)?;
+    let encoding = detected_encoding.map_or_else(|| guess_encoding(bytes), Ok)?;
     let text = encoding.decode_with_bom_removal(bytes).0;
     let text = text.replace(['\u{feff}', '\u{200b}', '\u{1a}'], "").replace("\r\n", "\n").replace('\r', "\n");
-    Ok((text, known.is_none().then_some(encoding)))
+    Ok((text, detected_encoding.is_none().then_some(encoding)))
 }
 
 /// Guesses the encoding of `bytes`, which are not valid UTF-8.
@@ -97,10 +97,13 @@ pub fn split_header_and_rows(text: &str, score: impl Fn(&Row, &[Row]) -> usize) 
     let mut best = (0, Vec::new());
     for delimiter in [b'\t', b';', b',', b'|'] {
         let mut rows = parse_rows(text, delimiter);
-        let scores = (0..rows.len().min(TITLE_ROWS_MAX)).map(|at| (score(&rows[at], &rows[at + 1..]), at));
+        let scores =
+            (0..rows.len().min(TITLE_ROWS_MAX)).map(|index| (score(&rows[index], &rows[index + 1..]), index));
         // Among equals, the first row wins.
-        if let Some((score, at)) = scores.rev().max_by_key(|(score, _)| *score).filter(|top| top.0 > best.0) {
-            best = (score, rows.split_off(at));
+        if let Some((score, index)) =
+            scores.rev().max_by_key(|(score, _)| *score).filter(|top| top.0 > best.0)
+        {
+            best = (score, rows.split_off(index));
         }
     }
     let mut rows = best.1.into_iter();
@@ -131,8 +134,8 @@ pub fn id(cell: &str) -> Result<String> {
         !is_rounded,
         "the spreadsheet has rounded the id {id}: format the column as text and export again"
     );
-    let whole = [".0", ",0", ".00", ",00"].iter().find_map(|end| id.strip_suffix(end));
-    Ok(whole.filter(|whole| whole.parse::<u64>().is_ok()).unwrap_or(id).to_owned())
+    let integer_part = [".0", ",0", ".00", ",00"].iter().find_map(|end| id.strip_suffix(end));
+    Ok(integer_part.filter(|integer_part| integer_part.parse::<u64>().is_ok()).unwrap_or(id).to_owned())
 }
 
 /// Splits `text` into rows at `delimiter`. Empty rows and comment lines are left out.
@@ -143,7 +146,8 @@ fn parse_rows(text: &str, delimiter: u8) -> Vec<Row> {
     let records = builder.from_reader(text.as_bytes()).into_records().filter_map(Result::ok);
     let row = |record: csv::StringRecord| {
         // The reader's position precedes the empty lines that it skipped.
-        let (line, byte) = record.position().map_or((1, 0), |at| (at.line() as usize, at.byte() as usize));
+        let (line, byte) =
+            record.position().map_or((1, 0), |position| (position.line() as usize, position.byte() as usize));
         let line = line + text.bytes().skip(byte).take_while(|byte| *byte == b'\n').count();
         Row { line, cells: record.iter().map(clean_cell).collect() }
     };
@@ -178,7 +182,7 @@ fn clean_cell(cell: &str) -> String {
 
 /// Returns the text of `file`, unless it cannot be a table.
 pub(crate) fn read_quietly(file: &Path) -> Option<String> {
-    file.metadata().ok().filter(|about| about.is_file() && about.len() <= BYTES_MAX)?;
+    file.metadata().ok().filter(|metadata| metadata.is_file() && metadata.len() <= BYTES_MAX)?;
     Some(decode(&std::fs::read(file).ok()?).ok()?.0)
 }
 

@@ -21,8 +21,14 @@ pub struct TestVersion {
 }
 
 impl TestVersion {
-    /// Returns the version of the tests of `parts` in the course at `root`. `all` are the parts of the course.
-    pub fn of(root: &Path, config: &CourseConfig, parts: &[&Part], all: &[Part]) -> Result<TestVersion> {
+    /// Returns the version of the tests of `parts` in the course at `root`. `all_parts` are the parts of the
+    /// course.
+    pub fn of(
+        root: &Path,
+        config: &CourseConfig,
+        parts: &[&Part],
+        all_parts: &[Part],
+    ) -> Result<TestVersion> {
         let (mut selection, mut code) = (blake3::Hasher::new(), blake3::Hasher::new());
         let added = config::added_tests(root)?;
         for part in parts {
@@ -36,7 +42,7 @@ impl TestVersion {
             }
         }
         let last = parts.iter().map(|part| part.order).max();
-        let earlier = all.iter().filter(|part| Some(part.order) <= last);
+        let earlier = all_parts.iter().filter(|part| Some(part.order) <= last);
         let mut files = Vec::from_iter(earlier.flat_map(|part| &part.restore).map(|file| root.join(file)));
         // Every suite uses the harness, and the cluster's uses Raft's checkers.
         for package in ["harness", "raft"].into_iter().chain(Part::suites(parts)) {

@@ -27,7 +27,7 @@ const MONTHS: [&str; 12] = [
     "december dezember decembre diciembre dicembre dezembro",
 ];
 /// Words that may appear between the numbers, and mean nothing.
-const FILLERS: [&str; 19] = [
+const FILLER_WORDS: [&str; 19] = [
     "t", "h", "at", "of", "st", "nd", "rd", "th", "um", "uhr", "a", "er", "de", "las", "as", "om", "nian",
     "yue", "ri",
 ];
@@ -134,9 +134,9 @@ impl Time {
     }
 
     /// Compares two times. Returns `None` if only one has an offset, and the course's `zone` is unknown.
-    pub fn compare(self, other: Time, zone: Option<&TimeZone>) -> Option<Ordering> {
-        let [one, other] = [self, other].map(|time| time.in_zone(zone));
-        (one.offset.is_some() == other.offset.is_some()).then(|| one.seconds().cmp(&other.seconds()))
+    pub fn compare(self, right: Time, zone: Option<&TimeZone>) -> Option<Ordering> {
+        let [left, right] = [self, right].map(|time| time.in_zone(zone));
+        (left.offset.is_some() == right.offset.is_some()).then(|| left.seconds().cmp(&right.seconds()))
     }
 
     /// Returns the number of calendar days, rounded up, by which this time is after the minute `due`. Returns
@@ -144,15 +144,15 @@ impl Time {
     pub fn days_after(self, due: Time, zone: Option<&TimeZone>) -> Option<u32> {
         self.compare(due, zone)?;
         let minutes = self.in_zone(zone).minutes();
-        let late = minutes - due.in_zone(zone).minutes();
+        let minutes_late = minutes - due.in_zone(zone).minutes();
         // A day on which the clocks change is an hour longer or shorter.
-        let least = u32::try_from((late + 60).max(0) / DAY_MINUTES).unwrap_or(u32::MAX);
+        let min_days = u32::try_from((minutes_late + 60).max(0) / DAY_MINUTES).unwrap_or(u32::MAX);
         let days =
-            |zone: Option<&TimeZone>| least + u32::from(minutes > due.plus_days(least, zone).minutes());
-        let is_close = least > 0 && (late + 60) % DAY_MINUTES <= 120;
+            |zone: Option<&TimeZone>| min_days + u32::from(minutes > due.plus_days(min_days, zone).minutes());
+        let is_near_day_boundary = min_days > 0 && (minutes_late + 60) % DAY_MINUTES <= 120;
         let is_uncertain = zone.is_none()
             && due.offset.is_some()
-            && is_close
+            && is_near_day_boundary
             && due.possible_zones().any(|zone| days(Some(&zone)) != days(None));
         (!is_uncertain).then(|| days(zone))
     }
@@ -162,14 +162,16 @@ impl Time {
     pub fn is_past(self, due: Time, days: u32, zone: Option<&TimeZone>) -> bool {
         let least_late = TimeZone::fixed(Offset::constant(if self.offset.is_some() { -12 } else { 14 }));
         let is_mixed = self.offset.is_some() != due.offset.is_some();
-        self.days_after(due, zone.or(is_mixed.then_some(&least_late)))
-            .map_or_else(|| self.minutes() > due.plus_days(days, None).minutes() + 60, |late| late > days)
+        self.days_after(due, zone.or(is_mixed.then_some(&least_late))).map_or_else(
+            || self.minutes() > due.plus_days(days, None).minutes() + 60,
+            |late_days| late_days > days,
+        )
     }
 
     /// Returns the time zones in which a person may have written this time. UTC is used in all of them.
     fn possible_zones(self) -> impl Iterator<Item = TimeZone> {
-        let all = jiff::tz::db().available().filter_map(|name| TimeZone::get(name.as_str()).ok());
-        all.filter(move |zone| self.offset == Some(Offset::UTC) || self.in_zone(Some(zone)) == self)
+        let zones = jiff::tz::db().available().filter_map(|name| TimeZone::get(name.as_str()).ok());
+        zones.filter(move |zone| self.offset == Some(Offset::UTC) || self.in_zone(Some(zone)) == self)
     }
 }
 
@@ -237,15 +239,20 @@ fn parse(text: &str, order: Option<DateOrder>) -> Result<(Time, bool)> {
     let (mut numbers, mut month) = (Vec::new(), None);
     while numbers.len() + usize::from(month.is_some()) < 3 {
         let token = tokens.next().context("it needs a year, a month and a day")?;
-        let is_it =
-            |names: &&str| token.text.len() > 2 && names.split(' ').any(|m| m.starts_with(token.text));
+        let matches_month = |names: &&str| {
+            token.text.len() > 2 && names.split(' ').any(|month_name| month_name.starts_with(token.text))
+        };
         if token.is_number() {
             numbers.push(token);
-        } else if let Some(index) = MONTHS.iter().position(is_it) {
+        } else if let Some(index) = MONTHS.iter().position(matches_month) {
             month = Some(index as i8 + 1);
         } else {
             // The words before the date name the day of the week.
-            ensure!(numbers.is_empty() || FILLERS.contains(&token.text), "`{}` is not a month", token.text);
+            ensure!(
+                numbers.is_empty() || FILLER_WORDS.contains(&token.text),
+                "`{}` is not a month",
+                token.text
+            );
         }
     }
     let date = parse_date(&numbers, month, order)?;
@@ -255,32 +262,37 @@ fn parse(text: &str, order: Option<DateOrder>) -> Result<(Time, bool)> {
 }
 
 fn parse_date(numbers: &[Token<'_>], month: Option<i8>, order: Option<DateOrder>) -> Result<Date> {
-    const SET_ORDER: &str = "`date_order = \"month-day\"` or `\"day-month\"` in policy.toml";
-    let small = |token: &Token<'_>| token.text.parse::<i8>().ok().context("a day or month is out of range");
+    const DATE_ORDER_HINT: &str = "`date_order = \"month-day\"` or `\"day-month\"` in policy.toml";
+    let parse_day_or_month =
+        |token: &Token<'_>| token.text.parse::<i8>().ok().context("a day or month is out of range");
     let is_year = |token: &Token<'_>| token.text.len() == 4;
     // After a space, two digits may be the hour of a date without a year.
     let is_short_year =
         |token: &Token<'_>| token.text.len() == 2 && ["-", "/", "."].contains(&token.separator);
     let (year, month, day) = match (numbers, month) {
         ([year, day], Some(month)) | ([day, year], Some(month)) if is_year(year) => {
-            (year, month, small(day)?)
+            (year, month, parse_day_or_month(day)?)
         }
-        ([year, month, day], None) if is_year(year) => (year, small(month)?, small(day)?),
-        ([day, year], Some(month)) if is_short_year(year) => (year, month, small(day)?),
+        ([year, month, day], None) if is_year(year) => {
+            (year, parse_day_or_month(month)?, parse_day_or_month(day)?)
+        }
+        ([day, year], Some(month)) if is_short_year(year) => (year, month, parse_day_or_month(day)?),
         ([first, second, year], None) if is_year(year) || is_short_year(year) => {
             let has_dots = second.separator.starts_with('.');
-            match (small(first)?, small(second)?, order) {
+            match (parse_day_or_month(first)?, parse_day_or_month(second)?, order) {
                 // The other dates of the file would be misread.
                 (13.., _, Some(DateOrder::MonthDay)) | (_, 13.., Some(DateOrder::DayMonth)) if !has_dots => {
                     bail!("its day and month contradict `date_order` in policy.toml")
                 }
                 (month, day, _) if day > 12 => (year, month, day),
-                (_, _, None) if !is_year(year) => bail!("it needs a year with four digits, or {SET_ORDER}"),
+                (_, _, None) if !is_year(year) => {
+                    bail!("it needs a year with four digits, or {DATE_ORDER_HINT}")
+                }
                 (day, month, _) if has_dots || day > 12 || day == month => (year, month, day),
                 (day, month, Some(DateOrder::DayMonth)) | (month, day, Some(DateOrder::MonthDay)) => {
                     (year, month, day)
                 }
-                _ => bail!("either the day or the month may come first, so it needs {SET_ORDER}"),
+                _ => bail!("either the day or the month may come first, so it needs {DATE_ORDER_HINT}"),
             }
         }
         _ => bail!("it needs a year with four digits"),
@@ -293,17 +305,17 @@ fn parse_date(numbers: &[Token<'_>], month: Option<i8>, order: Option<DateOrder>
 fn parse_time_of_day<'a>(
     tokens: impl Iterator<Item = Token<'a>>,
 ) -> Result<(Option<jiff::civil::Time>, Option<Offset>)> {
-    let (mut fields, mut half, mut zone) = (Vec::<&str>::new(), None, None::<(i32, String)>);
+    let (mut fields, mut meridiem, mut zone) = (Vec::<&str>::new(), None, None::<(i32, String)>);
     for token in tokens {
         // A hyphen may also separate the date from the time of day.
         let may_be_minus = !fields.is_empty() || zone.is_some() || token.separator == " -";
         let sign =
             token.separator.trim_end().chars().last().filter(|c| *c == '+' || *c == '-' && may_be_minus);
         match (token.text, &mut zone) {
-            ("am" | "pm", _) => half = Some(token.text),
+            ("am" | "pm", _) => meridiem = Some(token.text),
             ("z" | "utc" | "gmt", _) => zone = zone.or(Some((1, String::new()))),
             (word, _) if !token.is_number() => ensure!(
-                FILLERS.contains(&word),
+                FILLER_WORDS.contains(&word),
                 "`{word}` is not understood; if it is a time zone, remove it and set `time_zone` in policy.toml"
             ),
             (digits, _) if sign.is_some() => {
@@ -327,8 +339,8 @@ fn parse_time_of_day<'a>(
         return Ok((None, offset));
     }
     let field = |n: usize| fields.get(n).map_or(Some(0), |field| field.parse::<i8>().ok());
-    let hour = field(0).and_then(|hour| match half {
-        Some(half) => (hour <= 12).then_some(hour % 12 + if half == "pm" { 12 } else { 0 }),
+    let hour = field(0).and_then(|hour| match meridiem {
+        Some(meridiem) => (hour <= 12).then_some(hour % 12 + if meridiem == "pm" { 12 } else { 0 }),
         None => Some(hour),
     });
     let time = (|| jiff::civil::Time::new(hour?, field(1)?, field(2)?, 0).ok())();
@@ -340,7 +352,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_spelling_gives_the_same_time() {
+    fn every_timestamp_format_parses_to_the_same_time() {
         for text in [
             "2026-10-25 23:59",
             "2026/10/25T23:59:00.000",
@@ -386,14 +398,14 @@ mod tests {
     }
 
     #[test]
-    fn the_date_order_does_not_overrule_a_clear_date() {
+    fn date_order_setting_does_not_override_an_unambiguous_date() {
         let parse = |text| Time::parse_deadline(text, Some(DateOrder::MonthDay));
         assert_eq!(parse("06.10.2026").unwrap(), parse("10/6/2026").unwrap());
         assert!(format!("{:#}", parse("20/10/2026").unwrap_err()).contains("contradict"));
     }
 
     #[test]
-    fn a_deadline_means_the_same_in_every_spelling_when_the_clocks_change() {
+    fn deadline_formats_agree_across_daylight_saving_changes() {
         let zone = TimeZone::get("America/New_York").unwrap();
         let autumn = ["2026-10-31", "2026-10-31 -04:00", "31-Oct-26 23:59 UTC - 4", "2026-11-01T03:59Z"];
         let spring = ["2026-03-07", "2026-03-07 UTC-5", "2026-03-07 23:59 - 05:00", "2026-03-08 04:59 +00"];

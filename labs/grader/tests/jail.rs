@@ -27,19 +27,19 @@ use grader::sandbox::{self, Sandbox};
 
 /// Some tests start this test executable again as a child process. They set this environment variable for the
 /// child, so that it knows that it is the child. The value carries any data that the child needs.
-const INNER: &str = "TINYKV_TEST_INNER";
+const CHILD_VARIABLE: &str = "TINYKV_TEST_INNER";
 
 /// Returns the sandbox levels that this machine supports, weakest first, and reports the others as skipped.
 fn levels() -> Vec<String> {
-    let mut all = vec!["limits".to_owned(), "seccomp".to_owned()];
-    all.extend(sandbox::LANDLOCK_LEVELS.map(|abi| format!("landlock-{abi}")));
+    let mut level_names = vec!["limits".to_owned(), "seccomp".to_owned()];
+    level_names.extend(sandbox::LANDLOCK_LEVELS.map(|abi| format!("landlock-{abi}")));
     let best = Sandbox::detect(true).or_else(|_| Sandbox::detect(false)).unwrap().level();
-    let skipped = all.split_off(all.iter().position(|level| *level == best).unwrap() + 1);
+    let skipped = level_names.split_off(level_names.iter().position(|level| *level == best).unwrap() + 1);
     if !skipped.is_empty() {
         // The test runner would capture `eprintln!`.
         let _ = writeln!(std::io::stderr(), "SKIPPED: this system lacks the sandbox levels {skipped:?}");
     }
-    all
+    level_names
 }
 
 /// Returns a command that starts the grader as a sandbox launcher. `argument` is the flag that selects the
@@ -67,40 +67,44 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn the_cap_selects_the_level() {
-    if std::env::var_os(INNER).is_some() {
+fn sandbox_level_follows_the_landlock_abi_cap() {
+    if std::env::var_os(CHILD_VARIABLE).is_some() {
         let describe = |sandbox: Sandbox| {
             let prefix = sandbox.worker_prefix(Path::new("/s")).unwrap();
             format!("{} {} {}", sandbox.level(), sandbox.has_landlock(), prefix[1..].join(" "))
         };
-        let [with, without] = [true, false].map(|landlock| Sandbox::detect(landlock).map(describe));
-        return println!("with: {with:?}\nwithout: {without:?}");
+        let [with_landlock, without_landlock] =
+            [true, false].map(|landlock| Sandbox::detect(landlock).map(describe));
+        return println!("with: {with_landlock:?}\nwithout: {without_landlock:?}");
     }
     let detect = |cap: &str| {
         let mut inner = Command::new(std::env::current_exe().unwrap());
-        inner.args(["--exact", "the_cap_selects_the_level", "--nocapture"]);
-        text(&inner.env(INNER, "1").env(sandbox::ABI_VARIABLE, cap).output().unwrap())
+        inner.args(["--exact", "sandbox_level_follows_the_landlock_abi_cap", "--nocapture"]);
+        text(&inner.env(CHILD_VARIABLE, "1").env(sandbox::ABI_VARIABLE, cap).output().unwrap())
     };
     let levels = levels();
     for (cap, abi) in [("1", 1), ("2", 2), ("3", 2), ("4", 4), ("5", 4), ("6", 6), ("99", 6)] {
         let level = format!("landlock-{abi}");
         if levels.contains(&level) {
-            let said = detect(cap);
+            let stdout = detect(cap);
             assert!(
-                said.contains(&format!("with: Ok(\"{level} true --jailed --level={level} /s\")")),
-                "{said}"
+                stdout.contains(&format!("with: Ok(\"{level} true --jailed --level={level} /s\")")),
+                "{stdout}"
             );
         }
     }
-    let (said, weak) = (detect("0"), levels.get(1).unwrap_or(&levels[0]));
-    assert!(said.contains("with: Err(") && said.contains("--no-jail"), "{said}");
-    assert!(said.contains(&format!("without: Ok(\"{weak} false --jailed --level={weak} /s\")")), "{said}");
-    let said = detect("six");
-    assert_eq!(said.matches("Err(TINYKV_LANDLOCK_ABI is \"six\"").count(), 2, "{said}");
+    let (stdout, weak_level) = (detect("0"), levels.get(1).unwrap_or(&levels[0]));
+    assert!(stdout.contains("with: Err(") && stdout.contains("--no-jail"), "{stdout}");
+    assert!(
+        stdout.contains(&format!("without: Ok(\"{weak_level} false --jailed --level={weak_level} /s\")")),
+        "{stdout}"
+    );
+    let stdout = detect("six");
+    assert_eq!(stdout.matches("Err(TINYKV_LANDLOCK_ABI is \"six\"").count(), 2, "{stdout}");
 }
 
 #[test]
-fn an_unknown_level_is_an_error() {
+fn unknown_sandbox_level_is_an_error() {
     let output = sandboxed(sandbox::ARGUMENT, "strong").args(["scratch", "true"]).output().unwrap();
     assert_eq!(
         text(&output),
@@ -111,15 +115,15 @@ fn an_unknown_level_is_an_error() {
 }
 
 #[test]
-fn ordinary_code_runs_and_can_abort() {
-    if std::env::var_os(INNER).is_some() {
+fn ordinary_code_runs_and_can_abort_in_the_sandbox() {
+    if std::env::var_os(CHILD_VARIABLE).is_some() {
         let started = Instant::now();
         std::thread::spawn(|| std::thread::sleep(Duration::from_millis(5))).join().unwrap();
         assert!(started.elapsed() >= Duration::from_millis(5));
         assert!(std::env::var("DEPLOY_KEY").is_err() && std::env::var("CARGO_REGISTRY_TOKEN").is_err());
         assert!(!std::backtrace::Backtrace::force_capture().to_string().is_empty());
-        let own = tempfile::tempdir().unwrap();
-        let (first, second) = (own.path().join("first"), own.path().join("second"));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (first, second) = (temp_dir.path().join("first"), temp_dir.path().join("second"));
         fs::write(&first, "long").unwrap();
         fs::write(&first, "abc").unwrap();
         fs::File::options().write(true).open(&first).unwrap().set_len(2).unwrap();
@@ -130,16 +134,21 @@ fn ordinary_code_runs_and_can_abort() {
     for level in levels() {
         let scratch = tempfile::tempdir().unwrap();
         let mut command = sandboxed(sandbox::ARGUMENT, &level);
-        command.env(INNER, "1").env("DEPLOY_KEY", "x").env("CARGO_REGISTRY_TOKEN", "x").current_dir(&scratch);
-        let output = run_inside(&mut command, scratch.path(), "ordinary_code_runs_and_can_abort");
+        command
+            .env(CHILD_VARIABLE, "1")
+            .env("DEPLOY_KEY", "x")
+            .env("CARGO_REGISTRY_TOKEN", "x")
+            .current_dir(&scratch);
+        let output =
+            run_inside(&mut command, scratch.path(), "ordinary_code_runs_and_can_abort_in_the_sandbox");
         assert!(text(&output).contains("read back: ab."), "{level}: {}", text(&output));
         assert_eq!(output.status.signal(), Some(6), "{level}");
     }
 }
 
 #[test]
-fn a_worker_reaches_only_what_its_level_allows() {
-    if let Ok(value) = std::env::var(INNER) {
+fn worker_can_access_only_what_its_sandbox_level_allows() {
+    if let Ok(value) = std::env::var(CHILD_VARIABLE) {
         let (address, outside) = value.split_once(' ').unwrap();
         return println!("allowed: {:?}", allowed_operations(address, Path::new(outside)));
     }
@@ -149,8 +158,10 @@ fn a_worker_reaches_only_what_its_level_allows() {
         let [scratch, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         fs::write(outside.path().join("file"), "secret").unwrap();
         let mut command = sandboxed(sandbox::ARGUMENT, &level);
-        command.env(INNER, format!("{} {}", listener.local_addr().unwrap(), outside.path().display()));
-        let output = run_inside(&mut command, scratch.path(), "a_worker_reaches_only_what_its_level_allows");
+        command
+            .env(CHILD_VARIABLE, format!("{} {}", listener.local_addr().unwrap(), outside.path().display()));
+        let output =
+            run_inside(&mut command, scratch.path(), "worker_can_access_only_what_its_sandbox_level_allows");
         let expected = match level.as_str() {
             "limits" => [&files[..], &["spawn", "connect", "listen", "udp"]].concat(),
             "seccomp" => files.to_vec(),

@@ -118,8 +118,8 @@ mod tests {
     static PUT: Basic = Basic::new("b", "", || fails("put"));
     static SPLIT: Basic = Basic::new("c", "", || fails("split"));
 
-    fn fails(what: &'static str) -> Check {
-        Err(Promise::new(what, what, "").broken(String::new()))
+    fn fails(name: &'static str) -> Check {
+        Err(Promise::new(name, name, "").broken(String::new()))
     }
 
     /// Returns the sections in the report of a failed test of part b that has used the steps `used`.
@@ -134,14 +134,14 @@ mod tests {
     }
 
     #[test]
-    fn the_first_used_step_that_fails_is_the_cause() {
+    fn first_failing_basic_step_that_the_test_uses_is_the_cause() {
         assert_eq!(sections(&[&WORKS, &UNWRITTEN, &PUT, &ELECTION]), ["put", "own"]);
         assert_eq!(sections(&[&ELECTION, &PUT]), ["election", "own"]);
         assert_eq!(sections(&[&PANICS, &PUT]), ["roles", "own"]);
     }
 
     #[test]
-    fn steps_that_are_unused_unwritten_or_of_a_later_part_explain_nothing() {
+    fn unused_unimplemented_or_later_basic_steps_are_not_blamed() {
         assert_eq!(sections(&[&WORKS, &UNWRITTEN, &SPLIT]), ["own"]);
     }
 }

@@ -25,12 +25,13 @@ pub fn print<'a>(
 ) {
     let mut digest = 0;
     println!("simulated seconds per CPU second by group size: 3 {members:<8}5 {members}");
-    for sized in simulations {
-        let name = sized[0].name();
-        for (layers, with) in [(Layers::ALL, "all checks"), (NO_CHECKS, "no checks")] {
-            let speeds =
-                sized.each_ref().map(|simulation| measure_speed(&**simulation, layers, seeds, &mut digest));
-            println!("{name:<22} {with:<22} {:>9.0} {:>9.0}", speeds[0].0, speeds[1].0);
+    for by_group_size in simulations {
+        let name = by_group_size[0].name();
+        for (layers, label) in [(Layers::ALL, "all checks"), (NO_CHECKS, "no checks")] {
+            let speeds = by_group_size
+                .each_ref()
+                .map(|simulation| measure_speed(&**simulation, layers, seeds, &mut digest));
+            println!("{name:<22} {label:<22} {:>9.0} {:>9.0}", speeds[0].0, speeds[1].0);
             if layers == Layers::ALL {
                 let unit = "thousand events/CPU s";
                 println!("{:<22} {unit:<22} {:>9.0} {:>9.0}", "", speeds[0].1, speeds[1].1);
@@ -43,15 +44,15 @@ pub fn print<'a>(
 /// Runs `seeds` seeds of `simulation`, and returns the virtual seconds and the thousands of events simulated
 /// per CPU second. Folds the hash of each run's events into `digest`.
 fn measure_speed(simulation: &dyn Simulation, layers: Layers, seeds: u64, digest: &mut u64) -> (f64, f64) {
-    let watch = Stopwatch::start();
+    let stopwatch = Stopwatch::start();
     let (mut virtual_us, mut events) = (0, 0);
     for seed in 0..seeds {
-        let played = simulation.play(&simulation.draw_plan(seed), layers, false);
-        virtual_us += played.cost.ticks * TICK_US;
-        events += played.cost.events;
-        *digest = rng::fold(*digest, played.hash);
+        let run = simulation.play(&simulation.draw_plan(seed), layers, false);
+        virtual_us += run.cost.ticks * TICK_US;
+        events += run.cost.events;
+        *digest = rng::fold(*digest, run.hash);
     }
-    let seconds = watch.elapsed_seconds();
+    let seconds = stopwatch.elapsed_seconds();
     (virtual_us as f64 / 1e6 / seconds, events as f64 / 1e3 / seconds)
 }
 
@@ -71,7 +72,7 @@ impl Stopwatch {
     /// Returns the seconds measured since this stopwatch was started.
     fn elapsed_seconds(&self) -> f64 {
         match (self.cpu_start_ns, cpu_time_ns()) {
-            (Some(before), Some(now)) => (now - before) as f64 / 1e9,
+            (Some(start_ns), Some(now)) => (now - start_ns) as f64 / 1e9,
             _ => self.wall_start.elapsed().as_secs_f64(),
         }
     }

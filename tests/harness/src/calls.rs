@@ -8,7 +8,7 @@ pub(crate) const INTERRUPTED: &str = "the call was interrupted, because it would
 
 /// The number of times that a call has begun or ended. It is odd during a call, and then is the call's
 /// number.
-static CHANGES: AtomicU64 = AtomicU64::new(0);
+static CALL_TRANSITIONS: AtomicU64 = AtomicU64::new(0);
 /// The number of the call that panics instead of running, or 0.
 static INTERRUPT_AT: AtomicU64 = AtomicU64::new(0);
 
@@ -26,7 +26,7 @@ pub(crate) fn start_counting(interrupt_at: Option<u64>) {
 
 /// Returns the number of the call that is in progress, which is odd, or an even number between two calls.
 pub(crate) fn current_call_number() -> u64 {
-    CHANGES.load(Ordering::Relaxed)
+    CALL_TRANSITIONS.load(Ordering::Relaxed)
 }
 
 /// A guard that is held during a call.
@@ -38,9 +38,9 @@ impl CallGuard {
     pub(crate) fn begin() -> CallGuard {
         let is_counted = IS_COUNTING.replace(false);
         if is_counted {
-            let number = CHANGES.load(Ordering::Relaxed) + 1;
+            let number = CALL_TRANSITIONS.load(Ordering::Relaxed) + 1;
             assert!(number != INTERRUPT_AT.load(Ordering::Relaxed), "{INTERRUPTED}");
-            CHANGES.store(number, Ordering::Relaxed);
+            CALL_TRANSITIONS.store(number, Ordering::Relaxed);
         }
         CallGuard { is_counted }
     }
@@ -49,7 +49,7 @@ impl CallGuard {
 impl Drop for CallGuard {
     fn drop(&mut self) {
         if self.is_counted {
-            CHANGES.store(CHANGES.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+            CALL_TRANSITIONS.store(CALL_TRANSITIONS.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
             IS_COUNTING.set(true);
         }
     }

@@ -23,14 +23,14 @@ pub struct Convention {
 
 thread_local! {
     /// The first departure from each convention in the running test.
-    static DEPARTURES: RefCell<Vec<(Promise, String)>> = const { RefCell::new(Vec::new()) };
+    static VIOLATIONS: RefCell<Vec<(Promise, String)>> = const { RefCell::new(Vec::new()) };
 }
 
 impl Convention {
     /// Creates a convention. `section` lists the places that state it, as [`Promise::section`] does. `text` is
-    /// the recommended behavior, and `why` is the drawback of another one.
-    pub const fn new(section: &'static str, text: &'static str, why: &'static str) -> Convention {
-        let promise = Promise::new(section, text, why);
+    /// the recommended behavior, and `consequence` is the drawback of another one.
+    pub const fn new(section: &'static str, text: &'static str, consequence: &'static str) -> Convention {
+        let promise = Promise::new(section, text, consequence);
         Convention { promise, scope: promise.needed() }
     }
 
@@ -45,11 +45,11 @@ impl Convention {
         self.scope.is_enforced()
     }
 
-    /// Records a departure from this convention. `seen` describes the observed behavior.
-    pub fn note(&self, seen: String) {
-        DEPARTURES.with_borrow_mut(|departures| {
-            if self.is_checked() && departures.iter().all(|(other, _)| other.text != self.promise.text) {
-                departures.push((self.promise, seen));
+    /// Records a departure from this convention. `observation` describes the observed behavior.
+    pub fn note(&self, observation: String) {
+        VIOLATIONS.with_borrow_mut(|violations| {
+            if self.is_checked() && violations.iter().all(|(other, _)| other.text != self.promise.text) {
+                violations.push((self.promise, observation));
             }
         });
     }
@@ -72,11 +72,11 @@ macro_rules! advise {
 /// Calls `run`, which runs the unit test `test`. Returns its result, and its departures from conventions in
 /// the form of [`Failure::is_advice`].
 pub(crate) fn with_advice<T>(test: &Test, run: impl FnOnce() -> T) -> (T, Option<Failure>) {
-    DEPARTURES.take();
+    VIOLATIONS.take();
     let result = run();
-    let mut findings = DEPARTURES.take().into_iter().map(|(promise, seen)| Finding {
+    let mut findings = VIOLATIONS.take().into_iter().map(|(promise, observation)| Finding {
         strength: Strength::Should,
-        ..promise.broken(seen).into_finding(&test.full_name(), test.about)
+        ..promise.broken(observation).into_finding(&test.full_name(), test.about)
     });
     let first = findings.next().map(|first| Failure::new(FailureKind::Broken, first));
     let advice = first.map(|mut advice| {
@@ -101,7 +101,7 @@ mod tests {
     const SHARED: Convention = Convention::new("", "shared", "");
     const OWNED: Convention = Convention::new("", "owned", "").owned_by("a::owner");
 
-    fn depart() -> Check {
+    fn violate_conventions() -> Check {
         assert!(advise!(SHARED, true, "followed"));
         assert!(!advise!(SHARED, false, "first"));
         advise!(SHARED, false, "second");
@@ -117,14 +117,14 @@ mod tests {
     }
 
     #[test]
-    fn a_test_passes_and_reports_the_first_departure_from_each_of_its_conventions() {
-        assert_eq!(advice("owner", depart), ["first", "third"]);
-        assert_eq!(advice("other", depart), ["first"]);
+    fn test_passes_and_reports_the_first_violation_of_each_convention() {
+        assert_eq!(advice("owner", violate_conventions), ["first", "third"]);
+        assert_eq!(advice("other", violate_conventions), ["first"]);
     }
 
     #[test]
-    fn a_test_does_not_inherit_the_departures_of_an_earlier_one() {
-        exact::run("a::owner", "", depart).unwrap();
+    fn convention_violations_do_not_carry_over_to_the_next_test() {
+        exact::run("a::owner", "", violate_conventions).unwrap();
         assert_eq!(advice("other", || Ok(())), [""; 0]);
     }
 }

@@ -30,14 +30,14 @@ thread_local! {
     static MODE: Cell<Mode> = const { Cell::new(Mode::Used) };
     /// The serialized values that the student's code has returned to the current test. A recording run
     /// appends to this buffer, and a replay reads from it.
-    static ANSWERS: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    /// The read position in `ANSWERS` during a replay, in bytes. `ANSWERS` holds the values that the
+    static RECORDING: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    /// The read position in `RECORDING` during a replay, in bytes. `RECORDING` holds the values that the
     /// student's code returned in an earlier run of the test.
-    static AT: Cell<usize> = const { Cell::new(0) };
+    static POSITION: Cell<usize> = const { Cell::new(0) };
 }
 
 /// The byte that precedes a call's result in the recording if the call returned, rather than panicked.
-const ANSWERED: u8 = 1;
+const RETURNED: u8 = 1;
 const PANICKED: u8 = 0;
 
 /// Returns how this thread treats calls into the student's code:
@@ -58,75 +58,75 @@ pub fn mode() -> Mode {
 pub fn length() -> usize {
     match MODE.get() {
         Mode::Used => 0,
-        Mode::Written => ANSWERS.with_borrow(Vec::len),
-        Mode::Read => AT.get(),
+        Mode::Written => RECORDING.with_borrow(Vec::len),
+        Mode::Read => POSITION.get(),
     }
 }
 
 /// Starts recording the return values of the code under test on this thread.
 pub fn write() {
-    ANSWERS.take();
+    RECORDING.take();
     MODE.set(Mode::Written);
 }
 
 /// Stops recording the return values of the code under test, and returns them in encoded form.
 pub fn written() -> Vec<u8> {
     MODE.set(Mode::Used);
-    ANSWERS.take()
+    RECORDING.take()
 }
 
-/// Starts replaying the recorded return values `answers` on this thread instead of calling the code under
+/// Starts replaying the recorded return values `recording` on this thread instead of calling the code under
 /// test.
-pub fn read(answers: Vec<u8>) {
-    ANSWERS.set(answers);
-    AT.set(0);
+pub fn read(recording: Vec<u8>) {
+    RECORDING.set(recording);
+    POSITION.set(0);
     MODE.set(Mode::Read);
 }
 
-/// Runs `ask`, a call to the code under test, and returns its result. While a test is being recorded, `write`
-/// also appends the result to the recording.
+/// Runs `call`, a call to the code under test, and returns its result. While a test is being recorded,
+/// `write` also appends the result to the recording.
 ///
-/// While a recording is being replayed, `ask` is not run. Instead, `read` decodes the next result in the
+/// While a recording is being replayed, `call` is not run. Instead, `read` decodes the next result in the
 /// recording, or returns `None` if the bytes are invalid.
 ///
 /// # Panics
-/// If `ask` panics, or panicked when it was recorded. Also if the replay finds no valid result of this type.
+/// If `call` panics, or panicked when it was recorded. Also if the replay finds no valid result of this type.
 pub fn record_or_replay<T>(
-    ask: impl FnOnce() -> T,
+    call: impl FnOnce() -> T,
     write: fn(&T, &mut Vec<u8>),
     read: fn(&mut &[u8]) -> Option<T>,
 ) -> T {
     crate::output::count_call();
     let _call = crate::calls::CallGuard::begin();
     match MODE.get() {
-        Mode::Used => ask(),
+        Mode::Used => call(),
         Mode::Written => {
             let panic = PanicRecorder;
-            let answer = ask();
+            let value = call();
             std::mem::forget(panic);
-            ANSWERS.with_borrow_mut(|answers| {
-                answers.push(ANSWERED);
-                write(&answer, answers);
+            RECORDING.with_borrow_mut(|recording| {
+                recording.push(RETURNED);
+                write(&value, recording);
             });
-            answer
+            value
         }
-        Mode::Read => ANSWERS.with_borrow(|answers| {
-            let mut left = answers.get(AT.get()..).unwrap_or_default();
-            let (how, rest) = left.split_first().expect(
+        Mode::Read => RECORDING.with_borrow(|recording| {
+            let mut remaining = recording.get(POSITION.get()..).unwrap_or_default();
+            let (tag, rest) = remaining.split_first().expect(
                 "cannot replay this call: the recording of the tested code's return values has ended",
             );
-            left = rest;
-            AT.set(answers.len() - left.len());
+            remaining = rest;
+            POSITION.set(recording.len() - remaining.len());
             assert_eq!(
-                *how, ANSWERED,
+                *tag, RETURNED,
                 "the code under test panicked in this call when its return values were recorded"
             );
-            let answer = read(&mut left).expect(
+            let value = read(&mut remaining).expect(
                 "cannot replay this call: the next recorded return value of the code under test has a \
                  different type",
             );
-            AT.set(answers.len() - left.len());
-            answer
+            POSITION.set(recording.len() - remaining.len());
+            value
         }),
     }
 }
@@ -137,7 +137,7 @@ struct PanicRecorder;
 
 impl Drop for PanicRecorder {
     fn drop(&mut self) {
-        ANSWERS.with_borrow_mut(|answers| answers.push(PANICKED));
+        RECORDING.with_borrow_mut(|recording| recording.push(PANICKED));
     }
 }
 
@@ -149,13 +149,13 @@ mod tests {
     use super::{MODE, Mode, read, write, written};
     use crate::panics::catch;
 
-    fn record_or_replay(ask: impl FnOnce() -> u8) -> u8 {
+    fn record_or_replay(call: impl FnOnce() -> u8) -> u8 {
         let read = |from: &mut &[u8]| from.split_off_first().copied();
-        super::record_or_replay(ask, |answer, out| out.push(*answer), read)
+        super::record_or_replay(call, |value, out| out.push(*value), read)
     }
 
     #[test]
-    fn answers_are_read_as_they_were_written() {
+    fn recorded_return_values_are_replayed_in_order() {
         write();
         assert_eq!([record_or_replay(|| 3), record_or_replay(|| 4)], [3, 4]);
         assert!(catch(|| record_or_replay(|| panic!("no"))).is_err());

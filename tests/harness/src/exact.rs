@@ -9,7 +9,7 @@ use verdict::{Cost, Failure, FailureKind, Finding, Strength};
 use crate::story;
 
 /// Maximum number of event log lines that a failure shows. The last lines are kept.
-const STORY_LINES: usize = 40;
+const EVENT_LOG_LINES: usize = 40;
 
 /// The result of a unit test, or of one of its steps.
 pub type Check<T = ()> = Result<T, Fail>;
@@ -50,10 +50,10 @@ pub struct Fail {
 
 impl Promise {
     /// Creates a `Promise`, which describes a requirement that a unit test checks. `section` cites where the
-    /// Raft paper, the Raft thesis or the course book states it. `text` is the required behavior, and `why`
-    /// is what goes wrong if it is violated.
-    pub const fn new(section: &'static str, text: &'static str, why: &'static str) -> Promise {
-        Promise { section, text, why }
+    /// Raft paper, the Raft thesis or the course book states it. `text` is the required behavior, and
+    /// `consequence` is what goes wrong if it is violated.
+    pub const fn new(section: &'static str, text: &'static str, consequence: &'static str) -> Promise {
+        Promise { section, text, why: consequence }
     }
 
     /// Returns true: a requirement without a [scope](crate::scope) is enforced wherever it is checked.
@@ -61,9 +61,14 @@ impl Promise {
         true
     }
 
-    /// Returns a violation of this requirement. `seen` describes the observed behavior.
-    pub fn broken(&self, seen: String) -> Fail {
-        Fail { promised: self.text.to_owned(), seen, section: self.section, why: self.why.to_owned() }
+    /// Returns a violation of this requirement. `observation` describes the observed behavior.
+    pub fn broken(&self, observation: String) -> Fail {
+        Fail {
+            promised: self.text.to_owned(),
+            seen: observation,
+            section: self.section,
+            why: self.why.to_owned(),
+        }
     }
 }
 
@@ -75,11 +80,11 @@ impl Fail {
     }
 
     /// Converts this violation into the entry of a report on the test `full_name`.
-    pub(crate) fn into_finding(self, full_name: &str, about: &str) -> Finding {
+    pub(crate) fn into_finding(self, full_name: &str, description: &str) -> Finding {
         let Fail { promised, seen, section, why } = self;
         Finding {
             rule: full_name.to_owned(),
-            title: about.to_owned(),
+            title: description.to_owned(),
             strength: Strength::Contract,
             layer: "exact".to_owned(),
             section: section.to_owned(),
@@ -114,7 +119,7 @@ pub(crate) fn is_running(full_name: &str) -> bool {
 
 /// Adds `cost` to the current unit test's resource usage, which is shown with the student's grade.
 pub fn measure(cost: Cost) {
-    MEASURED.with_borrow_mut(|all| *all += &cost);
+    MEASURED.with_borrow_mut(|total| *total += &cost);
 }
 
 /// Runs a unit test and returns its resource usage. A panic of the code under test propagates to the caller,
@@ -122,23 +127,23 @@ pub fn measure(cost: Cost) {
 ///
 /// # Errors
 /// The failure report, if the test violates a requirement.
-pub fn run(full_name: &str, about: &str, body: fn() -> Check) -> Result<Cost, Box<Failure>> {
+pub fn run(full_name: &str, description: &str, body: fn() -> Check) -> Result<Cost, Box<Failure>> {
     MEASURED.set(Cost { runs: 1, ..Cost::default() });
     RUNNING.set(full_name.to_owned());
     story::forget();
-    let raised = |payload: Box<dyn Any + Send>| {
+    let downcast_violation = |payload: Box<dyn Any + Send>| {
         payload.downcast().map_or_else(|panic| resume_unwind(panic), |fail| Err(*fail))
     };
     catch_unwind(body)
-        .unwrap_or_else(raised)
+        .unwrap_or_else(downcast_violation)
         .map(|()| MEASURED.take())
-        .map_err(|fail| Box::new(build_failure(full_name, about, fail)))
+        .map_err(|fail| Box::new(build_failure(full_name, description, fail)))
 }
 
-fn build_failure(full_name: &str, about: &str, fail: Fail) -> Failure {
-    let (story, events) = story::take_last(STORY_LINES, &fail.seen);
-    let finding = fail.into_finding(full_name, about);
-    Failure { events, story, ..Failure::new(FailureKind::Broken, finding) }
+fn build_failure(full_name: &str, description: &str, fail: Fail) -> Failure {
+    let (event_log, events) = story::take_last(EVENT_LOG_LINES, &fail.seen);
+    let finding = fail.into_finding(full_name, description);
+    Failure { events, story: event_log, ..Failure::new(FailureKind::Broken, finding) }
 }
 
 #[cfg(test)]
@@ -147,7 +152,7 @@ mod tests {
     use crate::panics::catch;
 
     #[test]
-    fn what_is_raised_is_a_broken_promise_and_a_panic_is_none() {
+    fn raised_violation_becomes_a_failure_and_a_panic_propagates() {
         let failure = run("a::b", "", || Promise::new("", "", "").broken("this".to_owned()).raise());
         assert_eq!(failure.unwrap_err().findings[0].seen, "this");
         assert_eq!(catch(|| run("a::b", "", || panic!("that"))).unwrap_err().message, "that");

@@ -19,11 +19,12 @@ const PANIC_LINES: usize = 10;
 /// If `test` names a unit test or a part of the course, runs the matching unit tests instead. Returns the
 /// number of failures, or `None` if there is no such test.
 pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String]) -> Option<u64> {
-    let exact = suites.all().filter(|one| one.part == test || one.full_name() == test);
-    let exact: Vec<&Test> =
-        exact.filter(|one| matches!(one.body, Body::Exact(_) | Body::Long(_) | Body::Real(_))).collect();
-    if !exact.is_empty() {
-        return Some(exact.into_iter().filter(|one| !run_unit_test(one)).count() as u64);
+    let unit_tests = suites.all().filter(|candidate| candidate.part == test || candidate.full_name() == test);
+    let unit_tests: Vec<&Test> = unit_tests
+        .filter(|candidate| matches!(candidate.body, Body::Exact(_) | Body::Long(_) | Body::Real(_)))
+        .collect();
+    if !unit_tests.is_empty() {
+        return Some(unit_tests.into_iter().filter(|candidate| !run_unit_test(candidate)).count() as u64);
     }
     let Body::Simulation(simulation, _) = suites.find(test)?.body else { return None };
     let mut failed = 0;
@@ -70,10 +71,10 @@ fn run_unit_test(test: &Test) -> bool {
     false
 }
 
-pub(crate) fn print_failure(failure: &Failure, whole: bool) {
+pub(crate) fn print_failure(failure: &Failure, with_event_log: bool) {
     let finding = &failure.findings[0];
     println!("{}: {}", finding.rule, finding.seen);
-    if whole {
+    if with_event_log {
         failure.story.iter().for_each(|line| println!("  {line}"));
     }
 }

@@ -65,40 +65,42 @@ pub fn check_with_sources(history: &[Seen], source: &dyn Fn(usize, usize) -> Str
     for (key, versions) in &versions {
         check_first_committer_wins(key, versions)?;
     }
-    for (transaction, seen) in history.iter().enumerate() {
-        for (read, (key, found)) in seen.reads.iter().enumerate() {
+    for (transaction_index, transaction) in history.iter().enumerate() {
+        for (read_index, (key, value)) in transaction.reads.iter().enumerate() {
             let versions = versions.get(key).map_or(&[][..], Vec::as_slice);
-            check_read(seen.start_ts, key, found.as_ref(), versions, &|| source(transaction, read))?;
+            check_read(transaction.start_ts, key, value.as_ref(), versions, &|| {
+                source(transaction_index, read_index)
+            })?;
         }
-        for (key, (locked_ts, found)) in &seen.locked {
+        for (key, (locked_ts, value)) in &transaction.locked {
             let versions = versions.get(key).map_or(&[][..], Vec::as_slice);
-            check_read(*locked_ts, key, found.as_ref(), versions, &|| {
+            check_read(*locked_ts, key, value.as_ref(), versions, &|| {
                 "a pessimistic lock request".to_owned()
             })?;
-            check_stays_locked(seen, key, *locked_ts, versions)?;
+            check_stays_locked(transaction, key, *locked_ts, versions)?;
         }
     }
     Ok(())
 }
 
 /// Checks that the data at the end of a run is what the committed transactions in `history` wrote last.
-/// `found` holds every key that has a value at that point.
+/// `final_values` holds every key that has a value at that point.
 ///
 /// # Errors
 /// [`Anomaly::NotAtomic`], if a key differs from its last committed version.
-pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
+pub fn check_end(history: &[Seen], final_values: &BTreeMap<Bytes, Bytes>) -> Verdict {
     for (key, versions) in committed_versions(history) {
         let Some((commit_ts, start_ts, expected)) = versions.last() else { continue };
-        let is = found.get(&key);
-        if is != *expected {
-            let seen = format!(
+        let actual = final_values.get(&key);
+        if actual != *expected {
+            let observation = format!(
                 "at the end of the run {} is {}, but its last writer, transaction {start_ts} with commit \
                  timestamp {commit_ts}, set it to {}",
                 name(&key),
-                describe_value(is),
+                describe_value(actual),
                 describe_value(*expected)
             );
-            return Err(Anomaly::NotAtomic(seen));
+            return Err(Anomaly::NotAtomic(observation));
         }
     }
     Ok(())
@@ -107,10 +109,11 @@ pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
 /// Returns the committed versions of each key, oldest first.
 fn committed_versions(history: &[Seen]) -> BTreeMap<Bytes, Vec<Version<'_>>> {
     let mut versions: BTreeMap<Bytes, Vec<Version<'_>>> = BTreeMap::new();
-    for seen in history.iter().filter(|seen| seen.commit_ts > 0) {
-        for (key, value) in &seen.writes {
-            let start_ts = seen.locked.get(key).map_or(seen.start_ts, |(locked_ts, _)| *locked_ts);
-            versions.entry(key.clone()).or_default().push((seen.commit_ts, start_ts, value.as_ref()));
+    for transaction in history.iter().filter(|transaction| transaction.commit_ts > 0) {
+        for (key, value) in &transaction.writes {
+            let start_ts =
+                transaction.locked.get(key).map_or(transaction.start_ts, |(locked_ts, _)| *locked_ts);
+            versions.entry(key.clone()).or_default().push((transaction.commit_ts, start_ts, value.as_ref()));
         }
     }
     versions.values_mut().for_each(|versions| versions.sort_unstable());
@@ -119,49 +122,53 @@ fn committed_versions(history: &[Seen]) -> BTreeMap<Bytes, Vec<Version<'_>>> {
 
 fn check_first_committer_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
     for pair in versions.windows(2) {
-        let [(earlier, one, _), (later, other, _)] = pair else { continue };
-        if other <= earlier {
-            let seen = format!(
+        let [(earlier_commit_ts, earlier_start_ts, _), (later_commit_ts, later_start_ts, _)] = pair else {
+            continue;
+        };
+        if later_start_ts <= earlier_commit_ts {
+            let observation = format!(
                 "{} was written by two overlapping transactions, so neither saw the other's write. \
-                 Transaction {one} committed at timestamp {earlier}, and transaction {other} at {later}",
+                 Transaction {earlier_start_ts} committed at timestamp {earlier_commit_ts}, and transaction \
+                 {later_start_ts} at {later_commit_ts}",
                 name(key)
             );
-            return Err(Anomaly::LostUpdate(seen));
+            return Err(Anomaly::LostUpdate(observation));
         }
     }
     Ok(())
 }
 
-/// Checks that a pessimistic lock kept other writers out. The transaction `seen` locked `key` at `locked_ts`,
-/// so no other transaction may have committed a write of `key` between then and the commit of `seen`.
-fn check_stays_locked(seen: &Seen, key: &Bytes, locked_ts: u64, versions: &[Version<'_>]) -> Verdict {
-    let Some((other, ..)) = versions.iter().find(|(ts, ..)| (locked_ts + 1..seen.commit_ts).contains(ts))
+/// Checks that a pessimistic lock kept other writers out. `transaction` locked `key` at `locked_ts`,
+/// so no other transaction may have committed a write of `key` between then and the commit of `transaction`.
+fn check_stays_locked(transaction: &Seen, key: &Bytes, locked_ts: u64, versions: &[Version<'_>]) -> Verdict {
+    let Some((other_commit_ts, ..)) =
+        versions.iter().find(|(ts, ..)| (locked_ts + 1..transaction.commit_ts).contains(ts))
     else {
         return Ok(());
     };
-    let seen = format!(
+    let observation = format!(
         "transaction {} locked {} at timestamp {locked_ts} and committed at {}, but another transaction \
-         committed a write of that key at {other}",
-        seen.start_ts,
+         committed a write of that key at {other_commit_ts}",
+        transaction.start_ts,
         name(key),
-        seen.commit_ts
+        transaction.commit_ts
     );
-    Err(Anomaly::LostUpdate(seen))
+    Err(Anomaly::LostUpdate(observation))
 }
 
 fn check_read(
     start_ts: u64,
     key: &Bytes,
-    found: Option<&Bytes>,
+    actual: Option<&Bytes>,
     versions: &[Version<'_>],
     source: &dyn Fn() -> String,
 ) -> Verdict {
     let visible = versions.iter().rev().find(|(commit_ts, ..)| *commit_ts <= start_ts);
     let expected = visible.and_then(|(.., value)| *value);
-    if found == expected {
+    if actual == expected {
         return Ok(());
     }
-    let why = match visible {
+    let explanation = match visible {
         None => "no version was committed before it started".to_owned(),
         Some((commit_ts, start_ts, _)) => {
             format!(
@@ -170,9 +177,10 @@ fn check_read(
             )
         }
     };
-    let found = describe_value(found);
-    let seen = format!("transaction {start_ts} read {} as {found} in {}, but {why}", name(key), source());
-    Err(Anomaly::WrongRead(seen))
+    let actual = describe_value(actual);
+    let observation =
+        format!("transaction {start_ts} read {} as {actual} in {}, but {explanation}", name(key), source());
+    Err(Anomaly::WrongRead(observation))
 }
 
 fn name(key: &Bytes) -> String {

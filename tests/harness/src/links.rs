@@ -11,7 +11,7 @@ use crate::rng::{Noise, Stream};
 /// Maximum number of peers in a run, including those that are added later.
 pub const MOST_PEERS: usize = 16;
 /// Maximum delay, in microseconds, of a message that the simulated network picks to be unusually slow.
-const SLOW_MOST_US: u64 = 400_000;
+const SLOW_DELAY_MAX_US: u64 = 400_000;
 /// The number of messages in flight from which the network is congested.
 const CONGESTED: usize = 128;
 
@@ -100,12 +100,12 @@ pub struct Links {
 impl Links {
     /// Creates the links with the given network conditions.
     pub fn new(noise: Noise, conditions: LinkConditions) -> Links {
-        let every = MOST_PEERS * MOST_PEERS;
+        let link_count = MOST_PEERS * MOST_PEERS;
         Links {
             noise,
             conditions,
-            sent_counts: vec![0; every],
-            cut_counts: vec![0; every],
+            sent_counts: vec![0; link_count],
+            cut_counts: vec![0; link_count],
             links_by_fault: BTreeMap::new(),
             sent_while_congested: BTreeSet::new(),
         }
@@ -125,9 +125,9 @@ impl Links {
         {
             return Fate::Lost;
         }
-        let twice =
+        let is_duplicated =
             self.noise.chance(Stream::Fate, link as u64, counter * 3 + 1, self.conditions.duplicate_ppm);
-        let copy_after_us = twice.then(|| self.draw_delay_us(Stream::Copy, link, counter));
+        let copy_after_us = is_duplicated.then(|| self.draw_delay_us(Stream::Copy, link, counter));
         Fate::Arrives { after_us: self.draw_delay_us(Stream::Delay, link, counter), copy_after_us }
     }
 
@@ -172,12 +172,12 @@ impl Links {
 
     fn draw_delay_us(&self, stream: Stream, link: usize, counter: u64) -> u64 {
         let LinkConditions { delay_min_us, delay_max_us, slow_ppm, .. } = self.conditions;
-        let usual = delay_min_us
+        let normal_delay = delay_min_us
             + self.noise.below(stream, link as u64, counter * 2, delay_max_us - delay_min_us + 1);
         if slow_ppm == 0 || !self.noise.chance(Stream::Fate, link as u64, counter * 3 + 2, slow_ppm) {
-            return usual;
+            return normal_delay;
         }
-        usual + self.noise.below(stream, link as u64, counter * 2 + 1, SLOW_MOST_US)
+        normal_delay + self.noise.below(stream, link as u64, counter * 2 + 1, SLOW_DELAY_MAX_US)
     }
 }
 

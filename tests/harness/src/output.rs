@@ -188,9 +188,9 @@ impl Sink {
 /// Removes the control characters from `line`, and cuts it off after [`LINE_CHARS_MAX`] characters.
 fn sanitize_line(line: &str) -> String {
     let mut chars = line.chars().map(|c| if c == '\t' { ' ' } else { c }).filter(|c| !c.is_control());
-    let mut short: String = chars.by_ref().take(LINE_CHARS_MAX).collect();
-    short.extend(chars.next().map(|_| '…'));
-    short
+    let mut truncated: String = chars.by_ref().take(LINE_CHARS_MAX).collect();
+    truncated.extend(chars.next().map(|_| '…'));
+    truncated
 }
 
 /// Prints the records of the `log` crate that `RUST_LOG` selects. They go through standard output, so that

@@ -7,7 +7,7 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The prefix of a `todo!` panic message, before the text that names the unimplemented function.
-const UNWRITTEN: &str = "not yet implemented: ";
+const TODO_PREFIX: &str = "not yet implemented: ";
 
 /// Maximum number of bytes kept of a panic message.
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
@@ -24,7 +24,7 @@ pub struct Panic {
 impl Panic {
     /// Returns the text of the `todo!` that caused this panic, if one did.
     pub fn not_implemented(&self) -> Option<&str> {
-        self.message.strip_prefix(UNWRITTEN)
+        self.message.strip_prefix(TODO_PREFIX)
     }
 
     /// Returns whether the worker raised this panic in place of a call that would not return.
@@ -47,11 +47,11 @@ thread_local! {
 }
 
 /// Number of panics that happened outside `catch`, on any thread.
-static ELSEWHERE: AtomicUsize = AtomicUsize::new(0);
+static UNCAUGHT_PANICS: AtomicUsize = AtomicUsize::new(0);
 
 /// Returns the number of panics outside `catch`, on any thread, since `catch` was first called.
 pub fn elsewhere() -> usize {
-    ELSEWHERE.load(Ordering::SeqCst)
+    UNCAUGHT_PANICS.load(Ordering::SeqCst)
 }
 
 /// Calls `body`, and catches a panic in it. Nothing is printed.
@@ -61,13 +61,13 @@ pub fn elsewhere() -> usize {
 pub fn catch<T>(body: impl FnOnce() -> T) -> Result<T, Panic> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let usual = std::panic::take_hook();
+        let default_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             if CATCHING.try_with(Cell::get).unwrap_or(false) {
                 record_panic(info);
             } else {
-                ELSEWHERE.fetch_add(1, Ordering::SeqCst);
-                usual(info);
+                UNCAUGHT_PANICS.fetch_add(1, Ordering::SeqCst);
+                default_hook(info);
             }
         }));
     });
@@ -76,16 +76,17 @@ pub fn catch<T>(body: impl FnOnce() -> T) -> Result<T, Panic> {
     let caught = catch_unwind(AssertUnwindSafe(body));
     CATCHING.set(outer);
     caught.map_err(|payload| {
-        let noted = LAST.take();
+        let recorded = LAST.take();
         // A payload may be anything, and may even panic when it is dropped.
         let message = payload_text(payload.as_ref());
         std::mem::forget(payload);
-        noted.unwrap_or(Panic { message, place: String::new() })
+        recorded.unwrap_or(Panic { message, place: String::new() })
     })
 }
 
 fn record_panic(info: &PanicHookInfo<'_>) {
-    let place = info.location().map_or(String::new(), |at| format!("{}:{}", at.file(), at.line()));
+    let place =
+        info.location().map_or(String::new(), |location| format!("{}:{}", location.file(), location.line()));
     let panic = Panic { message: payload_text(info.payload()), place };
     // Keep the first panic, which is the cause, and ignore those during unwinding.
     let _ = LAST.try_with(|last| last.borrow_mut().get_or_insert(panic).message.len());
@@ -103,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_is_caught_with_its_place() {
+    fn panic_is_caught_with_its_source_location() {
         let caught = catch(|| panic!("boom {}", 7)).expect_err("it panics");
         assert_eq!(caught.message, "boom 7");
         assert!(caught.place.contains("panics.rs:"), "{}", caught.place);
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unwritten_body_is_told_apart() {
+    fn todo_panic_is_recognised_as_not_implemented() {
         let panic =
             Panic { message: "not yet implemented: 2aa: raft::Raft::tick".into(), place: String::new() };
         assert_eq!(panic.not_implemented(), Some("2aa: raft::Raft::tick"));

@@ -85,20 +85,25 @@ pub type Calmer = fn(&mut Knobs, &Knobs);
 /// Functions that each reset some parameters of a run, such as the message loss rate, to their fault-free
 /// values. The shrinker tries them to simplify a failing run of any simulation.
 pub const CALMER: &[Calmer] = &[
-    |knobs, calm| knobs.loss_ppm = calm.loss_ppm,
-    |knobs, calm| knobs.duplicate_ppm = calm.duplicate_ppm,
-    |knobs, calm| knobs.slow_ppm = calm.slow_ppm,
-    |knobs, calm| knobs.slow_disk_ppm = calm.slow_disk_ppm,
-    |knobs, calm| knobs.slow_apply_ppm = calm.slow_apply_ppm,
-    |knobs, calm| knobs.tick_percent.clone_from(&calm.tick_percent),
-    |knobs, calm| knobs.max_message_bytes = calm.max_message_bytes,
-    |knobs, calm| knobs.max_inflight_messages = calm.max_inflight_messages,
-    |knobs, calm| knobs.max_ready_bytes = calm.max_ready_bytes,
-    |knobs, calm| (knobs.compact_entries, knobs.compact_keep) = (calm.compact_entries, calm.compact_keep),
-    |knobs, calm| (knobs.election_ticks, knobs.heartbeat_ticks) = (calm.election_ticks, calm.heartbeat_ticks),
-    |knobs, calm| {
-        (knobs.delay_min_us, knobs.delay_max_us) = (calm.delay_min_us, calm.delay_max_us);
-        knobs.aligned_ticks = calm.aligned_ticks;
+    |knobs, fault_free| knobs.loss_ppm = fault_free.loss_ppm,
+    |knobs, fault_free| knobs.duplicate_ppm = fault_free.duplicate_ppm,
+    |knobs, fault_free| knobs.slow_ppm = fault_free.slow_ppm,
+    |knobs, fault_free| knobs.slow_disk_ppm = fault_free.slow_disk_ppm,
+    |knobs, fault_free| knobs.slow_apply_ppm = fault_free.slow_apply_ppm,
+    |knobs, fault_free| knobs.tick_percent.clone_from(&fault_free.tick_percent),
+    |knobs, fault_free| knobs.max_message_bytes = fault_free.max_message_bytes,
+    |knobs, fault_free| knobs.max_inflight_messages = fault_free.max_inflight_messages,
+    |knobs, fault_free| knobs.max_ready_bytes = fault_free.max_ready_bytes,
+    |knobs, fault_free| {
+        (knobs.compact_entries, knobs.compact_keep) = (fault_free.compact_entries, fault_free.compact_keep)
+    },
+    |knobs, fault_free| {
+        (knobs.election_ticks, knobs.heartbeat_ticks) =
+            (fault_free.election_ticks, fault_free.heartbeat_ticks)
+    },
+    |knobs, fault_free| {
+        (knobs.delay_min_us, knobs.delay_max_us) = (fault_free.delay_min_us, fault_free.delay_max_us);
+        knobs.aligned_ticks = fault_free.aligned_ticks;
     },
 ];
 

@@ -29,11 +29,11 @@ pub const DOWN_MS: u64 = 250;
 
 /// A set of progress counters. An increase of any counter counts as progress.
 pub trait Progress: Copy {
-    /// Returns whether any counter is higher than in `before`.
-    fn grew_since(&self, before: &Self) -> bool;
-    /// Combines the current progress counters `self` with `before`, the furthest progress seen earlier.
+    /// Returns whether any counter is higher than in `previous`.
+    fn grew_since(&self, previous: &Self) -> bool;
+    /// Combines the current progress counters `self` with `previous`, the furthest progress seen earlier.
     /// Returns the furthest progress seen so far, which for most counters is the higher of the two values.
-    fn best(&self, before: &Self) -> Self;
+    fn best(&self, previous: &Self) -> Self;
 }
 
 /// A timeout that restarts whenever there is progress.
@@ -81,17 +81,17 @@ mod tests {
     use super::*;
 
     impl Progress for u64 {
-        fn grew_since(&self, before: &u64) -> bool {
-            self > before
+        fn grew_since(&self, previous: &u64) -> bool {
+            self > previous
         }
 
-        fn best(&self, before: &u64) -> u64 {
-            *self.max(before)
+        fn best(&self, previous: &u64) -> u64 {
+            *self.max(previous)
         }
     }
 
     #[test]
-    fn only_growth_beyond_the_best_renews_it() {
+    fn timeout_is_renewed_only_by_a_new_progress_maximum() {
         let mut progress_timeout = ProgressTimeout::new(10, 5);
         assert!(!progress_timeout.is_over(499, 5));
         assert!(!progress_timeout.is_over(499, 6));

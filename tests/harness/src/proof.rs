@@ -21,8 +21,12 @@ pub fn of_the_list(suites: &Suites) {
             suites.find(&name).expect("every registered test can be found by its full name").full_name(),
             name
         );
-        let plain = test.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
-        assert!(plain, "{name} is not a valid test name: use only lowercase letters, digits and underscores");
+        let is_snake_case =
+            test.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
+        assert!(
+            is_snake_case,
+            "{name} is not a valid test name: use only lowercase letters, digits and underscores"
+        );
         let parts = suites.parts.iter().filter(|(part, _)| *part == test.part).count();
         assert_eq!(
             parts,
@@ -30,9 +34,9 @@ pub fn of_the_list(suites: &Suites) {
             "test {name} belongs to {parts} parts of the course, but must belong to exactly one"
         );
         // At the open level, the tests of the optional exercise have no points.
-        let least = points(1, 0);
+        let min_points = points(1, 0);
         assert!(
-            if test.part == SOAK { test.points == 0 } else { test.points >= least },
+            if test.part == SOAK { test.points == 0 } else { test.points >= min_points },
             "test {name} has {} points, but a graded test needs at least one and a soak test must have none",
             test.points
         );
@@ -94,19 +98,23 @@ fn run_and_replay_unit_tests(suites: &Suites) {
         let (result, advice) = convention::with_advice(test, || exact::run(&name, test.about, body));
         if let Some(failure) = result.err().map(|failure| *failure).or(advice) {
             let finding = &failure.findings[0];
-            let story = failure.story.join("\n  ");
-            panic!("{}\n  promised: {}\n  seen: {}\n  {story}", finding.rule, finding.promised, finding.seen);
+            let event_log = failure.story.join("\n  ");
+            panic!(
+                "{}\n  promised: {}\n  seen: {}\n  {event_log}",
+                finding.rule, finding.promised, finding.seen
+            );
         }
         let written = evidence::written();
         println!("{name}: recorded {} bytes of return values from the code under test", written.len());
-        let judged = |answers: &[u8]| {
-            evidence::read(answers.to_vec());
+        let replay = |recording: &[u8]| {
+            evidence::read(recording.to_vec());
             panics::catch(|| exact::run(&name, test.about, body))
         };
-        let whole = judged(&written);
+        let full_replay = replay(&written);
         assert!(
-            matches!(whole, Ok(Ok(_))),
-            "{name} fails when the recorded return values of the code under test are replayed: {whole:#?}"
+            matches!(full_replay, Ok(Ok(_))),
+            "{name} fails when the recorded return values of the code under test are replayed: \
+             {full_replay:#?}"
         );
         assert_eq!(
             evidence::length(),
@@ -114,7 +122,7 @@ fn run_and_replay_unit_tests(suites: &Suites) {
             "{name}: the replay did not consume exactly the recorded return values of the code under test"
         );
         assert!(
-            !matches!(judged(&[]), Ok(Ok(_))),
+            !matches!(replay(&[]), Ok(Ok(_))),
             "{name} passes when an empty recording of return values is replayed, but must fail"
         );
     }
@@ -154,23 +162,23 @@ pub fn of_evidence(suites: &Suites, seed: u64) {
         let Body::Simulation(simulation, _) = test.body else { continue };
         let (name, plan) = (simulation.name(), simulation.draw_plan(seed));
         evidence::write();
-        let played = simulation.play(&plan, Layers::ALL, false);
+        let run = simulation.play(&plan, Layers::ALL, false);
         let written = evidence::written();
         println!("{name}: recorded {} bytes of return values from the code under test", written.len());
-        let judged = |plan: &Plan, answers: &[u8]| {
-            evidence::read(answers.to_vec());
-            let judged = panics::catch(|| simulation.play(plan, Layers::ALL, false)).ok()?;
-            judged.result.is_ok().then_some(judged.hash)
+        let replay = |plan: &Plan, recording: &[u8]| {
+            evidence::read(recording.to_vec());
+            let replayed = panics::catch(|| simulation.play(plan, Layers::ALL, false)).ok()?;
+            replayed.result.is_ok().then_some(replayed.hash)
         };
-        assert_eq!(judged(&plan, &written), Some(played.hash), "{name}");
+        assert_eq!(replay(&plan, &written), Some(run.hash), "{name}");
         assert_eq!(
-            judged(&plan, &written[..written.len() / 2]),
+            replay(&plan, &written[..written.len() / 2]),
             None,
             "{name}: the replay passes with only half of the recorded return values, but must fail"
         );
         let other = Plan { noise: plan.noise + 1, ..plan };
         assert_eq!(
-            judged(&other, &written),
+            replay(&other, &written),
             None,
             "{name}: the replay passes with the recorded return values of another run, but must fail"
         );

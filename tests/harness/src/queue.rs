@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_by_time_then_by_age() {
+    fn events_pop_by_time_then_by_insertion_order() {
         let mut queue = Queue::default();
         for name in ['c', 'a', 'b'] {
             queue.push(u64::from(name) * 10, name);

@@ -77,26 +77,26 @@ impl Recorder {
         self.current_step += 1;
     }
 
-    /// Formats the event at position `at`, with its time.
-    pub fn line(&self, at: usize) -> String {
-        self.events.get(at).map_or_else(|| "the run ends".to_owned(), told)
+    /// Formats the event at position `index`, with its time.
+    pub fn line(&self, index: usize) -> String {
+        self.events.get(index).map_or_else(|| "the run ends".to_owned(), told)
     }
 
-    /// Appends `event` to the recording, which holds all events of the run. Set `weighty` if the event
+    /// Appends `event` to the recording, which holds all events of the run. Set `changes_state` if the event
     /// changed any state. A failure report shows only a selection of the events, and picks it from those with
     /// this flag.
-    pub fn push(&mut self, event: Event, weighty: bool) {
-        let at = self.events.len();
+    pub fn push(&mut self, event: Event, changes_state: bool) {
+        let index = self.events.len();
         let cause = match event.kind {
             EventKind::Receive { message, .. } => self.send_event_by_message.get(&message).copied(),
             _ => None,
         };
         if let EventKind::Send { message, .. } = event.kind {
-            self.send_event_by_message.insert(message, at);
+            self.send_event_by_message.insert(message, index);
         }
-        let before = self.last_event_by_node.insert(event.node, at);
-        self.causes.push([before, cause]);
-        self.changes_state.push(weighty);
+        let previous = self.last_event_by_node.insert(event.node, index);
+        self.causes.push([previous, cause]);
+        self.changes_state.push(changes_state);
         self.step_by_event.push(self.current_step);
         let (at_us, node) = (event.at_us, event.node);
         self.events.push(event);
@@ -120,8 +120,8 @@ impl Recorder {
     /// Marks the most recently recorded event as one that changed a peer's state. A failure report picks the
     /// events for its event log from those with this mark.
     pub fn mark_last_as_state_change(&mut self) {
-        if let Some(weighty) = self.changes_state.last_mut() {
-            *weighty = true;
+        if let Some(changes_state) = self.changes_state.last_mut() {
+            *changes_state = true;
         }
     }
 
@@ -131,44 +131,56 @@ impl Recorder {
     pub fn past(&self, node: u64) -> Vec<usize> {
         // Show messages only where they arrive. A message that does not arrive in this causal past is
         // irrelevant.
-        let matters = |at: &usize| self.changes_state[*at] && !is_send_event(&self.events[*at]);
-        self.causal_history(node).into_iter().filter(matters).collect()
+        let is_relevant = |index: &usize| self.changes_state[*index] && !is_send_event(&self.events[*index]);
+        self.causal_history(node).into_iter().filter(is_relevant).collect()
     }
 
     fn causal_history(&self, node: u64) -> BTreeSet<usize> {
         let mut todo: Vec<usize> = match self.last_event_by_node.get(&node) {
-            Some(at) if node != 0 => vec![*at],
-            _ => self.last_event_by_node.iter().filter(|(peer, _)| **peer != 0).map(|(_, at)| *at).collect(),
+            Some(index) if node != 0 => vec![*index],
+            _ => self
+                .last_event_by_node
+                .iter()
+                .filter(|(peer, _)| **peer != 0)
+                .map(|(_, index)| *index)
+                .collect(),
         };
-        let mut past = BTreeSet::new();
-        while let Some(at) = todo.pop() {
-            if past.insert(at) {
-                todo.extend(self.causes[at].iter().flatten());
+        let mut history = BTreeSet::new();
+        while let Some(index) = todo.pop() {
+            if history.insert(index) {
+                todo.extend(self.causes[index].iter().flatten());
             }
         }
-        past
+        history
     }
 
     /// Returns the recorded steps, such as ticks and message deliveries, that led to the last event at peer
     /// `node`.
     ///
-    /// If `bare` is true, ticks are left out of the result. A tick that started an election is replaced with
-    /// a `Campaign` step, so that the election still happens.
-    pub fn steps_that_matter(&self, node: u64, bare: bool) -> Vec<Step> {
-        let mut matters = vec![false; self.steps.len() + 1];
-        let mut weighs = vec![false; self.steps.len() + 1];
-        for at in self.causal_history(node) {
+    /// If `without_ticks` is true, ticks are left out of the result. A tick that started an election is
+    /// replaced with a `Campaign` step, so that the election still happens.
+    pub fn steps_that_matter(&self, node: u64, without_ticks: bool) -> Vec<Step> {
+        let mut is_causal = vec![false; self.steps.len() + 1];
+        let mut changed_state = vec![false; self.steps.len() + 1];
+        for index in self.causal_history(node) {
             // `record_step_before` may have shifted the step by one position since the event was recorded.
-            for step in [self.step_by_event[at], self.step_by_event[at] + 1] {
-                matters[step.min(self.steps.len())] = true;
-                weighs[step.min(self.steps.len())] |= self.changes_state[at];
+            for step in [self.step_by_event[index], self.step_by_event[index] + 1] {
+                is_causal[step.min(self.steps.len())] = true;
+                changed_state[step.min(self.steps.len())] |= self.changes_state[index];
             }
         }
-        let told = |(at, step): (usize, &Step)| match *step {
-            Step::Tick { node, .. } if bare => weighs[at].then_some(Step::Campaign { node }),
+        let to_schedule_step = |(index, step): (usize, &Step)| match *step {
+            Step::Tick { node, .. } if without_ticks => {
+                changed_state[index].then_some(Step::Campaign { node })
+            }
             step => Some(step),
         };
-        self.steps.iter().enumerate().filter(|(at, _)| matters[*at]).filter_map(told).collect()
+        self.steps
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| is_causal[*index])
+            .filter_map(to_schedule_step)
+            .collect()
     }
 
     /// Returns the number of state-changing events that led to the last event at peer `node`, directly or
@@ -180,23 +192,23 @@ impl Recorder {
     /// Returns the lines of a failure report's event log, oldest first.
     ///
     /// The log shows the state changes that led to the last event at peer `node`. It is limited to the latest
-    /// `most` events. Set `stuck` if the run failed by making no progress. The log then also shows the run's
-    /// final events, although they changed nothing.
-    pub fn story(&self, node: u64, most: usize, stuck: bool) -> Vec<String> {
+    /// `max_events` events. Set `is_stuck` if the run failed by making no progress. The log then also shows
+    /// the run's final events, although they changed nothing.
+    pub fn story(&self, node: u64, max_events: usize, is_stuck: bool) -> Vec<String> {
         if let Some(lines) = &self.event_log {
             // The selection may be far apart in time from the output, so the output gets its own section.
             let output = self.lines_with_output(&[]);
             let heading = (!output.is_empty()).then(|| "... what your code printed:".to_owned());
             return lines.iter().cloned().chain(heading).chain(output).collect();
         }
-        let past = self.past(node);
-        let tail = if stuck { self.last_lines(past.last().copied()) } else { Vec::new() };
-        let skipped = past.len().saturating_sub(most - tail.len());
+        let history = self.past(node);
+        let tail = if is_stuck { self.last_lines(history.last().copied()) } else { Vec::new() };
+        let skipped = history.len().saturating_sub(max_events - tail.len());
         let mut lines = Vec::new();
         if skipped > 0 {
             lines.push(format!("... {skipped} earlier events"));
         }
-        lines.extend(self.lines_with_output(&past[skipped..]));
+        lines.extend(self.lines_with_output(&history[skipped..]));
         lines.extend(tail);
         lines
     }
@@ -212,9 +224,9 @@ impl Recorder {
         if hidden > 0 {
             lines.push(format!("... only the last {} printed lines are shown", output::REPORT_LINES));
         }
-        for &at in positions {
-            lines.extend(std::iter::from_fn(|| output.next_if(|line| line.position <= at)).map(format));
-            lines.push(told(&self.events[at]));
+        for &index in positions {
+            lines.extend(std::iter::from_fn(|| output.next_if(|line| line.position <= index)).map(format));
+            lines.push(told(&self.events[index]));
         }
         lines.extend(output.map(format));
         lines
@@ -224,12 +236,12 @@ impl Recorder {
     /// set, only events recorded after that position are included.
     fn last_lines(&self, after: Option<usize>) -> Vec<String> {
         let idle = |event: &Event| matches!(event.kind, EventKind::Tick | EventKind::Sync);
-        let last = (0..self.events.len()).rev().filter(|at| !idle(&self.events[*at]));
+        let last = (0..self.events.len()).rev().filter(|index| !idle(&self.events[*index]));
         let mut last: Vec<usize> =
-            last.take(TAIL_LINES).take_while(|at| after.is_none_or(|after| *at > after)).collect();
+            last.take(TAIL_LINES).take_while(|index| after.is_none_or(|after| *index > after)).collect();
         last.reverse();
         let mut lines = vec!["... more events omitted; the last events:".to_owned()];
-        lines.extend(last.iter().map(|at| told(&self.events[*at])));
+        lines.extend(last.iter().map(|index| told(&self.events[*index])));
         if last.is_empty() { Vec::new() } else { lines }
     }
 
@@ -241,16 +253,22 @@ impl Recorder {
         let mut events = with_output(self.events, self.output);
         let last = events.last().cloned();
         for (nth, finding) in findings.iter().enumerate() {
-            let here = events
+            let last_node_event = events
                 .iter()
                 .rev()
                 .find(|event| event.node == finding.node)
                 .cloned()
                 .or_else(|| last.clone());
-            let Some(here) = here else { continue };
-            let at_us = last.as_ref().map_or(here.at_us, |last| last.at_us);
+            let Some(last_node_event) = last_node_event else { continue };
+            let at_us = last.as_ref().map_or(last_node_event.at_us, |last| last.at_us);
             let text = format!("{}: {}", finding.rule, finding.seen);
-            events.push(Event { at_us, node: finding.node, kind: EventKind::Violation(nth), text, ..here });
+            events.push(Event {
+                at_us,
+                node: finding.node,
+                kind: EventKind::Violation(nth),
+                text,
+                ..last_node_event
+            });
         }
         Trace { title, replay, nodes: nodes.into_iter().collect(), events, findings }
     }
@@ -259,18 +277,19 @@ impl Recorder {
 /// Inserts an event for each line of `output` into `events`. It repeats the state of its peer's last event,
 /// and belongs to no region, so that the view of every region shows it.
 fn with_output(events: Vec<Event>, output: VecDeque<OutputLine>) -> Vec<Event> {
-    let (mut all, mut last_at) = (Vec::<Event>::new(), BTreeMap::new());
+    let (mut merged, mut last_index_by_node) = (Vec::<Event>::new(), BTreeMap::new());
     let mut output = output.into_iter().peekable();
-    for (at, event) in events.into_iter().enumerate() {
-        last_at.insert(event.node, all.len());
-        all.push(event);
-        while let Some(OutputLine { at_us, node, text, .. }) = output.next_if(|line| line.position <= at + 1)
+    for (index, event) in events.into_iter().enumerate() {
+        last_index_by_node.insert(event.node, merged.len());
+        merged.push(event);
+        while let Some(OutputLine { at_us, node, text, .. }) =
+            output.next_if(|line| line.position <= index + 1)
         {
-            let state = all[last_at.get(&node).copied().unwrap_or(all.len() - 1)].clone();
-            all.push(Event { at_us, node, region: 0, kind: EventKind::Output, text, ..state });
+            let state = merged[last_index_by_node.get(&node).copied().unwrap_or(merged.len() - 1)].clone();
+            merged.push(Event { at_us, node, region: 0, kind: EventKind::Output, text, ..state });
         }
     }
-    all
+    merged
 }
 
 /// Returns an event without any Raft state, at the peer or store `node` and in `region`. Either id may be 0.
@@ -297,8 +316,8 @@ pub fn told(event: &Event) -> String {
 }
 
 fn format_line(at_us: u64, node: u64, text: &str) -> String {
-    let who = if node == 0 { "--".to_owned() } else { format!("n{node}") };
-    format!("{:>9.3} ms  {who}  {text}", at_us as f64 / 1_000.0)
+    let label = if node == 0 { "--".to_owned() } else { format!("n{node}") };
+    format!("{:>9.3} ms  {label}  {text}", at_us as f64 / 1_000.0)
 }
 
 fn is_send_event(event: &Event) -> bool {

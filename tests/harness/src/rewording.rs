@@ -15,8 +15,8 @@ pub fn replace(text: &'static str, replacement: &'static str) {
 /// Rewords the observations and the event log of `failure`.
 pub(crate) fn apply(failure: &mut Failure) {
     let Some((text, replacement)) = REPLACEMENT.get() else { return };
-    let seen = failure.findings.iter_mut().map(|finding| &mut finding.seen);
-    seen.chain(&mut failure.story).for_each(|line| *line = line.replace(text, replacement));
+    let observations = failure.findings.iter_mut().map(|finding| &mut finding.seen);
+    observations.chain(&mut failure.story).for_each(|line| *line = line.replace(text, replacement));
 }
 
 #[cfg(test)]

@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn draws_depend_on_every_part_of_the_key_and_on_nothing_else() {
+    fn random_values_depend_on_every_part_of_the_key_and_on_nothing_else() {
         let noise = Noise(7);
         let base = noise.draw(Stream::Delay, 1, 1);
         assert_eq!(base, Noise(7).draw(Stream::Delay, 1, 1));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn draws_are_even() {
+    fn random_values_are_uniformly_distributed() {
         let noise = Noise(1);
         let mut buckets = [0u32; 16];
         for counter in 0..160_000 {

@@ -49,14 +49,14 @@ impl Scoped {
         is_running
     }
 
-    /// Returns a violation of this requirement. `seen` describes the observed behavior.
+    /// Returns a violation of this requirement. `observation` describes the observed behavior.
     ///
     /// # Panics
     /// Another test owns the requirement.
-    pub fn broken(&self, seen: String) -> Fail {
+    pub fn broken(&self, observation: String) -> Fail {
         assert!(self.is_enforced(), "check an owned requirement with `ensure!`: {}", self.promise.text);
         IS_OWNED_BROKEN.set(self.owner.is_some());
-        self.promise.broken(seen)
+        self.promise.broken(observation)
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owned_requirement_fails_only_its_owner() {
+    fn owned_requirement_fails_only_the_test_that_owns_it() {
         let fails = |body| ["a::owner", "a::other"].map(|test| exact::run(test, "", body).is_err());
         assert_eq!(fails(owned), [true, false]);
         assert_eq!(fails(needed), [true, true]);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_requirement_that_its_owner_never_reaches_is_found() {
+    fn requirement_never_checked_by_its_owning_test_is_reported() {
         let run = |test| drop(exact::run(test, "", owned));
         assert_eq!(never_enforced(|| run("a::other")), ["owned"]);
         assert_eq!(never_enforced(|| ["a::owner", "a::other"].into_iter().for_each(run)), [""; 0]);

@@ -22,7 +22,7 @@ use crate::simulation::{Played, Simulation, Wrong};
 
 /// Number of different seeds for random delays and losses with which each simplified version of a failing run
 /// is tried.
-const NOISES: u64 = 3;
+const NOISE_SEEDS: u64 = 3;
 /// The divisor that splits the shrinker's budget of simulated events between its two stages. The first stage,
 /// which removes peers, faults and operations from a failing run, may use `1 / PLAN_SHARE` of the budget. The
 /// second stage converts the run into a list of single steps and removes steps.
@@ -31,7 +31,7 @@ const PLAN_SHARE: u64 = 4;
 /// towards the limit on the events that the shrinker may simulate.
 const SET_UP_EVENTS: u64 = 100;
 /// Shortest span of time that the shrinker tries to remove, in microseconds.
-const SPAN_LEAST_US: u64 = 20_000;
+const SPAN_MIN_US: u64 = 20_000;
 /// Maximum number of times that the shrinker repeats its whole series of simplifications.
 const ROUNDS: usize = 4;
 
@@ -93,10 +93,10 @@ impl Shrinker<'_> {
 
     /// Runs `plan`, and returns the result if it violates the same rule as the failure that is being shrunk.
     fn reproduce(&mut self, plan: &Plan) -> Option<Played> {
-        let played = self.simulation.play(plan, self.layers, false);
-        self.events_used += SET_UP_EVENTS + played.cost.events;
-        let wrong = played.result.as_ref().err()?;
-        (wrong.rule() == self.rule).then_some(played)
+        let run = self.simulation.play(plan, self.layers, false);
+        self.events_used += SET_UP_EVENTS + run.cost.events;
+        let cause = run.result.as_ref().err()?;
+        (cause.rule() == self.rule).then_some(run)
     }
 
     /// Tries `candidate`, a smaller version of the failing run's plan, with a few seeds for random delays and
@@ -108,8 +108,8 @@ impl Shrinker<'_> {
         }
         candidate.knobs.store.beyond.demands.clear();
         let noise = candidate.noise;
-        let noises = if candidate.schedule.is_empty() { NOISES } else { 1 };
-        for nth in 0..noises {
+        let noise_seeds = if candidate.schedule.is_empty() { NOISE_SEEDS } else { 1 };
+        for nth in 0..noise_seeds {
             candidate.noise = if nth == 0 { noise } else { rng::mix(noise ^ nth) };
             if self.reproduce(&candidate).is_some() {
                 self.smallest_plan = candidate;
@@ -122,7 +122,7 @@ impl Shrinker<'_> {
     fn shrink_plan(&mut self) {
         self.truncate();
         for _ in 0..ROUNDS {
-            let before = self.smallest_plan.clone();
+            let previous = self.smallest_plan.clone();
             // Try the largest reductions first: the budget may run out, and they make every later attempt
             // cheaper.
             self.remove_peers();
@@ -133,7 +133,7 @@ impl Shrinker<'_> {
             self.remove_operations();
             self.simplify_operations();
             self.truncate();
-            if self.smallest_plan == before || self.is_budget_spent() {
+            if self.smallest_plan == previous || self.is_budget_spent() {
                 return;
             }
         }
@@ -142,8 +142,8 @@ impl Shrinker<'_> {
     /// Tries to shorten the failing run. First removes the faults and operations that are scheduled after the
     /// moment of the failure, and then shortens the period in which faults are injected.
     fn truncate(&mut self) {
-        let Some(played) = self.reproduce(&self.smallest_plan.clone()) else { return };
-        let end = played.now.min(self.smallest_plan.knobs.chaos_ms * 1_000);
+        let Some(run) = self.reproduce(&self.smallest_plan.clone()) else { return };
+        let end = run.now.min(self.smallest_plan.knobs.chaos_ms * 1_000);
         let mut candidate = self.smallest_plan.clone();
         candidate.faults.retain(|fault| fault.at_us <= end);
         candidate.operations.retain(|operation| operation.at_us <= end);
@@ -167,7 +167,7 @@ impl Shrinker<'_> {
                 candidate.knobs.chaos_ms -= span / 1_000;
                 remove_time_span(&mut candidate.faults, from, to);
                 remove_time_span(&mut candidate.operations, from, to);
-                if span < SPAN_LEAST_US || !self.try_candidate(candidate) {
+                if span < SPAN_MIN_US || !self.try_candidate(candidate) {
                     nth += 1;
                 }
             }
@@ -178,10 +178,10 @@ impl Shrinker<'_> {
     /// faults, and then the operations or faults of one kind at a time. A removal is kept if the run still
     /// fails.
     fn remove_event_kinds(&mut self) {
-        let none = Plan { operations: Vec::new(), ..self.smallest_plan.clone() };
-        self.try_candidate(none);
-        let none = Plan { faults: Vec::new(), ..self.smallest_plan.clone() };
-        self.try_candidate(none);
+        let emptied_plan = Plan { operations: Vec::new(), ..self.smallest_plan.clone() };
+        self.try_candidate(emptied_plan);
+        let emptied_plan = Plan { faults: Vec::new(), ..self.smallest_plan.clone() };
+        self.try_candidate(emptied_plan);
         let kinds: Vec<_> =
             self.smallest_plan.operations.iter().map(|timed| std::mem::discriminant(&timed.what)).collect();
         for kind in distinct_in_order(&kinds) {
@@ -201,10 +201,10 @@ impl Shrinker<'_> {
     /// Tries to reset each parameter of the run, such as the message loss rate, to its default, starting with
     /// the most disruptive.
     fn reset_knobs(&mut self) {
-        let calm = self.simulation.calm_knobs(self.smallest_plan.knobs.nodes);
-        for make_calm in self.simulation.calmer() {
+        let fault_free = self.simulation.calm_knobs(self.smallest_plan.knobs.nodes);
+        for reset in self.simulation.calmer() {
             let mut candidate = self.smallest_plan.clone();
-            make_calm(&mut candidate.knobs, &calm);
+            reset(&mut candidate.knobs, &fault_free);
             self.try_candidate(candidate);
         }
     }
@@ -221,20 +221,20 @@ impl Shrinker<'_> {
     }
 
     fn remove_faults(&mut self) {
-        let all: Vec<Timed<Fault>> = self.smallest_plan.faults.clone();
-        self.ddmin(all, |plan, faults| plan.faults = faults);
+        let all_faults: Vec<Timed<Fault>> = self.smallest_plan.faults.clone();
+        self.ddmin(all_faults, |plan, faults| plan.faults = faults);
     }
 
     fn remove_operations(&mut self) {
-        let all: Vec<Timed<Operation>> = self.smallest_plan.operations.clone();
-        self.ddmin(all, |plan, operations| plan.operations = operations);
+        let all_operations: Vec<Timed<Operation>> = self.smallest_plan.operations.clone();
+        self.ddmin(all_operations, |plan, operations| plan.operations = operations);
     }
 
     /// Tries to simplify operations, for example from a batch of commands to a single command.
     fn simplify_operations(&mut self) {
-        for at in 0..self.smallest_plan.operations.len() {
+        for index in 0..self.smallest_plan.operations.len() {
             let mut candidate = self.smallest_plan.clone();
-            if let Some(timed) = candidate.operations.get_mut(at)
+            if let Some(timed) = candidate.operations.get_mut(index)
                 && let Some(simpler) = self.simulation.simpler(&timed.what)
             {
                 timed.what = simpler;
@@ -244,22 +244,22 @@ impl Shrinker<'_> {
     }
 
     /// Minimizes one list in the failing run's plan, such as its faults, with the ddmin algorithm: removes
-    /// ever smaller ranges of `items`, as long as the run still fails without them. `put` stores a shortened
+    /// ever smaller ranges of `items`, as long as the run still fails without them. `store` puts a shortened
     /// list in a candidate plan.
-    fn ddmin<T: Clone>(&mut self, mut items: Vec<T>, put: impl Fn(&mut Plan, Vec<T>)) {
+    fn ddmin<T: Clone>(&mut self, mut items: Vec<T>, store: impl Fn(&mut Plan, Vec<T>)) {
         let mut chunk = items.len().div_ceil(2);
         while chunk > 0 && !items.is_empty() && !self.is_budget_spent() {
-            let mut at = 0;
+            let mut index = 0;
             let mut shrunk = false;
-            while at < items.len() {
-                let rest: Vec<T> = [&items[..at], &items[(at + chunk).min(items.len())..]].concat();
+            while index < items.len() {
+                let rest: Vec<T> = [&items[..index], &items[(index + chunk).min(items.len())..]].concat();
                 let mut candidate = self.smallest_plan.clone();
-                put(&mut candidate, rest.clone());
+                store(&mut candidate, rest.clone());
                 if self.try_candidate(candidate) {
                     items = rest;
                     shrunk = true;
                 } else {
-                    at += chunk;
+                    index += chunk;
                 }
             }
             if chunk == 1 && !shrunk {
@@ -275,16 +275,16 @@ impl Shrinker<'_> {
     /// Two kinds of failure cannot be reproduced from such a list: those that depend on clocks, and those in
     /// which the cluster does not recover after the faults have ended.
     fn make_schedule(&mut self) {
-        let played = self.simulation.play(&self.smallest_plan, self.layers, true);
-        let (Err(wrong), Some(recorder)) = (&played.result, &played.recorder) else { return };
-        if matches!(wrong, Wrong::Broken(violation) if violation.rule.strength == Strength::Liveness) {
+        let run = self.simulation.play(&self.smallest_plan, self.layers, true);
+        let (Err(cause), Some(recorder)) = (&run.result, &run.recorder) else { return };
+        if matches!(cause, Wrong::Broken(violation) if violation.rule.strength == Strength::Liveness) {
             return;
         }
-        let node = wrong.node();
-        let bare = recorder.steps_that_matter(node, true);
-        let past = compress(&recorder.steps_that_matter(node, false));
-        let all = compress(&recorder.steps);
-        for schedule in [bare, past, all] {
+        let node = cause.node();
+        let without_ticks = recorder.steps_that_matter(node, true);
+        let causal_steps = compress(&recorder.steps_that_matter(node, false));
+        let all_steps = compress(&recorder.steps);
+        for schedule in [without_ticks, causal_steps, all_steps] {
             if self.try_candidate(Plan { schedule, ..self.smallest_plan.clone() }) {
                 return;
             }
@@ -294,10 +294,10 @@ impl Shrinker<'_> {
     fn shrink_schedule(&mut self) {
         self.remove_peers_from_schedule();
         for _ in 0..ROUNDS {
-            let before = self.smallest_plan.schedule.clone();
-            self.ddmin(before.clone(), |plan, schedule| plan.schedule = schedule);
+            let previous = self.smallest_plan.schedule.clone();
+            self.ddmin(previous.clone(), |plan, schedule| plan.schedule = schedule);
             self.simplify_steps();
-            if self.smallest_plan.schedule == before || self.is_budget_spent() {
+            if self.smallest_plan.schedule == previous || self.is_budget_spent() {
                 break;
             }
         }
@@ -313,22 +313,24 @@ impl Shrinker<'_> {
         for node in (1..=self.smallest_plan.knobs.nodes).rev() {
             let mut candidate = self.smallest_plan.clone();
             candidate.schedule.retain_mut(|step| {
-                let (one, other) = step.peers();
-                *one != node && other.is_none_or(|other| *other != node)
+                let (first, second) = step.peers();
+                *first != node && second.is_none_or(|second| *second != node)
             });
             self.try_candidate(candidate);
         }
         let mut candidate = self.smallest_plan.clone();
-        let mut left: Vec<u64> = candidate.schedule.iter_mut().map(|step| *step.peers().0).collect();
-        left.sort_unstable();
-        left.dedup();
-        let number =
-            |peer: &mut u64| *peer = left.iter().position(|left| left == peer).map_or(0, |at| at as u64 + 1);
+        let mut remaining_peers: Vec<u64> =
+            candidate.schedule.iter_mut().map(|step| *step.peers().0).collect();
+        remaining_peers.sort_unstable();
+        remaining_peers.dedup();
+        let number = |peer: &mut u64| {
+            *peer = remaining_peers.iter().position(|id| id == peer).map_or(0, |index| index as u64 + 1)
+        };
         for step in &mut candidate.schedule {
-            let (one, other) = step.peers();
-            [Some(one), other].into_iter().flatten().for_each(number);
+            let (first, second) = step.peers();
+            [Some(first), second].into_iter().flatten().for_each(number);
         }
-        candidate.knobs.nodes = left.len() as u64;
+        candidate.knobs.nodes = remaining_peers.len() as u64;
         // The plan's timed faults and operations are run with other noise seeds, so they must fit the smaller
         // group too.
         if candidate.knobs.nodes >= 3 && candidate.knobs.nodes < self.smallest_plan.knobs.nodes {
@@ -339,8 +341,8 @@ impl Shrinker<'_> {
     /// Tries to simplify single steps of the failing run: replaces a series of ticks with a campaign or with
     /// fewer ticks, and a proposal of several commands with a proposal of one.
     fn simplify_steps(&mut self) {
-        for at in 0..self.smallest_plan.schedule.len() {
-            let simpler: Vec<Step> = match self.smallest_plan.schedule[at] {
+        for index in 0..self.smallest_plan.schedule.len() {
+            let simpler: Vec<Step> = match self.smallest_plan.schedule[index] {
                 Step::Tick { node, times } if times > 1 => vec![
                     Step::Campaign { node },
                     Step::Tick { node, times: 1 },
@@ -356,7 +358,7 @@ impl Shrinker<'_> {
             };
             for step in simpler {
                 let mut candidate = self.smallest_plan.clone();
-                candidate.schedule[at] = step;
+                candidate.schedule[index] = step;
                 if self.try_candidate(candidate) {
                     break;
                 }
@@ -367,49 +369,49 @@ impl Shrinker<'_> {
     /// Tries to change the crashes in the failing run so that they lose no writes, which makes the run easier
     /// to follow.
     fn drop_crash_details(&mut self) {
-        for at in 0..self.smallest_plan.schedule.len() {
-            if let Step::Crash { node, keep } = self.smallest_plan.schedule[at]
+        for index in 0..self.smallest_plan.schedule.len() {
+            if let Step::Crash { node, keep } = self.smallest_plan.schedule[index]
                 && keep != u64::MAX
             {
                 let mut candidate = self.smallest_plan.clone();
-                candidate.schedule[at] = Step::Crash { node, keep: u64::MAX };
+                candidate.schedule[index] = Step::Crash { node, keep: u64::MAX };
                 self.try_candidate(candidate);
             }
         }
     }
 }
 
-/// Cuts the time span `from..to`, in microseconds, out of the schedule `all`: removes the events in that
+/// Cuts the time span `from..to`, in microseconds, out of the schedule `events`: removes the events in that
 /// span, and moves later events earlier by its length.
-fn remove_time_span<T>(all: &mut Vec<Timed<T>>, from: u64, to: u64) {
-    all.retain(|timed| !(from..to).contains(&timed.at_us));
-    all.iter_mut().filter(|timed| timed.at_us >= to).for_each(|timed| timed.at_us -= to - from);
+fn remove_time_span<T>(events: &mut Vec<Timed<T>>, from: u64, to: u64) {
+    events.retain(|timed| !(from..to).contains(&timed.at_us));
+    events.iter_mut().filter(|timed| timed.at_us >= to).for_each(|timed| timed.at_us -= to - from);
 }
 
-fn distinct_in_order<T: PartialEq + Copy>(all: &[T]) -> Vec<T> {
-    let mut firsts: Vec<T> = Vec::new();
-    for one in all {
-        if !firsts.contains(one) {
-            firsts.push(*one);
+fn distinct_in_order<T: PartialEq + Copy>(items: &[T]) -> Vec<T> {
+    let mut distinct: Vec<T> = Vec::new();
+    for item in items {
+        if !distinct.contains(item) {
+            distinct.push(*item);
         }
     }
-    firsts
+    distinct
 }
 
 /// Returns the steps of a recorded run, with consecutive ticks of the same peer merged into one step.
 pub fn compress(steps: &[Step]) -> Vec<Step> {
-    let mut short: Vec<Step> = Vec::new();
+    let mut compressed: Vec<Step> = Vec::new();
     for step in steps {
-        if let (Some(Step::Tick { node, times }), Step::Tick { node: again, times: more }) =
-            (short.last_mut(), step)
-            && node == again
+        if let (Some(Step::Tick { node, times }), Step::Tick { node: next_node, times: next_times }) =
+            (compressed.last_mut(), step)
+            && node == next_node
         {
-            *times += more;
+            *times += next_times;
             continue;
         }
-        short.push(*step);
+        compressed.push(*step);
     }
-    short
+    compressed
 }
 
 #[cfg(test)]

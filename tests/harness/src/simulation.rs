@@ -105,17 +105,17 @@ pub fn play(mut world: impl World) -> Played {
         // After a violation the code under test may be in any state, so inspecting it may panic again.
         let _ = panics::catch(|| world.tell_last());
     }
-    let mut played = world.close(result);
-    let place = world.place();
-    if let Some(recorder) = &mut played.recorder {
-        recorder.collect_output(played.now, place.node);
+    let mut run_result = world.close(result);
+    let location = world.place();
+    if let Some(recorder) = &mut run_result.recorder {
+        recorder.collect_output(run_result.now, location.node);
     }
     if let Err(panic) = panics::catch(|| drop(world))
-        && played.result.is_ok()
+        && run_result.result.is_ok()
     {
-        played.result = Err(Wrong::Panicked(panic, place));
+        run_result.result = Err(Wrong::Panicked(panic, location));
     }
-    played
+    run_result
 }
 
 impl From<Violation> for Wrong {
@@ -138,7 +138,7 @@ impl Wrong {
     pub fn node(&self) -> u64 {
         match self {
             Wrong::Broken(violation) => violation.node,
-            Wrong::Panicked(_, place) => place.node,
+            Wrong::Panicked(_, location) => location.node,
         }
     }
 }

@@ -15,14 +15,14 @@ impl<T> Default for Slab<T> {
 
 impl<T> Slab<T> {
     /// Stores a value and returns its slot.
-    pub fn hold(&mut self, thing: T) -> usize {
+    pub fn hold(&mut self, value: T) -> usize {
         match self.free.pop() {
             Some(slot) => {
-                self.slots[slot] = Some(thing);
+                self.slots[slot] = Some(value);
                 slot
             }
             None => {
-                self.slots.push(Some(thing));
+                self.slots.push(Some(value));
                 self.slots.len() - 1
             }
         }
@@ -64,9 +64,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_used_again() {
+    fn freed_slots_are_reused() {
         let mut slab = Slab::default();
-        let slots = ['a', 'b', 'c'].map(|thing| slab.hold(thing));
+        let slots = ['a', 'b', 'c'].map(|value| slab.hold(value));
         assert_eq!((slots, *slab.get(1), slab.take(1), slab.take(0)), ([0, 1, 2], 'b', 'b', 'a'));
         assert_eq!((slab.hold('d'), slab.hold('e'), slab.hold('f')), (0, 1, 3));
         assert_eq!((slab.take(0), slab.take(1), slab.take(2)), ('d', 'e', 'c'));

@@ -14,7 +14,7 @@ use crate::output;
 
 /// Maximum number of lines kept. A full log loses its second quarter, so that it still shows how an endless
 /// exchange began.
-const LONGEST: usize = 800;
+const LOG_LINES_MAX: usize = 800;
 /// Maximum number of effects that one line lists.
 const EFFECTS_MAX: usize = 8;
 /// The number of lines at the end of a unit test's event log in which a failure report also shows events that
@@ -59,13 +59,13 @@ pub fn note_options<C: Debug>(owner: &str, config: &C, default: &C) {
 
 /// Splits the `Debug` form of a struct into its fields.
 fn split_debug_fields(debug: &str) -> Vec<&str> {
-    let inside = debug.split_once('{').and_then(|(_, rest)| rest.strip_suffix('}')).unwrap_or(debug);
+    let body = debug.split_once('{').and_then(|(_, rest)| rest.strip_suffix('}')).unwrap_or(debug);
     let mut depth = 0;
     let is_separator = |c: char| {
         depth += i32::from("{([".contains(c)) - i32::from("})]".contains(c));
         c == ',' && depth == 0
     };
-    inside.split(is_separator).map(str::trim).collect()
+    body.split(is_separator).map(str::trim).collect()
 }
 
 /// Returns one line for each set of options that are not at their defaults, and forgets them.
@@ -89,9 +89,9 @@ pub fn note(text: String) {
 /// `from` is the sender's id, and otherwise 0.
 pub fn note_at(peer: u64, from: u64, text: String) {
     LINES.with_borrow_mut(|lines| {
-        if lines.len() == LONGEST {
+        if lines.len() == LOG_LINES_MAX {
             let gap = Line { text: "... more events omitted".to_owned(), ..Line::default() };
-            lines.splice(LONGEST / 4..LONGEST / 2, [Rc::new(gap)]);
+            lines.splice(LOG_LINES_MAX / 4..LOG_LINES_MAX / 2, [Rc::new(gap)]);
         }
         lines.push(Rc::new(Line { text, peer, from, output_before: output::take(), ..Line::default() }));
     });
@@ -143,9 +143,9 @@ pub fn was_idle() {
 /// # Errors
 /// The error of `check`.
 pub fn branch<E>(check: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-    let before = LINES.with_borrow(Vec::clone);
+    let saved_lines = LINES.with_borrow(Vec::clone);
     check()?;
-    LINES.set(before);
+    LINES.set(saved_lines);
     Ok(())
 }
 
@@ -156,29 +156,31 @@ pub fn forget() {
     output::take();
 }
 
-/// Clears the test's event log. Returns its last `most` relevant lines, oldest first, and its total number of
-/// lines. Repeated lines are folded.
+/// Clears the test's event log. Returns its last `max_lines` relevant lines, oldest first, and its total
+/// number of lines. Repeated lines are folded.
 ///
-/// A line is relevant if it is about a peer that the failure message `seen` mentions as `peer N`. If such a
-/// line shows a message from another peer, that sender's earlier lines are relevant too. If `seen` mentions
-/// no peer, the lines of all peers are relevant. The newest lines that the code under test has printed are
-/// returned as well, and so are the options of [`note_options`]. Neither counts towards `most`.
-pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
+/// A line is relevant if it is about a peer that the failure message `observation` mentions as `peer N`. If
+/// such a line shows a message from another peer, that sender's earlier lines are relevant too. If
+/// `observation` mentions no peer, the lines of all peers are relevant. The newest lines that the code under
+/// test has printed are returned as well, and so are the options of [`note_options`]. Neither counts towards
+/// `max_lines`.
+pub fn take_last(max_lines: usize, observation: &str) -> (Vec<String>, u64) {
     let lines = LINES.take();
-    let mut matter: BTreeSet<u64> = seen.split("peer ").skip(1).filter_map(leading_number).collect();
-    let all = matter.is_empty();
-    let mut printed_left = output::REPORT_LINES;
+    let mut relevant_peers: BTreeSet<u64> =
+        observation.split("peer ").skip(1).filter_map(leading_number).collect();
+    let all_peers_relevant = relevant_peers.is_empty();
+    let mut output_lines_left = output::REPORT_LINES;
     let mut newest = |printed: &[String]| {
-        let count = printed.len().min(printed_left);
-        printed_left -= count;
+        let count = printed.len().min(output_lines_left);
+        output_lines_left -= count;
         printed.iter().rev().take(count).map(|text| format!("{}{text}", output::MARKER)).collect::<Vec<_>>()
     };
     let mut relevant = newest(&output::take());
     for (nth, run) in lines.chunk_by(|a, b| a == b && b.output_before.is_empty()).rev().enumerate() {
         let line = &run[0];
-        let matters = all || line.peer == 0 || matter.contains(&line.peer);
-        if matters && (nth < TAIL || !line.is_noop || run.len() > 1) {
-            matter.insert(line.from);
+        let is_relevant = all_peers_relevant || line.peer == 0 || relevant_peers.contains(&line.peer);
+        if is_relevant && (nth < TAIL || !line.is_noop || run.len() > 1) {
+            relevant_peers.insert(line.from);
             relevant.push(match run.len() {
                 1 => line.text.clone(),
                 count => format!("{} ({count} times)", line.text),
@@ -189,7 +191,7 @@ pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
     relevant.reverse();
     let mut shown = repeats::fold(&relevant);
     let is_event = |text: &String| !text.starts_with(output::MARKER);
-    let mut excess = most..shown.iter().filter(|text| is_event(text)).count();
+    let mut excess = max_lines..shown.iter().filter(|text| is_event(text)).count();
     shown.retain(|text| !is_event(text) || excess.next().is_none());
     ([take_options(), shown].concat(), lines.len() as u64)
 }
@@ -204,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_story_tells_the_peers_that_matter() {
+    fn event_log_keeps_only_the_relevant_peers() {
         forget();
         for peer in 1..=4 {
             note_start(peer, format!("{peer} starts"));
@@ -217,9 +219,9 @@ mod tests {
         note_at(3, 0, "3 ticks".into());
         note("the network is cut".into());
         note_at(2, 0, "2 ticks".into());
-        let (told, count) = take_last(6, "peer 2 leads nobody");
+        let (lines, count) = take_last(6, "peer 2 leads nobody");
         assert_eq!(
-            told,
+            lines,
             ["1 starts", "2 starts", "1 campaigns", "2 hears 1", "the network is cut", "2 ticks"]
         );
         assert_eq!(count, 11);
@@ -227,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_are_not_at_their_defaults_come_first() {
+    fn event_log_starts_with_non_default_options() {
         #[derive(Debug)]
         #[expect(dead_code, reason = "only `Debug` reads the fields")]
         struct Config {
@@ -262,15 +264,15 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_exchange_does_not_displace_its_cause() {
+    fn endless_message_loop_does_not_push_its_cause_out_of_the_event_log() {
         forget();
         note("cause".into());
-        (0..10 * LONGEST).for_each(|n| note(["ping", "pong"][n % 2].into()));
+        (0..10 * LOG_LINES_MAX).for_each(|n| note(["ping", "pong"][n % 2].into()));
         assert_eq!(take_last(12, "").0[..3], ["cause", "ping", "pong"]);
     }
 
     #[test]
-    fn a_second_group_is_another_scene() {
+    fn starting_a_second_raft_group_resets_the_event_log() {
         forget();
         note_start(1, "first".into());
         note_start(2, "first".into());

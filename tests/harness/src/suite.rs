@@ -95,10 +95,10 @@ pub const fn exact(
     name: &'static str,
     points: u32,
     handout: &'static str,
-    about: &'static str,
+    description: &'static str,
     body: fn() -> Check,
 ) -> Test {
-    Test { part, name, points, about, handout, body: Body::Exact(body) }
+    Test { part, name, points, about: description, handout, body: Body::Exact(body) }
 }
 
 /// Declares a unit test with thousands of keys or cases.
@@ -107,10 +107,10 @@ pub const fn long(
     name: &'static str,
     points: u32,
     handout: &'static str,
-    about: &'static str,
+    description: &'static str,
     body: fn() -> Check,
 ) -> Test {
-    Test { part, name, points, about, handout, body: Body::Long(body) }
+    Test { part, name, points, about: description, handout, body: Body::Long(body) }
 }
 
 /// Declares a unit test that uses real threads and disks.
@@ -119,10 +119,10 @@ pub const fn real(
     name: &'static str,
     points: u32,
     handout: &'static str,
-    about: &'static str,
+    description: &'static str,
     body: fn() -> Check,
 ) -> Test {
-    Test { part, name, points, about, handout, body: Body::Real(body) }
+    Test { part, name, points, about: description, handout, body: Body::Real(body) }
 }
 
 /// Declares a graded test that runs `simulation` with `seeds` different seeds by default. `simulation.name()`
@@ -132,11 +132,11 @@ pub const fn simulated(
     name: &'static str,
     points: u32,
     handout: &'static str,
-    about: &'static str,
+    description: &'static str,
     simulation: &'static dyn Simulation,
     seeds: u64,
 ) -> Test {
-    Test { part, name, points, about, handout, body: Body::Simulation(simulation, seeds) }
+    Test { part, name, points, about: description, handout, body: Body::Simulation(simulation, seeds) }
 }
 
 /// Declares a graded test that explores different orders of events by running `search`. The name that
@@ -146,10 +146,10 @@ pub const fn searched(
     name: &'static str,
     points: u32,
     handout: &'static str,
-    about: &'static str,
+    description: &'static str,
     search: &'static dyn Search,
 ) -> Test {
-    Test { part, name, points, about, handout, body: Body::Search(search) }
+    Test { part, name, points, about: description, handout, body: Body::Search(search) }
 }
 
 impl Suites {

@@ -22,13 +22,13 @@ pub fn timestamp(ts: u64) -> String {
 /// Every number from the first millisecond's timestamp on counts as a timestamp: the other numbers in such
 /// texts, such as log indexes and account balances, are far smaller.
 pub fn shorten_timestamps(text: &str) -> String {
-    let mut short = String::new();
-    for piece in text.split_inclusive(|letter: char| !letter.is_ascii_digit()) {
-        let digits = piece.trim_end_matches(|letter: char| !letter.is_ascii_digit());
+    let mut shortened = String::new();
+    for segment in text.split_inclusive(|letter: char| !letter.is_ascii_digit()) {
+        let digits = segment.trim_end_matches(|letter: char| !letter.is_ascii_digit());
         match digits.parse() {
-            Ok(ts) if ts >= at_ms(1) => short.extend([&timestamp(ts), &piece[digits.len()..]]),
-            _ => short.push_str(piece),
+            Ok(ts) if ts >= at_ms(1) => shortened.extend([&timestamp(ts), &segment[digits.len()..]]),
+            _ => shortened.push_str(segment),
         }
     }
-    short
+    shortened
 }

@@ -23,23 +23,23 @@ const INTERVAL: Duration = Duration::from_millis(50);
 struct Usage {
     cpu: Duration,
     /// The number of checks that have found all threads asleep.
-    asleep_checks: u32,
+    blocked_checks: u32,
 }
 
 /// The limits at which a call fails its test. `reading-a-failure.md` states them.
-const HANGS: Usage = Usage { cpu: Duration::from_secs(5), asleep_checks: 60 };
+const HANG_LIMITS: Usage = Usage { cpu: Duration::from_secs(5), blocked_checks: 60 };
 /// The limits at which a call counts as the reason why a run has not finished.
-const SUSPECT: Usage = Usage { cpu: Duration::from_millis(500), asleep_checks: 15 };
+const SUSPECT_LIMITS: Usage = Usage { cpu: Duration::from_millis(500), blocked_checks: 15 };
 
 /// Watches `thread` until the sender of `finished` is dropped, or until a call hangs. It must be called on
 /// the main thread.
 pub(crate) fn watch<T>(task: Watchdog, thread: &JoinHandle<T>, finished: &Receiver<()>) -> Option<Hang> {
-    let limit = if task == Watchdog::Limit { HANGS } else { SUSPECT };
-    let (mut watched, mut began, mut asleep) = (None, Duration::ZERO, 0);
+    let limit = if task == Watchdog::Limit { HANG_LIMITS } else { SUSPECT_LIMITS };
+    let (mut watched_call, mut call_start_cpu, mut blocked_checks) = (None, Duration::ZERO, 0);
     while finished.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let call = calls::current_call_number();
-        if watched.replace(call) != Some(call) {
-            (began, asleep) = (cpu_time(), 0);
+        if watched_call.replace(call) != Some(call) {
+            (call_start_cpu, blocked_checks) = (cpu_time(), 0);
             continue;
         }
         let is_in_call = call % 2 == 1;
@@ -48,9 +48,9 @@ pub(crate) fn watch<T>(task: Watchdog, thread: &JoinHandle<T>, finished: &Receiv
             output::mute_all_threads();
         }
         // Between calls the checkers may compute for long. They never wait, but a `Drop` of the code may.
-        asleep += u32::from(are_all_asleep());
-        let is_blocked = asleep >= limit.asleep_checks;
-        if (is_blocked || is_in_call && cpu_time() - began >= limit.cpu)
+        blocked_checks += u32::from(are_all_threads_blocked());
+        let is_blocked = blocked_checks >= limit.blocked_checks;
+        if (is_blocked || is_in_call && cpu_time() - call_start_cpu >= limit.cpu)
             && calls::current_call_number() == call
         {
             let mut hang = Hang::default();
@@ -70,7 +70,7 @@ fn cpu_time() -> Duration {
 
 /// Returns whether all threads but the main one are asleep. A thread that waits for a CPU or for the disk is
 /// not asleep.
-fn are_all_asleep() -> bool {
+fn are_all_threads_blocked() -> bool {
     let process = std::process::id().to_string();
     let Ok(threads) = fs::read_dir("/proc/self/task") else {
         // macOS reports the state of the most active thread, and this one sleeps while `ps` runs.

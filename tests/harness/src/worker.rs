@@ -50,7 +50,7 @@ const AUDIT_ONE_IN: u64 = 16;
 /// Number of seeds that the worker runs between two progress messages to the grading process.
 const PROGRESS_EVERY: u64 = 8;
 /// Maximum number of events in the report of a panic.
-const STORY_LINES: usize = 25;
+const EVENT_LOG_LINES: usize = 25;
 
 /// Runs the worker process. Without arguments, it receives a job from the supervisor (`lab grade`) over
 /// standard input, and runs it.
@@ -69,8 +69,8 @@ pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
     if let [mode, test, numbers @ ..] = &arguments[..]
         && mode == "--hunt"
     {
-        let number = |at: usize, else_: u64| {
-            numbers.get(at).and_then(|number: &String| number.parse().ok()).unwrap_or(else_)
+        let number = |index: usize, default: u64| {
+            numbers.get(index).and_then(|number: &String| number.parse().ok()).unwrap_or(default)
         };
         return match hunt::hunt(
             suites,
@@ -342,12 +342,12 @@ impl Worker {
             return self.send(&Record::Failed(Box::new(unknown_test_failure(name))));
         };
         self.send(&Record::Seed(0));
-        let small = panics::catch(|| shrink::shrink(*simulation, plan, rule, layers, events_max)).ok();
-        if small.as_ref().is_some_and(|small| small.is_cut_short) {
+        let shrunk = panics::catch(|| shrink::shrink(*simulation, plan, rule, layers, events_max)).ok();
+        if shrunk.as_ref().is_some_and(|shrunk| shrunk.is_cut_short) {
             self.send(&Record::CutShort);
         }
-        let small = small.as_ref().map_or(plan, |small| &small.plan);
-        match judge::run(*simulation, small, layers, false, false).verdict {
+        let shrunk = shrunk.as_ref().map_or(plan, |shrunk| &shrunk.plan);
+        match judge::run(*simulation, shrunk, layers, false, false).verdict {
             Verdict::Failed(failure) => self.send(&Record::Failed(failure)),
             Verdict::NotImplemented(text) => self.send(&Record::NotImplemented(text)),
             Verdict::Passed => self.send(&Record::Passed { cost: Cost::default() }),
@@ -366,9 +366,9 @@ fn replay_command(test: &str, seed: Option<u64>) -> String {
 }
 
 fn panic_failure(test: &Test, panic: &Panic) -> Failure {
-    let (story, events) = story::take_last(STORY_LINES, "");
+    let (event_log, events) = story::take_last(EVENT_LOG_LINES, "");
     let kind = if panic.is_ours() { FailureKind::Harness } else { FailureKind::Panicked };
-    Failure { story, events, ..failure_without_log(kind, &test.full_name(), test.about, panic) }
+    Failure { story: event_log, events, ..failure_without_log(kind, &test.full_name(), test.about, panic) }
 }
 
 fn internal_error_failure(test: &str, panic: &Panic) -> Failure {

@@ -10,11 +10,11 @@ use verdict::{Failure, Hang, Job, Layers, Record, Run, Watchdog};
 /// Runs the worker's test `name`, and returns the failure that it reports.
 fn run(name: &str, task: Watchdog) -> Option<Failure> {
     let program = std::env::current_exe().expect("a test has a path").with_file_name("../examples/hanging");
-    let (ours, theirs) = UnixStream::pair().expect("a socket pair");
+    let (supervisor_end, worker_end) = UnixStream::pair().expect("a socket pair");
     let mut worker = Command::new(program);
-    worker.env(Watchdog::VARIABLE, task.encode()).stdin(OwnedFd::from(theirs));
+    worker.env(Watchdog::VARIABLE, task.encode()).stdin(OwnedFd::from(worker_end));
     let mut worker = worker.spawn().expect("the example is built");
-    let mut channel = Channel::open(ours, Key::new([0; 32])).expect("the worker accepts the key");
+    let mut channel = Channel::open(supervisor_end, Key::new([0; 32])).expect("the worker accepts the key");
     let (test, layers) = (format!("t::{name}"), Layers::ALL);
     let run = Run {
         test,
@@ -41,7 +41,7 @@ fn run(name: &str, task: Watchdog) -> Option<Failure> {
 }
 
 #[test]
-fn a_hang_is_located_and_has_the_events_before_it() {
+fn hang_report_has_the_location_and_the_preceding_events() {
     for (name, is_blocked) in [("spin", false), ("deadlock", true), ("poll", true)] {
         let hang = run(name, Watchdog::Locate).as_ref().and_then(Hang::from_failure).unwrap();
         assert_eq!(hang.is_blocked, is_blocked, "{name}");
@@ -56,6 +56,6 @@ fn a_blocked_call_ends_the_worker() {
 }
 
 #[test]
-fn many_slow_calls_are_no_hang() {
+fn many_slow_calls_are_not_reported_as_a_hang() {
     assert!(run("slow", Watchdog::Locate).is_none());
 }

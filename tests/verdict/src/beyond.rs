@@ -37,7 +37,7 @@ pub struct BeyondKnobs {
     /// Overrides of `RaftStoreConfig` limits, by option name. Other options keep their defaults.
     pub limits: BTreeMap<String, u64>,
     /// Maximum transfer time of a snapshot chunk, in microseconds. With 0, the simulation uses its default
-    /// maximum, `PIECE_US`.
+    /// maximum, `CHUNK_DELAY_US`.
     pub piece_us: u64,
     /// Client request timeout while faults are injected, in virtual milliseconds. With 0, clients use their
     /// normal timeout throughout the run.

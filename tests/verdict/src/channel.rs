@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 /// Length of a frame's digest, in bytes.
 const DIGEST: usize = 32;
 /// Maximum length of a frame, in bytes. The trace of a long run is about 20 MB.
-const LONGEST: usize = 64 << 20;
+const FRAME_BYTES_MAX: usize = 64 << 20;
 
 /// The secret key that authenticates the messages between the grader and one of its test processes.
 #[derive(Clone, Copy)]
@@ -108,7 +108,7 @@ impl<S: Read + Write> Channel<S> {
             other => other?,
         }
         let length = u32::from_be_bytes(length) as usize;
-        if length > LONGEST {
+        if length > FRAME_BYTES_MAX {
             return Err(Error::Forged);
         }
         let mut rest = vec![0; DIGEST + length];
@@ -116,9 +116,11 @@ impl<S: Read + Write> Channel<S> {
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Err(Error::Closed),
             other => other?,
         }
-        let (seen, body) = rest.split_at(DIGEST);
+        let (received_digest, body) = rest.split_at(DIGEST);
         let expected = digest(&self.key, self.side.other(), self.received, body);
-        if blake3::Hash::from(expected) != blake3::Hash::from_slice(seen).map_err(|_| Error::Forged)? {
+        if blake3::Hash::from(expected)
+            != blake3::Hash::from_slice(received_digest).map_err(|_| Error::Forged)?
+        {
             return Err(Error::Forged);
         }
         self.received += 1;
@@ -146,9 +148,9 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     fn pair() -> (Channel<UnixStream>, Channel<UnixStream>) {
-        let (ours, theirs) = UnixStream::pair().unwrap();
-        let supervisor = Channel::open(ours, Key::new([7; 32])).unwrap();
-        (supervisor, Channel::accept(theirs).unwrap())
+        let (supervisor_end, worker_end) = UnixStream::pair().unwrap();
+        let supervisor = Channel::open(supervisor_end, Key::new([7; 32])).unwrap();
+        (supervisor, Channel::accept(worker_end).unwrap())
     }
 
     #[test]
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_written_without_the_key_are_forged() {
+    fn bytes_written_without_the_key_are_rejected_as_forged() {
         let (mut supervisor, worker) = pair();
         let body = b"\"Passed\"";
         let mut stream = worker.stream();
@@ -177,18 +179,18 @@ mod tests {
 
     /// A test stream that records writes and serves reads from a prepared buffer.
     #[derive(Default)]
-    struct Tape {
+    struct MockStream {
         input: VecDeque<u8>,
         output: Vec<u8>,
     }
 
-    impl Read for Tape {
+    impl Read for MockStream {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
             self.input.read(buffer)
         }
     }
 
-    impl Write for Tape {
+    impl Write for MockStream {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.output.write(bytes)
         }
@@ -198,30 +200,30 @@ mod tests {
         }
     }
 
-    fn tapes() -> (Channel<Tape>, Channel<Tape>) {
-        let supervisor = Channel::open(Tape::default(), Key::new([7; 32])).unwrap();
-        let worker = Channel::accept(Tape { input: [7; 32].into(), output: Vec::new() }).unwrap();
+    fn mock_channels() -> (Channel<MockStream>, Channel<MockStream>) {
+        let supervisor = Channel::open(MockStream::default(), Key::new([7; 32])).unwrap();
+        let worker = Channel::accept(MockStream { input: [7; 32].into(), output: Vec::new() }).unwrap();
         (supervisor, worker)
     }
 
     #[test]
-    fn a_frame_sent_back_to_its_sender_is_forged() {
-        let (mut supervisor, _) = tapes();
+    fn reflected_frame_is_rejected_as_forged() {
+        let (mut supervisor, _) = mock_channels();
         supervisor.send(&"job").unwrap();
         supervisor.stream.input = supervisor.stream.output[32..].to_vec().into();
         assert!(matches!(supervisor.receive::<String>(), Err(Error::Forged)));
     }
 
     #[test]
-    fn a_frame_sent_twice_or_changed_is_forged() {
-        let (mut supervisor, mut worker) = tapes();
+    fn replayed_or_modified_frame_is_rejected_as_forged() {
+        let (mut supervisor, mut worker) = mock_channels();
         worker.send(&"passed").unwrap();
         let frame = std::mem::take(&mut worker.stream.output);
         supervisor.stream.input = [frame.clone(), frame.clone()].concat().into();
         assert_eq!(supervisor.receive::<String>().unwrap(), "passed");
         assert!(matches!(supervisor.receive::<String>(), Err(Error::Forged)));
 
-        let (mut supervisor, _) = tapes();
+        let (mut supervisor, _) = mock_channels();
         let mut changed = frame;
         *changed.last_mut().unwrap() ^= 1;
         supervisor.stream.input = changed.into();
@@ -229,8 +231,8 @@ mod tests {
     }
 
     #[test]
-    fn a_length_beyond_reason_is_forged_not_allocated() {
-        let (mut supervisor, _) = tapes();
+    fn oversized_frame_length_is_rejected_without_allocating() {
+        let (mut supervisor, _) = mock_channels();
         supervisor.stream.input = [0xff; 64].into();
         assert!(matches!(supervisor.receive::<String>(), Err(Error::Forged)));
     }

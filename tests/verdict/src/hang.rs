@@ -53,9 +53,9 @@ impl Hang {
     pub const BECOMES_IDLE: &str =
         "after an event, a store becomes idle once everything that the event caused is done";
 
-    /// Returns the violation in a report, in which `seen` describes this hang.
-    pub fn finding(&self, seen: String) -> Finding {
-        let why = match self.is_blocked {
+    /// Returns the violation in a report, in which `observation` describes this hang.
+    pub fn finding(&self, observation: String) -> Finding {
+        let explanation = match self.is_blocked {
             true => {
                 "The tests run all peers on one thread, so a call that waits is never woken. Look for a lock \
                  that is taken twice, a `recv` or a `sleep`."
@@ -71,8 +71,8 @@ impl Hang {
             layer: "budget".to_owned(),
             section: "reading-a-failure.md#your-code-hangs".to_owned(),
             promised: "Every call into your code returns, without waiting for anything.".to_owned(),
-            seen,
-            why: why.to_owned(),
+            seen: observation,
+            why: explanation.to_owned(),
             node: 0,
         }
     }

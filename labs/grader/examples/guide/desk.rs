@@ -1,5 +1,5 @@
-//! The *desk* is a temporary folder with the instructor's copy of the course, and the student trees made from it.
-//! They share the build folder of the course under test, so that the libraries are compiled once.
+//! The *workspace* is a temporary folder with the instructor's copy of the course, and the student trees made
+//! from it. They share the build folder of the course under test, so that the libraries are compiled once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -24,24 +24,24 @@ const LINES_SHOWN: usize = 25;
 /// The problem of a command whose program the test may not start.
 pub const NOT_RUNNABLE: &str = "the test does not start this program: add `<!-- not run: REASON -->`";
 
-pub struct Desk<'a> {
+pub struct Workspace<'a> {
     folder: PathBuf,
     target: PathBuf,
     /// The script that creates each tree.
     trees: &'a BTreeMap<String, String>,
 }
 
-impl<'a> Desk<'a> {
-    /// Creates a desk in `folder`, with a copy of the course at `root`.
-    pub fn new(root: &Path, folder: PathBuf, trees: &'a BTreeMap<String, String>) -> Result<Desk<'a>> {
+impl<'a> Workspace<'a> {
+    /// Creates a workspace in `folder`, with a copy of the course at `root`.
+    pub fn new(root: &Path, folder: PathBuf, trees: &'a BTreeMap<String, String>) -> Result<Workspace<'a>> {
         let instructor = folder.join(INSTRUCTOR);
         tree::write(&tree::of_course(root, &[])?, &instructor, false)?;
         // The course does not need these files, but the instructor's book links to them.
         tree::write(&tree::files(&root.join("deploy"), &[])?, &instructor.join("deploy"), false)?;
         let target = labs::grade::build::target_folder(root);
-        let desk = Desk { folder, target, trees };
-        desk.set_up(INSTRUCTOR)?;
-        Ok(desk)
+        let workspace = Workspace { folder, target, trees };
+        workspace.set_up(INSTRUCTOR)?;
+        Ok(workspace)
     }
 
     /// Returns the folder of the tree `name`, which is created on first use.
@@ -62,8 +62,8 @@ impl<'a> Desk<'a> {
     /// Runs `command` in `tree`, and fails unless it does what `rule` says.
     pub fn check(&self, tree: &str, command: &Command, rule: &Rule) -> Result<()> {
         ensure!(command.is_runnable(), NOT_RUNNABLE);
-        for needed in &rule.needs {
-            self.tree(needed)?;
+        for needed_tree in &rule.needs {
+            self.tree(needed_tree)?;
         }
         let folder = self.tree(tree)?;
         let (status, output) = self.run(&folder, &format!("{}\n{}", rule.before, command.text), rule)?;
@@ -83,7 +83,7 @@ impl<'a> Desk<'a> {
         Ok(lists.flat_map(str::split_whitespace).map(str::to_owned).collect())
     }
 
-    /// Returns all files and folders below the folders `names` of the desk.
+    /// Returns all files and folders below the folders `names` of the workspace.
     pub fn paths<'n>(&self, names: impl Iterator<Item = &'n String>) -> Result<Vec<PathBuf>> {
         let (mut paths, mut pending) = (Vec::new(), Vec::from_iter(names.map(|name| self.folder.join(name))));
         while let Some(path) = pending.pop() {
@@ -112,14 +112,14 @@ impl<'a> Desk<'a> {
         if rule.interrupt {
             shell.process_group(0);
         }
-        let (mut child, began) = (shell.spawn().context("cannot start bash")?, Instant::now());
+        let (mut child, started_at) = (shell.spawn().context("cannot start bash")?, Instant::now());
         loop {
             let status = child.try_wait()?;
             let output = String::from_utf8_lossy(&fs::read(&log)?).into_owned();
             if let Some(status) = status {
                 return Ok((status.code(), output));
             }
-            if rule.interrupt && output.contains(&rule.prints) || began.elapsed() > TIMEOUT {
+            if rule.interrupt && output.contains(&rule.prints) || started_at.elapsed() > TIMEOUT {
                 // SIGINT is ignored below a shell's background job, and the programs treat SIGTERM alike.
                 kill_process_group(Pid::from_child(&child), Signal::TERM).or_else(|_| child.kill())?;
                 child.wait()?;

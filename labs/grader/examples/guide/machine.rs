@@ -25,7 +25,7 @@ impl Machine {
         ["desk", "tmp"].iter().try_for_each(|folder| fs::create_dir_all(disk.join(folder)))?;
         let mut variables: BTreeMap<String, String> =
             [("HOME", "/desk"), ("PATH", "/toolchain/bin:/usr/bin:/bin")]
-                .map(|(name, is)| (name.into(), is.into()))
+                .map(|(name, value)| (name.into(), value.into()))
                 .into();
         // Pass on the environment variables that the host needs to download packages.
         let is_needed = |name: &str| name.starts_with("SSL_CERT") || name.to_lowercase().ends_with("_proxy");
@@ -37,13 +37,13 @@ impl Machine {
         self.variables.insert(name.into(), value.into());
     }
 
-    /// Copies the file or folder `what` from the machine `from` to the path `to` on this machine.
-    pub fn take(&self, from: &Machine, what: &str, to: &str) -> Result<()> {
+    /// Copies the file or folder `path` from the machine `from` to the path `to` on this machine.
+    pub fn take(&self, from: &Machine, path: &str, to: &str) -> Result<()> {
         let to = self.disk.join(to);
         fs::create_dir_all(to.parent().context("the destination of the copy has no parent folder")?)?;
         ensure!(
-            Command::new("cp").arg("-a").arg(from.disk.join(what)).arg(to).status()?.success(),
-            "no {what}"
+            Command::new("cp").arg("-a").arg(from.disk.join(path)).arg(to).status()?.success(),
+            "no {path}"
         );
         Ok(())
     }
@@ -70,12 +70,12 @@ impl Machine {
     }
 
     /// Runs `script` in `folder`. Fails unless it exits with `status` and its output contains the text
-    /// `told`.
-    pub fn expect(&self, folder: &str, script: &str, status: i32, told: &str) -> Result<()> {
-        let (seen, printed) = self.run(folder, script)?;
+    /// `expected_text`.
+    pub fn expect(&self, folder: &str, script: &str, status: i32, expected_text: &str) -> Result<()> {
+        let (actual_status, printed) = self.run(folder, script)?;
         ensure!(
-            seen == status && printed.contains(told),
-            "{printed}\nstatus {seen}; wanted {status}, and `{told}`"
+            actual_status == status && printed.contains(expected_text),
+            "{printed}\nstatus {actual_status}; wanted {status}, and `{expected_text}`"
         );
         println!("  {}", printed.lines().last().unwrap_or_default());
         Ok(())

@@ -22,7 +22,7 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 use staff::shard::Shard;
 
-use desk::{Desk, NOT_RUNNABLE};
+use desk::{NOT_RUNNABLE, Workspace};
 use machine::Machine;
 use manual::{Manual, Reading};
 use page::{Command, Page};
@@ -53,7 +53,7 @@ impl Options {
     }
 
     fn selects(&self, page: &str, text: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|only| page.contains(only) || text.contains(only))
+        self.only.is_empty() || self.only.iter().any(|filter| page.contains(filter) || text.contains(filter))
     }
 }
 
@@ -61,22 +61,27 @@ impl Options {
 struct Check<'a> {
     options: &'a Options,
     manual: &'a Manual,
-    desk: Desk<'a>,
+    workspace: Workspace<'a>,
     /// The commands that were checked, each with its tree. A command that several pages give runs once.
-    done: BTreeSet<(String, String)>,
+    checked_commands: BTreeSet<(String, String)>,
     problems: Vec<String>,
 }
 
 fn main() -> Result<()> {
-    let (options, manual, place) = (Options::parse(), Manual::load()?, tempfile::tempdir()?);
-    let instructor = Machine::new(place.path().join("instructor"))?;
+    let (options, manual, temp_dir) = (Options::parse(), Manual::load()?, tempfile::tempdir()?);
+    let instructor = Machine::new(temp_dir.path().join("instructor"))?;
     let trees = if options.dry_run { &manual.dry_run_trees } else { &manual.trees };
-    let desk = Desk::new(&std::env::current_dir()?, instructor.disk.join("desk"), trees)?;
-    let mut check =
-        Check { options: &options, manual: &manual, desk, done: BTreeSet::new(), problems: Vec::new() };
+    let workspace = Workspace::new(&std::env::current_dir()?, instructor.disk.join("desk"), trees)?;
+    let mut check = Check {
+        options: &options,
+        manual: &manual,
+        workspace,
+        checked_commands: BTreeSet::new(),
+        problems: Vec::new(),
+    };
     let mut has_graded = false;
     for (_, reading) in (1..).zip(&manual.readings).filter(|(number, _)| options.shard.contains(*number)) {
-        let tree = check.desk.tree(&reading.tree)?;
+        let tree = check.workspace.tree(&reading.tree)?;
         for name in reading.pages_in(&tree)? {
             let page = Page::parse(&labs::read_text(tree.join(&name))?, reading.variables_of.as_deref());
             if options.dry_run {
@@ -88,13 +93,13 @@ fn main() -> Result<()> {
             has_graded |= name == GRADING_PAGE && options.runs_slow_commands() && options.selects(&name, "");
         }
     }
-    println!("{} commands were checked", check.done.len());
-    ensure!(!check.done.is_empty(), "ONLY and SHARD select no command");
+    println!("{} commands were checked", check.checked_commands.len());
+    ensure!(!check.checked_commands.is_empty(), "ONLY and SHARD select no command");
     ensure!(check.problems.is_empty(), "the manual is wrong in these places:\n{}", check.problems.join("\n"));
     if !has_graded {
         return Ok(());
     }
-    platforms::check(place.path(), &instructor)
+    platforms::check(temp_dir.path(), &instructor)
 }
 
 impl Check<'_> {
@@ -106,11 +111,11 @@ impl Check<'_> {
                 println!("- {name}: {text} (not run: {reason})");
             } else if rule.slow && self.options.quick {
                 println!("- {name}: {text} (slow)");
-            } else if self.done.insert((tree.clone(), text.clone())) {
+            } else if self.checked_commands.insert((tree.clone(), text.clone())) {
                 println!("$ {text}    # {name}, in {tree}");
-                let began = Instant::now();
-                match self.desk.check(tree, command, &rule) {
-                    Ok(()) => println!("  ✔ {} s", began.elapsed().as_secs()),
+                let started_at = Instant::now();
+                match self.workspace.check(tree, command, &rule) {
+                    Ok(()) => println!("  ✔ {} s", started_at.elapsed().as_secs()),
                     Err(error) => {
                         println!("  ✘ {error:#}");
                         self.problems.push(format!("{name}: `{text}`: {error}"));
@@ -122,11 +127,11 @@ impl Check<'_> {
 
     /// Checks that the test could start each command that the page does not excuse, and that make has its target.
     fn review_commands(&mut self, reading: &Reading, name: &str, page: &Page) -> Result<()> {
-        let targets = self.desk.make_targets(&reading.tree)?;
+        let targets = self.workspace.make_targets(&reading.tree)?;
         let is_selected = |command: &&Command| self.options.selects(name, &command.text);
         for command in page.commands.iter().filter(|command| command.not_run.is_none()).filter(is_selected) {
             let text = &command.text;
-            self.done.insert((reading.tree.clone(), text.clone()));
+            self.checked_commands.insert((reading.tree.clone(), text.clone()));
             if !command.is_runnable() {
                 self.problems.push(format!("{name}: `{text}`: {NOT_RUNNABLE}"));
             } else if let Some(target) = command.make_target().filter(|target| !targets.contains(*target)) {
@@ -137,7 +142,7 @@ impl Check<'_> {
     }
 
     fn find_files(&mut self, reading: &Reading, name: &str, page: &Page) -> Result<()> {
-        let paths = self.desk.paths([&reading.tree].into_iter().chain(&reading.also_in))?;
+        let paths = self.workspace.paths([&reading.tree].into_iter().chain(&reading.also_in))?;
         for file in page.files.iter().filter(|file| self.options.selects(name, file)) {
             let is_excused = reading.absent.contains(file)
                 || !self.options.runs_slow_commands() && reading.slow_files.contains(file)

@@ -29,7 +29,7 @@ pub struct Reading {
     pub tree: String,
     /// The command to which the pages' tables of variables apply.
     pub variables_of: Option<String>,
-    /// Other folders of the desk whose files the pages name.
+    /// Other folders of the workspace whose files the pages name.
     pub also_in: Vec<String>,
     /// The files that only slow commands write.
     pub slow_files: Vec<String>,
@@ -87,12 +87,12 @@ impl Reading {
         let names = labs::stamp::tree::names(tree, &[])?;
         let mut pages = Vec::new();
         for start in &self.pages {
-            let before = pages.len();
+            let previous_len = pages.len();
             pages.extend(
                 names.iter().map(|name| name.display().to_string()).filter(|name| name.starts_with(start)),
             );
             ensure!(
-                pages.len() > before,
+                pages.len() > previous_len,
                 "the tree `{}` has no page {start}: correct manual.toml",
                 self.tree
             );

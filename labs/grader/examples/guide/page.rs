@@ -9,7 +9,7 @@ use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 /// The programs that the test may start. They change nothing outside the reader's folders.
 const RUNNABLE: [&str; 5] = ["cargo", "git", "grader", "labs/run", "make"];
 /// Other programs that make inline code a command.
-const OTHERS: [&str; 9] =
+const OTHER_PROGRAMS: [&str; 9] =
     ["apt", "brew", "curl", "docker", "juicefs", "lab", "rustup", "tinykv-ctl", "tinykv-server"];
 const EXTENSIONS: [&str; 12] =
     ["csv", "html", "json", "key", "md", "py", "rs", "sh", "toml", "xml", "yml", "zip"];
@@ -47,32 +47,34 @@ pub struct Page {
 impl Page {
     /// Parses `markdown`. A table row that starts with `NAME=value` is appended to the command `variables_of`.
     pub fn parse(markdown: &str, variables_of: Option<&str>) -> Page {
-        let (mut page, mut open, mut block) = (Page::default(), Vec::new(), String::new());
+        let (mut page, mut open_tags, mut block) = (Page::default(), Vec::new(), String::new());
         // A comment excuses the commands from `first_excusable` on.
         let (mut column, mut first_excusable) = (0, 0);
         for event in Parser::new_ext(markdown, Options::ENABLE_TABLES) {
             match event {
-                Event::Start(tag) => open.push(tag),
+                Event::Start(tag) => open_tags.push(tag),
                 Event::End(end) => {
                     column = match end {
                         TagEnd::TableCell => column + 1,
                         TagEnd::TableHead | TagEnd::TableRow => 0,
                         _ => column,
                     };
-                    if let Some(Tag::CodeBlock(kind)) = open.pop() {
+                    if let Some(Tag::CodeBlock(kind)) = open_tags.pop() {
                         first_excusable = page.commands.len();
                         page.add_block(&kind, &std::mem::take(&mut block));
                     }
                 }
-                Event::Text(text) if matches!(open.last(), Some(Tag::CodeBlock(_))) => block.push_str(&text),
+                Event::Text(text) if matches!(open_tags.last(), Some(Tag::CodeBlock(_))) => {
+                    block.push_str(&text)
+                }
                 Event::Text(_) => first_excusable = page.commands.len(),
                 Event::Code(code) => {
                     first_excusable = page.commands.len();
-                    let is_row_head = open.contains(&Tag::TableCell) && column == 0;
+                    let is_row_head = open_tags.contains(&Tag::TableCell) && column == 0;
                     match variables_of.filter(|_| is_row_head && program(&code).is_empty()) {
                         Some(command) => page.add(&format!("{command} {code}"), false),
                         None if is_command(&code) => page.add(&code, !is_row_head),
-                        None if matches!(open.last(), Some(Tag::Link { .. })) => {}
+                        None if matches!(open_tags.last(), Some(Tag::Link { .. })) => {}
                         None => page.files.extend(is_file_name(&code).then(|| code.into_string())),
                     }
                 }
@@ -114,7 +116,8 @@ fn program(command: &str) -> &str {
 
 fn is_command(code: &str) -> bool {
     code == "make"
-        || code.contains(' ') && RUNNABLE.iter().chain(&OTHERS).any(|known| *known == program(code))
+        || code.contains(' ')
+            && RUNNABLE.iter().chain(&OTHER_PROGRAMS).any(|known_program| *known_program == program(code))
 }
 
 fn is_file_name(code: &str) -> bool {

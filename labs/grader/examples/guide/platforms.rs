@@ -24,24 +24,23 @@ SUBMISSION_TAG=submit/2026-11-20T10-00-00Z-a1b2c3d GRADER=unused python3 /grader
 type Platform = fn(Machine, &Machine) -> Result<String>;
 
 /// Checks that each platform gives the sample submission the result that it got from the `instructor`, who has
-/// followed the guide. The platforms' disks are created below `place`.
-pub fn check(place: &Path, instructor: &Machine) -> Result<()> {
+/// followed the guide. The platforms' disks are created below `temp_dir`.
+pub fn check(temp_dir: &Path, instructor: &Machine) -> Result<()> {
     let result = instructor.read("desk/tinykv/alice.json")?;
     // The sample submission comes from `make lab`, which writes no files for the platforms.
     fs::write(instructor.disk.join("desk/alice/labs/graded-part"), format!("{PART}\n"))?;
     let platforms: [(&str, Platform); 3] = [("github", github), ("gitlab", gitlab), ("docker", docker)];
     let mut faults = Vec::new();
     for (name, platform) in platforms {
-        let (disk, began) = (place.join(name), Instant::now());
+        let (disk, started_at) = (temp_dir.join(name), Instant::now());
         let fault = match platform(Machine::new(disk.clone())?, instructor) {
-            Ok(theirs) => {
-                grader::audit::differs(&result, &theirs).map(|how| format!("another result: {how}"))
-            }
+            Ok(platform_result) => grader::audit::differs(&result, &platform_result)
+                .map(|difference| format!("another result: {difference}")),
             Err(error) => Some(format!("{error:#}")),
         };
         println!(
             "\n{name}, {} s: {}\n",
-            began.elapsed().as_secs(),
+            started_at.elapsed().as_secs(),
             fault.as_deref().unwrap_or("the same result")
         );
         faults.extend(fault.map(|_| name));
@@ -72,11 +71,11 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
                 exported
                     .lines()
                     .filter_map(|line| line.split_once('='))
-                    .for_each(|(name, is)| runner.set(name, is));
+                    .for_each(|(name, value)| runner.set(name, value));
             }
             (_, Some("actions/checkout")) => {
-                let is_own = step["with"]["repository"].is_badvalue();
-                let repository = if is_own { "desk/alice" } else { "desk/course/grader" };
+                let is_student_repository = step["with"]["repository"].is_badvalue();
+                let repository = if is_student_repository { "desk/alice" } else { "desk/course/grader" };
                 runner.take(instructor, repository, &format!("runner/{path}"))?;
             }
             (_, Some("actions/cache/restore")) => {}
@@ -124,8 +123,8 @@ fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
             Some(("#" | "FROM", _)) => {}
             Some(("COPY", ". /grader")) => container.take(instructor, "desk/course/grader", "grader")?,
             Some(("RUN", script)) => container.expect("/", script, 0, "")?,
-            Some(("ENV" | "ARG", both)) => {
-                both.split_once('=').map(|(name, is)| container.set(name, is)).context("ENV")?
+            Some(("ENV" | "ARG", assignment)) => {
+                assignment.split_once('=').map(|(name, value)| container.set(name, value)).context("ENV")?
             }
             Some(("ENTRYPOINT", words)) => entry = serde_json::from_str::<Vec<String>>(words)?.join(" "),
             _ => bail!("this test cannot emulate a line of the Dockerfile: {line}"),

@@ -48,11 +48,12 @@ pub fn why(
         "this tree has no reference solution: run `grader why` in the course's own tree"
     );
     let failed = report.tests.iter().filter(|test| test.failure.is_some() || test.died.is_some());
-    let is_meant =
-        |name: &str| test.is_none_or(|wanted| name == wanted || name.ends_with(&format!("::{wanted}")));
+    let is_requested = |name: &str| {
+        test.is_none_or(|requested| name == requested || name.ends_with(&format!("::{requested}")))
+    };
     let test = failed
         .into_iter()
-        .find(|test| is_meant(&test.name))
+        .find(|test| is_requested(&test.name))
         .context("the result file contains no matching failed test: check the test's name")?;
     let course = &grader.course;
     let part = course.part(test.part())?;
@@ -69,9 +70,9 @@ pub fn why(
         jobs: grader.options().jobs,
         ..Options::bare()
     };
-    let mut passes = |ours: &[usize]| -> Result<bool> {
+    let mut passes = |replaced: &[usize]| -> Result<bool> {
         let mut program = grade::program(worker.clone()).by(&options.starter);
-        program.env.push((swap::VARIABLE.into(), swap::encode_selection(ours)));
+        program.env.push((swap::VARIABLE.into(), swap::encode_selection(replaced)));
         let runner = Runner::new(program, course, &options, &|_, _, _| {});
         let infos = runner.list(&part.id)?;
         let info = infos
@@ -86,18 +87,19 @@ pub fn why(
          submission",
         test.name
     );
-    let all = swap.replaceable_functions();
-    if !passes(&all)? {
-        let (name, ours, of) = (&test.name, swap.replaceable_functions().len(), swap.functions.len());
+    let replaceable = swap.replaceable_functions();
+    if !passes(&replaceable)? {
+        let (name, replaceable_count, total_count) =
+            (&test.name, swap.replaceable_functions().len(), swap.functions.len());
         say(format!(
-            "{name} still fails with the reference versions of {ours} of the {of} functions that students \
-             write: check the student's other changes, such as types and helpers"
+            "{name} still fails with the reference versions of {replaceable_count} of the {total_count} \
+             functions that students write: check the student's other changes, such as types and helpers"
         ));
         return Ok(1);
     }
-    let ours = minimal_passing_subset(all, &mut passes)?;
+    let replaced = minimal_passing_subset(replaceable, &mut passes)?;
     say(format!("{} fails, but passes with the reference version of:", test.name));
-    for function in ours.iter().map(|n| &swap.functions[*n]) {
+    for function in replaced.iter().map(|n| &swap.functions[*n]) {
         let (part, _) = course.hole(function).context(
             "cannot tell which part of the course the faulty function belongs to: labs/parts does not list \
              it as a function that students write",
@@ -121,9 +123,9 @@ fn build_switchable(root: &Path, grader: &Grader, submission: &Path, part: &Part
         {
             Build::Done { worker, .. } => return Ok((swap, worker)),
             Build::Broken(errors) => {
-                let places = errors.errors.iter().map(|error| error.at.as_str());
+                let locations = errors.errors.iter().map(|error| error.at.as_str());
                 ensure!(
-                    swap.drop_uncompilable(places),
+                    swap.drop_uncompilable(locations),
                     "the submission does not compile: its result file lists the errors"
                 );
             }
@@ -136,23 +138,23 @@ fn build_switchable(root: &Path, grader: &Grader, submission: &Path, part: &Part
     )
 }
 
-/// Returns a minimal subset of `all` for which `passes` is true: removing any element makes it false. Assumes
-/// that `all` passes, and that every superset of a passing set passes.
+/// Returns a minimal subset of `candidates` for which `passes` is true: removing any element makes it false.
+/// Assumes that `candidates` passes, and that every superset of a passing set passes.
 fn minimal_passing_subset(
-    mut all: Vec<usize>,
+    mut candidates: Vec<usize>,
     passes: &mut dyn FnMut(&[usize]) -> Result<bool>,
 ) -> Result<Vec<usize>> {
     let mut needed = Vec::new();
-    // Invariant: the union of `needed` and `all` passes.
-    while !all.is_empty() && !passes(&needed)? {
-        let (mut fails, mut enough) = (0, all.len());
-        while enough - fails > 1 {
-            let middle = usize::midpoint(fails, enough);
-            let ours = [&needed, &all[..middle]].concat();
-            *(if passes(&ours)? { &mut enough } else { &mut fails }) = middle;
+    // Invariant: the union of `needed` and `candidates` passes.
+    while !candidates.is_empty() && !passes(&needed)? {
+        let (mut failing_len, mut passing_len) = (0, candidates.len());
+        while passing_len - failing_len > 1 {
+            let middle = usize::midpoint(failing_len, passing_len);
+            let subset = [&needed, &candidates[..middle]].concat();
+            *(if passes(&subset)? { &mut passing_len } else { &mut failing_len }) = middle;
         }
-        needed.extend(all.get(fails));
-        all.truncate(fails);
+        needed.extend(candidates.get(failing_len));
+        candidates.truncate(failing_len);
     }
     needed.sort_unstable();
     Ok(needed)
@@ -163,12 +165,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exactly_what_is_needed_remains() {
+    fn minimal_passing_subset_keeps_exactly_the_needed_items() {
         for needed in [vec![0], vec![41], vec![3, 77], vec![0, 40, 99]] {
             let mut runs = 0;
-            let mut passes = |ours: &[usize]| {
+            let mut passes = |subset: &[usize]| {
                 runs += 1;
-                Ok(needed.iter().all(|n| ours.contains(n)))
+                Ok(needed.iter().all(|n| subset.contains(n)))
             };
             assert_eq!(minimal_passing_subset((0..100).collect(), &mut passes).unwrap(), needed);
             assert!(runs < 10 * needed.len(), "{runs} runs for {needed:?}");

@@ -41,26 +41,26 @@ pub struct Swap {
     /// The fragments of the reference solution to insert into the student's source files. The function bodies
     /// come first, in the same order as `functions`. They are followed by the helper functions that only the
     /// reference solution has.
-    pieces: Vec<Piece>,
+    insertions: Vec<Insertion>,
     /// The functions of the reference solution that do not compile inside this submission, and are therefore
-    /// not inserted. Each is an index into the field `pieces`, which lists all the code to insert.
+    /// not inserted. Each is an index into the field `insertions`, which lists all the code to insert.
     uncompilable_functions: BTreeSet<usize>,
     /// The student's source files as they were before the grader inserted code of the reference solution, by
     /// path.
     files: BTreeMap<PathBuf, String>,
 }
 
-struct Piece {
+struct Insertion {
     file: PathBuf,
     edit: Edit,
 }
 
-/// Encodes which functions must run the reference solution instead of the student's code. `ours` holds their
-/// indices. The result has a `1` at each of those indices and a `0` elsewhere. A test process reads it from
-/// the environment variable [`VARIABLE`].
-pub fn encode_selection(ours: &[usize]) -> String {
-    let most = ours.iter().max().map_or(0, |most| most + 1);
-    (0..most).map(|n| if ours.contains(&n) { '1' } else { '0' }).collect()
+/// Encodes which functions must run the reference solution instead of the student's code. `replaced` holds
+/// their indices. The result has a `1` at each of those indices and a `0` elsewhere. A test process reads it
+/// from the environment variable [`VARIABLE`].
+pub fn encode_selection(replaced: &[usize]) -> String {
+    let length = replaced.iter().max().map_or(0, |highest| highest + 1);
+    (0..length).map(|n| if replaced.contains(&n) { '1' } else { '0' }).collect()
 }
 
 impl Swap {
@@ -70,39 +70,43 @@ impl Swap {
     /// # Errors
     /// A file cannot be read.
     pub fn new(root: &Path, tree: &Path, course: &Course, part: &Part) -> Result<Swap> {
-        let (ours, theirs) = (Crates::find(root)?, Crates::find(tree)?);
+        let (reference, submission) = (Crates::find(root)?, Crates::find(tree)?);
         let parts = || course.parts.iter().filter(|earlier| earlier.order <= part.order);
         let mut swap = Swap::default();
         for path in parts().flat_map(|part| &part.holes).map(|hole| &hole.path) {
             // A function that the student has moved elsewhere is not switched.
             let Some((file, range)) =
-                theirs.locate(path).ok().and_then(|place| Some((place.file, place.body?)))
+                submission.locate(path).ok().and_then(|location| Some((location.file, location.body?)))
             else {
                 continue;
             };
             let text = swap.read(tree, &file)?;
-            let (own, n) = (&text[range.clone()], swap.functions.len());
-            let both = format!("{{\n{MARK}{n}\nif crate::ours::is({n}) {}\nelse {own} }}", ours.body(path)?);
-            swap.pieces.push(Piece { file, edit: Edit { range, text: both } });
+            let (student_body, n) = (&text[range.clone()], swap.functions.len());
+            let switchable_body = format!(
+                "{{\n{MARK}{n}\nif crate::ours::is({n}) {}\nelse {student_body} }}",
+                reference.body(path)?
+            );
+            swap.insertions.push(Insertion { file, edit: Edit { range, text: switchable_body } });
             swap.functions.push(path.clone());
         }
-        for path in parts().flat_map(|part| &part.drops).map(|gone| &gone.path) {
+        for path in parts().flat_map(|part| &part.drops).map(|dropped| &dropped.path) {
             let parent = path.rsplit_once("::").map_or("", |(parent, _)| parent);
             // Insert the helper next to a function of the same type or module.
-            let is_beside =
-                |other: &&String| other.rsplit_once("::").is_some_and(|(theirs, _)| theirs == parent);
-            let Some(beside) = swap.functions.iter().find(is_beside) else { continue };
-            if theirs.locate(path).is_ok() {
+            let has_same_parent = |other: &&String| {
+                other.rsplit_once("::").is_some_and(|(other_parent, _)| other_parent == parent)
+            };
+            let Some(sibling) = swap.functions.iter().find(has_same_parent) else { continue };
+            if submission.locate(path).is_ok() {
                 continue;
             }
-            let (helper, place) = (ours.locate(path)?, theirs.locate(beside)?);
+            let (helper, location) = (reference.locate(path)?, submission.locate(sibling)?);
             let text = std::fs::read_to_string(root.join(&helper.file))?;
-            let item = format!("\n{MARK}{}\n{}\n", swap.pieces.len(), &text[helper.item]);
-            let range = place.item.end..place.item.end;
-            swap.pieces.push(Piece { file: place.file, edit: Edit { range, text: item } });
+            let item = format!("\n{MARK}{}\n{}\n", swap.insertions.len(), &text[helper.item]);
+            let range = location.item.end..location.item.end;
+            swap.insertions.push(Insertion { file: location.file, edit: Edit { range, text: item } });
         }
         for name in course.student_crates() {
-            let lib = theirs
+            let lib = submission
                 .folder(name)
                 .context("cannot find the source folder of a crate that students edit")?
                 .join("lib.rs");
@@ -134,12 +138,11 @@ impl Swap {
     fn rewritten_sources(&self) -> Result<BTreeMap<PathBuf, String>> {
         let mut texts = BTreeMap::new();
         for (file, text) in &self.files {
-            let pieces = self
-                .pieces
-                .iter()
-                .enumerate()
-                .filter(|(n, piece)| piece.file == *file && !self.uncompilable_functions.contains(n));
-            let edits: Vec<Edit> = pieces.map(|(_, piece)| piece.edit.clone()).collect();
+            let insertions =
+                self.insertions.iter().enumerate().filter(|(n, insertion)| {
+                    insertion.file == *file && !self.uncompilable_functions.contains(n)
+                });
+            let edits: Vec<Edit> = insertions.map(|(_, insertion)| insertion.edit.clone()).collect();
             let mut text = edit::apply(text, &edits)?;
             if file.ends_with("src/lib.rs") {
                 text.push_str("\nmod ours;\n");
@@ -166,18 +169,18 @@ impl Swap {
     /// Handles compile errors after the grader has inserted functions of the reference solution into a
     /// submission. Each inserted function that contains an error is left out of the next build.
     ///
-    /// `places` lists the locations of the errors, such as `raft/src/log.rs:12`. Returns `false` if none of
-    /// them is in inserted code.
-    pub fn drop_uncompilable<'a>(&mut self, places: impl Iterator<Item = &'a str>) -> bool {
+    /// `locations` lists the locations of the errors, such as `raft/src/log.rs:12`. Returns `false` if none
+    /// of them is in inserted code.
+    pub fn drop_uncompilable<'a>(&mut self, locations: impl Iterator<Item = &'a str>) -> bool {
         let Ok(texts) = self.rewritten_sources() else { return false };
-        let before = self.uncompilable_functions.len();
-        for place in places {
-            let Some((file, line)) = place.rsplit_once(':') else { continue };
+        let previous_count = self.uncompilable_functions.len();
+        for location in locations {
+            let Some((file, line)) = location.rsplit_once(':') else { continue };
             let (Some(text), Ok(line)) = (texts.get(Path::new(file)), line.parse()) else { continue };
             let lines: Vec<&str> = text.lines().take(line).collect();
             let mark = lines.iter().rev().find_map(|line| line.strip_prefix(MARK)?.parse().ok());
-            self.uncompilable_functions.extend(mark.filter(|n: &usize| *n < self.pieces.len()));
+            self.uncompilable_functions.extend(mark.filter(|n: &usize| *n < self.insertions.len()));
         }
-        self.uncompilable_functions.len() > before
+        self.uncompilable_functions.len() > previous_count
     }
 }

@@ -81,9 +81,9 @@ impl BuildTree {
         build: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         self.write(skeleton, unsolved)?;
-        let built = build()?;
+        let output = build()?;
         self.save(skeleton, &[PathBuf::new()])?;
-        Ok(built)
+        Ok(output)
     }
 
     /// Runs `build` on the reference solution `solved`, and primes the existing baseline of `skeleton` with it if
@@ -114,9 +114,9 @@ impl BuildTree {
         let marker = self.marker(skeleton);
         folders::remove(&marker)?;
         // Only this function writes to a baseline, so all of its files count as untouched.
-        let never = SystemTime::now() + Duration::from_secs(u32::MAX.into());
+        let far_future = SystemTime::now() + Duration::from_secs(u32::MAX.into());
         for path in paths {
-            folders::mirror(&self.path().join(path), &self.baseline(skeleton).join(path), never)?;
+            folders::mirror(&self.path().join(path), &self.baseline(skeleton).join(path), far_future)?;
         }
         std::fs::write(&marker, "").with_context(|| format!("cannot write {}", marker.display()))
     }
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn priming_keeps_only_the_cache_of_one_successful_build() {
+    fn priming_the_baseline_keeps_only_the_cache_of_one_successful_build() {
         let folder = tempfile::tempdir().unwrap();
         let tree = BuildTree::new(folder.path().to_owned());
         build_baseline(&tree, Skeleton::Guided, "guided ");

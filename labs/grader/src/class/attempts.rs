@@ -42,8 +42,8 @@ impl<'a> Attempt<'a> {
         policy: &'a Policy,
     ) -> (Vec<Attempt<'a>>, Vec<String>) {
         let mut corrections = HashMap::<String, Vec<&Correction>>::new();
-        let own = || policy.corrections.iter().filter(|row| row.scope.target == target);
-        own().for_each(|row| corrections.entry(key(&row.submission)).or_default().push(row));
+        let target_rows = || policy.corrections.iter().filter(|row| row.scope.target == target);
+        target_rows().for_each(|row| corrections.entry(key(&row.submission)).or_default().push(row));
         let (mut attempts, mut used, mut downloads) = (Vec::new(), BTreeSet::new(), HashMap::new());
         for (name, record) in &ledger.targets[target].submissions {
             let details = ledger.details(target, name);
@@ -68,7 +68,7 @@ impl<'a> Attempt<'a> {
             // Canvas knows that a submission without its marker was on time, whenever it was downloaded.
             collected.retain(|_| details.is_none_or(|details| details.is_late != Some(false)));
             collected.sort_by_key(|time| time.seconds());
-            let given = rows(name)
+            let given_time = rows(name)
                 .find_map(|row| row.time)
                 .filter(|_| details.is_none_or(|details| !details.has_lost_mark));
             let (first, last) = details.map_or((None, None), |details| (details.time, details.last_time));
@@ -77,26 +77,35 @@ impl<'a> Attempt<'a> {
                 name,
                 record,
                 details,
-                time: given.or(first).or(collected.first().copied()),
-                given_time: given,
+                time: given_time.or(first).or(collected.first().copied()),
+                given_time,
                 timeline: ledger.timelines.get(target, name),
-                last_time: given.or(last).or(first).or(collected.last().copied()),
+                last_time: given_time.or(last).or(first).or(collected.last().copied()),
                 correction: rows(name).find(|row| !row.students.is_empty()),
                 is_ordered_by_run: ledger.is_ordered_by_run(record),
             });
         }
-        let unused = own().filter(|row| !used.contains(&row.at));
+        let unused = target_rows().filter(|row| !used.contains(&row.at));
         (
             attempts,
             unused.map(|row| format!("{}: there is no submission `{}`", row.at, row.submission)).collect(),
         )
     }
 
-    /// Returns the key under which the match for the submitter `by` is remembered: the account if it has a
+    /// Returns the key under which the match for `submitter` is remembered: the account if it has a
     /// number, and otherwise these files.
-    pub fn key(&self, by: &Submitter) -> String {
-        let content = self.details.filter(|_| by.id.is_empty()).map_or("", |details| &details.content);
-        [self.target, &by.name, &by.id, &by.login, &by.email, &by.label, content].join("/")
+    pub fn key(&self, submitter: &Submitter) -> String {
+        let content = self.details.filter(|_| submitter.id.is_empty()).map_or("", |details| &details.content);
+        [
+            self.target,
+            &submitter.name,
+            &submitter.id,
+            &submitter.login,
+            &submitter.email,
+            &submitter.label,
+            content,
+        ]
+        .join("/")
     }
 
     /// Returns whether the platform says that the submission is late, if it says so instead of giving the
@@ -138,7 +147,8 @@ impl<'a> Attempt<'a> {
 
     /// Returns whether this submission is known to be later than `other`.
     pub fn is_later_than(&self, other: &Attempt<'_>, policy: &Policy) -> bool {
-        let compare = |one: Option<Time>, two: Option<Time>| one?.compare(two?, policy.zone.as_ref());
+        let compare =
+            |first: Option<Time>, second: Option<Time>| first?.compare(second?, policy.zone.as_ref());
         if let Some(order) = compare(self.time, other.time).filter(|order| order.is_ne()) {
             // If older files appear again, the student has returned to them, or they are an outdated copy.
             return order == Ordering::Greater
@@ -146,13 +156,13 @@ impl<'a> Attempt<'a> {
         }
         let is_same_target = self.target == other.target;
         let namesakes = self.details.zip(other.details).filter(|(a, b)| is_same_target && a.name == b.name);
-        if let Some((one, two)) = namesakes
-            && let Some(source) = one.sources.iter().find(|source| two.sources.contains(*source))
-            && one.version_in(source) != two.version_in(source)
-            && one.time.is_none()
+        if let Some((first, second)) = namesakes
+            && let Some(source) = first.sources.iter().find(|source| second.sources.contains(*source))
+            && first.version_in(source) != second.version_in(source)
+            && first.time.is_none()
         {
             // The files have replaced the others in their folder.
-            return one.version_in(source) > two.version_in(source);
+            return first.version_in(source) > second.version_in(source);
         }
         if self.is_ordered_by_run && other.is_ordered_by_run {
             return if is_same_target {
@@ -161,19 +171,19 @@ impl<'a> Attempt<'a> {
                 self.record.run > other.record.run
             };
         }
-        let [one, two] = [&self.record.origin, &other.record.origin];
+        let [first, second] = [&self.record.origin, &other.record.origin];
         // Canvas removes the mark of an attachment after an extension.
-        if is_same_target && one.position == two.position {
+        if is_same_target && first.position == second.position {
             return (self.is_late(), other.is_late()) == (Some(false), Some(true));
         }
-        let [label, other_label] =
-            [one, two].map(|origin| origin.submitters.first().map(|by| split_copy_number(&by.label).0));
+        let [label, other_label] = [first, second]
+            .map(|origin| origin.submitters.first().map(|submitter| split_copy_number(&submitter.label).0));
         let is_same_folder =
             self.details.zip(other.details).is_some_and(|(a, b)| !a.sources.is_disjoint(&b.sources));
         let is_copy = is_same_target && label == other_label && is_same_folder;
-        one.platform == two.platform
-            && (one.platform != Platform::Plain || is_copy)
-            && one.position.zip(two.position).is_some_and(|(one, two)| one > two)
+        first.platform == second.platform
+            && (first.platform != Platform::Plain || is_copy)
+            && first.position.zip(second.position).is_some_and(|(first, second)| first > second)
     }
 }
 
@@ -188,9 +198,9 @@ pub fn download_times(ledger: &Ledger, target: &str, attempts: &[Attempt<'_>], p
     let is_complete = |source: &&String| from_platform.is_empty() || from_platform.contains(source);
     let time = |source: &String| {
         // A row includes its whole minute, as a deadline does.
-        let given =
+        let given_time =
             rows_for(policy, target, source).into_iter().filter_map(|row| row.time).map(Time::next_minute);
-        given.max_by_key(|time| time.seconds()).or(ledger.estimated_download_time(target, source))
+        given_time.max_by_key(|time| time.seconds()).or(ledger.estimated_download_time(target, source))
     };
     ledger.downloads(target).filter(is_complete).filter_map(time).collect()
 }

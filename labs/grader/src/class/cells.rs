@@ -116,15 +116,15 @@ enum Work<'a> {
 /// The inclusive bounds of a number of days.
 #[derive(Clone, Copy)]
 struct Days {
-    least: u32,
-    most: u32,
+    min_days: u32,
+    max_days: u32,
 }
 
 impl Days {
-    const UNKNOWN: Days = Days { least: 0, most: u32::MAX };
+    const UNKNOWN: Days = Days { min_days: 0, max_days: u32::MAX };
 
     fn exactly(days: u32) -> Days {
-        Days { least: days, most: days }
+        Days { min_days: days, max_days: days }
     }
 }
 
@@ -134,7 +134,7 @@ impl StudentContext<'_> {
         let mut order: Vec<_> = columns.iter().map(|column| self.due(column)).zip(0..).collect();
         order.sort_unstable();
         order
-            .chunk_by(|one, other| one.0 == other.0)
+            .chunk_by(|left, right| left.0 == right.0)
             .map(|group| group.iter().map(|(_, n)| ColumnIndex(*n)).collect())
             .collect()
     }
@@ -144,31 +144,39 @@ impl StudentContext<'_> {
     /// which commits are disregarded in a column.
     pub fn cells(&self, columns: &[Column], late_days_max: &dyn Fn(ColumnIndex) -> u32) -> Vec<Cell> {
         let mut cells: Vec<Cell> = columns.iter().map(|_| Cell::default()).collect();
-        let (mut free, mut unsettled) = (Days::exactly(self.exceptions.policy.free_late_days), Vec::new());
-        for together in self.by_deadline(columns) {
-            let (mut used, earlier) = (Days::exactly(0), unsettled.join(", "));
-            for ColumnIndex(n) in &together {
-                let found = self.candidates(&columns[*n], free.most, late_days_max(ColumnIndex(*n)));
-                let work = self.work(&columns[*n], &found);
-                let (mut cell, days) = self.cell(&columns[*n], &work, &found, free, &earlier);
+        let (mut free_days, mut undecided_parts) =
+            (Days::exactly(self.exceptions.policy.free_late_days), Vec::new());
+        for same_deadline in self.by_deadline(columns) {
+            let (mut used, earlier_undecided) = (Days::exactly(0), undecided_parts.join(", "));
+            for ColumnIndex(n) in &same_deadline {
+                let candidates =
+                    self.candidates(&columns[*n], free_days.max_days, late_days_max(ColumnIndex(*n)));
+                let work = self.work(&columns[*n], &candidates);
+                let (mut cell, days) =
+                    self.cell(&columns[*n], &work, &candidates, free_days, &earlier_undecided);
                 if let Work::Graded { latest, .. } = work {
                     cell.commit = latest.counted_commit();
                 }
-                cell.caveats = found.caveats;
-                cell.remarks.extend(found.notes.into_iter().map(|note| (Some(Problem::Review), note)));
-                (cell.choices, cell.needed_commits) = (found.choices, found.needed_commits);
+                cell.caveats = candidates.caveats;
+                cell.remarks.extend(candidates.notes.into_iter().map(|note| (Some(Problem::Review), note)));
+                (cell.choices, cell.needed_commits) = (candidates.choices, candidates.needed_commits);
                 if let Some(row) = self.exceptions.overrides.get(&(self.student, &*columns[*n].part)) {
                     cell.apply_override(row, columns[*n].weight);
                 }
-                if !cell.is_excused && self.schedules(&columns[*n]).any(|own| own.percent_per_day() > 0.0) {
-                    used = Days { least: used.least.max(days.least), most: used.most.max(days.most) };
-                    unsettled.extend((days.least != days.most).then_some(&*columns[*n].part));
+                if !cell.is_excused
+                    && self.schedules(&columns[*n]).any(|schedule| schedule.percent_per_day() > 0.0)
+                {
+                    used = Days {
+                        min_days: used.min_days.max(days.min_days),
+                        max_days: used.max_days.max(days.max_days),
+                    };
+                    undecided_parts.extend((days.min_days != days.max_days).then_some(&*columns[*n].part));
                 }
                 cells[*n] = cell;
             }
-            free = Days {
-                least: free.least.saturating_sub(used.most),
-                most: free.most.saturating_sub(used.least),
+            free_days = Days {
+                min_days: free_days.min_days.saturating_sub(used.max_days),
+                max_days: free_days.max_days.saturating_sub(used.min_days),
             };
         }
         cells
@@ -192,12 +200,12 @@ impl StudentContext<'_> {
         {
             return minute(&dated.schedule);
         }
-        self.schedules(column).filter_map(|own| minute(&own)).min()
+        self.schedules(column).filter_map(|schedule| minute(&schedule)).min()
     }
 
     /// Returns the candidates for `column` of a student who has at most `free_days` free late days left.
     fn candidates<'a>(&'a self, column: &'a Column, free_days: u32, late_days_max: u32) -> Candidates<'a> {
-        let (mut found, part) = (Candidates::default(), &*column.part);
+        let (mut candidates, part) = (Candidates::default(), &*column.part);
         for target in column.targets.iter().copied() {
             let Target { name, submissions, .. } = self.targets[target];
             let (student, course) = (self.student, self.course);
@@ -214,12 +222,16 @@ impl StudentContext<'_> {
             let mut eligible = submissions.shared_with(student);
             eligible.retain(|n| !submissions.attempts[*n].is_collected());
             eligible.extend(selection.counted.map(|counted| counted.result.submission.0));
-            found.notes.extend(selection.notes);
-            found.caveats.extend(caveats);
+            candidates.notes.extend(selection.notes);
+            candidates.caveats.extend(caveats);
             for n in &repositories {
-                found.collected.entry(target).or_default().extend(submissions.graphs[n].timeline.collected());
+                candidates
+                    .collected
+                    .entry(target)
+                    .or_default()
+                    .extend(submissions.graphs[n].timeline.collected());
             }
-            found.needed_commits.extend(selection.needed.into_iter().map(|commit| (target, commit)));
+            candidates.needed_commits.extend(selection.needed.into_iter().map(|commit| (target, commit)));
             let choice = match selection.unknown {
                 Some(entry) => {
                     // Another commit may count, so the late days are unknown too.
@@ -230,7 +242,7 @@ impl StudentContext<'_> {
             };
             for index in eligible {
                 let (attempt, schedule) = (&submissions.attempts[index], schedule());
-                found.versions.push(Version {
+                candidates.versions.push(Version {
                     target,
                     index,
                     attempt,
@@ -241,9 +253,9 @@ impl StudentContext<'_> {
                     commit: selection.counted.filter(|counted| counted.result.submission.0 == index),
                 });
             }
-            found.choices.push((target, choice));
+            candidates.choices.push((target, choice));
         }
-        found
+        candidates
     }
 
     fn precedes(&self, version: &Version<'_>, latest: &Version<'_>) -> bool {
@@ -260,8 +272,8 @@ impl StudentContext<'_> {
     }
 
     /// Finds the version that counts. Several assignments can include one part, such as `2a` and `2aa`.
-    fn work<'a>(&self, column: &Column, found: &'a Candidates<'a>) -> Work<'a> {
-        let Candidates { versions, choices, .. } = found;
+    fn work<'a>(&self, column: &Column, candidates: &'a Candidates<'a>) -> Work<'a> {
+        let Candidates { versions, choices, .. } = candidates;
         if column.targets.is_empty() || choices.iter().any(|(_, choice)| choice.counted_submissions.is_none())
         {
             return Work::Unknown(None);
@@ -282,35 +294,35 @@ impl StudentContext<'_> {
             let result = self.targets[latest.target].submissions.entries[latest.index].grade();
             return Work::Unknown(result.map(|_| (Problem::NotGraded, remark.to_owned())));
         };
-        let equals = versions.iter().filter(|other| {
+        let same_score = versions.iter().filter(|other| {
             other.earned == latest.earned && (other.is_chosen || self.precedes(other, latest))
         });
-        let dated = equals.min_by_key(|other| (other.late_days != Ok(0), other.late_days.clone().ok()));
+        let dated = same_score.min_by_key(|other| (other.late_days != Ok(0), other.late_days.clone().ok()));
         Work::Graded { latest, dated: dated.unwrap_or(latest), earned }
     }
 
-    /// Returns the cell without its override, and the late days that it uses. `unsettled` names the earlier
-    /// parts that make the `free` days uncertain.
+    /// Returns the cell without its override, and the late days that it uses. `undecided_parts` names the
+    /// earlier parts that make `free_days` uncertain.
     fn cell(
         &self,
         column: &Column,
         work: &Work<'_>,
-        found: &Candidates<'_>,
-        free: Days,
-        unsettled: &str,
+        candidates: &Candidates<'_>,
+        free_days: Days,
+        undecided_parts: &str,
     ) -> (Cell, Days) {
-        let versions = &found.versions;
+        let versions = &candidates.versions;
         let (latest, dated, earned) = match work {
             Work::Unknown(remark) => {
                 let remarks = Vec::from_iter(remark.clone().map(|(problem, text)| (Some(problem), text)));
                 return (Cell { remarks, ..Cell::default() }, self.possible_days(column, versions));
             }
-            Work::Missing => return self.cell_without_submission(column, found, free),
+            Work::Missing => return self.cell_without_submission(column, candidates, free_days),
             Work::Graded { latest, dated, earned } => (*latest, *dated, *earned),
         };
         let mut cell = Cell { target: Some(latest.target), ..Cell::of(round(earned * column.weight)) };
-        if let Some(why) = self.why_unfinished(column, found, latest, earned, free) {
-            return (cell.emptied(why), Days::UNKNOWN);
+        if let Some(reason) = self.why_unfinished(column, candidates, latest, earned, free_days) {
+            return (cell.emptied(reason), Days::UNKNOWN);
         }
         if versions.iter().any(|other| other.is_chosen && other.earned != latest.earned) {
             cell.remarks.push((
@@ -324,7 +336,7 @@ impl StudentContext<'_> {
         }
         let days = match &dated.late_days {
             _ if earned == 0.0 => 0,
-            Err(why) => return (cell.emptied(why.clone()), Days::UNKNOWN),
+            Err(reason) => return (cell.emptied(reason.clone()), Days::UNKNOWN),
             Ok(1..) if self.has_unmatched(column) => {
                 return (
                     cell.emptied("late, but an unmatched submission may be this student's too".into()),
@@ -333,36 +345,39 @@ impl StudentContext<'_> {
             }
             Ok(days) => *days,
         };
-        let percent = dated.schedule.penalty_percent(days, free.least);
+        let percent = dated.schedule.penalty_percent(days, free_days.min_days);
         if latest.attempt.correction.is_none() {
-            let kept = |free| earned * (100.0 - dated.schedule.penalty_percent(days, free));
+            let percent_after_penalty =
+                |free_days| earned * (100.0 - dated.schedule.penalty_percent(days, free_days));
             let is_better = |other: &&Version<'_>| {
                 self.precedes(other, latest)
-                    && [free.least, free.most].into_iter().any(|free| other.best_percent(free) > kept(free))
+                    && [free_days.min_days, free_days.max_days]
+                        .into_iter()
+                        .any(|free_days| other.best_percent(free_days) > percent_after_penalty(free_days))
             };
-            let better = versions
+            let better_submission = versions
                 .iter()
                 .rfind(is_better)
                 .map(|other| format!("the earlier submission {}", other.attempt.name));
             let is_full = earned == 1.0 && days == 0;
-            cell.note = better
+            cell.note = better_submission
                 .or_else(|| latest.ungraded_attempt(versions).filter(|_| !is_full))
                 .map(|other| latest.advice(&other));
-            if let Some(why) = cell.note.take_if(|_| latest.late_days != Ok(0)) {
-                return (cell.emptied(why), Days { least: 0, ..self.possible_days(column, versions) });
+            if let Some(reason) = cell.note.take_if(|_| latest.late_days != Ok(0)) {
+                return (cell.emptied(reason), Days { min_days: 0, ..self.possible_days(column, versions) });
             }
             if self.targets[latest.target].submissions.has_lost_points(latest.index, &column.part) {
                 cell.note =
                     Some(format!("{} earned more points before its files changed", latest.attempt.name));
             }
         }
-        if percent != dated.schedule.penalty_percent(days, free.most) {
+        if percent != dated.schedule.penalty_percent(days, free_days.max_days) {
             cell = cell.emptied(format!(
-                "late, and the free late days depend on an earlier part ({unsettled}): grade that part and \
-                 give its times, or enter these points in {OVERRIDES}"
+                "late, and the free late days depend on an earlier part ({undecided_parts}): grade that part \
+                 and give its times, or enter these points in {OVERRIDES}"
             ));
         } else if days > 0 {
-            cell.penalise(days, days.min(free.least), percent);
+            cell.penalise(days, days.min(free_days.min_days), percent);
         }
         (cell, Days::exactly(days))
     }
@@ -372,16 +387,16 @@ impl StudentContext<'_> {
     fn why_unfinished(
         &self,
         column: &Column,
-        found: &Candidates<'_>,
+        candidates: &Candidates<'_>,
         version: &Version<'_>,
         earned: f64,
-        free: Days,
+        free_days: Days,
     ) -> Option<String> {
         let is_clone = version.attempt.details.is_some_and(|details| details.is_clone);
         let is_untouched = self.targets[version.target].submissions.is_untouched(version.index, &column.part);
-        let (mut times, advice) = self.download_times(found, version.target);
+        let (mut times, advice) = self.download_times(candidates, version.target);
         if is_untouched || is_clone && earned == 0.0 {
-            return version.schedule.why_still_open(free.most, &times, &advice);
+            return version.schedule.why_still_open(free_days.max_days, &times, &advice);
         }
         // Like an upload, a solution in a download without a time stands once the deadline has passed.
         times.extend(times.is_empty().then(Time::now).into_iter().chain(version.attempt.time));
@@ -390,9 +405,9 @@ impl StudentContext<'_> {
 
     /// Returns the times up to which the downloads for the assignment `target` have all work of the student, and the
     /// advice for the case that they are too early.
-    fn download_times(&self, found: &Candidates<'_>, target: usize) -> (Vec<Time>, String) {
+    fn download_times(&self, candidates: &Candidates<'_>, target: usize) -> (Vec<Time>, String) {
         let Target { name, download_times, .. } = self.targets[target];
-        if let Some(collected) = found.collected.get(&target) {
+        if let Some(collected) = candidates.collected.get(&target) {
             return (collected.clone(), "collect and grade again after that".to_owned());
         }
         let advice = format!(
@@ -403,12 +418,19 @@ impl StudentContext<'_> {
         (download_times.to_vec(), advice)
     }
 
-    fn cell_without_submission(&self, column: &Column, found: &Candidates<'_>, free: Days) -> (Cell, Days) {
+    fn cell_without_submission(
+        &self,
+        column: &Column,
+        candidates: &Candidates<'_>,
+        free_days: Days,
+    ) -> (Cell, Days) {
         let mut schedules =
-            self.schedules(column).zip(column.targets.iter().map(|n| self.download_times(found, *n)));
-        match schedules.find_map(|(own, (times, advice))| own.why_still_open(free.most, &times, &advice)) {
-            Some(why) => {
-                (Cell { remarks: vec![(Some(Problem::Missing), why)], ..Cell::default() }, Days::UNKNOWN)
+            self.schedules(column).zip(column.targets.iter().map(|n| self.download_times(candidates, *n)));
+        match schedules.find_map(|(schedule, (times, advice))| {
+            schedule.why_still_open(free_days.max_days, &times, &advice)
+        }) {
+            Some(reason) => {
+                (Cell { remarks: vec![(Some(Problem::Missing), reason)], ..Cell::default() }, Days::UNKNOWN)
             }
             None => (Cell::of(0.0), Days::exactly(0)),
         }
@@ -418,30 +440,32 @@ impl StudentContext<'_> {
     fn possible_days(&self, column: &Column, versions: &[Version<'_>]) -> Days {
         let days: Option<Vec<u32>> = versions.iter().map(|version| version.late_days.clone().ok()).collect();
         let days = days.filter(|_| !self.has_unmatched(column)).unwrap_or_default();
-        let Some((least, most)) = days.iter().min().zip(days.iter().max()) else { return Days::UNKNOWN };
+        let Some((min_days, max_days)) = days.iter().min().zip(days.iter().max()) else {
+            return Days::UNKNOWN;
+        };
         // A submission without points uses no days. After an override, its points will never be known.
         let is_settled = self.exceptions.overrides.contains_key(&(self.student, &*column.part));
         let has_points = |version: &Version<'_>| version.earned.is_some_and(|earned| earned > 0.0);
         let is_used = is_settled && versions.len() == 1 || versions.iter().all(has_points);
-        Days { least: if is_used { *least } else { 0 }, most: *most }
+        Days { min_days: if is_used { *min_days } else { 0 }, max_days: *max_days }
     }
 }
 
 impl Version<'_> {
     fn counted_commit(&self) -> Option<CountedCommit> {
         let Counted { node, late_days, .. } = self.commit?;
-        let place = node
+        let location = node
             .reference
             .map_or("the default branch".to_owned(), |(kind, name)| format!("the {kind} {name}"));
         let time = self.schedule.local(self.attempt.time?);
-        let description = format!("commit {} of {place}, from {time}", node.commit.short_id());
+        let description = format!("commit {} of {location}, from {time}", node.commit.short_id());
         Some(CountedCommit { name: self.attempt.name.to_owned(), description, late_days })
     }
 
-    /// Returns the highest percentage of the part's weight that this version may give with `free` days left.
-    fn best_percent(&self, free: u32) -> f64 {
+    /// Returns the highest percentage of the part's weight that this version may give with `free_days` left.
+    fn best_percent(&self, free_days: u32) -> f64 {
         self.earned.unwrap_or(1.0)
-            * (100.0 - self.schedule.penalty_percent(self.late_days.clone().unwrap_or(0), free))
+            * (100.0 - self.schedule.penalty_percent(self.late_days.clone().unwrap_or(0), free_days))
     }
 
     /// Describes the last attempt that was less late than this one, unless it is one of `versions`.
@@ -470,19 +494,20 @@ impl Cell {
         Cell { raw_points: Some(points), penalty: Some(0.0), final_points: Some(points), ..Cell::default() }
     }
 
-    /// Returns this cell without its penalty and result, and with `why` under "Needs action".
-    fn emptied(mut self, why: String) -> Cell {
-        self.remarks.push((Some(Problem::Review), why));
+    /// Returns this cell without its penalty and result, and with `reason` under "Needs action".
+    fn emptied(mut self, reason: String) -> Cell {
+        self.remarks.push((Some(Problem::Review), reason));
         Cell { penalty: None, final_points: None, ..self }
     }
 
-    fn penalise(&mut self, days: u32, free: u32, percent: f64) {
+    fn penalise(&mut self, days: u32, free_days: u32, percent: f64) {
         let raw = self.raw_points.unwrap_or_default();
         let penalty = round(raw * percent / 100.0);
         (self.penalty, self.final_points) = (Some(penalty), Some(round(raw - penalty)));
         let days = labs::report::text::count(days as usize, "day", "days");
-        let free = if free > 0 { format!(" ({free} free)") } else { String::new() };
-        self.adjustment = Some(format!("{days} late{free}, which costs {}% of {raw} points", round(percent)));
+        let free_days = if free_days > 0 { format!(" ({free_days} free)") } else { String::new() };
+        self.adjustment =
+            Some(format!("{days} late{free_days}, which costs {}% of {raw} points", round(percent)));
     }
 
     fn apply_override(&mut self, row: &Override, weight: f64) {

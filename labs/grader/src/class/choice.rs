@@ -66,7 +66,7 @@ impl Choice {
 
 impl<'a> Submissions<'a> {
     pub fn new(
-        book: &Gradebook,
+        gradebook: &Gradebook,
         attempts: Vec<Attempt<'a>>,
         mut assignment: Assignment,
         students: Vec<Student>,
@@ -78,22 +78,28 @@ impl<'a> Submissions<'a> {
             attempts.iter().enumerate().filter_map(|(n, attempt)| Some((n, attempt.repository()?)))
         {
             let repository = attempts.binary_search_by_key(&name, |attempt| attempt.name);
-            let students = repository.map(|m| assignment.owners[m].students.clone()).unwrap_or_default();
-            let named =
+            let students =
+                repository.map(|index| assignment.owners[index].students.clone()).unwrap_or_default();
+            let assigned_owners =
                 std::mem::replace(&mut assignment.owners[n], Owners { students, ..Owners::default() });
-            chosen_commits.extend(attempts[n].correction.map(|_| (attempts[n].name, named.students)));
+            chosen_commits
+                .extend(attempts[n].correction.map(|_| (attempts[n].name, assigned_owners.students)));
         }
         let target = attempts.first().map(|attempt| attempt.target);
         let ignored =
             policy.corrections.iter().filter(|row| Some(&*row.scope.target) == target && row.is_ignored());
         let ignored = ignored.map(|row| key(&row.submission)).collect();
-        let (mut own, mut teams_with_code, mut has_unmatched) =
+        let (mut own_submissions, mut teams_with_code, mut has_unmatched) =
             (vec![Vec::new(); students.len()], HashSet::new(), false);
-        let mut possible = own.clone();
+        let mut possible_submissions = own_submissions.clone();
         for (n, (attempt, owners)) in attempts.iter().zip(&assignment.owners).enumerate() {
             let is_open = attempt.record.has_code && attempt.details.is_some();
-            owners.candidates.iter().filter(|_| is_open).for_each(|student| possible[*student].push(n));
-            owners.students.iter().for_each(|student| own[*student].push(n));
+            owners
+                .candidates
+                .iter()
+                .filter(|_| is_open)
+                .for_each(|student| possible_submissions[*student].push(n));
+            owners.students.iter().for_each(|student| own_submissions[*student].push(n));
             if may_have_code(attempt) {
                 teams_with_code
                     .extend(owners.students.iter().map(|student| students[*student].team.to_lowercase()));
@@ -101,7 +107,7 @@ impl<'a> Submissions<'a> {
             }
         }
         teams_with_code.remove("");
-        let entries = attempts.iter().map(|attempt| entry(book, attempt)).collect::<Result<_, _>>()?;
+        let entries = attempts.iter().map(|attempt| entry(gradebook, attempt)).collect::<Result<_, _>>()?;
         let graphs = (0..)
             .map(RepositoryIndex)
             .zip(&attempts)
@@ -114,8 +120,8 @@ impl<'a> Submissions<'a> {
             entries,
             assignment,
             students,
-            own_submissions: own,
-            possible_submissions: possible,
+            own_submissions,
+            possible_submissions,
             teams_with_code,
             has_unmatched,
             ignored,
@@ -166,25 +172,29 @@ impl<'a> Submissions<'a> {
         let with_code: Vec<usize> =
             shared.iter().copied().filter(|n| self.attempts[*n].record.has_code).collect();
         let latest = latest(&with_code, |n| &self.attempts[n], policy);
-        let own: Vec<usize> =
+        let own_submissions: Vec<usize> =
             latest.iter().copied().filter(|n| self.own_submissions[student].contains(n)).collect();
-        let counted = if own.is_empty() { &latest } else { &own };
+        let counted = if own_submissions.is_empty() { &latest } else { &own_submissions };
         let Some(first) = counted.first().copied() else {
             return self.choose_without_code(student, shared, policy);
         };
-        let differ = |all: &[usize]| {
-            all.iter().any(|n| points_by_part(&self.entries[*n]) != points_by_part(&self.entries[all[0]]))
+        let have_different_points = |submissions: &[usize]| {
+            submissions
+                .iter()
+                .any(|n| points_by_part(&self.entries[*n]) != points_by_part(&self.entries[submissions[0]]))
         };
         let names = latest.iter().map(|n| self.attempts[*n].name).collect::<Vec<_>>().join(", ");
         let conflict =
             format!("the submissions {names} have different points, and it is unknown which is the latest");
-        if differ(counted) {
+        if have_different_points(counted) {
             return Choice::unknown(
                 Problem::Conflict,
                 format!("{conflict}: give their times in {SUBMISSIONS}"),
             );
         }
-        if let Some(n) = self.possible_submissions[student].iter().find(|n| differ(&[first, **n])) {
+        if let Some(n) =
+            self.possible_submissions[student].iter().find(|n| have_different_points(&[first, **n]))
+        {
             let remark =
                 format!("the unmatched submission {} may be this student's too", self.attempts[*n].name);
             return Choice::unknown(Problem::Conflict, remark);
@@ -195,15 +205,15 @@ impl<'a> Submissions<'a> {
         }
         let remarks = [
             blocking_problem(&self.entries[first]).map(|(problem, _)| problem.title().to_lowercase()),
-            own.is_empty().then(|| {
+            own_submissions.is_empty().then(|| {
                 format!("the partner's submission {} is used for the grade", self.attempts[first].name)
             }),
-            differ(&latest).then_some(conflict),
+            have_different_points(&latest).then_some(conflict),
         ];
         Choice {
             counted_submissions: Some(counted.clone()),
             remark: remarks.into_iter().flatten().collect::<Vec<_>>().join(", "),
-            problem: differ(&latest).then_some(Problem::Conflict),
+            problem: have_different_points(&latest).then_some(Problem::Conflict),
         }
     }
 
@@ -212,10 +222,10 @@ impl<'a> Submissions<'a> {
     fn choose_without_code(&self, student: usize, shared: &BTreeSet<usize>, policy: &Policy) -> Choice {
         let team = &self.students[student].team;
         let remark = if let Some(n) = shared.iter().find(|n| may_have_code(&self.attempts[**n])) {
-            let why = &self.attempts[*n].record.remark;
+            let reason = &self.attempts[*n].record.remark;
             return Choice::unknown(
                 Problem::Missing,
-                format!("{why}: grade the code, or enter the points in {OVERRIDES}"),
+                format!("{reason}: grade the code, or enter the points in {OVERRIDES}"),
             );
         } else if let Some(n) = self.assignment.claims.get(&student) {
             let remark = format!(
@@ -272,7 +282,7 @@ impl<'a> Submissions<'a> {
         let mut actions = Vec::new();
         for (n, (attempt, owners)) in self.attempts.iter().zip(&self.assignment.owners).enumerate() {
             let mut problems: Vec<_> =
-                owners.problems.iter().map(|why| (Problem::Unmatched, why.clone())).collect();
+                owners.problems.iter().map(|reason| (Problem::Unmatched, reason.clone())).collect();
             if !may_have_code(attempt) && owners.students.is_empty() {
                 problems = vec![(
                     Problem::Missing,
@@ -285,26 +295,27 @@ impl<'a> Submissions<'a> {
                     choice
                         .counted_submissions
                         .as_ref()
-                        .is_some_and(|all| !all.is_empty() && !all.contains(&n))
+                        .is_some_and(|counted| !counted.is_empty() && !counted.contains(&n))
                 })
             };
-            let matters = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
-            let is_counted = |choice: &Choice| choice.counted_submissions.iter().flatten().any(|m| *m == n);
+            let is_relevant = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
+            let is_counted =
+                |choice: &Choice| choice.counted_submissions.iter().flatten().any(|index| *index == n);
             // The entry of a student whose points are unknown names the commit.
             if attempt.record.has_code && (attempt.repository().is_none() || choices.iter().any(is_counted)) {
                 let entry = &self.entries[n];
-                let has_failed = |(problem, why): &(Problem, String)| {
-                    *problem == Problem::NotGraded && !why.starts_with(OUTDATED)
+                let has_failed = |(problem, reason): &(Problem, String)| {
+                    *problem == Problem::NotGraded && !reason.starts_with(OUTDATED)
                 };
-                problems.extend(blocking_problem(entry).filter(|problem| matters || has_failed(problem)));
-                problems.extend(review_notes(entry).filter(|_| matters));
+                problems.extend(blocking_problem(entry).filter(|problem| is_relevant || has_failed(problem)));
+                problems.extend(review_notes(entry).filter(|_| is_relevant));
             }
             let notes = owners.notes.iter().chain([&attempt.record.remark]).filter(|note| !note.is_empty());
             problems.extend(notes.map(|note| (Problem::Review, note.clone())));
-            actions.extend(problems.into_iter().map(|(problem, what)| Action {
+            actions.extend(problems.into_iter().map(|(problem, description)| Action {
                 problem,
                 who: attempt.name.to_owned(),
-                what,
+                what: description,
             }));
         }
         actions
@@ -314,10 +325,10 @@ impl<'a> Submissions<'a> {
     /// the choice of one of its students is unknown.
     pub fn unused_commits(&self, choices: &[Choice]) -> BTreeSet<String> {
         let counted = HashSet::<&usize>::from_iter(
-            choices.iter().filter_map(|own| own.counted_submissions.as_ref()).flatten(),
+            choices.iter().filter_map(|choice| choice.counted_submissions.as_ref()).flatten(),
         );
         let is_known =
-            |student: &usize| choices.get(*student).is_none_or(|own| own.counted_submissions.is_some());
+            |student: &usize| choices.get(*student).is_none_or(|choice| choice.counted_submissions.is_some());
         let unused = self.attempts.iter().enumerate().filter(|(n, attempt)| {
             attempt.repository().is_some() && !counted.contains(n) && self.team_of(*n).iter().all(is_known)
         });
@@ -326,9 +337,9 @@ impl<'a> Submissions<'a> {
 
     /// Returns whether the submission `n` had more points in `part` before its files changed.
     pub fn has_lost_points(&self, n: usize, part: &str) -> bool {
-        let before = self.attempts[n].details.and_then(|details| details.replaced_points.get(part));
+        let replaced_points = self.attempts[n].details.and_then(|details| details.replaced_points.get(part));
         let now = points_by_part(&self.entries[n]).into_iter().flatten().find(|(id, _)| *id == part);
-        before.is_some_and(|before| *before > now.map_or(0, |(_, points)| points))
+        replaced_points.is_some_and(|replaced_points| *replaced_points > now.map_or(0, |(_, points)| points))
     }
 
     /// Returns whether all tests of `part` have found the submission `n` unsolved.
@@ -366,13 +377,14 @@ fn may_have_code(attempt: &Attempt<'_>) -> bool {
     attempt.record.has_code || !attempt.record.remark.is_empty() || attempt.timeline.is_some()
 }
 
-fn entry(book: &Gradebook, attempt: &Attempt<'_>) -> anyhow::Result<Entry> {
-    let graded = match (&attempt.record.error, book.grade_for(attempt.name, attempt.target)) {
+fn entry(gradebook: &Gradebook, attempt: &Attempt<'_>) -> anyhow::Result<Entry> {
+    let graded = match (&attempt.record.error, gradebook.grade_for(attempt.name, attempt.target)) {
         (Some(error), _) => Err(error.clone()),
         (None, None) => Err("this submission is not graded yet: run `grade-all` again".to_owned()),
-        (None, Some(grade)) => {
-            book.report(grade)?.map(|report| (grade.clone(), report)).map_err(|error| format!("{error:#}"))
-        }
+        (None, Some(grade)) => gradebook
+            .report(grade)?
+            .map(|report| (grade.clone(), report))
+            .map_err(|error| format!("{error:#}")),
     };
     Ok(Entry { name: attempt.name.to_owned(), graded })
 }

@@ -19,7 +19,8 @@ pub struct DownloadVersion {
 /// Returns the rows that give a time to the download at `path` for the assignment `target`.
 pub fn rows_for<'a>(policy: &'a Policy, target: &str, path: &str) -> Vec<&'a Correction> {
     // The instructor may refer to a download by each end of its path.
-    let names = Vec::from_iter(path.match_indices('/').map(|(at, _)| &path[at + 1..]).chain([path]).map(key));
+    let names =
+        Vec::from_iter(path.match_indices('/').map(|(offset, _)| &path[offset + 1..]).chain([path]).map(key));
     let rows = policy.corrections.iter().filter(|row| row.scope.target == target && row.students.is_empty());
     rows.filter(|row| names.contains(&key(&row.submission))).collect()
 }

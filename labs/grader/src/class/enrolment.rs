@@ -51,11 +51,11 @@ impl Enrolment {
             return;
         }
         self.rosters += 1;
-        let everyone = self.everyone();
+        let all_students = self.everyone();
         let former = std::mem::take(&mut self.people);
-        let mut moved = HashMap::new();
-        for (student, position) in roster.students.iter().zip(roster.positions_in(&everyone)) {
-            moved.extend(position.map(|n| (n, self.people.len())));
+        let mut new_positions = HashMap::new();
+        for (student, position) in roster.students.iter().zip(roster.positions_in(&all_students)) {
+            new_positions.extend(position.map(|n| (n, self.people.len())));
             let old = position.map(|n| &former[n]);
             self.people.push(Person {
                 joined: old.filter(|old| old.dropped.is_none()).map_or(self.rosters, |old| old.joined),
@@ -65,14 +65,15 @@ impl Enrolment {
             });
         }
         for (n, person) in former.into_iter().enumerate() {
-            moved.entry(n).or_insert_with(|| {
+            new_positions.entry(n).or_insert_with(|| {
                 self.people
                     .push(Person { dropped: person.dropped.or(Some((self.rosters, Time::now()))), ..person });
                 self.people.len() - 1
             });
         }
         for Person { student, .. } in &mut self.people[roster.students.len()..] {
-            student.partners = student.partners.iter().filter_map(|n| moved.get(n).copied()).collect();
+            student.partners =
+                student.partners.iter().filter_map(|n| new_positions.get(n).copied()).collect();
         }
     }
 
@@ -95,43 +96,46 @@ impl Enrolment {
     }
 
     pub fn history(&self) -> History {
-        let (mut everyone, mut dropped) = (self.everyone(), HashMap::new());
+        let (mut all_students, mut dropped) = (self.everyone(), HashMap::new());
         let (mut successors, mut first_matches) = (HashMap::new(), HashMap::new());
-        let identities: Vec<Identity> = everyone.students.iter().map(Identity::of).collect();
+        let identities: Vec<Identity> = all_students.students.iter().map(Identity::of).collect();
         let mut numbers = BTreeSet::new();
         for (n, person) in self.people.iter().enumerate() {
             let is_number_reused = !numbers.insert(&person.student.moodle_id);
             if let Some((roster, time)) = person.dropped {
                 dropped.insert(n, time);
-                let Some(found) = self.successors(n, roster, &identities) else {
-                    everyone.students[n] = Student::default();
+                let Some(later_entries) = self.successors(n, roster, &identities) else {
+                    all_students.students[n] = Student::default();
                     continue;
                 };
-                successors.insert(n, found);
-                let Student { moodle_id, former_moodle_ids, .. } = &mut everyone.students[n];
+                successors.insert(n, later_entries);
+                let Student { moodle_id, former_moodle_ids, .. } = &mut all_students.students[n];
                 former_moodle_ids.extend(is_number_reused.then(|| std::mem::take(moodle_id)));
             }
             first_matches.extend(person.submissions.iter().map(|key| (key.clone(), n)));
         }
-        History { everyone, dropped, successors, first_matches }
+        History { everyone: all_students, dropped, successors, first_matches }
     }
 
     /// Returns the enrolled students who may be the student `n`, whom the roster number `roster` has dropped.
     /// Returns `None` if only the roster's columns seem to have changed, so that `n` should be disregarded.
     fn successors(&self, n: usize, roster: u32, identities: &[Identity]) -> Option<Vec<usize>> {
-        let (own, others) = (&identities[n], || self.people.iter().zip(identities).enumerate());
-        let has_namesake = others()
-            .any(|(m, (other, identity))| m != n && other.joined < roster && own.has_name_of(identity));
-        let mut found = Vec::new();
-        for (m, (other, identity)) in
+        let (person_identity, others) = (&identities[n], || self.people.iter().zip(identities).enumerate());
+        let has_namesake = others().any(|(other_index, (other, identity))| {
+            other_index != n && other.joined < roster && person_identity.has_name_of(identity)
+        });
+        let mut matches = Vec::new();
+        for (other_index, (other, identity)) in
             others().filter(|(_, (other, _))| other.dropped.is_none() && other.joined >= roster)
         {
-            match own.differences(identity) {
+            match person_identity.differences(identity) {
                 0 if !has_namesake => return None,
-                0 | 1 if other.joined == roster || own.has_name_of(identity) => found.push(m),
+                0 | 1 if other.joined == roster || person_identity.has_name_of(identity) => {
+                    matches.push(other_index)
+                }
                 _ => {}
             }
         }
-        Some(found)
+        Some(matches)
     }
 }

@@ -19,19 +19,21 @@ struct Import<'a> {
     parts: Vec<(String, f64)>,
     rows: Vec<(&'a Row, Vec<&'a Cell>)>,
     /// Whether all parts are included.
-    is_whole: bool,
+    has_all_parts: bool,
 }
 
 impl<'a> Import<'a> {
-    fn new(class: &'a Class, only: Option<&[String]>) -> Import<'a> {
+    fn new(class: &'a Class, selected_parts: Option<&[String]>) -> Import<'a> {
         let Class { scores, cells, columns, .. } = class;
-        let included =
-            || (0..columns.len()).filter(|n| only.is_none_or(|parts| parts.contains(&columns[*n].part)));
+        let included = || {
+            (0..columns.len())
+                .filter(|n| selected_parts.is_none_or(|parts| parts.contains(&columns[*n].part)))
+        };
         let cells = cells.iter().map(|row| included().map(|n| &row[n]).collect());
         Import {
             parts: included().map(|n| scores.parts[n].clone()).collect(),
             rows: scores.rows.iter().zip(cells).collect(),
-            is_whole: only.is_none(),
+            has_all_parts: selected_parts.is_none(),
         }
     }
 }
@@ -46,9 +48,10 @@ pub fn moodle_warning(class: &Class) -> Option<String> {
     ))
 }
 
-/// Returns the contents of each of [`FILES`](super::tables::FILES). If `only` is given, the import files have only those parts.
-pub fn export_files(class: &Class, only: Option<&[String]>) -> Result<[String; 5]> {
-    let import = &Import::new(class, only);
+/// Returns the contents of each of [`FILES`](super::tables::FILES). If `selected_parts` is given, the import
+/// files have only those parts.
+pub fn export_files(class: &Class, selected_parts: Option<&[String]>) -> Result<[String; 5]> {
+    let import = &Import::new(class, selected_parts);
     // Excel reads a file as UTF-8 only if it has a byte order mark. Canvas and Moodle accept one.
     let for_excel = |rows: Table| {
         let text = to_safe_csv(&rows, QuoteStyle::Necessary)?;
@@ -80,7 +83,7 @@ fn gradebook_rows(class: &Class) -> Table {
     let rows = class.scores.rows.iter().zip(&class.cells).map(|(row, cells)| {
         let student = &row.student;
         let id = first_non_empty([&student.id, &student.canvas_id, &student.moodle_id]);
-        let who = [
+        let student_cells = [
             student.title(),
             id,
             first_non_empty([&student.login, &student.github]),
@@ -90,7 +93,7 @@ fn gradebook_rows(class: &Class) -> Table {
         let values = cells.iter().zip(&skipped).flat_map(|(cell, skipped)| {
             [number(cell.raw_points), number(cell.penalty), cell.result("excused")].into_iter().skip(*skipped)
         });
-        join_cells(who, values.chain([number(row.total()), row.remarks.join("; ")]))
+        join_cells(student_cells, values.chain([number(row.total()), row.remarks.join("; ")]))
     });
     [header].into_iter().chain(rows).collect()
 }
@@ -112,15 +115,21 @@ fn canvas_rows(import: &Import<'_>) -> Table {
 
 /// Returns the rows of `moodle.csv`. The instructor maps its columns to grade items during the import.
 fn moodle_rows(import: &Import<'_>) -> Table {
-    let who = ["Full name", "ID number", "Username", "Email address"];
-    let if_whole = |cells: [String; 2]| cells.into_iter().filter(|_| import.is_whole);
-    let header = join_cells(who, part_titles(import).chain(if_whole(["Total".into(), "Feedback".into()])));
+    let identity_titles = ["Full name", "ID number", "Username", "Email address"];
+    let if_all_parts = |cells: [String; 2]| cells.into_iter().filter(|_| import.has_all_parts);
+    let header = join_cells(
+        identity_titles,
+        part_titles(import).chain(if_all_parts(["Total".into(), "Feedback".into()])),
+    );
     let rows = import.rows.iter().map(|(row, cells)| {
         let student = &row.student;
-        let who = [student.title(), &student.id, &student.login, &student.email];
+        let identity_cells = [student.title(), &student.id, &student.login, &student.email];
         // Moodle would take the total of an excused student for one of all parts.
         let total = row.total().filter(|_| cells.iter().all(|cell| !cell.is_excused));
-        join_cells(who, results(cells, "").chain(if_whole([number(total), row.remarks.join("; ")])))
+        join_cells(
+            identity_cells,
+            results(cells, "").chain(if_all_parts([number(total), row.remarks.join("; ")])),
+        )
     });
     [header].into_iter().chain(rows).collect()
 }

@@ -102,11 +102,11 @@ fn clear(folder: &Path, target: &str) -> std::io::Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let is_ours = match name.strip_suffix(".html") {
+        let is_generated = match name.strip_suffix(".html") {
             Some(stem) => is_page(stem, &String::from_utf8_lossy(&std::fs::read(entry.path())?), target),
             None => archives.contains(&name),
         };
-        if is_ours {
+        if is_generated {
             std::fs::remove_file(entry.path())?;
         }
     }

@@ -106,15 +106,17 @@ impl Record {
     /// Returns whether this submission is later than `other` by the rule of format 1, in which the order of
     /// runs decides unless the platform gives an order. The gradebook applies it only to runs of that format.
     pub fn is_later_than(&self, other: &Record) -> bool {
-        let [one, two] = [&self.origin, &other.origin];
-        let is_comparable = one.platform == two.platform && one.position.is_some() && two.position.is_some();
+        let [first, second] = [&self.origin, &other.origin];
+        let is_comparable =
+            first.platform == second.platform && first.position.is_some() && second.position.is_some();
         let is_copy = || {
-            let [one, two] =
-                [one, two].map(|origin| origin.submitters.first().map(|by| split_copy_number(&by.label).0));
-            one == two
+            let [first, second] = [first, second].map(|origin| {
+                origin.submitters.first().map(|submitter| split_copy_number(&submitter.label).0)
+            });
+            first == second
         };
-        if is_comparable && (one.platform != Platform::Plain || (self.run == other.run && is_copy())) {
-            one.position > two.position
+        if is_comparable && (first.platform != Platform::Plain || (self.run == other.run && is_copy())) {
+            first.position > second.position
         } else {
             self.run > other.run
         }
@@ -125,13 +127,13 @@ impl Ledger {
     /// Reads `class.toml` from the output folder `out`, if that file exists. It holds the roster, and records
     /// who made each submission.
     ///
-    /// `book` holds the grades in the same folder. It may include submissions that an older grader did not
-    /// record in `class.toml`. Each of those gets a default record.
+    /// `gradebook` holds the grades in the same folder. It may include submissions that an older grader did
+    /// not record in `class.toml`. Each of those gets a default record.
     ///
     /// # Errors
     /// The file is damaged, a newer grader wrote it, or a new output folder has a file that would be
     /// overwritten.
-    pub fn open(out: &Path, book: &Gradebook) -> Result<Ledger> {
+    pub fn open(out: &Path, gradebook: &Gradebook) -> Result<Ledger> {
         check_version(out)?;
         let file = out.join(FILE);
         let mut ledger = Ledger::default();
@@ -142,19 +144,19 @@ impl Ledger {
                 std::fs::read_to_string(&file).with_context(damaged)?.parse().with_context(damaged)?;
             table.get("version").and_then(toml::Value::as_integer).with_context(damaged)?;
             ledger = table.try_into().with_context(damaged)?;
-            let everyone = ledger.enrolment.everyone();
+            let all_students = ledger.enrolment.everyone();
             for Roster { students } in
-                ledger.roster.iter().chain(ledger.former_teams.values()).chain([&everyone])
+                ledger.roster.iter().chain(ledger.former_teams.values()).chain([&all_students])
             {
                 ensure!(students.iter().flat_map(|s| &s.partners).all(|n| *n < students.len()), damaged());
             }
-        } else if book.grades().next().is_none() {
+        } else if gradebook.grades().next().is_none() {
             check_nothing_is_overwritten(out)?;
         }
         if ledger.version < 2 {
             ledger.ordered_runs = ledger.runs;
         }
-        for grade in book.grades() {
+        for grade in gradebook.grades() {
             let records = &mut ledger.targets.entry(grade.target.clone()).or_default().submissions;
             let name = &grade.submission;
             records.entry(name.clone()).or_insert_with(|| Record::new(0, "", Origin::plain(name)));
@@ -173,7 +175,7 @@ impl Ledger {
         }
         for (target, Target { submissions, .. }) in &ledger.targets {
             let students = |name: &str| {
-                submissions.get(name).map(|own| own.origin.submitters.clone()).unwrap_or_default()
+                submissions.get(name).map(|record| record.origin.submitters.clone()).unwrap_or_default()
             };
             ledger.timelines.load(out, target, students)?;
         }
@@ -228,7 +230,7 @@ impl Ledger {
     }
 
     pub(super) fn versions(&self, target: &str, source: &str) -> &[DownloadVersion] {
-        self.versions.get(target).and_then(|all| all.get(source)).map_or(&[], Vec::as_slice)
+        self.versions.get(target).and_then(|by_source| by_source.get(source)).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the time by which an earlier release has dated the download `source`.
@@ -236,20 +238,20 @@ impl Ledger {
         self.downloads.get(target)?.get(source).copied()
     }
 
-    /// Records the points of the results in `book` that the changed files of `download` will replace.
+    /// Records the points of the results in `gradebook` that the changed files of `download` will replace.
     pub(super) fn remember_replaced_points(
         &mut self,
         target: &str,
         download: &Download,
-        book: &Gradebook,
+        gradebook: &Gradebook,
     ) -> Result<()> {
         for (name, old) in self.details.get_mut(target).into_iter().flatten() {
             let is_changed = download.details.get(name).is_some_and(|new| new.content != old.content);
-            let grade = book.grade_for(name, target).filter(|_| is_changed);
-            let report = grade.map(|grade| book.report(grade)).transpose()?.and_then(Result::ok);
+            let grade = gradebook.grade_for(name, target).filter(|_| is_changed);
+            let report = grade.map(|grade| gradebook.report(grade)).transpose()?.and_then(Result::ok);
             for part in report.into_iter().flat_map(|report| report.parts) {
-                let most = old.replaced_points.entry(part.part).or_default();
-                *most = part.points.max(*most);
+                let max_points = old.replaced_points.entry(part.part).or_default();
+                *max_points = part.points.max(*max_points);
             }
         }
         Ok(())
@@ -278,25 +280,26 @@ impl Ledger {
     /// gets a suffix if other files from another folder have its name, so that neither result replaces the
     /// other.
     pub(crate) fn with_stored_names(&self, target: &str, download: &Download) -> Download {
-        download.renamed(|found, details| self.stored_name(target, &download.source, found, details))
+        download
+            .renamed(|submission, details| self.stored_name(target, &download.source, submission, details))
     }
 
-    /// Returns the name under which to store `found`, a submission of the download at `source`.
-    fn stored_name(&self, target: &str, source: &str, found: &Submission, new: &Details) -> String {
+    /// Returns the name under which to store `submission`, a submission of the download at `source`.
+    fn stored_name(&self, target: &str, source: &str, submission: &Submission, new: &Details) -> String {
         let record = |name: &str| self.targets.get(target)?.submissions.get(name);
-        let Some(existing) = record(&found.name) else { return found.name.clone() };
-        if let Some(name) = self.earlier_name(target, &found.name, new) {
+        let Some(existing) = record(&submission.name) else { return submission.name.clone() };
+        if let Some(name) = self.earlier_name(target, &submission.name, new) {
             return name.clone();
         }
         // A record of format 1 has no details, so only its path identifies it.
         let is_same_in_format_1 =
-            self.details(target, &found.name).is_none() && is_same_download(&existing.source, source);
-        let both_have_code = existing.has_code && found.path.is_some();
+            self.details(target, &submission.name).is_none() && is_same_download(&existing.source, source);
+        let both_have_code = existing.has_code && submission.path.is_some();
         if is_same_in_format_1 || !both_have_code {
-            return found.name.clone();
+            return submission.name.clone();
         }
         let folder = new.sources.first().and_then(|path| Path::new(path).file_name()).unwrap_or_default();
-        let suffixed = shorten(&plain(&format!("{}~{}", found.name, folder.to_string_lossy())));
+        let suffixed = shorten(&plain(&format!("{}~{}", submission.name, folder.to_string_lossy())));
         match record(&suffixed) {
             None => suffixed,
             Some(_) => shorten(&format!("{suffixed}~{}", new.content)),
@@ -326,23 +329,23 @@ impl Ledger {
         self.use_new_teams();
         self.withdraw(target, download);
         let arrivals = self.start_versions(target, download);
-        download.submissions.iter().for_each(|found| self.update_details(target, found, download));
+        download.submissions.iter().for_each(|submission| self.update_details(target, submission, download));
         for (name, source, version) in arrivals {
-            let details = self.details.get_mut(target).and_then(|all| all.get_mut(name));
+            let details = self.details.get_mut(target).and_then(|by_name| by_name.get_mut(name));
             details.into_iter().for_each(|details| _ = details.versions.insert(source.clone(), version));
         }
         let Target { skipped, submissions, .. } = self.targets.entry(target.to_owned()).or_default();
         skipped.clone_from(&download.skipped);
-        for found in &download.submissions {
+        for submission in &download.submissions {
             let new = || Record {
                 has_code: false,
-                ..Record::new(self.runs, &download.source, found.origin.clone())
+                ..Record::new(self.runs, &download.source, submission.origin.clone())
             };
-            let record = submissions.entry(found.name.clone()).or_insert_with(new);
+            let record = submissions.entry(submission.name.clone()).or_insert_with(new);
             // A report that arrives later under the same name does not replace the code.
-            record.has_code |= found.path.is_some();
-            record.origin = found.origin.clone();
-            record.remark.clone_from(&found.remark);
+            record.has_code |= submission.path.is_some();
+            record.origin = submission.origin.clone();
+            record.remark.clone_from(&submission.remark);
         }
         download.worksheets.iter().for_each(|worksheet| self.add_worksheet(worksheet));
     }
@@ -381,16 +384,19 @@ impl Ledger {
     fn withdraw(&mut self, target: &str, download: &Download) {
         let Some(Target { submissions: records, .. }) = self.targets.get(target) else { return };
         let names = BTreeSet::from_iter(download.details.values().map(|details| &details.name));
-        let new = || download.submissions.iter().filter(|found| !records.contains_key(&found.name));
+        let new = || download.submissions.iter().filter(|submission| !records.contains_key(&submission.name));
         let mut by_content = BTreeMap::<&String, Vec<&Details>>::new();
-        for details in new().filter_map(|found| download.details.get(&found.name)) {
+        for details in new().filter_map(|submission| download.details.get(&submission.name)) {
             by_content.entry(&details.content).or_default().push(details);
         }
         let attachment = |origin: &Origin| origin.position.filter(|_| origin.platform == Platform::Canvas);
-        let is_anonymous = |origin: &Origin| origin.submitters.iter().all(|by| by.name.is_empty());
-        let named = download.submissions.iter().filter(|found| !is_anonymous(&found.origin));
-        let attachments: BTreeSet<u64> = named.filter_map(|found| attachment(&found.origin)).collect();
-        let skipped: BTreeMap<_, _> = download.skipped.iter().map(|(name, why)| (name, why)).collect();
+        let is_anonymous =
+            |origin: &Origin| origin.submitters.iter().all(|submitter| submitter.name.is_empty());
+        let non_anonymous =
+            download.submissions.iter().filter(|submission| !is_anonymous(&submission.origin));
+        let attachments: BTreeSet<u64> =
+            non_anonymous.filter_map(|submission| attachment(&submission.origin)).collect();
+        let skipped: BTreeMap<_, _> = download.skipped.iter().map(|(name, reason)| (name, reason)).collect();
         let details = self.details.entry(target.to_owned()).or_default();
         for (name, record) in records.iter().filter(|(name, _)| !download.details.contains_key(*name)) {
             let is_renamed = details.get(name).is_some_and(|old| {
@@ -402,44 +408,47 @@ impl Ledger {
                     && record.has_code
                     && old.repository.is_none()
                     && !names.contains(&old.name)
-                    && by_content.get(&old.content).is_some_and(|all| all.iter().any(is_same_attempt))
+                    && by_content
+                        .get(&old.content)
+                        .is_some_and(|candidates| candidates.iter().any(is_same_attempt))
             });
             let is_revealed = is_anonymous(&record.origin)
                 && attachment(&record.origin).is_some_and(|id| attachments.contains(&id));
             // An earlier attempt with details can be ordered, and may have a smaller penalty.
             let is_skipped =
-                skipped.get(name).is_some_and(|why| *why != SUPERSEDED || !details.contains_key(name));
+                skipped.get(name).is_some_and(|reason| *reason != SUPERSEDED || !details.contains_key(name));
             if is_renamed || is_revealed || is_skipped {
                 details.entry(name.clone()).or_default().is_withdrawn = true;
             }
         }
     }
 
-    fn update_details(&mut self, target: &str, found: &Submission, download: &Download) {
-        let mut new = download.details.get(&found.name).cloned().unwrap_or_default();
+    fn update_details(&mut self, target: &str, submission: &Submission, download: &Download) {
+        let mut new = download.details.get(&submission.name).cloned().unwrap_or_default();
         // Moodle's worksheet of another assignment has the same groups, and an old worksheet the same
         // students.
-        let attempts = self.details.values().flat_map(|all| {
-            all.range(new.name.clone()..).take_while(|(name, _)| name.starts_with(&new.name))
+        let attempts = self.details.values().flat_map(|by_name| {
+            by_name.range(new.name.clone()..).take_while(|(name, _)| name.starts_with(&new.name))
         });
-        let mut known = attempts.map(|(_, old)| old).filter(|old| old.name == new.name);
-        if found.origin.platform == Platform::Moodle
-            && known.any(|old| [old.time, old.last_time].contains(&new.time) && old.content != new.content)
+        let mut stored_attempts = attempts.map(|(_, old)| old).filter(|old| old.name == new.name);
+        if submission.origin.platform == Platform::Moodle
+            && stored_attempts
+                .any(|old| [old.time, old.last_time].contains(&new.time) && old.content != new.content)
         {
             new.time = None;
         }
         let details = self.details.entry(target.to_owned()).or_default();
-        if let Some(old) = details.get(&found.name) {
+        if let Some(old) = details.get(&submission.name) {
             if old.content == new.content {
                 new.merge(old);
-            } else if found.path.is_none() {
+            } else if submission.path.is_none() {
                 return;
             } else {
                 new.earlier_times.extend(old.earlier_times.iter().chain(&old.time));
             }
             new.replaced_points.clone_from(&old.replaced_points);
         }
-        details.insert(found.name.clone(), new);
+        details.insert(submission.name.clone(), new);
     }
 
     /// Records how the current `grade-all` run handled the submission `name`, which came from the bulk

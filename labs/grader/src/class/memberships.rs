@@ -27,7 +27,7 @@ struct Student<'a> {
     /// The student's repository at each collection, oldest first.
     memberships: Vec<Membership<'a>>,
     /// The repositories that `submissions.csv` gives to the student.
-    named: Repositories,
+    manually_assigned: Repositories,
     /// The student's partners in the gradebook's roster.
     partners: Vec<StudentIndex>,
 }
@@ -66,17 +66,16 @@ impl<'a> Memberships<'a> {
             partners: partners.iter().copied().map(StudentIndex).collect(),
             ..Student::default()
         });
-        let mut all =
+        let mut class_memberships =
             Memberships { students: students.collect(), by_team: HashMap::new(), teams: policy.teams };
         for (repository, (attempt, owners)) in
             (0..).map(RepositoryIndex).zip(attempts.iter().zip(&assignment.owners))
         {
             let Some(timeline) = attempt.timeline else { continue };
             if attempt.correction.is_some() {
-                owners
-                    .students
-                    .iter()
-                    .for_each(|student| _ = all.students[*student].named.insert(repository));
+                owners.students.iter().for_each(|student| {
+                    _ = class_memberships.students[*student].manually_assigned.insert(repository)
+                });
             }
             for (submitter, students) in attempt.record.origin.submitters.iter().zip(&owners.by_submitter) {
                 for sighting in timeline.sightings() {
@@ -85,11 +84,13 @@ impl<'a> Memberships<'a> {
                         continue;
                     };
                     let membership = Membership { repository, sighting, member, was_graded: false };
-                    students.iter().for_each(|student| all.add(StudentIndex(*student), membership));
+                    students
+                        .iter()
+                        .for_each(|student| class_memberships.add(StudentIndex(*student), membership));
                 }
             }
         }
-        for Student { memberships, .. } in &mut all.students {
+        for Student { memberships, .. } in &mut class_memberships.students {
             memberships.sort_by_key(Membership::second);
             let repositories =
                 Repositories::from_iter(memberships.iter().map(|membership| membership.repository));
@@ -102,7 +103,7 @@ impl<'a> Memberships<'a> {
                 }
             }
         }
-        all
+        class_memberships
     }
 
     fn add(&mut self, student: StudentIndex, membership: Membership<'a>) {
@@ -116,30 +117,30 @@ impl<'a> Memberships<'a> {
     /// Returns the repositories of `student` for the part with `deadlines`.
     pub fn of(&self, student: StudentIndex, deadlines: ClassDeadlines) -> Assigned {
         let partners = self.students[student.0].partners.iter();
-        let of_partners =
+        let partner_repositories =
             partners.flat_map(|partner| self.assign(*partner, &Repositories::new(), deadlines).deciding);
-        self.assign(student, &of_partners.collect(), deadlines)
+        self.assign(student, &partner_repositories.collect(), deadlines)
     }
 
-    /// Does what [`Memberships::of`] does. `of_partners` are the repositories of the partners in the
+    /// Does what [`Memberships::of`] does. `partner_repositories` are the repositories of the partners in the
     /// gradebook's roster.
     fn assign(
         &self,
         student: StudentIndex,
-        of_partners: &Repositories,
+        partner_repositories: &Repositories,
         deadlines: ClassDeadlines,
     ) -> Assigned {
-        let Student { memberships, named, .. } = &self.students[student.0];
+        let Student { memberships, manually_assigned, .. } = &self.students[student.0];
         // *Named repository*
-        if !named.is_empty() {
-            return Assigned { deciding: named.clone(), ..Assigned::default() };
+        if !manually_assigned.is_empty() {
+            return Assigned { deciding: manually_assigned.clone(), ..Assigned::default() };
         }
         let times = Vec::from_iter(memberships.iter().map(|membership| RosterTime {
             minute: membership.sighting.time.minutes(),
             was_graded: membership.was_graded,
         }));
         let Some(roster) = rosters::deciding(&times, deadlines) else {
-            return Assigned { deciding: of_partners.clone(), ..Assigned::default() };
+            return Assigned { deciding: partner_repositories.clone(), ..Assigned::default() };
         };
         let deciding = &memberships[roster.0];
         let mut assigned = Assigned {
@@ -149,18 +150,22 @@ impl<'a> Memberships<'a> {
         };
         // Release 0.5.0 did not record who shares separate repositories.
         if deciding.member.team.is_none() && !deciding.is_shared() {
-            assigned.deciding.extend(of_partners);
+            assigned.deciding.extend(partner_repositories);
         }
         for (roster, relation) in rosters::compared(&times, roster, deadlines) {
-            let other = &memberships[roster.0];
-            let is_other_team = self.is_other_team(deciding, other);
-            assigned.add(Alternative { repositories: self.with_teammates(other), relation, is_other_team });
+            let other_membership = &memberships[roster.0];
+            let is_other_team = self.is_other_team(deciding, other_membership);
+            assigned.add(Alternative {
+                repositories: self.with_teammates(other_membership),
+                relation,
+                is_other_team,
+            });
         }
         // The gradebook's roster may name new partners. Students with a common address have no other
         // repository.
         if !deciding.is_shared() {
             assigned.add(Alternative {
-                repositories: &assigned.deciding | of_partners,
+                repositories: &assigned.deciding | partner_repositories,
                 relation: Relation { is_newer: true, is_for_other_part: true },
                 is_other_team: true,
             });
@@ -179,9 +184,10 @@ impl<'a> Memberships<'a> {
     fn with_teammates(&self, membership: &Membership<'a>) -> Repositories {
         let mut repositories = Repositories::from([membership.repository]);
         for team in self.sharing_teams(membership.member) {
-            let then =
+            let memberships_at_collection =
                 self.by_team[team].iter().filter_map(|student| self.nearest(*student, membership.second()));
-            let teammates = then.filter(|other| self.sharing_teams(other.member).contains(&team));
+            let teammates = memberships_at_collection
+                .filter(|other_membership| self.sharing_teams(other_membership.member).contains(&team));
             repositories.extend(teammates.map(|teammate| teammate.repository));
         }
         repositories
@@ -203,20 +209,22 @@ impl<'a> Memberships<'a> {
     }
 
     /// Returns whether the student's team differs between two rosters.
-    fn is_other_team(&self, one: &Membership<'_>, other: &Membership<'_>) -> bool {
-        if let Some((one, other)) = one.team_name().zip(other.team_name())
-            && !(one.is_empty() && other.is_empty())
+    fn is_other_team(&self, first: &Membership<'_>, other_membership: &Membership<'_>) -> bool {
+        if let Some((first, other_membership)) = first.team_name().zip(other_membership.team_name())
+            && !(first.is_empty() && other_membership.is_empty())
         {
-            return one != other;
+            return first != other_membership;
         }
         // The rosters name no teams, so only shared addresses show them. An address that only one roster
         // shares, between unrelated students, is a wrong address.
         let is_team =
             |membership: &Membership<'_>| membership.is_shared() && !self.is_shared_without_team(membership);
-        let [students, other_students] =
-            [one, other].map(|membership| membership.sighting.members.iter().map(|member| &member.student));
+        let [students, other_students] = [first, other_membership]
+            .map(|membership| membership.sighting.members.iter().map(|member| &member.student));
         !students.eq(other_students)
-            && (is_team(one) || is_team(other) || one.is_shared() && other.is_shared())
+            && (is_team(first)
+                || is_team(other_membership)
+                || first.is_shared() && other_membership.is_shared())
     }
 }
 
@@ -224,10 +232,10 @@ impl Assigned {
     /// Adds `new` unless it has the deciding repositories. Rosters that agree make one alternative, which is
     /// for another part only if all of them are.
     fn add(&mut self, new: Alternative) {
-        let agrees = |old: &&mut Alternative| {
+        let is_equivalent = |old: &&mut Alternative| {
             old.repositories == new.repositories && old.relation.is_newer == new.relation.is_newer
         };
-        match self.alternatives.iter_mut().find(agrees) {
+        match self.alternatives.iter_mut().find(is_equivalent) {
             Some(old) => old.relation.is_for_other_part &= new.relation.is_for_other_part,
             None if new.repositories == self.deciding => {}
             None => self.alternatives.push(new),

@@ -86,14 +86,14 @@ pub fn read_roster(file: &Path, out: &Path) -> Result<Roster> {
         );
     }
     for name in policy::FILES {
-        let beside = path.with_file_name(name);
-        if beside != path
-            && beside.exists()
-            && std::fs::read(&beside).ok() != std::fs::read(out.join(name)).ok()
+        let sibling_path = path.with_file_name(name);
+        if sibling_path != path
+            && sibling_path.exists()
+            && std::fs::read(&sibling_path).ok() != std::fs::read(out.join(name)).ok()
         {
             anstream::eprintln!(
                 "grader: warning: {} is not read: move it into {}",
-                beside.display(),
+                sibling_path.display(),
                 out.display()
             );
         }
@@ -147,15 +147,16 @@ pub(crate) fn needed_commits(
     course: &Course,
     config: &CourseConfig,
 ) -> Result<BTreeSet<String>> {
-    let book = Gradebook::open(out)?;
-    let ledger = Ledger::open(out, &book)?;
+    let gradebook = Gradebook::open(out)?;
+    let ledger = Ledger::open(out, &gradebook)?;
     let policy = Policy::read_with_commits(out, course, &ledger.timelines)?;
-    let class = Class::compute(&book, &ledger, course, config, &policy)?;
+    let class = Class::compute(&gradebook, &ledger, course, config, &policy)?;
     let index = ledger.targets.keys().position(|name| name == target);
     let needed = class.cells.into_iter().flatten().flat_map(|cell| cell.needed_commits);
-    let named = policy.corrections.iter().filter(|row| row.scope.target == target && !row.is_ignored());
-    let named = named.map(|row| download_times::key(&row.submission));
-    Ok(needed.filter(|(n, _)| Some(*n) == index).map(|(_, name)| name).chain(named).collect())
+    let corrected_commits =
+        policy.corrections.iter().filter(|row| row.scope.target == target && !row.is_ignored());
+    let corrected_commits = corrected_commits.map(|row| download_times::key(&row.submission));
+    Ok(needed.filter(|(n, _)| Some(*n) == index).map(|(_, name)| name).chain(corrected_commits).collect())
 }
 
 /// Records a run of `grade-all` on `download` for the assignment `target` in the folder `out`. If `roster` is
@@ -173,11 +174,11 @@ pub fn record_run(
     roster: Option<Roster>,
     mut grade: impl FnMut(&mut Gradebook, &Submission, &Path) -> Result<bool, String>,
 ) -> Result<(Gradebook, Ledger)> {
-    let mut book = Gradebook::open(out)?;
-    let mut ledger = Ledger::open(out, &book)?;
+    let mut gradebook = Gradebook::open(out)?;
+    let mut ledger = Ledger::open(out, &gradebook)?;
     let download = ledger.with_stored_names(target, download);
     ledger.update_roster(roster);
-    ledger.remember_replaced_points(target, &download, &book)?;
+    ledger.remember_replaced_points(target, &download, &gradebook)?;
     ledger.begin(target, &download);
     ledger.timelines.save(out, target, &download.timelines)?;
     // If the run is interrupted, a result for other files of the same name must not count.
@@ -186,9 +187,9 @@ pub fn record_run(
     }
     ledger.save(out)?;
     for (submission, path) in download.with_code() {
-        let outcome = grade(&mut book, submission, path);
+        let outcome = grade(&mut gradebook, submission, path);
         let is_new = outcome != Ok(false);
-        let grade = book.grade_for(&submission.name, target).filter(|_| outcome.is_ok());
+        let grade = gradebook.grade_for(&submission.name, target).filter(|_| outcome.is_ok());
         if let Some(tests) = grade.and_then(|grade| TestVersion::in_digest(&grade.digest)) {
             ledger.current_tests.insert(target.to_owned(), tests.clone());
             ledger.graded_tests.insert(target.to_owned(), tests);
@@ -199,7 +200,7 @@ pub fn record_run(
         }
     }
     ledger.save(out)?;
-    Ok((book, ledger))
+    Ok((gradebook, ledger))
 }
 
 /// Regenerates the gradebook's CSV files and the HTML reports from the results in the folder `out`, without
@@ -208,9 +209,9 @@ pub fn record_run(
 /// # Errors
 /// `out` contains no results, or it cannot be read or written.
 pub fn rewrite(out: &Path, roster: Option<Roster>, course: &Course, config: &CourseConfig) -> Result<Scores> {
-    let (book, mut ledger) = reopen(out, roster, None)?;
+    let (gradebook, mut ledger) = reopen(out, roster, None)?;
     remember_times(out, &mut ledger, course)?;
-    write(out, &book, &ledger, course, config)
+    write(out, &gradebook, &ledger, course, config)
 }
 
 /// Does what [`rewrite`] does, with the roster in the file `roster`. If that is a Moodle worksheet, its
@@ -227,9 +228,9 @@ pub fn rewrite_for_import(
 ) -> Result<Scores> {
     let target = target.map(|name| config.target(course, name)).transpose()?;
     let students = roster.map(|file| read_roster(file, out)).transpose()?;
-    let (book, mut ledger) = reopen(out, students, roster.and_then(Worksheet::read))?;
+    let (gradebook, mut ledger) = reopen(out, students, roster.and_then(Worksheet::read))?;
     remember_times(out, &mut ledger, course)?;
-    let class = compute(out, &book, &ledger, course, config)?;
+    let class = compute(out, &gradebook, &ledger, course, config)?;
     let Some((target, parts)) = target else { return write_files(out, class, &ledger, None) };
     let parts: Vec<String> = parts.iter().map(|part| part.id.clone()).collect();
     ensure!(
@@ -247,13 +248,13 @@ fn reopen(out: &Path, roster: Option<Roster>, worksheet: Option<Worksheet>) -> R
         "{} contains no results: give the folder that `grade-all` wrote",
         out.display()
     );
-    let book = Gradebook::open(out)?;
-    let mut ledger = Ledger::open(out, &book)?;
+    let gradebook = Gradebook::open(out)?;
+    let mut ledger = Ledger::open(out, &gradebook)?;
     ledger.update_roster(roster);
     ledger.use_new_teams();
     worksheet.iter().for_each(|worksheet| ledger.add_worksheet(worksheet));
     ledger.save(out)?;
-    Ok((book, ledger))
+    Ok((gradebook, ledger))
 }
 
 /// Stores in `ledger` which files the times in `submissions.csv` now apply to, so that they do not pass to other files
@@ -282,32 +283,37 @@ fn remember_times(out: &Path, ledger: &mut Ledger, course: &Course) -> Result<()
 /// One of the instructor's files is invalid, or a file cannot be written.
 pub fn write(
     out: &Path,
-    book: &Gradebook,
+    gradebook: &Gradebook,
     ledger: &Ledger,
     course: &Course,
     config: &CourseConfig,
 ) -> Result<Scores> {
-    write_files(out, compute(out, book, ledger, course, config)?, ledger, None)
+    write_files(out, compute(out, gradebook, ledger, course, config)?, ledger, None)
 }
 
 fn compute(
     out: &Path,
-    book: &Gradebook,
+    gradebook: &Gradebook,
     ledger: &Ledger,
     course: &Course,
     config: &CourseConfig,
 ) -> Result<Class> {
     let policy = Policy::read_with_commits(out, course, &ledger.timelines);
-    let class = policy.and_then(|policy| Class::compute(book, ledger, course, config, &policy));
+    let class = policy.and_then(|policy| Class::compute(gradebook, ledger, course, config, &policy));
     class.context(NOT_UPDATED)
 }
 
-/// Writes the files of `class`. If `only` is given, the import files have only those parts.
-fn write_files(out: &Path, class: Class, ledger: &Ledger, only: Option<&[String]>) -> Result<Scores> {
+/// Writes the files of `class`. If `selected_parts` is given, the import files have only those parts.
+fn write_files(
+    out: &Path,
+    class: Class,
+    ledger: &Ledger,
+    selected_parts: Option<&[String]>,
+) -> Result<Scores> {
     if let Some(warning) = export::moodle_warning(&class) {
         anstream::eprintln!("grader: warning: {warning}");
     }
-    for (file, text) in tables::FILES.iter().zip(export::export_files(&class, only)?) {
+    for (file, text) in tables::FILES.iter().zip(export::export_files(&class, selected_parts)?) {
         put(&out.join(file), &text)?;
     }
     for (n, sheet) in class.scores.targets.iter().enumerate() {

@@ -80,87 +80,94 @@ fn match_submitters(students: &[Student], attempts: &[Attempt<'_>]) -> Vec<Vec<M
     let mut matches: Vec<Vec<Match>> = Vec::new();
     for attempt in attempts {
         let (origin, is_assigned) = (&attempt.record.origin, attempt.correction.is_some());
-        let found: Vec<Match> =
-            origin.submitters.iter().map(|by| matcher.match_person_or_team(origin.platform, by)).collect();
-        for (found, by) in found.iter().zip(&origin.submitters).filter(|_| !is_assigned) {
-            if let ([student], false) = (&found.students[..], by.name.is_empty()) {
-                accounts
-                    .entry((*student, origin.platform))
-                    .or_default()
-                    .insert((&by.id, &by.login, &by.email));
-                if has_participant_number(&students[*student], attempt, by) {
+        let attempt_matches: Vec<Match> = origin
+            .submitters
+            .iter()
+            .map(|submitter| matcher.match_person_or_team(origin.platform, submitter))
+            .collect();
+        for (matched, submitter) in attempt_matches.iter().zip(&origin.submitters).filter(|_| !is_assigned) {
+            if let ([student], false) = (&matched.students[..], submitter.name.is_empty()) {
+                accounts.entry((*student, origin.platform)).or_default().insert((
+                    &submitter.id,
+                    &submitter.login,
+                    &submitter.email,
+                ));
+                if has_participant_number(&students[*student], attempt, submitter) {
                     numbered.insert(&attempt.record.source);
                 }
             }
         }
-        matches.push(found);
+        matches.push(attempt_matches);
     }
     for (attempt, matches) in attempts.iter().zip(&mut matches) {
         let origin = &attempt.record.origin;
         let is_shared = |n: &usize| {
-            accounts.get(&(*n, origin.platform)).is_some_and(|all| all.len() > 1)
+            accounts.get(&(*n, origin.platform)).is_some_and(|student_accounts| student_accounts.len() > 1)
                 || numbered.contains(&attempt.record.source) && !students[*n].moodle_id.is_empty()
         };
-        for (found, by) in matches.iter_mut().zip(&origin.submitters) {
-            if found.is_by_name_only && found.students.iter().any(is_shared) {
-                let problem = format!("{} is ambiguous, because several accounts have this name", title(by));
-                *found = Match::uncertain(found.students.clone(), problem);
+        for (matched, submitter) in matches.iter_mut().zip(&origin.submitters) {
+            if matched.is_by_name_only && matched.students.iter().any(is_shared) {
+                let problem =
+                    format!("{} is ambiguous, because several accounts have this name", title(submitter));
+                *matched = Match::uncertain(matched.students.clone(), problem);
             }
         }
     }
     matches
 }
 
-fn has_participant_number(student: &Student, attempt: &Attempt<'_>, by: &Submitter) -> bool {
+fn has_participant_number(student: &Student, attempt: &Attempt<'_>, submitter: &Submitter) -> bool {
     attempt.record.origin.platform == Platform::Moodle
-        && !by.id.is_empty()
-        && (student.moodle_id == by.id || student.former_moodle_ids.contains(&by.id))
+        && !submitter.id.is_empty()
+        && (student.moodle_id == submitter.id || student.former_moodle_ids.contains(&submitter.id))
 }
 
 /// Combines the `matches` for the submitters of `attempt` with those of earlier rosters.
 fn find_owners(attempt: &Attempt<'_>, matches: Vec<Match>, history: &History, policy: &Policy) -> Owners {
     let (mut owners, origin) = (Owners::default(), &attempt.record.origin);
     let students = &history.everyone.students;
-    for (mut found, by) in matches.into_iter().zip(&origin.submitters) {
-        let key = attempt.key(by);
+    for (mut matched, submitter) in matches.into_iter().zip(&origin.submitters) {
+        let key = attempt.key(submitter);
         match history.first_matches.get(&key).copied() {
-            Some(first) if found.students.contains(&first) => {}
-            Some(first) if has_participant_number(&students[first], attempt, by) => {
-                found = Match::of(vec![first])
+            Some(first) if matched.students.contains(&first) => {}
+            Some(first) if has_participant_number(&students[first], attempt, submitter) => {
+                matched = Match::of(vec![first])
             }
             Some(first)
-                if found.candidates.contains(&first)
-                    || found.students.is_empty() && found.candidates.is_empty() =>
+                if matched.candidates.contains(&first)
+                    || matched.students.is_empty() && matched.candidates.is_empty() =>
             {
-                owners.namesakes.extend(found.candidates.iter().filter(|n| **n != first));
-                found = Match::of(vec![first]);
+                owners.namesakes.extend(matched.candidates.iter().filter(|n| **n != first));
+                matched = Match::of(vec![first]);
             }
             Some(first) => {
                 let problem = format!(
                     "{} was matched to {}, but now fits another student",
-                    title(by),
+                    title(submitter),
                     students[first].title()
                 );
-                found =
-                    Match::uncertain(union(union(found.students, found.candidates), vec![first]), problem);
+                matched = Match::uncertain(
+                    union(union(matched.students, matched.candidates), vec![first]),
+                    problem,
+                );
             }
             None => {
-                found = without_dropped(found, attempt, history, policy);
-                if let ([student], None) = (&found.students[..], &found.problem) {
+                matched = without_dropped(matched, attempt, history, policy);
+                if let ([student], None) = (&matched.students[..], &matched.problem) {
                     owners.new_matches.push((key, *student));
                 }
             }
         }
-        owners.by_submitter.push(found.students.clone());
-        owners.students = union(owners.students, found.students);
+        owners.by_submitter.push(matched.students.clone());
+        owners.students = union(owners.students, matched.students);
         // A former student of a repository may be a row that has since been corrected.
         let latest = attempt.timeline.and_then(|timeline| timeline.latest());
-        if latest.is_some_and(|latest| latest.members.iter().all(|member| member.student != *by)) {
+        if latest.is_some_and(|latest| latest.members.iter().all(|member| member.student != *submitter)) {
             continue;
         }
-        owners.candidates.extend(found.candidates);
-        owners.problems.extend(found.problem);
-        owners.notes.extend(found.note);
+        owners.candidates.extend(matched.candidates);
+        owners.problems.extend(matched.problem);
+        owners.notes.extend(matched.note);
     }
     if origin.submitters.is_empty() {
         owners.problems.push("the download does not say which student made this submission".to_owned());
@@ -171,16 +178,16 @@ fn find_owners(attempt: &Attempt<'_>, matches: Vec<Match>, history: &History, po
 }
 
 /// Decides between namesakes if all but one of them had dropped the course before the time of `attempt`.
-fn without_dropped(found: Match, attempt: &Attempt<'_>, history: &History, policy: &Policy) -> Match {
-    let had_left = |n: &usize| {
+fn without_dropped(matched: Match, attempt: &Attempt<'_>, history: &History, policy: &Policy) -> Match {
+    let had_dropped = |n: &usize| {
         let times = attempt.time.zip(history.dropped.get(n));
-        times.is_some_and(|(time, left)| time.is_past(*left, 0, policy.zone.as_ref()))
+        times.is_some_and(|(time, dropped_at)| time.is_past(*dropped_at, 0, policy.zone.as_ref()))
     };
-    let rest: Vec<usize> = found.candidates.iter().copied().filter(|n| !had_left(n)).collect();
-    if found.is_by_name_only && found.candidates.len() > 1 && rest.len() == 1 {
+    let rest: Vec<usize> = matched.candidates.iter().copied().filter(|n| !had_dropped(n)).collect();
+    if matched.is_by_name_only && matched.candidates.len() > 1 && rest.len() == 1 {
         Match::of(rest)
     } else {
-        found
+        matched
     }
 }
 
@@ -194,26 +201,35 @@ pub fn match_by_submitters(
     let mut shared_names = HashSet::new();
     for attempts in targets {
         let mut ids = HashMap::new();
-        for by in submitters(attempts) {
-            shared_names.extend((*ids.entry(&by.name).or_insert(&by.id) != &by.id).then_some(&by.name));
+        for submitter in submitters(attempts) {
+            shared_names.extend(
+                (*ids.entry(&submitter.name).or_insert(&submitter.id) != &submitter.id)
+                    .then_some(&submitter.name),
+            );
         }
     }
-    let (mut students, mut known, mut owners) = (Vec::new(), HashMap::new(), Vec::new());
+    let (mut students, mut index_by_key, mut owners) = (Vec::new(), HashMap::new(), Vec::new());
     for attempts in targets {
-        let of = |attempt: &Attempt<'_>| {
+        let owners_of = |attempt: &Attempt<'_>| {
             let (mut owners, origin) = (Owners::default(), &attempt.record.origin);
             // A loose report may be anything, such as the assignment's text.
             let is_submission = attempt.record.has_code || !names::is_report(attempt.name);
-            for by in origin.submitters.iter().filter(|_| is_submission && attempt.correction.is_none()) {
-                let new = student_from_submitter(origin.platform, by, shared_names.contains(&by.name));
-                owners.students.push(*known.entry(format!("{new:?}")).or_insert_with(|| {
+            for submitter in
+                origin.submitters.iter().filter(|_| is_submission && attempt.correction.is_none())
+            {
+                let new = student_from_submitter(
+                    origin.platform,
+                    submitter,
+                    shared_names.contains(&submitter.name),
+                );
+                owners.students.push(*index_by_key.entry(format!("{new:?}")).or_insert_with(|| {
                     students.push(new);
                     students.len() - 1
                 }));
             }
             Owners { by_submitter: owners.students.iter().map(|n| vec![*n]).collect(), ..owners }
         };
-        owners.push(attempts.iter().map(of).collect());
+        owners.push(attempts.iter().map(owners_of).collect());
     }
     let assignments = targets
         .iter()
@@ -278,11 +294,11 @@ pub fn students_named_in(index: &Index<'_>, cell: &str) -> Result<Vec<usize>> {
     Ok(people)
 }
 
-/// Creates a student record from the submitter `by`. `platform` determines which kind of id the submitter
+/// Creates a student record from `submitter`. `platform` determines which kind of id the submitter
 /// has. An id that is valid for only one assignment is kept only if it `is_needed` to tell two students
 /// apart.
-fn student_from_submitter(platform: Platform, by: &Submitter, is_needed: bool) -> Student {
-    let Submitter { name, id, login, email, label } = by.clone();
+fn student_from_submitter(platform: Platform, submitter: &Submitter, is_needed: bool) -> Student {
+    let Submitter { name, id, login, email, label } = submitter.clone();
     let temporary_id = if is_needed { id.clone() } else { String::new() };
     let student = Student { name, login, email, ..Student::default() };
     match platform {

@@ -28,7 +28,8 @@ pub(super) fn render_with_cells(
     let files: HashMap<&str, &String> =
         sheet.entries.iter().map(|entry| &*entry.name).zip(&sheet.files).collect();
     let file = |name: &str| files.get(name).map_or(String::new(), |file| (*file).clone());
-    let copies = sheet.entries.iter().map(|own| Entry { name: own.name.clone(), graded: own.graded.clone() });
+    let copies =
+        sheet.entries.iter().map(|entry| Entry { name: entry.name.clone(), graded: entry.graded.clone() });
     let (unused, entries): (Vec<_>, Vec<_>) = copies.partition(|entry| unused_commits.contains(&entry.name));
     let top = html! {
         (render_links(scores, sheet)) (actions(&sheet.actions)) (render_gradebook(scores, sheet, cell))
@@ -103,11 +104,11 @@ fn render_gradebook(scores: &Scores, sheet: &Sheet, cell: &dyn Fn(usize, usize) 
     }
 }
 
-fn render_result_link(sheet: &Sheet, at: usize) -> Markup {
-    let entry = &sheet.entries[at];
+fn render_result_link(sheet: &Sheet, index: usize) -> Markup {
+    let entry = &sheet.entries[index];
     html! {
         @if entry.grade().is_some() {
-            a href=(href(&sheet.files[at])) { (entry.name) } " "
+            a href=(href(&sheet.files[index])) { (entry.name) } " "
             a.faint href=(format!("#{}", row_id(&entry.name))) { "tests" }
         } @else { (entry.name) }
     }

@@ -175,7 +175,7 @@ impl Policy {
             })
         })?;
         policy.extensions =
-            read(out, EXTENSIONS, "student,part,due,days", 2, |at, [student, part, due, days]| {
+            read(out, EXTENSIONS, "student,part,due,days", 2, |location, [student, part, due, days]| {
                 let scope = parse_scope(course, part)?;
                 let is_extended =
                     |row: &&Deadline| scope.parts.iter().any(|part| row.scope.includes_part(part));
@@ -186,30 +186,40 @@ impl Policy {
                     Due::At(time) => time.compare(row.due, policy.zone.as_ref()).is_some_and(Ordering::is_lt),
                     Due::DaysLater(_) => false,
                 });
-                Ok(Extension { at, student: student.to_owned(), scope, due, is_before_deadline })
+                Ok(Extension { at: location, student: student.to_owned(), scope, due, is_before_deadline })
             })?;
-        policy.overrides =
-            read(out, OVERRIDES, "student,part,points,reason", 4, |at, [student, part, points, reason]| {
+        policy.overrides = read(
+            out,
+            OVERRIDES,
+            "student,part,points,reason",
+            4,
+            |location, [student, part, points, reason]| {
                 let parts = parse_scope(course, part)?.parts;
                 let [part] = &parts[..] else {
                     bail!("{part} has several parts: write one row for each of {}", parts.join(", "))
                 };
                 Ok(Override {
-                    at,
+                    at: location,
                     student: student.to_owned(),
                     part: part.clone(),
                     points: parse_points(points)?,
                     reason: reason.to_owned(),
                 })
-            })?;
+            },
+        )?;
         let titles = "part,submission,student,submitted";
-        policy.corrections = read(out, SUBMISSIONS, titles, 2, |at, [part, submission, students, time]| {
-            ensure!(!students.is_empty() || !time.is_empty(), "fill in the column `student` or `submitted`");
-            let time = (!time.is_empty()).then(|| Time::parse_in_order(time, date_order)).transpose()?;
-            let time = time.map(|time| time.in_zone(policy.zone.as_ref()));
-            let (submission, students) = (submission.trim_end_matches('/').to_owned(), students.to_owned());
-            Ok(Correction { at, scope: parse_scope(course, part)?, submission, students, time })
-        })?;
+        policy.corrections =
+            read(out, SUBMISSIONS, titles, 2, |location, [part, submission, students, time]| {
+                ensure!(
+                    !students.is_empty() || !time.is_empty(),
+                    "fill in the column `student` or `submitted`"
+                );
+                let time = (!time.is_empty()).then(|| Time::parse_in_order(time, date_order)).transpose()?;
+                let time = time.map(|time| time.in_zone(policy.zone.as_ref()));
+                let (submission, students) =
+                    (submission.trim_end_matches('/').to_owned(), students.to_owned());
+                Ok(Correction { at: location, scope: parse_scope(course, part)?, submission, students, time })
+            })?;
         Ok(policy)
     }
 
@@ -242,12 +252,12 @@ fn check_names(out: &Path) -> Result<()> {
         let (stem, extension) = name.split_once('.').unwrap_or((&name, ""));
         let is_table = ["csv", "csv.txt", "csv.csv", "txt", "tsv", "xls", "xlsx", "ods", "toml", "toml.txt"]
             .contains(&&*extension.to_lowercase());
-        let is_meant = |file: &&str| {
-            file.split('.')
-                .next()
-                .is_some_and(|own| own.trim_end_matches('s') == stem.to_lowercase().trim_end_matches('s'))
+        let has_similar_name = |file: &&str| {
+            file.split('.').next().is_some_and(|expected_stem| {
+                expected_stem.trim_end_matches('s') == stem.to_lowercase().trim_end_matches('s')
+            })
         };
-        if let Some(file) = FILES.into_iter().find(is_meant).filter(|_| is_table)
+        if let Some(file) = FILES.into_iter().find(has_similar_name).filter(|_| is_table)
             && !stored::exists(&out.join(file))?
         {
             bail!("{} is not read: save it as {file}", entry.path().display());
@@ -275,13 +285,15 @@ fn read<const N: usize, T>(
         let position = |title| header.cells.iter().position(|cell| simplified(cell) == simplified(title));
         titles.split(',').map(position).collect()
     };
-    let found = table::split_header_and_rows(&text, |row, _| columns(row).iter().flatten().count());
-    let found = found.filter(|(header, _)| columns(header)[..required].iter().all(Option::is_some));
-    let (header, rows) = found.with_context(|| format!("{}: the header must be `{titles}`", in_file()))?;
+    let header_and_rows = table::split_header_and_rows(&text, |row, _| columns(row).iter().flatten().count());
+    let header_and_rows =
+        header_and_rows.filter(|(header, _)| columns(header)[..required].iter().all(Option::is_some));
+    let (header, rows) =
+        header_and_rows.with_context(|| format!("{}: the header must be `{titles}`", in_file()))?;
     let columns = columns(&header);
     let mut converted = Vec::new();
     for row in rows.iter().filter(|row| row.cells != header.cells) {
-        let at = format!("{}, line {}", in_file(), row.line);
+        let location = format!("{}, line {}", in_file(), row.line);
         let cells = std::array::from_fn(|n| columns[n].map_or("", |column| row.cell(column)));
         let mut parse = || {
             row.check_width(header.cells.len())?;
@@ -294,9 +306,9 @@ fn read<const N: usize, T>(
             {
                 bail!("the column `{title}` is empty: fill it in, or remove the row");
             }
-            convert(at.clone(), cells)
+            convert(location.clone(), cells)
         };
-        converted.push(parse().with_context(|| at.clone())?);
+        converted.push(parse().with_context(|| location.clone())?);
     }
     Ok(converted)
 }

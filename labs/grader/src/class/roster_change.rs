@@ -16,8 +16,8 @@ impl Ledger {
         let former = self.enrolment.everyone();
         roster.inherit(&former);
         self.enrolment.update(&roster);
-        let everyone = self.enrolment.everyone();
-        if everyone.with_teams_of(&former) != everyone {
+        let all_students = self.enrolment.everyone();
+        if all_students.with_teams_of(&former) != all_students {
             for target in self.targets.keys() {
                 self.former_teams.entry(target.clone()).or_insert_with(|| former.clone());
             }
@@ -29,15 +29,15 @@ impl Ledger {
     fn remember_matches(&mut self) {
         let Some(roster) = &self.roster else { return };
         self.enrolment.update(roster);
-        let (history, policy, mut found) = (self.enrolment.history(), Policy::default(), Vec::new());
+        let (history, policy, mut changes) = (self.enrolment.history(), Policy::default(), Vec::new());
         for target in self.targets.keys() {
             let (attempts, _) = Attempt::attempts_for(self, target, &policy);
             let former = self.former_teams(target).map(|former| history.everyone.with_teams_of(former));
             let students = &former.as_ref().unwrap_or(&history.everyone).students;
             let assignment = match_by_roster(students, &history, &attempts, &policy);
             let owners = assignment.expect("only the instructor's files can contain mistakes").owners;
-            found.extend(owners.into_iter().flat_map(|owners| owners.new_matches));
+            changes.extend(owners.into_iter().flat_map(|owners| owners.new_matches));
         }
-        found.into_iter().for_each(|(key, student)| self.enrolment.remember(key, student));
+        changes.into_iter().for_each(|(key, student)| self.enrolment.remember(key, student));
     }
 }

@@ -28,10 +28,10 @@ pub struct Relation {
 
 /// *Deciding roster*: the first one after the deadline that is near it or was graded, or else the last one.
 pub fn deciding(rosters: &[RosterTime], deadlines: ClassDeadlines) -> Option<RosterIndex> {
-    let decides = |roster: &RosterTime| {
+    let can_decide = |roster: &RosterTime| {
         is_after_deadline(*roster, deadlines) && (is_near_deadline(*roster, deadlines) || roster.was_graded)
     };
-    rosters.iter().position(decides).or(rosters.len().checked_sub(1)).map(RosterIndex)
+    rosters.iter().position(can_decide).or(rosters.len().checked_sub(1)).map(RosterIndex)
 }
 
 /// *Compared rosters*: returns those that may be right instead of the `deciding` one, newest first.
@@ -81,7 +81,7 @@ mod tests {
     /// before and after. In the outcome, the deciding roster is `D`, a compared one `c`, or `o` if it is for
     /// another part.
     #[test]
-    fn one_roster_decides_and_those_that_may_be_right_are_compared() {
+    fn deciding_roster_and_compared_rosters_are_selected_by_time() {
         for (rosters, has_deadline, expected) in [
             ("-50 1 30g", true, "-Dc"),
             ("-50 -10 1", true, "-cD"),

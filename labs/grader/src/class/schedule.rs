@@ -31,18 +31,24 @@ impl<'a> Exceptions<'a> {
     /// Finds the students whom the overrides and extensions in `policy` and `ledger` name.
     pub fn new(policy: &'a Policy, ledger: &'a Ledger, students: &[Student]) -> Result<Exceptions<'a>> {
         let (index, mut overrides, mut extensions) = (Index::new(students), HashMap::new(), HashMap::new());
-        let twice = |at, n: usize, part| {
-            format!("{at}: {} already has a row for {part}: remove one", students[n].title())
+        let duplicate_row_error = |location, n: usize, part| {
+            format!("{location}: {} already has a row for {part}: remove one", students[n].title())
         };
         for row in &policy.overrides {
             for n in students_named_in(&index, &row.student).context(row.at.clone())? {
-                ensure!(overrides.insert((n, &*row.part), row).is_none(), twice(&row.at, n, &row.part));
+                ensure!(
+                    overrides.insert((n, &*row.part), row).is_none(),
+                    duplicate_row_error(&row.at, n, &row.part)
+                );
             }
         }
         for row in &policy.extensions {
             for n in students_named_in(&index, &row.student).context(row.at.clone())? {
                 for part in &row.scope.parts {
-                    ensure!(extensions.insert((n, &**part), row).is_none(), twice(&row.at, n, part));
+                    ensure!(
+                        extensions.insert((n, &**part), row).is_none(),
+                        duplicate_row_error(&row.at, n, part)
+                    );
                 }
             }
         }
@@ -50,9 +56,9 @@ impl<'a> Exceptions<'a> {
         for target in ledger.targets.keys() {
             for grant in ledger.grants(target) {
                 let matcher = matcher.get_or_insert_with(|| Matcher::new(students, []));
-                let found = matcher.match_person(Platform::Moodle, &grant.student);
-                let is_certain = grant.is_certain && found.problem.is_none();
-                for n in found.students.iter().chain(&found.candidates) {
+                let matched = matcher.match_person(Platform::Moodle, &grant.student);
+                let is_certain = grant.is_certain && matched.problem.is_none();
+                for n in matched.students.iter().chain(&matched.candidates) {
                     grants.entry((*n, &**target)).or_default().push((grant.due, is_certain));
                 }
             }
@@ -64,14 +70,14 @@ impl<'a> Exceptions<'a> {
     pub fn rows_of_dropped(&self, enrolled: usize) -> BTreeSet<&'a String> {
         let overrides = self.overrides.iter().map(|((n, _), row)| (*n, &row.at));
         let extensions = self.extensions.iter().map(|((n, _), row)| (*n, &row.at));
-        overrides.chain(extensions).filter(|(n, _)| *n >= enrolled).map(|(_, at)| at).collect()
+        overrides.chain(extensions).filter(|(n, _)| *n >= enrolled).map(|(_, location)| location).collect()
     }
 
     /// Returns the schedule of `student` for `part` in a submission for `target`. Its deadline is that of the
     /// target itself, or else the one that covers the fewest parts.
     pub fn schedule(&self, student: usize, part: &str, target: &str) -> Schedule<'a> {
-        let covering = self.policy.deadlines.iter().filter(|row| row.scope.includes_part(part));
-        let deadline = covering.min_by_key(|row| (row.scope.target != target, row.scope.parts.len()));
+        let part_deadlines = self.policy.deadlines.iter().filter(|row| row.scope.includes_part(part));
+        let deadline = part_deadlines.min_by_key(|row| (row.scope.target != target, row.scope.parts.len()));
         let extension = self.extensions.get(&(student, part));
         let grants = || self.grants.get(&(student, target)).into_iter().flatten();
         let (time, days) = match extension.map(|row| &row.due) {
@@ -79,8 +85,8 @@ impl<'a> Exceptions<'a> {
             Some(Due::DaysLater(days)) => (None, u32::from(*days)),
             None => (None, 0),
         };
-        let certain = grants().filter_map(|(due, is_certain)| due.filter(|_| *is_certain));
-        let extended = time.into_iter().chain(certain).map(|time| (time, 0));
+        let certain_dates = grants().filter_map(|(due, is_certain)| due.filter(|_| *is_certain));
+        let extended = time.into_iter().chain(certain_dates).map(|time| (time, 0));
         let limits = extended.chain(deadline.map(|row| (row.due, days))).collect();
         let schedule = Schedule { policy: self.policy, deadline, limits, unclear_extension: None };
         // Moodle also lists the due date of the whole class, which extends nothing.
@@ -138,12 +144,12 @@ impl Schedule<'_> {
 
     /// Returns the deadlines of the whole class around this part.
     pub fn class_deadlines(&self) -> ClassDeadlines {
-        let this = self.deadline.map(|row| row.due.minutes());
-        let all = || self.policy.deadlines.iter().map(|row| row.due.minutes());
+        let current = self.deadline.map(|row| row.due.minutes());
+        let all_deadlines = || self.policy.deadlines.iter().map(|row| row.due.minutes());
         ClassDeadlines {
-            previous: all().filter(|due| this.is_none_or(|this| *due < this)).max(),
-            this,
-            next: all().filter(|due| this.is_some_and(|this| *due > this)).min(),
+            previous: all_deadlines().filter(|due| current.is_none_or(|current| *due < current)).max(),
+            this: current,
+            next: all_deadlines().filter(|due| current.is_some_and(|current| *due > current)).min(),
         }
     }
 
@@ -170,10 +176,10 @@ impl Schedule<'_> {
 
     /// Returns the late days of a submission at `time`, or the reason why they are unknown.
     pub fn late_days_at(&self, time: Time) -> Result<u32, String> {
-        let after = |(due, days): &(Time, u32)| {
+        let days_after_limit = |(due, days): &(Time, u32)| {
             Some(time.days_after(*due, self.policy.zone.as_ref())?.saturating_sub(*days))
         };
-        match self.limits.iter().map(after).min().unwrap_or(Some(0)) {
+        match self.limits.iter().map(days_after_limit).min().unwrap_or(Some(0)) {
             None => Err(format!(
                 "the time {time} cannot be compared with the deadline: set `time_zone` in {SETTINGS}"
             )),
@@ -190,10 +196,12 @@ impl Schedule<'_> {
         }
         let zone = self.policy.zone.as_ref();
         let limits = self.limits.iter().map(|(due, days)| (*due, days.saturating_add(free)));
-        let open = limits.filter(|(due, days)| !downloads.iter().any(|time| time.is_past(*due, *days, zone)));
-        let last = open.map(|(due, days)| due.plus_days(days, zone)).max_by_key(|time| time.seconds())?;
-        let anywhere = if zone.is_none() { " (in any time zone, unless you set `time_zone`)" } else { "" };
-        Some(format!("the student has time until {last}{anywhere}: {advice}"))
+        let open_limits =
+            limits.filter(|(due, days)| !downloads.iter().any(|time| time.is_past(*due, *days, zone)));
+        let last =
+            open_limits.map(|(due, days)| due.plus_days(days, zone)).max_by_key(|time| time.seconds())?;
+        let zone_note = if zone.is_none() { " (in any time zone, unless you set `time_zone`)" } else { "" };
+        Some(format!("the student has time until {last}{zone_note}: {advice}"))
     }
 }
 

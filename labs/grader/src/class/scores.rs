@@ -91,10 +91,10 @@ pub(super) struct Class {
 }
 
 impl Scores {
-    /// Computes each student's weighted points from the per-submission results in `book`, without the
+    /// Computes each student's weighted points from the per-submission results in `gradebook`, without the
     /// deadlines and overrides that [`super::write`] applies.
-    pub fn compute(book: &Gradebook, ledger: &Ledger, course: &Course, config: &CourseConfig) -> Scores {
-        let class = Class::compute(book, ledger, course, config, &Policy::default());
+    pub fn compute(gradebook: &Gradebook, ledger: &Ledger, course: &Course, config: &CourseConfig) -> Scores {
+        let class = Class::compute(gradebook, ledger, course, config, &Policy::default());
         class.expect("only the instructor's files can contain mistakes").scores
     }
 }
@@ -102,13 +102,13 @@ impl Scores {
 impl Class {
     /// Computes the gradebook. Fails if `policy` names a student who does not exist, or contradicts itself.
     pub fn compute(
-        book: &Gradebook,
+        gradebook: &Gradebook,
         ledger: &Ledger,
         course: &Course,
         config: &CourseConfig,
         policy: &Policy,
     ) -> Result<Class> {
-        let (mut students, targets) = assign_owners(book, ledger, policy)?;
+        let (mut students, targets) = assign_owners(gradebook, ledger, policy)?;
         let exceptions = Exceptions::new(policy, ledger, &students)?;
         // Dropped students get no row.
         students.truncate(ledger.roster.as_ref().map_or(usize::MAX, |roster| roster.students.len()));
@@ -117,11 +117,12 @@ impl Class {
             notes.extend(discard_outdated(ledger, name, config, submissions));
         }
         let mut columns = graded_columns(ledger, course, config, policy);
-        let named = || ledger.targets.keys().zip(&targets);
-        let times: Vec<_> =
-            named().map(|(name, all)| download_times(ledger, name, &all.attempts, policy)).collect();
+        let named_targets = || ledger.targets.keys().zip(&targets);
+        let times: Vec<_> = named_targets()
+            .map(|(name, submissions)| download_times(ledger, name, &submissions.attempts, policy))
+            .collect();
         let cells_of = |student: usize| {
-            let targets = named().enumerate().map(|(n, (name, submissions))| Target {
+            let targets = named_targets().enumerate().map(|(n, (name, submissions))| Target {
                 name,
                 submissions,
                 download_times: &times[n],
@@ -156,12 +157,12 @@ impl Class {
             let with_code = submissions.attempts.iter().filter(|attempt| attempt.record.has_code);
             class.uploads.push(with_code.map(|attempt| attempt.details?.feedback.clone()).collect());
             class.unused_commits.push(submissions.unused_commits(choices));
-            let mut sheet = Sheet::new(book, ledger, name, submissions, choices);
+            let mut sheet = Sheet::new(gradebook, ledger, name, submissions, choices);
             sheet.actions.extend(notes);
             if *name == ledger.latest {
                 sheet.actions.extend(class.roster_notes(&exceptions));
                 let mistakes = policy.extensions.iter().filter_map(Extension::mistake);
-                sheet.actions.extend(mistakes.map(|what| review(EXTENSIONS, what)));
+                sheet.actions.extend(mistakes.map(|description| review(EXTENSIONS, description)));
             }
             class.add_sheet(sheet, choices);
         }
@@ -176,14 +177,14 @@ impl Class {
             !student.moodle_id.is_empty()
                 && [&student.id, &student.login, &student.email].iter().all(|text| text.is_empty())
         };
-        let what = "Moodle cannot import students without an id, a username or an email address: reveal the \
-                    identities, download the grading worksheet again, and pass it as the roster";
+        let description = "Moodle cannot import students without an id, a username or an email address: \
+                    reveal the identities, download the grading worksheet again, and pass it as the roster";
         let anonymous =
-            self.scores.rows.iter().any(is_anonymous).then(|| review("moodle.csv", what.to_owned()));
-        let leftover = |at| {
+            self.scores.rows.iter().any(is_anonymous).then(|| review("moodle.csv", description.to_owned()));
+        let leftover = |location| {
             review(
                 "the roster",
-                format!("{at}: the student is no longer in the roster: remove or correct the row"),
+                format!("{location}: the student is no longer in the roster: remove or correct the row"),
             )
         };
         exceptions
@@ -198,17 +199,21 @@ impl Class {
     fn add_sheet(&mut self, mut sheet: Sheet, choices: &[Choice]) {
         let target = self.scores.targets.len();
         for ((row, cells), choice) in self.scores.rows.iter_mut().zip(&self.cells).zip(choices) {
-            let mut own =
+            let mut target_cells =
                 self.columns.iter().zip(cells).filter(|(column, _)| column.targets.contains(&target));
             // An override settles the matter.
-            if !choice.remark.is_empty() && own.any(|(_, cell)| !cell.is_overridden) {
+            if !choice.remark.is_empty() && target_cells.any(|(_, cell)| !cell.is_overridden) {
                 row.remarks.push(format!(
                     "{}: {}",
                     sheet.target.trim_start_matches("project"),
                     choice.remark
                 ));
-                let (who, what) = (row.student.title().to_owned(), choice.remark.clone());
-                sheet.actions.extend(choice.problem.map(|problem| Action { problem, who, what }));
+                let (student_title, description) = (row.student.title().to_owned(), choice.remark.clone());
+                sheet.actions.extend(choice.problem.map(|problem| Action {
+                    problem,
+                    who: student_title,
+                    what: description,
+                }));
             }
         }
         self.scores.targets.push(sheet);
@@ -245,7 +250,11 @@ impl Class {
                 for (problem, text) in problems.chain(cell.note.iter().map(|text| (Problem::Review, text))) {
                     let action =
                         Action { problem, who: row.student.title().to_owned(), what: labelled(text) };
-                    for n in column.targets.iter().filter(|n| cell.target.is_none_or(|own| own == **n)) {
+                    for n in column
+                        .targets
+                        .iter()
+                        .filter(|n| cell.target.is_none_or(|cell_target| cell_target == **n))
+                    {
                         self.scores.targets[*n].actions.push(action.clone());
                     }
                 }
@@ -259,21 +268,21 @@ impl Class {
 fn take_choices(cells: &mut [Vec<Cell>], targets: &[Submissions<'_>], policy: &Policy) -> Vec<Vec<Choice>> {
     let mut choices: Vec<Vec<Choice>> = targets.iter().map(|_| Vec::new()).collect();
     for (student, cells) in cells.iter_mut().enumerate() {
-        let mut own = HashMap::<usize, Choice>::new();
+        let mut choice_by_target = HashMap::<usize, Choice>::new();
         for (target, choice) in cells.iter_mut().rev().flat_map(|cell| std::mem::take(&mut cell.choices)) {
             match (
-                own.get_mut(&target).map(|later| &mut later.counted_submissions),
+                choice_by_target.get_mut(&target).map(|later| &mut later.counted_submissions),
                 &choice.counted_submissions,
             ) {
                 (Some(None), _) => {}
-                (Some(Some(counted)), Some(more)) => counted.extend(more),
-                (None, _) | (_, None) => _ = own.insert(target, choice),
+                (Some(Some(counted)), Some(more_counted)) => counted.extend(more_counted),
+                (None, _) | (_, None) => _ = choice_by_target.insert(target, choice),
             }
         }
-        for (target, all) in targets.iter().enumerate() {
+        for (target, submissions) in targets.iter().enumerate() {
             // The course may no longer have the assignment's parts.
-            let without_cell = || all.choose(student, &all.shared_with(student), policy);
-            choices[target].push(own.remove(&target).unwrap_or_else(without_cell));
+            let without_cell = || submissions.choose(student, &submissions.shared_with(student), policy);
+            choices[target].push(choice_by_target.remove(&target).unwrap_or_else(without_cell));
         }
     }
     choices
@@ -289,21 +298,26 @@ fn discard_outdated(
 ) -> Option<Action> {
     let (graded, current) = (ledger.graded_tests.get(target), ledger.current_tests.get(target));
     submissions.discard_outdated(|grade, report| {
-        let own = TestVersion::in_digest(&grade.digest);
-        own.as_ref() != graded
-            || own.zip(current).is_some_and(|(own, current)| own.selection != current.selection)
+        let result_version = TestVersion::in_digest(&grade.digest);
+        result_version.as_ref() != graded
+            || result_version
+                .zip(current)
+                .is_some_and(|(result_version, current)| result_version.selection != current.selection)
             || report.tests.iter().any(|test| config.dropped_tests.contains(&test.name))
     });
-    let what = "the tests or the given code have changed since this assignment was graded, and its cells hold the \
-                results of the older tests: run `grade-all` on each of its downloads again";
-    let has_changed = current.is_some_and(|now| {
-        graded.is_none_or(|then| then.selection == now.selection && then.code != now.code)
+    let description = "the tests or the given code have changed since this assignment was graded, and its \
+                cells hold the results of the older tests: run `grade-all` on each of its downloads again";
+    let has_changed = current.is_some_and(|current_version| {
+        graded.is_none_or(|graded_version| {
+            graded_version.selection == current_version.selection
+                && graded_version.code != current_version.code
+        })
     });
-    has_changed.then(|| review("the course", what.to_owned()))
+    has_changed.then(|| review("the course", description.to_owned()))
 }
 
-fn review(who: &str, what: String) -> Action {
-    Action { problem: Problem::Review, who: who.to_owned(), what }
+fn review(subject: &str, description: String) -> Action {
+    Action { problem: Problem::Review, who: subject.to_owned(), what: description }
 }
 
 /// Returns the graded parts that have submissions or a deadline.
@@ -324,20 +338,21 @@ type Matched<'a> = (Submissions<'a>, Vec<Action>);
 
 /// Returns all students, the dropped ones last, and the submissions of each assignment with their owners.
 fn assign_owners<'a>(
-    book: &Gradebook,
+    gradebook: &Gradebook,
     ledger: &'a Ledger,
     policy: &'a Policy,
 ) -> Result<(Vec<Student>, Vec<Matched<'a>>)> {
-    let all = ledger.targets.keys().map(|target| Attempt::attempts_for(ledger, target, policy));
-    let all = all.map(|(attempts, unused)| {
-        (attempts, unused.into_iter().map(|what| review(SUBMISSIONS, what)).collect())
+    let attempts_by_target =
+        ledger.targets.keys().map(|target| Attempt::attempts_for(ledger, target, policy));
+    let attempts_by_target = attempts_by_target.map(|(attempts, unused)| {
+        (attempts, unused.into_iter().map(|description| review(SUBMISSIONS, description)).collect())
     });
-    let (attempts, notes): (Vec<Vec<Attempt<'_>>>, Vec<Vec<Action>>) = all.unzip();
+    let (attempts, notes): (Vec<Vec<Attempt<'_>>>, Vec<Vec<Action>>) = attempts_by_target.unzip();
     let Some(history) = ledger.history() else {
         let (students, assignments) = owners::match_by_submitters(&attempts, policy)?;
         let targets = attempts.into_iter().zip(assignments);
         let targets = targets.map(|(attempts, assignment)| {
-            Submissions::new(book, attempts, assignment, students.clone(), policy)
+            Submissions::new(gradebook, attempts, assignment, students.clone(), policy)
         });
         let targets = targets.collect::<Result<Vec<_>>>()?.into_iter().zip(notes).collect();
         return Ok((students, targets));
@@ -353,27 +368,27 @@ fn assign_owners<'a>(
             && !attempts.iter().all(Attempt::is_collected)
             && !owners::match_by_roster(&roster.students, &history, &attempts, policy).is_ok_and(is_same)
         {
-            let what = "this assignment keeps the teams of the roster that it was graded with: to change \
-                        them, run `grade-all` for it with the roster";
-            notes.push(review("the roster", what.to_owned()));
+            let description = "this assignment keeps the teams of the roster that it was graded with: to \
+                        change them, run `grade-all` for it with the roster";
+            notes.push(review("the roster", description.to_owned()));
         }
         let has_shared = |student: &Student| !student.team.is_empty() && !student.partners.is_empty();
         let is_old = |attempt: &Attempt<'_>| attempt.details.is_none();
         if policy.teams.is_none() && students.iter().any(has_shared) && attempts.iter().any(is_old) {
-            let what = format!(
+            let description = format!(
                 "students with the same team or group share their points: confirm this with `teams = true` \
                  in {SETTINGS}, or write `teams = false`"
             );
-            notes.push(review("the roster", what));
+            notes.push(review("the roster", description));
         }
-        targets.push((Submissions::new(book, attempts, assignment, students, policy)?, notes));
+        targets.push((Submissions::new(gradebook, attempts, assignment, students, policy)?, notes));
     }
     Ok((history.everyone.students, targets))
 }
 
 impl Sheet {
     fn new(
-        book: &Gradebook,
+        gradebook: &Gradebook,
         ledger: &Ledger,
         name: &str,
         submissions: Submissions<'_>,
@@ -381,15 +396,17 @@ impl Sheet {
     ) -> Sheet {
         let (target, actions) = (&ledger.targets[name], submissions.problems(choices));
         let has_code = |n: &usize| submissions.attempts[*n].record.has_code;
-        let shown: Vec<usize> = (0..submissions.attempts.len()).filter(has_code).collect();
-        let position =
-            |choice: &Choice| shown.binary_search(choice.counted_submissions.as_ref()?.first()?).ok();
-        let file =
-            |n: &usize| book.grade_for(submissions.attempts[*n].name, name).map(|grade| book.file(grade));
+        let shown_attempts: Vec<usize> = (0..submissions.attempts.len()).filter(has_code).collect();
+        let position = |choice: &Choice| {
+            shown_attempts.binary_search(choice.counted_submissions.as_ref()?.first()?).ok()
+        };
+        let file = |n: &usize| {
+            gradebook.grade_for(submissions.attempts[*n].name, name).map(|grade| gradebook.file(grade))
+        };
         let teams: HashMap<&str, _> =
-            shown.iter().map(|n| (submissions.attempts[*n].name, submissions.team_of(*n))).collect();
+            shown_attempts.iter().map(|n| (submissions.attempts[*n].name, submissions.team_of(*n))).collect();
         let is_relevant = |pair: &&Alike| match pair.names.each_ref().map(|name| teams.get(&**name)) {
-            [Some(one), Some(other)] => one.is_disjoint(other),
+            [Some(first_team), Some(second_team)] => first_team.is_disjoint(second_team),
             // The other side is another class or a solution, unless it is a submission that no longer counts.
             _ => pair
                 .names
@@ -398,7 +415,7 @@ impl Sheet {
         };
         let similar = similar::shown(target.similar.iter().filter(is_relevant));
         let (files, counted) = (
-            shown.iter().map(|n| file(n).unwrap_or_default()).collect(),
+            shown_attempts.iter().map(|n| file(n).unwrap_or_default()).collect(),
             choices.iter().map(position).collect(),
         );
         let entries = submissions.entries.into_iter().zip(&submissions.attempts);

@@ -67,7 +67,7 @@ impl Timelines {
     /// Returns the name of the repository's submission, which is usually `stem.git`, and the completed timeline.
     pub fn add(&mut self, target: &str, stem: &str, mut timeline: Timeline) -> (String, Timeline) {
         let name = self.name_for(stem, &timeline);
-        self.0.values().filter_map(|all| all.get(&name)).for_each(|stored| timeline.merge(stored));
+        self.0.values().filter_map(|by_name| by_name.get(&name)).for_each(|stored| timeline.merge(stored));
         timeline.graded.extend(self.get(target, &name).into_iter().flat_map(|stored| &stored.graded));
         timeline.graded.sort_by_key(|time| time.seconds());
         timeline.graded.dedup();
@@ -93,7 +93,9 @@ impl Timelines {
         };
         let mut names =
             [format!("{stem}.git")].into_iter().chain((2..).map(|number| format!("{stem}_{number}.git")));
-        names.find(|name| self.0.values().filter_map(|all| all.get(name)).all(is_same)).unwrap_or_default()
+        names
+            .find(|name| self.0.values().filter_map(|by_name| by_name.get(name)).all(is_same))
+            .unwrap_or_default()
     }
 
     /// Stores `timelines` for `target` in the output folder `out`. [`Timelines::add`] must have completed them.
@@ -152,14 +154,14 @@ impl DefaultBranch {
         times.dedup();
         let mut timeline =
             Timeline { unread_branches: self.other_branches, graded: vec![last], ..Timeline::default() };
-        let (mut head, mut known) = (None, HashSet::new());
+        let (mut head, mut known_ids) = (None, HashSet::new());
         for time in times {
             let is_rewritten = self.rewritten.contains(&time);
             head.take_if(|_| is_rewritten);
             for SeenCommit { id, time, .. } in self.commits.iter().filter(|commit| commit.seen == time) {
                 let (parents, date) = (Vec::from_iter(head.replace(id.clone())), time.unix_seconds());
                 let commit = Commit { id: id.clone(), parents, date, code: id.clone(), ..Commit::default() };
-                timeline.commits.extend(known.insert(id).then_some(commit));
+                timeline.commits.extend(known_ids.insert(id).then_some(commit));
             }
             timeline.collections.push(Sighting { head: head.clone(), is_rewritten, ..Sighting::at(time) });
         }
@@ -189,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repository_keeps_its_name_and_never_takes_that_of_another() {
+    fn stored_repository_names_are_stable_and_unique() {
         for (case, stem, stored, expected) in [
             ("the same address", "red", timeline("x/ann", "bo", Some(1)), "red.git"),
             ("another address", "ann", timeline("x/other", "ann", Some(9)), "ann_2.git"),

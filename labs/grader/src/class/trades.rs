@@ -21,10 +21,9 @@ impl StudentContext<'_> {
         for (position, due) in groups.iter().enumerate() {
             let deadline = Deadline { due, later: &groups[position + 1..].concat() };
             let alternatives = self.alternatives(&deadline, columns, cells);
-            let Some(better) = best_alternative(&deadline, cells, &alternatives) else { continue };
-            if let Some(column) = deadline.later.iter().find(|column| gain(&[**column], cells, better) > 0.0)
-            {
-                let entry = describe(&deadline, columns, cells, better);
+            let Some(best) = best_alternative(&deadline, cells, &alternatives) else { continue };
+            if let Some(column) = deadline.later.iter().find(|column| gain(&[**column], cells, best) > 0.0) {
+                let entry = describe(&deadline, columns, cells, best);
                 cells[column.0].remarks.push((Some(Problem::Review), entry));
             }
         }
@@ -38,9 +37,10 @@ impl StudentContext<'_> {
         columns: &[Column],
         cells: &mut [Cell],
     ) -> Vec<Vec<Cell>> {
-        let lacking = |column: &ColumnIndex| Some(columns[column.0].weight - cells[column.0].final_points?);
-        let lacking_later: f64 = deadline.later.iter().filter_map(lacking).sum();
-        if lacking_later <= 0.0 {
+        let missing_points =
+            |column: &ColumnIndex| Some(columns[column.0].weight - cells[column.0].final_points?);
+        let missing_later_points: f64 = deadline.later.iter().filter_map(missing_points).sum();
+        if missing_later_points <= 0.0 {
             return Vec::new();
         }
         let late_days =
@@ -51,7 +51,7 @@ impl StudentContext<'_> {
             let limit = |column| if deadline.due.contains(&column) { late_days_max } else { u32::MAX };
             let mut other = self.cells(columns, &limit);
             let is_known = deadline.due.iter().all(|column| other[column.0].final_points.is_some());
-            if is_known && -gain(deadline.due, cells, &other) < lacking_later {
+            if is_known && -gain(deadline.due, cells, &other) < missing_later_points {
                 // With more free days, a commit may count that is not graded yet.
                 for column in deadline.later {
                     cells[column.0].needed_commits.append(&mut other[column.0].needed_commits);
@@ -71,8 +71,8 @@ fn best_alternative<'a>(
 ) -> Option<&'a [Cell]> {
     let net_gain =
         |other: &[Cell]| round(gain(deadline.later, cells, other) + gain(deadline.due, cells, other));
-    let better = alternatives.iter().map(Vec::as_slice).filter(|other| net_gain(other) > 0.0);
-    better.reduce(|best, other| if net_gain(other) > net_gain(best) { other } else { best })
+    let improvements = alternatives.iter().map(Vec::as_slice).filter(|other| net_gain(other) > 0.0);
+    improvements.reduce(|best, other| if net_gain(other) > net_gain(best) { other } else { best })
 }
 
 /// Returns the points that `other` has more than `cells`, in those of the `columns` in which both are known.
@@ -87,17 +87,18 @@ fn gain(columns: &[ColumnIndex], cells: &[Cell], other: &[Cell]) -> f64 {
 fn describe(deadline: &Deadline<'_>, columns: &[Column], cells: &[Cell], other: &[Cell]) -> String {
     let (mut commits, mut points) = (Vec::new(), Vec::new());
     for column in (0..cells.len()).map(ColumnIndex).filter(|column| gain(&[*column], cells, other) != 0.0) {
-        let (part, now, then) = (&columns[column.0].part, &cells[column.0], &other[column.0]);
+        let (part, current_cell, alternative_cell) =
+            (&columns[column.0].part, &cells[column.0], &other[column.0]);
         if deadline.due.contains(&column) {
             commits.push(format!(
                 "{} for {part}",
-                then.commit.as_ref().map_or("no commit", |commit| &commit.name)
+                alternative_cell.commit.as_ref().map_or("no commit", |commit| &commit.name)
             ));
         }
         points.push(format!(
             "{part} would have {} instead of {}",
-            number(then.final_points),
-            number(now.final_points)
+            number(alternative_cell.final_points),
+            number(current_cell.final_points)
         ));
     }
     format!(
@@ -113,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_alternative_with_the_highest_total_is_reported() {
+    fn alternative_commit_with_the_highest_total_is_reported() {
         let deadline = Deadline { due: &[ColumnIndex(0)], later: &[ColumnIndex(1)] };
         let cells = |points: &[f64; 2]| {
             Vec::from(points.map(|points| Cell { final_points: Some(points), ..Cell::default() }))

@@ -106,8 +106,10 @@ impl<'a> CommitReader<'a> {
     /// Returns the holes of `file`. The course's tree may be in any folder of the repository, but a released
     /// solution in [`DOCS`] is not the student's work.
     fn holes_in(&self, file: &str) -> Option<&Vec<(&'a str, &'a str)>> {
-        let mut ends = std::iter::successors(Some(file), |path| Some(path.split_once('/')?.1));
-        ends.find_map(|end| self.holes.get(end)).filter(|_| !file.split('/').any(|folder| folder == DOCS))
+        let mut suffixes = std::iter::successors(Some(file), |path| Some(path.split_once('/')?.1));
+        suffixes
+            .find_map(|suffix| self.holes.get(suffix))
+            .filter(|_| !file.split('/').any(|folder| folder == DOCS))
     }
 
     fn read_files<'b>(&mut self, mirror: &Mirror, blobs: impl Iterator<Item = &'b Blob>) -> Result<()> {
@@ -143,21 +145,24 @@ fn parse_commit(line: &str) -> Option<Commit> {
 /// Returns the files that each of `commits` adds to its first parent, with the sign 1, and those that it removes, with
 /// the sign -1. A changed file is removed and added.
 fn changed_files(mirror: &Mirror, commits: &[Commit]) -> Result<Vec<Vec<(Blob, i32)>>> {
-    let pair =
-        |own: &Commit| own.parents.first().map_or(own.id.clone(), |parent| format!("{} {parent}", own.id));
+    let pair = |commit: &Commit| {
+        commit.parents.first().map_or(commit.id.clone(), |parent| format!("{} {parent}", commit.id))
+    };
     let diff = ["diff-tree", "--stdin", "-r", "-z", "--root", "--always", "--no-renames", "--"];
     let output = git::text(mirror.command().args(diff).args(CODE), &lines(commits.iter().map(pair)))?;
     let (mut fields, mut changes) = (output.split_terminator('\0'), Vec::<Vec<_>>::new());
     while let Some(field) = fields.next() {
         let words = Vec::from_iter(field.trim_start_matches(':').split(' '));
-        let ([old_mode, new_mode, old, new, _], Some(own)) = (&words[..], changes.last_mut()) else {
+        let ([old_mode, new_mode, old, new, _], Some(commit_changes)) = (&words[..], changes.last_mut())
+        else {
             changes.push(Vec::new());
             continue;
         };
         let file = fields.next().unwrap_or_default();
         for (mode, id, sign) in [(old_mode, old, -1), (new_mode, new, 1)] {
             // The other modes are those of absent files, links and submodules.
-            own.extend(mode.starts_with("100").then(|| ((file.to_owned(), (*id).to_owned()), sign)));
+            commit_changes
+                .extend(mode.starts_with("100").then(|| ((file.to_owned(), (*id).to_owned()), sign)));
         }
     }
     ensure!(changes.len() == commits.len(), "git cannot compare its commits");
@@ -166,23 +171,24 @@ fn changed_files(mirror: &Mirror, commits: &[Commit]) -> Result<Vec<Vec<(Blob, i
 
 /// Returns the part and the state of each function in `text` that is one of `holes`. Comments and spaces do not count.
 fn find_holes<'a>(text: &str, holes: &[(&'a str, &str)]) -> Vec<(&'a str, Holes)> {
-    let (mut lines, mut found) =
+    let (mut lines, mut holes_by_part) =
         (text.lines().map(|line| line.split("//").next().unwrap_or_default()), Vec::new());
     while let Some(first) = lines.next() {
         let name = first.split_once("fn ").and_then(|(_, rest)| rest.split(['(', '<']).next());
         let Some((part, _)) = holes.iter().find(|(_, function)| name == Some(function)) else { continue };
-        let (mut code, mut opened, mut closed) = (String::new(), 0, 0);
+        let (mut code, mut open_braces, mut close_braces) = (String::new(), 0, 0);
         for line in [first].into_iter().chain(&mut lines) {
             code.extend(line.split_ascii_whitespace());
-            (opened, closed) = (opened + line.matches('{').count(), closed + line.matches('}').count());
-            if closed >= opened && (opened > 0 || code.ends_with(';')) {
+            (open_braces, close_braces) =
+                (open_braces + line.matches('{').count(), close_braces + line.matches('}').count());
+            if close_braces >= open_braces && (open_braces > 0 || code.ends_with(';')) {
                 break;
             }
         }
         let unwritten = code.contains(&format!("todo!(\"{part}:")).into();
-        found.push((*part, Holes { hash: hash(&code), unwritten }));
+        holes_by_part.push((*part, Holes { hash: hash(&code), unwritten }));
     }
-    found
+    holes_by_part
 }
 
 fn hash(text: &str) -> u128 {
@@ -206,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_readable_parts_before_the_last_open_one_are_solved() {
+    fn unobfuscated_parts_before_the_last_open_part_count_as_handed_out_solved() {
         let course = course();
         for (mark, expected) in [
             ("open = ['2ab', '2ac']", &["1", "2aa"][..]),
@@ -231,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn writing_any_hole_is_an_edit_of_its_part_alone() {
+    fn filling_a_hole_counts_as_an_edit_of_only_its_part() {
         let stamper = Stamper::new(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap();
         let reader = CommitReader::new(stamper.course());
         for (part, hole) in

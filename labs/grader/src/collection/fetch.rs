@@ -25,7 +25,7 @@ const JOBS: usize = 8;
 /// The maximum length of git's error message in a record, in characters.
 const ERROR_CHARS_MAX: usize = 400;
 /// The interval at which a repository is named while it is being fetched.
-const SLOW: Duration = Duration::from_secs(15);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Fetches the repository of each student in the CSV file `roster` into `folder`. A student's address is in the
 /// roster's column `repository`, or else follows from `pattern`, in which `{login}`, `{github}`, `{id}` and `{team}`
@@ -54,8 +54,8 @@ pub fn collect(roster: &Path, pattern: Option<&str>, folder: &Path) -> Result<u8
         record.save(folder, name)?;
     }
     records.retain(|_, record| !record.is_retired);
-    let (all, done) = (records.len(), AtomicU64::new(0));
-    let progress = progress::Progress::new("collecting", all as u64);
+    let (total, done) = (records.len(), AtomicU64::new(0));
+    let progress = progress::Progress::new("collecting", total as u64);
     let failed = labs::parallel::map(records.into_iter(), JOBS, |(name, mut record)| {
         let report = |text: &str| progress.suspend(|| say(format!("{name}: {}", plain(text))));
         let mirror = Mirror::of(folder, &name);
@@ -64,12 +64,12 @@ pub fn collect(roster: &Path, pattern: Option<&str>, folder: &Path) -> Result<u8
         record.save(folder, &name)?;
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
         progress.update(done, "");
-        progress.suspend(|| say(format!("{done}/{all}  {name}: {outcome}")));
+        progress.suspend(|| say(format!("{done}/{total}  {name}: {outcome}")));
         Ok(record.error.is_some())
     })?;
     drop(progress);
     let failed = failed.into_iter().filter(|has_failed| *has_failed).count();
-    let fetched = count(all - failed, "repository", "repositories");
+    let fetched = count(total - failed, "repository", "repositories");
     say(format!("collected {fetched} into {}; {failed} could not be fetched", folder.display()));
     Ok(if failed == 0 { 0 } else { 3 })
 }
@@ -77,12 +77,12 @@ pub fn collect(roster: &Path, pattern: Option<&str>, folder: &Path) -> Result<u8
 /// Returns the address that `pattern` gives for `student`, which is empty if the student lacks one of its fields.
 fn fill_in(pattern: &str, student: &Student) -> Result<String> {
     let advice = "write {login}, {github}, {id} or {team} in place of the student's part";
-    let mut pieces = pattern.split('{');
-    let mut address = pieces.next().unwrap_or_default().to_owned();
+    let mut segments = pattern.split('{');
+    let mut address = segments.next().unwrap_or_default().to_owned();
     ensure!(address != pattern, "the pattern {pattern} is the same for all students: {advice}");
-    for piece in pieces {
+    for segment in segments {
         let (field, rest) =
-            piece.split_once('}').with_context(|| format!("{pattern} lacks a `}}`: {advice}"))?;
+            segment.split_once('}').with_context(|| format!("{pattern} lacks a `}}`: {advice}"))?;
         let value = match field {
             "login" => &student.login,
             "github" => &student.github,
@@ -105,24 +105,26 @@ fn update_records(
     addresses: &[String],
 ) -> BTreeMap<String, Vec<Member>> {
     let teams = Vec::from_iter(students.iter().map(|student| simplified(&student.team)));
-    let are_team = |one: usize, other: usize| {
-        one == other
-            || students[one].partners.contains(&other)
-            || !teams[one].is_empty() && teams[one] == teams[other]
+    let are_team = |first: usize, second: usize| {
+        first == second
+            || students[first].partners.contains(&second)
+            || !teams[first].is_empty() && teams[first] == teams[second]
     };
     // A student without an address joins a teammate who has one, or else gets a record with an error.
     let mut groups = BTreeMap::<_, (usize, Vec<usize>)>::new();
     for n in 0..students.len() {
-        let owner =
-            [n].into_iter().chain(0..students.len()).find(|m| are_team(n, *m) && !addresses[*m].is_empty());
+        let owner = [n]
+            .into_iter()
+            .chain(0..students.len())
+            .find(|teammate| are_team(n, *teammate) && !addresses[*teammate].is_empty());
         let key = owner.map(|owner| identity(&addresses[owner])).ok_or(n);
         groups.entry(key).or_insert((owner.unwrap_or(n), Vec::new())).1.push(n);
     }
     records.values_mut().for_each(|record| record.is_retired = true);
-    let known: BTreeMap<_, _> =
+    let known_repositories: BTreeMap<_, _> =
         records.iter().map(|(name, record)| (identity(&record.address), name.clone())).collect();
     let mut groups = Vec::from_iter(
-        groups.into_iter().map(|(key, group)| (key.ok().and_then(|key| known.get(&key)), group)),
+        groups.into_iter().map(|(key, group)| (key.ok().and_then(|key| known_repositories.get(&key)), group)),
     );
     // Known repositories come first, so that a new one does not take their records.
     groups.sort_by_key(|(name, _)| name.is_none());
@@ -168,8 +170,9 @@ pub fn submitter(student: &Student) -> Submitter {
 fn member(students: &[Student], n: usize) -> Member {
     let student = &students[n];
     let team = student.partners.iter().chain([&n]).filter(|_| !student.partners.is_empty());
-    let mut partners =
-        Vec::from_iter(team.map(|m| format!("{} ({})", students[*m].title(), students[*m].login)));
+    let mut partners = Vec::from_iter(
+        team.map(|member| format!("{} ({})", students[*member].title(), students[*member].login)),
+    );
     partners.sort();
     Member {
         student: submitter(student),
@@ -184,8 +187,10 @@ fn report_if_slow<T>(report: &(dyn Fn(&str) + Sync), fetch: impl FnOnce() -> T) 
     std::thread::scope(|scope| {
         let (_running, finished) = mpsc::channel::<()>();
         scope.spawn(move || {
-            for n in (1..).take_while(|_| finished.recv_timeout(SLOW) == Err(RecvTimeoutError::Timeout)) {
-                report(&format!("still fetching after {} s", n * SLOW.as_secs()));
+            for n in (1..)
+                .take_while(|_| finished.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout))
+            {
+                report(&format!("still fetching after {} s", n * PROGRESS_INTERVAL.as_secs()));
             }
         });
         fetch()

@@ -52,19 +52,19 @@ pub fn run(git: &mut Command, input: &str, output: &File) -> Result<()> {
     let (mut stdin, errors) = (tempfile::tempfile()?, tempfile::NamedTempFile::new()?);
     stdin.write_all(input.as_bytes()).and_then(|()| stdin.rewind())?;
     git.stdin(stdin).stdout(output.try_clone()?).stderr(errors.as_file().try_clone()?);
-    let (mut child, began) = (git.spawn().context("cannot run git")?, Instant::now());
+    let (mut child, started_at) = (git.spawn().context("cannot run git")?, Instant::now());
     let status = loop {
         if let Some(status) = child.try_wait()? {
             break status;
         }
-        let is_too_slow = began.elapsed() > TIMEOUT;
+        let is_too_slow = started_at.elapsed() > TIMEOUT;
         if is_too_slow || output.metadata()?.len() > OUTPUT_BYTES_MAX {
             child.kill().and_then(|()| child.wait())?;
             ensure!(!is_too_slow, "git took more than {} s", TIMEOUT.as_secs());
             bail!("git wrote more than {} MiB", OUTPUT_BYTES_MAX >> 20);
         }
         std::thread::sleep(
-            (began.elapsed() / 10).clamp(Duration::from_millis(1), Duration::from_millis(100)),
+            (started_at.elapsed() / 10).clamp(Duration::from_millis(1), Duration::from_millis(100)),
         );
     };
     ensure!(status.success(), Failure(cause(&String::from_utf8_lossy(&std::fs::read(&errors)?))));
@@ -73,15 +73,15 @@ pub fn run(git: &mut Command, input: &str, output: &File) -> Result<()> {
 
 /// Returns the cause in git's `messages`. It is at their end, because a login banner and warnings come first.
 fn cause(messages: &str) -> String {
-    let specific =
+    let without_advice =
         messages.rsplit_once("fatal: Could not read from remote").map_or(messages, |(start, _)| start);
     let has_words = |line: &&str| line.trim_start_matches("remote:").contains(char::is_alphanumeric);
-    let lines = Vec::from_iter(specific.lines().map(str::trim).filter(has_words));
+    let lines = Vec::from_iter(without_advice.lines().map(str::trim).filter(has_words));
     let Some((_, earlier)) = lines.split_last() else { return "git failed without a message".to_owned() };
     let starts = ["fatal: ", "error: ", "remote: ", "Received disconnect "];
-    let related =
+    let related_lines =
         earlier.iter().rev().take(2).take_while(|line| starts.iter().any(|start| line.starts_with(start)));
-    lines[earlier.len() - related.count()..].join("; ")
+    lines[earlier.len() - related_lines.count()..].join("; ")
 }
 
 #[cfg(test)]
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cause_is_neither_a_banner_nor_the_general_advice() {
+    fn git_error_cause_skips_server_banners_and_generic_advice() {
         let advice = "fatal: Could not read from remote repository.\n\nPlease make sure you have access.";
         for (messages, expected) in [
             (

@@ -20,7 +20,7 @@ use crate::time::Time;
 const DEFAULT_BRANCH: &str = "refs/default";
 /// The prefix under which all references of the server are copied, so that none of them can replace one of
 /// ours.
-const OFFERED: &str = "refs/offered/";
+const SERVER_REFS_PREFIX: &str = "refs/offered/";
 
 /// The path of a mirror.
 pub struct Mirror(PathBuf);
@@ -76,11 +76,14 @@ impl Mirror {
             self.create("sha1")?;
         }
         let fetch = |has_default: bool, may_retry: bool| {
-            let (all, default) = (format!("+refs/*:{OFFERED}*"), format!("+HEAD:{DEFAULT_BRANCH}"));
+            let (all_refspec, default_refspec) =
+                (format!("+refs/*:{SERVER_REFS_PREFIX}*"), format!("+HEAD:{DEFAULT_BRANCH}"));
             let mut arguments =
                 vec!["fetch", "--quiet", "--no-tags", "--prune", "--no-recurse-submodules", "--", address];
             arguments.extend(
-                ["+refs/heads/*:refs/heads/*", &all].into_iter().chain(has_default.then_some(&*default)),
+                ["+refs/heads/*:refs/heads/*", &all_refspec]
+                    .into_iter()
+                    .chain(has_default.then_some(&*default_refspec)),
             );
             remote.git(&self.0, address, &arguments, may_retry, report).map(|_| has_default)
         };
@@ -123,10 +126,13 @@ impl Mirror {
     /// Returns the name below `refs/` and the commit of each reference that the server offered at the last
     /// fetch. A tag of a file or folder has no commit, and is left out.
     fn offered_commits(&self) -> Result<Vec<(String, String)>> {
-        let objects =
-            self.git(&["for-each-ref", "--format=%(objectname)^{commit} %(refname:strip=2)", OFFERED])?;
-        let peel = ["cat-file", "--batch-check=%(objectname) %(objecttype) %(rest)"];
-        let lines = git::text(self.command().args(peel), &objects)?;
+        let objects = self.git(&[
+            "for-each-ref",
+            "--format=%(objectname)^{commit} %(refname:strip=2)",
+            SERVER_REFS_PREFIX,
+        ])?;
+        let batch_check = ["cat-file", "--batch-check=%(objectname) %(objecttype) %(rest)"];
+        let lines = git::text(self.command().args(batch_check), &objects)?;
         let commits = lines.lines().filter_map(|line| line.split_once(" commit "));
         Ok(commits.map(|(commit, name)| (name.to_owned(), commit.to_owned())).collect())
     }

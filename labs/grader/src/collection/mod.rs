@@ -78,9 +78,10 @@ impl Collection {
         let (Roster { students }, addresses) = Roster::from_text(&table::decode(&std::fs::read(roster)?)?.0)?;
         for (student, address) in students.iter().zip(addresses).filter(|(_, address)| !address.is_empty()) {
             let submitter = fetch::submitter(student);
-            let own = self.records.values().filter(|record| record.has_had(&submitter));
-            let known = Vec::from_iter(own.map(|record| remote::identity(&record.address)));
-            if !known.is_empty() && !known.contains(&remote::identity(&address)) {
+            let student_records = self.records.values().filter(|record| record.has_had(&submitter));
+            let known_identities =
+                Vec::from_iter(student_records.map(|record| remote::identity(&record.address)));
+            if !known_identities.is_empty() && !known_identities.contains(&remote::identity(&address)) {
                 let name = plain(student.title());
                 anstream::eprintln!(
                     "grader: warning: the new address of {name} counts only after `make collect`"
@@ -105,13 +106,13 @@ impl Collection {
         (course, config): (&Course, &CourseConfig),
         mut grade: impl FnMut(&Download) -> Result<()>,
     ) -> Result<()> {
-        let (mut offered, mut wanted) = (BTreeSet::new(), BTreeSet::new());
+        let (mut exported_commits, mut needed_commits) = (BTreeSet::new(), BTreeSet::new());
         let repositories = self.repositories(out, target, course)?;
         loop {
-            grade(&self.download(&repositories, &wanted)?)?;
-            offered.append(&mut wanted);
-            wanted = &class::needed_commits(out, target, course, config)? - &offered;
-            if wanted.is_empty() {
+            grade(&self.download(&repositories, &needed_commits)?)?;
+            exported_commits.append(&mut needed_commits);
+            needed_commits = &class::needed_commits(out, target, course, config)? - &exported_commits;
+            if needed_commits.is_empty() {
                 return Ok(());
             }
         }
@@ -142,7 +143,7 @@ impl Collection {
     ) -> Result<BTreeMap<String, Repository<'_>>> {
         let last = record::last_collection(&self.records)
             .with_context(|| format!("{} has no repositories: run `make collect`", self.folder.display()))?;
-        let mut known = Ledger::open(out, &Gradebook::open(out)?)?.timelines;
+        let mut stored_timelines = Ledger::open(out, &Gradebook::open(out)?)?.timelines;
         let (mut reader, mut repositories) =
             (CommitReader::new(course), BTreeMap::<_, Repository<'_>>::new());
         let progress = progress::Progress::new("reading repositories", self.records.len() as u64);
@@ -160,7 +161,7 @@ impl Collection {
                 Err(error) => timeline.damage = Some(format!("{error:#}")),
             }
             let mirrors = Vec::from_iter(timeline.commits.iter().map(|commit| (commit.id.clone(), &**stem)));
-            let (name, timeline) = known.add(target, stem, timeline);
+            let (name, timeline) = stored_timelines.add(target, stem, timeline);
             let repository = repositories.entry(name).or_default();
             repository.timeline = timeline;
             repository.mirrors.extend(mirrors);
@@ -168,20 +169,23 @@ impl Collection {
         Ok(repositories)
     }
 
-    /// Returns a download that lists all `repositories`, and has the files of the commits with the names `wanted`.
+    /// Returns a download that lists all `repositories`, and has the files of the commits with the names
+    /// `needed_commits`.
     fn download(
         &self,
         repositories: &BTreeMap<String, Repository<'_>>,
-        wanted: &BTreeSet<String>,
+        needed_commits: &BTreeSet<String>,
     ) -> Result<Download> {
         let mut download = Download::of_repositories(&self.folder);
         let folder = download.temporary_folder()?;
-        let progress = progress::Progress::new("reading commits", wanted.len() as u64);
+        let progress = progress::Progress::new("reading commits", needed_commits.len() as u64);
         for (name, Repository { timeline, mirrors }) in repositories {
             let students = timeline.students();
             for node in Graph::new(timeline).nodes.iter() {
                 let (id, commit) = (&node.commit.id, node.commit.name(name));
-                let Some(mirror) = mirrors.get(id).filter(|_| wanted.contains(&commit)) else { continue };
+                let Some(mirror) = mirrors.get(id).filter(|_| needed_commits.contains(&commit)) else {
+                    continue;
+                };
                 let file = folder.join(format!("{commit}.tar"));
                 progress.update(download.with_code().count() as u64, commit);
                 let exported =

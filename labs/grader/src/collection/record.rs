@@ -54,8 +54,8 @@ impl Record {
         self.collections
             .iter()
             .chain(&self.failures)
-            .flat_map(|own| &own.members)
-            .any(|own| own.student == *student)
+            .flat_map(|sighting| &sighting.members)
+            .any(|member| member.student == *student)
     }
 
     /// Completes a record of format 1, which kept the students and the branches only of the last collection. `last`
@@ -75,8 +75,8 @@ impl Record {
 
 /// Returns the time at which any of `records` was last collected, with or without success.
 pub fn last_collection(records: &BTreeMap<String, Record>) -> Option<Time> {
-    let all = records.values().flat_map(|record| record.collections.iter().chain(&record.failures));
-    all.map(|sighting| sighting.time).max_by_key(|time| time.seconds())
+    let sightings = records.values().flat_map(|record| record.collections.iter().chain(&record.failures));
+    sightings.map(|sighting| sighting.time).max_by_key(|time| time.seconds())
 }
 
 /// Makes `folder` a collection of the current format, and returns its records.

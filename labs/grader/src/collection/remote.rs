@@ -13,7 +13,7 @@ use labs::parallel::lock;
 use super::git::{self, Failure};
 
 /// The number of seconds before each retry of a throttled command.
-const PAUSES: [u64; 3] = [2, 8, 30];
+const RETRY_DELAY_SECONDS: [u64; 3] = [2, 8, 30];
 /// The minimum time between two retries. Fetches that were rejected together would otherwise collide again.
 const RETRY_GAP: Duration = Duration::from_secs(1);
 /// The words with which servers reject too many connections or requests, in lowercase.
@@ -70,7 +70,7 @@ impl Remote {
         report: &dyn Fn(&str),
     ) -> Result<String> {
         let (mut pauses, server) =
-            (PAUSES.into_iter(), split_server(address).map_or("", |(server, _)| server));
+            (RETRY_DELAY_SECONDS.into_iter(), split_server(address).map_or("", |(server, _)| server));
         loop {
             if let Some(Err(error)) = lock(&self.logins).get(server) {
                 bail!("{error}");
@@ -138,10 +138,10 @@ fn split_server(address: &str) -> Option<(&str, &str)> {
 /// Returns `address` in a form that is the same for all protocols, and that has no credentials.
 pub fn identity(address: &str) -> String {
     let address = address.strip_prefix("file://").unwrap_or(address);
-    let plain = split_server(address).map_or(address.to_owned(), |(host, path)| {
+    let normalized = split_server(address).map_or(address.to_owned(), |(host, path)| {
         format!("{}/{}", host.rsplit('@').next().unwrap_or(host).to_lowercase(), path.trim_start_matches('/'))
     });
-    plain.trim_end_matches('/').trim_end_matches(".git").to_owned()
+    normalized.trim_end_matches('/').trim_end_matches(".git").to_owned()
 }
 
 #[cfg(test)]

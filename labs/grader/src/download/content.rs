@@ -37,26 +37,26 @@ pub fn classify_upload(path: &Path, name: &str, open_archives: bool) -> Content 
     }
     // The grader reports the error of a folder that cannot be read.
     let Ok((files, is_too_deep)) = list_files(path) else { return Content::Code };
-    let mut found = if is_too_deep { Content::TooDeep } else { Content::NoCode };
+    let mut content = if is_too_deep { Content::TooDeep } else { Content::NoCode };
     for file in files.iter().map(|file| path.join(file)) {
         let name = names::name_to_string(file.file_name().unwrap_or_default());
-        found = found.max(if file.is_symlink() {
+        content = content.max(if file.is_symlink() {
             Content::Code
         } else {
             classify_file(&file, &name, open_archives)
         });
-        if found == Content::Code {
+        if content == Content::Code {
             break;
         }
     }
-    found
+    content
 }
 
 fn classify_file(path: &Path, name: &str, open_archives: bool) -> Content {
     let mut head = Vec::new();
     // Opening a pipe would block.
-    let read = path.is_file().then(|| File::open(path)?.take(TEXT_BYTES_MAX).read_to_end(&mut head));
-    if !matches!(read, Some(Ok(_))) || names::is_rust(name) {
+    let read_result = path.is_file().then(|| File::open(path)?.take(TEXT_BYTES_MAX).read_to_end(&mut head));
+    if !matches!(read_result, Some(Ok(_))) || names::is_rust(name) {
         return Content::Code;
     }
     if intake::is_archive(&head) || names::is_archive(name) {

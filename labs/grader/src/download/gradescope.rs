@@ -28,21 +28,21 @@ pub fn read(folder: &Path) -> Result<BTreeMap<String, (Origin, Option<Time>)>> {
     let documents =
         YamlLoader::load_from_str(text.trim_start_matches('\u{feff}')).with_context(unreadable)?;
     let submissions = documents.first().and_then(Yaml::as_hash).with_context(unreadable)?;
-    Ok(submissions.iter().map(|(name, about)| (yaml_scalar(name), parse_origin(about))).collect())
+    Ok(submissions.iter().map(|(name, metadata)| (yaml_scalar(name), parse_origin(metadata))).collect())
 }
 
-fn parse_origin(about: &Yaml) -> (Origin, Option<Time>) {
+fn parse_origin(metadata: &Yaml) -> (Origin, Option<Time>) {
     let submitter = |person: &Yaml| Submitter {
         name: yaml_scalar(&person[":name"]),
         id: yaml_scalar(&person[":sid"]),
         email: yaml_scalar(&person[":email"]),
         ..Submitter::default()
     };
-    let time = Time::parse(&yaml_scalar(&about[":created_at"])).ok();
+    let time = Time::parse(&yaml_scalar(&metadata[":created_at"])).ok();
     let origin = Origin {
         platform: Platform::Gradescope,
         position: time.and_then(|time| u64::try_from(time.seconds() - EPOCH_SECONDS).ok()),
-        submitters: about[":submitters"].as_vec().into_iter().flatten().map(submitter).collect(),
+        submitters: metadata[":submitters"].as_vec().into_iter().flatten().map(submitter).collect(),
     };
     (origin, time)
 }
@@ -60,9 +60,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_are_those_of_stored_gradebooks() {
-        let about = YamlLoader::load_from_str(":created_at: 2028-02-29 23:30:00.123456000 -08:00").unwrap();
+    fn submission_order_keys_match_those_in_stored_gradebooks() {
+        let metadata =
+            YamlLoader::load_from_str(":created_at: 2028-02-29 23:30:00.123456000 -08:00").unwrap();
         // The 1st of March 2028 is day 740,713, and the time is 07:30 UTC.
-        assert_eq!(parse_origin(&about[0]).0.position, Some((740_713 * 24 + 7) * 3600 + 1800));
+        assert_eq!(parse_origin(&metadata[0]).0.position, Some((740_713 * 24 + 7) * 3600 + 1800));
     }
 }

@@ -108,9 +108,9 @@ impl<'a> Graph<'a> {
     /// Records the commits that `sighting` is the first to find on a branch or tag, or on the default branch.
     fn record_places(&mut self, sighting: &Sighting, previous_collection: Option<Time>) {
         let reached = |node: &Node<'_>| {
-            let elsewhere =
+            let previous_time =
                 previous_collection.filter(|time| time.seconds() >= node.first_collection.seconds());
-            elsewhere.map_or(Reached::AtOnce, Reached::After)
+            previous_time.map_or(Reached::AtOnce, Reached::After)
         };
         let mut pending = Vec::from_iter(sighting.branch_and_tag_tips().filter_map(|id| self.index_of(id)));
         while let Some(commit) = pending.pop() {
@@ -147,11 +147,11 @@ impl<'a> Graph<'a> {
     }
 
     /// Returns the last commit that the [lines](Graph::line) of two commits have in common.
-    pub fn fork(&self, mut one: CommitIndex, mut other: CommitIndex) -> Option<CommitIndex> {
-        while one != other {
-            (one, other) = (one.min(other), self.first_parent(one.max(other))?);
+    pub fn fork(&self, mut left: CommitIndex, mut right: CommitIndex) -> Option<CommitIndex> {
+        while left != right {
+            (left, right) = (left.min(right), self.first_parent(left.max(right))?);
         }
-        Some(one)
+        Some(left)
     }
 
     /// Returns `commit`, its first parent, and so on.

@@ -31,11 +31,16 @@ impl Download {
         }
         let heads = students.keys().filter(|key| key.0 == Site::Blackboard).map(|key| key.1.as_str());
         let title_len = title_prefix_len(&heads.collect::<Vec<_>>());
-        for ((site, who, id, _), mut uploads) in students {
+        for ((site, student_name, id, _), mut uploads) in students {
             uploads.sort_by_key(|(parsed, _)| (parsed.upload_order, !parsed.is_late));
             let submitter = match site {
-                Site::Blackboard => blackboard_user(&who, title_len, &uploads),
-                _ => Submitter { name: who, id, label: uploads[0].0.label.clone(), ..Submitter::default() },
+                Site::Blackboard => blackboard_user(&student_name, title_len, &uploads),
+                _ => Submitter {
+                    name: student_name,
+                    id,
+                    label: uploads[0].0.label.clone(),
+                    ..Submitter::default()
+                },
             };
             self.add_student(site, submitter, uploads)?;
         }
@@ -46,12 +51,12 @@ impl Download {
         let (mut code, mut content, has_choice) = (Vec::new(), Content::NoCode, uploads.len() > 1);
         let mut details = uploads.last().map(describe).unwrap_or_default();
         for (parsed, item) in uploads {
-            let found = match self.unpack_failure(&item.path) {
+            let upload_content = match self.unpack_failure(&item.path) {
                 Some(_) => Content::Code,
                 None => content::classify_upload(&item.path, &parsed.original_name, has_choice),
             };
-            content = content.max(found);
-            match found {
+            content = content.max(upload_content);
+            match upload_content {
                 Content::Code | Content::TooDeep => code.push((parsed, item)),
                 Content::NoCode | Content::Pointer => self.skip(&item.name, "it contains no code"),
             }
@@ -123,13 +128,13 @@ fn remove_superseded(code: &mut Vec<Upload>) -> (Vec<Upload>, String) {
     };
     let latest = code.last().map(attempt);
     let mut removed: Vec<Upload> = code.extract_if(.., |upload| Some(attempt(upload)) != latest).collect();
-    let loose = |uploads: &[Upload]| -> Option<BTreeSet<String>> {
+    let loose_file_names = |uploads: &[Upload]| -> Option<BTreeSet<String>> {
         let files: Option<Vec<_>> = uploads.iter().map(|(parsed, item)| loose_files(parsed, item)).collect();
         Some(files?.into_iter().flatten().collect())
     };
-    let is_partial = |new| loose(&removed).is_none_or(|old| !old.is_subset(&new));
+    let is_partial = |new| loose_file_names(&removed).is_none_or(|old| !old.is_subset(&new));
     let mut remark = String::new();
-    if !removed.is_empty() && loose(code).is_some_and(is_partial) {
+    if !removed.is_empty() && loose_file_names(code).is_some_and(is_partial) {
         remark =
             "the latest attempt has only some source files, and earlier attempts were not used".to_owned();
     }
@@ -161,14 +166,14 @@ fn loose_files(parsed: &ParsedName, item: &Item) -> Option<Vec<String>> {
 /// files of one name, such as `mod.rs`, may instead come from different folders.
 fn is_version_of(old: &Upload, new: &Upload) -> bool {
     let name = |(parsed, _): &Upload| names::without_upload_number(&parsed.original_name);
-    let is_alike = || {
+    let is_similar = || {
         let [old, new] = [old, new].map(|(_, item)| std::fs::read(&item.path).unwrap_or_default());
         let (old, new) = (distinct_lines(&old), distinct_lines(&new));
         old.intersection(&new).count() * 2 >= old.len().min(new.len())
     };
     old.0.site == Site::Canvas
         && name(old) == name(new)
-        && (!names::is_rust(&old.0.original_name) || is_alike())
+        && (!names::is_rust(&old.0.original_name) || is_similar())
 }
 
 /// Copies `uploads` into `folder` under their original names.
@@ -188,8 +193,8 @@ fn copy_uploads(uploads: &[Upload], folder: &Path) -> Result<()> {
 /// title and the underscore after it.
 fn title_prefix_len(heads: &[&str]) -> Option<usize> {
     let first = heads.first()?;
-    let mut ends = first.rmatch_indices('_').map(|(at, _)| at + 1);
-    ends.find(|end| heads.iter().all(|head| head.starts_with(&first[..*end])))
+    let mut prefix_ends = first.rmatch_indices('_').map(|(offset, _)| offset + 1);
+    prefix_ends.find(|end| heads.iter().all(|head| head.starts_with(&first[..*end])))
 }
 
 /// Identifies the submitter from `head`, the `Assignment_username` prefix of a Blackboard file name.
@@ -199,10 +204,10 @@ fn title_prefix_len(heads: &[&str]) -> Option<usize> {
 /// or after the last underscore if the title's length is unknown.
 fn blackboard_user(head: &str, title_len: Option<usize>, uploads: &[Upload]) -> Submitter {
     let mut receipts = uploads.iter().filter(|(parsed, _)| parsed.original_name.is_empty());
-    let named =
+    let receipt =
         receipts.find_map(|(_, item)| read_receipt(&item.path).filter(|(_, user)| head.ends_with(user)));
-    let start = title_len.or(head.rfind('_').map(|at| at + 1)).unwrap_or(0);
-    let (name, login) = named.unwrap_or_else(|| (String::new(), head[start..].to_owned()));
+    let start = title_len.or(head.rfind('_').map(|offset| offset + 1)).unwrap_or(0);
+    let (name, login) = receipt.unwrap_or_else(|| (String::new(), head[start..].to_owned()));
     Submitter { name, login, label: head.to_owned(), ..Submitter::default() }
 }
 

@@ -31,12 +31,13 @@ pub fn list(folder: &Path, ignored: &[PathBuf]) -> Result<Vec<Item>> {
         let entry = entry.with_context(unreadable)?;
         let path = entry.path().canonicalize().unwrap_or_else(|_| entry.path());
         // A folder that contains nothing but the output folder is not a submission either.
-        let is_parent = !entry.path().is_symlink() && ignored.iter().any(|own| own.starts_with(&path));
+        let is_parent =
+            !entry.path().is_symlink() && ignored.iter().any(|ignored_path| ignored_path.starts_with(&path));
         if !(ignored.contains(&path) || (is_parent && list(&path, ignored)?.is_empty())) {
             items.push(Item { name: names::name_to_string(&entry.file_name()), path: entry.path() });
         }
     }
-    items.sort_by(|one, other| one.name.cmp(&other.name));
+    items.sort_by(|left, right| left.name.cmp(&right.name));
     Ok(items)
 }
 

@@ -98,52 +98,63 @@ impl Download {
     /// # Errors
     /// `from` does not exist, cannot be unpacked, is a single course tree, or contains no submission.
     pub fn open(from: &Path, ignored: &[&Path]) -> Result<Download> {
-        let shown = from.display();
+        let display_path = from.display();
         let source = from.canonicalize().with_context(|| {
-            format!("cannot open {shown}: give the folder or zip archive that contains the submissions")
+            format!(
+                "cannot open {display_path}: give the folder or zip archive that contains the submissions"
+            )
         })?;
         let ignored: Vec<PathBuf> = ignored.iter().filter_map(|path| path.canonicalize().ok()).collect();
-        ensure!(!ignored.contains(&source), "{shown} is also the output folder: choose another for --out");
+        ensure!(
+            !ignored.contains(&source),
+            "{display_path} is also the output folder: choose another for --out"
+        );
         let mut download = Download { source: source.display().to_string(), ..Download::default() };
         let top = if source.is_dir() {
             ensure!(
                 !source.join(COLLECTION_FILE).exists(),
-                "{shown} holds collected repositories: grade them with `grade-all`, and give its output folder here"
+                "{display_path} holds collected repositories: grade them with `grade-all`, and give its \
+                 output folder here"
             );
             source.clone()
         } else {
-            ensure!(layout::is_zip(&source), "{shown} is not a folder or a zip archive: unpack it first");
+            ensure!(
+                layout::is_zip(&source),
+                "{display_path} is not a folder or a zip archive: unpack it first"
+            );
             let unpacked = download.unpack(&source);
             unpacked.with_context(|| {
                 format!(
-                    "cannot unpack {shown}: download it again, or extract it yourself and pass the folder"
+                    "cannot unpack {display_path}: download it again, or extract it yourself and pass the \
+                     folder"
                 )
             })?
         };
         let folder = download.find_class_folder(&top, &ignored, WRAPPERS_MAX)?.unwrap_or(top);
         let items = layout::list(&folder, &ignored)?;
         let is_tree = |item: &Item| {
-            layout::list(&item.path, &[]).is_ok_and(|all| layout::is_single_submission(&item.path, &all))
+            layout::list(&item.path, &[])
+                .is_ok_and(|entries| layout::is_single_submission(&item.path, &entries))
         };
         let is_packed_tree = !source.is_dir()
             && !layout::is_platform_download(&folder, &items)
             && only_candidate(&items).is_some_and(is_tree);
         ensure!(
             !layout::is_single_submission(&folder, &items) && !is_packed_tree,
-            "{shown} is one course tree, not a set of submissions: use `grade` for one submission, or give \
-             the folder that contains all of them"
+            "{display_path} is one course tree, not a set of submissions: use `grade` for one submission, or \
+             give the folder that contains all of them"
         );
         download.add_items(&folder, items)?;
         ensure!(
             download
                 .submissions
                 .iter()
-                .any(|found| found.path.is_some() || found.origin.platform != Platform::Plain),
-            "{shown} contains no submissions ({} entries were skipped): give the folder or zip archive \
-             with one entry per student",
+                .any(|submission| submission.path.is_some() || submission.origin.platform != Platform::Plain),
+            "{display_path} contains no submissions ({} entries were skipped): give the folder or zip \
+             archive with one entry per student",
             download.skipped.len()
         );
-        download.submissions.sort_by(|one, other| one.name.cmp(&other.name));
+        download.submissions.sort_by(|left, right| left.name.cmp(&right.name));
         Ok(download)
     }
 
@@ -192,19 +203,19 @@ impl Download {
         if layout::is_platform_download(folder, &items) || submissions.nth(1).is_some() {
             return Ok(Some(folder.to_owned()));
         }
-        let Some(only) = only_candidate(&items).filter(|_| wrappers > 0) else { return Ok(None) };
-        if only.path.is_dir() {
-            return self.find_class_folder(&only.path, ignored, wrappers - 1);
+        let Some(only_item) = only_candidate(&items).filter(|_| wrappers > 0) else { return Ok(None) };
+        if only_item.path.is_dir() {
+            return self.find_class_folder(&only_item.path, ignored, wrappers - 1);
         }
         // An archive that cannot be unpacked is graded as a submission, and its result names the cause.
         let skipped = self.skipped.len();
-        let inside = layout::is_zip(&only.path).then(|| self.unpack(&only.path).ok()).flatten();
-        let found =
-            inside.map_or(Ok(None), |inside| self.find_class_folder(&inside, ignored, wrappers - 1))?;
-        if found.is_none() {
+        let unpacked = layout::is_zip(&only_item.path).then(|| self.unpack(&only_item.path).ok()).flatten();
+        let class_folder =
+            unpacked.map_or(Ok(None), |unpacked| self.find_class_folder(&unpacked, ignored, wrappers - 1))?;
+        if class_folder.is_none() {
             self.skipped.truncate(skipped);
         }
-        Ok(found)
+        Ok(class_folder)
     }
 
     fn add_items(&mut self, folder: &Path, items: Vec<Item>) -> Result<()> {
@@ -222,8 +233,8 @@ impl Download {
             {
                 let login = prefix.as_ref().and_then(|prefix| item.name.strip_prefix(prefix));
                 let is_clone = login.is_some();
-                let plain = || (Origin::plain(login.unwrap_or(&item.name)), None);
-                let (origin, time) = metadata.remove(&item.name).unwrap_or_else(plain);
+                let plain_origin = || (Origin::plain(login.unwrap_or(&item.name)), None);
+                let (origin, time) = metadata.remove(&item.name).unwrap_or_else(plain_origin);
                 let (error, content) = (
                     self.unpack_failure(&item.path),
                     content::classify_upload(&item.path, &item.name, false),
@@ -239,8 +250,9 @@ impl Download {
         }
         self.add_uploads(uploads)?;
         // A report may be all that a student submitted, unless its name contains that of a submission.
-        reports
-            .retain(|report| !self.submissions.iter().any(|found| report.contains(names::stem(&found.name))));
+        reports.retain(|report| {
+            !self.submissions.iter().any(|submission| report.contains(names::stem(&submission.name)))
+        });
         for name in reports {
             self.add(Submission::new(Origin::plain(&name), name, None), Content::NoCode, Details::default());
         }
@@ -278,13 +290,13 @@ impl Download {
         self.submissions.push(Submission { name, ..submission });
     }
 
-    fn skip(&mut self, name: &str, why: &str) {
-        self.skipped.push((name.to_owned(), why.to_owned()));
+    fn skip(&mut self, name: &str, reason: &str) {
+        self.skipped.push((name.to_owned(), reason.to_owned()));
     }
 
     /// Returns the reason why a file at or below `path` could not be unpacked.
     fn unpack_failure(&self, path: &Path) -> Option<String> {
-        self.unpack_failures.iter().find(|(file, _)| file.starts_with(path)).map(|(_, why)| why.clone())
+        self.unpack_failures.iter().find(|(file, _)| file.starts_with(path)).map(|(_, reason)| reason.clone())
     }
 
     pub(crate) fn temporary_folder(&mut self) -> Result<PathBuf> {
@@ -301,9 +313,9 @@ impl Download {
         let folder =
             self.temporary_folder()?.join(if name.ends_with("-submissions") { &name } else { "files" });
         std::fs::create_dir(&folder)?;
-        let losses = unpack::unpack(archive, &folder)?;
-        self.skipped.extend(losses.skipped);
-        self.unpack_failures.extend(losses.failed);
+        let problems = unpack::unpack(archive, &folder)?;
+        self.skipped.extend(problems.skipped);
+        self.unpack_failures.extend(problems.failed);
         Ok(folder)
     }
 }
@@ -318,14 +330,14 @@ fn only_candidate(items: &[Item]) -> Option<&Item> {
 /// # Errors
 /// Two submissions have the same name.
 pub fn by_name(submissions: &[PathBuf]) -> Result<BTreeMap<String, &Path>> {
-    let mut found = BTreeMap::new();
+    let mut paths_by_name = BTreeMap::new();
     for submission in submissions {
         let name = submission.file_name().map(names::name_to_string);
         let name = name.with_context(|| {
             format!("the submission path {} does not end in a file or folder name", submission.display())
         })?;
-        let before = found.insert(name.clone(), submission.as_path());
-        ensure!(before.is_none(), "two submissions are called {name}: rename one of them");
+        let duplicate = paths_by_name.insert(name.clone(), submission.as_path());
+        ensure!(duplicate.is_none(), "two submissions are called {name}: rename one of them");
     }
-    Ok(found)
+    Ok(paths_by_name)
 }

@@ -80,11 +80,11 @@ pub struct ParsedName {
 }
 
 impl ParsedName {
-    fn new(site: Site, who: &str, id: &str, file: &str) -> ParsedName {
-        let (who, id, label, file) = (who.into(), id.into(), String::new(), file.into());
+    fn new(site: Site, student_name: &str, id: &str, file: &str) -> ParsedName {
+        let (student_name, id, label, file) = (student_name.into(), id.into(), String::new(), file.into());
         ParsedName {
             site,
-            submitter: who,
+            submitter: student_name,
             id,
             label,
             upload_order: 0,
@@ -108,12 +108,13 @@ pub fn parse(name: &str) -> Option<ParsedName> {
 /// group has no id.
 fn parse_moodle(name: &str) -> Option<ParsedName> {
     let (head, tail) = name.split_once("_assignsubmission_")?;
-    let (who, id) = head.rsplit_once('_').filter(|(_, id)| parse_number(id).is_some()).unwrap_or((head, ""));
+    let (student_name, id) =
+        head.rsplit_once('_').filter(|(_, id)| parse_number(id).is_some()).unwrap_or((head, ""));
     let file = match tail.split_once('_').unwrap_or((tail, "")) {
         ("file", file) => file,
         _ => "onlinetext.html",
     };
-    Some(ParsedName::new(Site::Moodle, who, id, file))
+    Some(ParsedName::new(Site::Moodle, student_name, id, file))
 }
 
 /// Parses `123-456 - [Team - ]Full Name - Oct 5, 2026 1159 PM[ - name]`.
@@ -124,28 +125,28 @@ fn parse_brightspace(name: &str) -> Option<ParsedName> {
     let parts: Vec<&str> = rest.split("- ").collect();
     let has_year =
         |part: &str| part.split(|c: char| !c.is_ascii_digit()).any(|n| n.len() == 4 && n.starts_with("20"));
-    let at = (1..parts.len()).find(|at| Time::parse(parts[*at]).is_ok());
-    let at = at.or_else(|| (1..parts.len()).find(|at| has_year(parts[*at])))?;
-    let time = Time::parse(parts[at]).ok();
+    let index = (1..parts.len()).find(|index| Time::parse(parts[*index]).is_ok());
+    let index = index.or_else(|| (1..parts.len()).find(|index| has_year(parts[*index])))?;
+    let time = Time::parse(parts[index]).ok();
     Some(ParsedName {
-        label: parts[..at - 1].join("- ").trim().to_owned(),
+        label: parts[..index - 1].join("- ").trim().to_owned(),
         upload_order: time.map_or(0, |time| time.seconds().unsigned_abs()),
         time,
-        ..ParsedName::new(Site::Brightspace, parts[at - 1].trim(), id, &parts[at + 1..].join("- "))
+        ..ParsedName::new(Site::Brightspace, parts[index - 1].trim(), id, &parts[index + 1..].join("- "))
     })
 }
 
 /// Parses `Assignment_username_attempt_YYYY-MM-DD-hh-mm-ss[_name]`.
 fn parse_blackboard(name: &str) -> Option<ParsedName> {
-    name.match_indices("_attempt_").find_map(|(at, mark)| {
-        let (time, rest) = name[at + mark.len()..].split_at_checked(19)?;
+    name.match_indices("_attempt_").find_map(|(index, mark)| {
+        let (time, rest) = name[index + mark.len()..].split_at_checked(19)?;
         let position = parse_number(&time.replace('-', "")).filter(|_| time.matches('-').count() == 5)?;
         let file = if rest == ".txt" { "" } else { rest.strip_prefix('_').unwrap_or(rest) };
         let time = Time::parse(&time.replace('-', " ")).ok();
         Some(ParsedName {
             upload_order: position,
             time,
-            ..ParsedName::new(Site::Blackboard, &name[..at], "", file)
+            ..ParsedName::new(Site::Blackboard, &name[..index], "", file)
         })
     })
 }
@@ -160,30 +161,30 @@ fn parse_canvas(name: &str) -> Option<ParsedName> {
         ["LATE", "anon", _, ..] => Some(2),
         _ => None,
     };
-    let at = anonymous.or_else(|| (1..parts.len()).find(|at| parse_number(parts[*at]).is_some()))?;
-    let (position, file) = match &parts[at + 1..] {
+    let index = anonymous.or_else(|| (1..parts.len()).find(|index| parse_number(parts[*index]).is_some()))?;
+    let (position, file) = match &parts[index + 1..] {
         [entry @ ("text.html" | "link.html")] => (0, (*entry).to_owned()),
         [attachment, file @ ..] if !file.is_empty() => (parse_number(attachment)?, file.join("_")),
         _ => return None,
     };
     if anonymous.is_some() {
-        let id = format!("anon_{}", parts[at]);
+        let id = format!("anon_{}", parts[index]);
         return Some(ParsedName {
             upload_order: position,
-            is_late: at == 2,
+            is_late: index == 2,
             ..ParsedName::new(Site::Canvas, "", &id, &file)
         });
     }
-    let is_late = at > 1 && parts[at - 1].eq_ignore_ascii_case("late");
-    let who = parts[..at - usize::from(is_late)].join("_");
+    let is_late = index > 1 && parts[index - 1].eq_ignore_ascii_case("late");
+    let student_name = parts[..index - usize::from(is_late)].join("_");
     // A person who writes `lab_2_1001_alice.zip` means the assignment, not a student called `lab`.
-    if ["hw", "lab", "part", "project", "assignment", "tinykv"].contains(&&*who.to_lowercase()) {
+    if ["hw", "lab", "part", "project", "assignment", "tinykv"].contains(&&*student_name.to_lowercase()) {
         return None;
     }
     Some(ParsedName {
         upload_order: position,
         is_late,
-        ..ParsedName::new(Site::Canvas, &who, parts[at], &file)
+        ..ParsedName::new(Site::Canvas, &student_name, parts[index], &file)
     })
 }
 
@@ -230,7 +231,7 @@ fn parse_number(text: &str) -> Option<u64> {
 }
 
 fn has_extension(name: &str, extensions: &[&str]) -> bool {
-    let is_listed = |end: &str| extensions.iter().any(|known| known.eq_ignore_ascii_case(end));
+    let is_listed = |end: &str| extensions.iter().any(|extension| extension.eq_ignore_ascii_case(end));
     name.rsplit_once('.').is_some_and(|(_, end)| is_listed(end))
 }
 

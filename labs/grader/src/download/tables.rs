@@ -14,10 +14,10 @@ impl Download {
     pub fn read_times(&mut self, file: &Path) {
         let Some(text) = read_quietly(file) else { return };
         if let Some(worksheet) = Worksheet::parse(&text) {
-            for found in &self.submissions {
-                let time = worksheet.time_of(&found.origin);
+            for submission in &self.submissions {
+                let time = worksheet.time_of(&submission.origin);
                 self.details
-                    .entry(found.name.clone())
+                    .entry(submission.name.clone())
                     .and_modify(|details| details.time = time.or(details.time));
             }
             self.worksheets.push(worksheet);
@@ -41,28 +41,30 @@ impl Download {
             let repository = row.cell(url).split('/').nth(4).unwrap_or(row.cell(login));
             pushes.entry(repository.to_lowercase()).or_default().push(row);
         }
-        for found in &mut self.submissions {
-            let name = found.name.to_lowercase();
-            let mut keys = [0].into_iter().chain(name.match_indices('-').map(|(at, _)| at + 1).skip(1));
-            let Some(rows) = keys.find_map(|at| pushes.get(&name[at..])) else { continue };
+        for submission in &mut self.submissions {
+            let name = submission.name.to_lowercase();
+            let mut keys =
+                [0].into_iter().chain(name.match_indices('-').map(|(offset, _)| offset + 1).skip(1));
+            let Some(rows) = keys.find_map(|offset| pushes.get(&name[offset..])) else { continue };
             if pushes.contains_key(&name) {
                 let member =
                     |row: &&Row| Submitter { login: row.cell(login).to_owned(), ..Submitter::default() };
-                found.origin.submitters = rows.iter().map(member).collect();
-                found.origin.submitters.dedup();
+                submission.origin.submitters = rows.iter().map(member).collect();
+                submission.origin.submitters.dedup();
             }
             // The clone may have a commit that is newer than the table.
-            let head = found.path.as_deref().and_then(head_commit);
+            let head = submission.path.as_deref().and_then(head_commit);
             let is_graded = |row: &&&Row| {
                 let commit = row.cell(tag).rsplit('-').next().unwrap_or_default();
                 head.as_ref().is_none_or(|head| head.starts_with(commit))
             };
             let time_of = |row: &&Row| Time::parse(row.cell(time)).ok();
-            let Some(details) = self.details.get_mut(&found.name) else { continue };
+            let Some(details) = self.details.get_mut(&submission.name) else { continue };
             details.is_clone = true;
             details.time =
                 rows.iter().filter(is_graded).filter_map(time_of).max_by_key(|time| time.seconds());
-            let is_earlier = |time: &Time| details.time.is_none_or(|own| time.seconds() < own.seconds());
+            let is_earlier =
+                |time: &Time| details.time.is_none_or(|submitted_at| time.seconds() < submitted_at.seconds());
             details.earlier_times = rows.iter().filter_map(time_of).filter(is_earlier).collect();
         }
     }

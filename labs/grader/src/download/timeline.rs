@@ -175,19 +175,19 @@ impl Timeline {
         if last(other) > last(self) {
             self.error.clone_from(&other.error);
         }
-        let known: HashSet<String> = self.commits.iter().map(|commit| commit.id.clone()).collect();
-        self.commits.extend(other.commits.iter().filter(|commit| !known.contains(&commit.id)).cloned());
-        for (own, others) in
+        let known_ids: HashSet<String> = self.commits.iter().map(|commit| commit.id.clone()).collect();
+        self.commits.extend(other.commits.iter().filter(|commit| !known_ids.contains(&commit.id)).cloned());
+        for (sightings, others) in
             [(&mut self.collections, &other.collections), (&mut self.failures, &other.failures)]
         {
             for new in others {
-                match own.iter_mut().find(|old| old.time == new.time) {
+                match sightings.iter_mut().find(|old| old.time == new.time) {
                     Some(old) if old.members.is_empty() => old.members.clone_from(&new.members),
                     Some(_) => {}
-                    None => own.push(new.clone()),
+                    None => sightings.push(new.clone()),
                 }
             }
-            own.sort_by_key(|sighting| sighting.time.seconds());
+            sightings.sort_by_key(|sighting| sighting.time.seconds());
         }
     }
 }

@@ -31,22 +31,22 @@ pub struct UnpackProblems {
     pub failed: Vec<(PathBuf, String)>,
 }
 
-/// Unpacks `archive` into the empty folder `into`, without links, `.git` folders and build output.
-pub fn unpack(archive: &Path, into: &Path) -> Result<UnpackProblems> {
-    unpack_within(archive, into, STUDENT_BYTES_MAX)
+/// Unpacks `archive` into the empty folder `destination`, without links, `.git` folders and build output.
+pub fn unpack(archive: &Path, destination: &Path) -> Result<UnpackProblems> {
+    unpack_within(archive, destination, STUDENT_BYTES_MAX)
 }
 
-fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<UnpackProblems> {
+fn unpack_within(archive: &Path, destination: &Path, student_bytes_max: u64) -> Result<UnpackProblems> {
     let mut zip = ZipArchive::new(io::BufReader::new(File::open(archive)?))?;
-    let mut losses = UnpackProblems::default();
+    let mut problems = UnpackProblems::default();
     let mut files = Vec::new();
     for index in 0..zip.len() {
         let name = zip.name_for_index(index).and_then(Result::ok).unwrap_or_default().into_owned();
         let is_link = zip.by_index_raw(index).is_ok_and(|entry| entry.is_symlink());
         match components(&name) {
-            None => losses.skipped.push((name, "the entry's path points outside the download".into())),
+            None => problems.skipped.push((name, "the entry's path points outside the download".into())),
             Some(path) if name.ends_with(['/', '\\']) || is_unwanted(&path) => {}
-            Some(_) if is_link => losses.skipped.push((name, "a symbolic link".into())),
+            Some(_) if is_link => problems.skipped.push((name, "a symbolic link".into())),
             Some(path) => files.push((index, path)),
         }
     }
@@ -54,30 +54,30 @@ fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<
     let depth = common_prefix_depth(&files);
     let (mut used, mut total) = (BTreeMap::<&str, (u64, usize)>::new(), 0);
     let progress = Progress::new("unpacking", files.len() as u64);
-    for (done, (index, path)) in files.iter().enumerate() {
-        progress.update(done as u64, format!("{done} of {} files", files.len()));
+    for (position, (index, path)) in files.iter().enumerate() {
+        progress.update(position as u64, format!("{position} of {} files", files.len()));
         let (bytes, count) = used.entry(&path[depth]).or_default();
-        let file = into.join(path.iter().collect::<PathBuf>());
+        let file = destination.join(path.iter().collect::<PathBuf>());
         *count += 1;
         if *count > STUDENT_FILES_MAX {
-            let why = format!("the submission has more than {STUDENT_FILES_MAX} files");
-            losses.failed.extend((*count == STUDENT_FILES_MAX + 1).then_some((file, why)));
+            let reason = format!("the submission has more than {STUDENT_FILES_MAX} files");
+            problems.failed.extend((*count == STUDENT_FILES_MAX + 1).then_some((file, reason)));
             continue;
         }
-        let room = student_bytes_max - *bytes;
-        match create_file(&file).and_then(|out| copy_limited(zip.by_index(*index)?, out, room)) {
+        let bytes_left = student_bytes_max - *bytes;
+        match create_file(&file).and_then(|out| copy_limited(zip.by_index(*index)?, out, bytes_left)) {
             Ok(written) => (*bytes, total) = (*bytes + written, total + written),
             Err(error) => {
                 // The empty file keeps the student in the listing.
                 let _ = File::create(&file);
                 let name = plain(&path.join("/"));
-                let why = format!("cannot unpack {name}: {error:#}. Unpack the download yourself");
-                losses.failed.extend((!is_document(&name)).then_some((file, why)));
+                let reason = format!("cannot unpack {name}: {error:#}. Unpack the download yourself");
+                problems.failed.extend((!is_document(&name)).then_some((file, reason)));
             }
         }
         ensure!(total <= TOTAL_BYTES_MAX, "the download unpacks to more than {} GiB", TOTAL_BYTES_MAX >> 30);
     }
-    Ok(losses)
+    Ok(problems)
 }
 
 fn create_file(file: &Path) -> Result<File> {
@@ -85,9 +85,9 @@ fn create_file(file: &Path) -> Result<File> {
     Ok(File::create(file)?)
 }
 
-fn copy_limited(entry: impl Read, mut out: File, room: u64) -> Result<u64> {
-    let written = io::copy(&mut entry.take(room + 1), &mut out)?;
-    ensure!(written <= room, "the submission is larger than {} MiB", STUDENT_BYTES_MAX >> 20);
+fn copy_limited(entry: impl Read, mut out: File, bytes_left: u64) -> Result<u64> {
+    let written = io::copy(&mut entry.take(bytes_left + 1), &mut out)?;
+    ensure!(written <= bytes_left, "the submission is larger than {} MiB", STUDENT_BYTES_MAX >> 20);
     Ok(written)
 }
 
@@ -128,16 +128,16 @@ mod tests {
     #[test]
     fn an_oversized_entry_affects_only_its_student() {
         let dir = tempfile::tempdir().unwrap();
-        let (archive, into) = (dir.path().join("all.zip"), dir.path().join("out"));
+        let (archive, destination) = (dir.path().join("all.zip"), dir.path().join("out"));
         let mut zip = zip::ZipWriter::new(File::create(&archive).unwrap());
         for (name, size) in [("all/alice/a.rs", 60), ("all/alice/b.rs", 60), ("all/bob/a.rs", 100)] {
             zip.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
             zip.write_all(&vec![b'x'; size]).unwrap();
         }
         zip.finish().unwrap();
-        let losses = unpack_within(&archive, &into, 100).unwrap();
-        let failed: Vec<_> = losses.failed.into_iter().map(|(file, _)| file).collect();
-        assert_eq!(failed, [into.join("all/alice/b.rs")]);
-        assert_eq!(fs::read(into.join("all/bob/a.rs")).unwrap().len(), 100);
+        let problems = unpack_within(&archive, &destination, 100).unwrap();
+        let failed: Vec<_> = problems.failed.into_iter().map(|(file, _)| file).collect();
+        assert_eq!(failed, [destination.join("all/alice/b.rs")]);
+        assert_eq!(fs::read(destination.join("all/bob/a.rs")).unwrap().len(), 100);
     }
 }

@@ -76,24 +76,24 @@ impl Worksheet {
 
     /// Returns the time that this worksheet gives for the submitter of `origin`.
     pub fn time_of(&self, origin: &Origin) -> Option<Time> {
-        let by = moodle_submitter(origin)?;
-        *self.groups.get(&simplified(&by.name)).or(self.people.get(&by.id))?
+        let submitter = moodle_submitter(origin)?;
+        *self.groups.get(&simplified(&submitter.name)).or(self.people.get(&submitter.id))?
     }
 
     /// Returns whether the submitter of `origin` is a person with a participant number of this worksheet.
     pub fn has_participant(&self, origin: &Origin) -> bool {
-        moodle_submitter(origin).is_some_and(|by| {
-            self.people.contains_key(&by.id) && !self.groups.contains_key(&simplified(&by.name))
+        moodle_submitter(origin).is_some_and(|submitter| {
+            self.people.contains_key(&submitter.id) && !self.groups.contains_key(&simplified(&submitter.name))
         })
     }
 
     /// Adds this worksheet's extensions to those of earlier worksheets. An extension that is now shorter or
     /// missing becomes uncertain: it has been revoked, or this worksheet is outdated.
-    pub fn update(&self, known: &mut Grants) {
-        known.iter_mut().for_each(|(id, grant)| grant.is_certain &= !self.people.contains_key(id));
+    pub fn update(&self, grants: &mut Grants) {
+        grants.iter_mut().for_each(|(id, grant)| grant.is_certain &= !self.people.contains_key(id));
         for (id, new) in &self.grants {
-            if known.get(id).is_none_or(|old| old.due.map(Time::seconds) <= new.due.map(Time::seconds)) {
-                known.insert(id.clone(), new.clone());
+            if grants.get(id).is_none_or(|old| old.due.map(Time::seconds) <= new.due.map(Time::seconds)) {
+                grants.insert(id.clone(), new.clone());
             }
         }
     }
@@ -110,12 +110,13 @@ enum DueDates {
 impl DueDates {
     /// Looks for the due dates. `submitted` is the column of the times of submission.
     fn find(header: &Row, rows: &[Row], submitted: usize) -> DueDates {
-        let known = ["duedate", "falligkeitsdatum"].iter().find_map(|title| find_column(header, title));
+        let titled_column =
+            ["duedate", "falligkeitsdatum"].iter().find_map(|title| find_column(header, title));
         let earliest = |n: usize| {
             let cells = rows.iter().map(|row| row.cell(n)).filter(|cell| extension_date(cell).is_none());
             Some((n, cells.filter_map(|cell| Time::parse(cell).ok()).min_by_key(|time| time.seconds())?))
         };
-        match (known, &Vec::from_iter((1..submitted).filter_map(earliest))[..]) {
+        match (titled_column, &Vec::from_iter((1..submitted).filter_map(earliest))[..]) {
             (Some(column), _) | (None, &[_, (column, _), _]) => DueDates::Column(column),
             (None, columns) => DueDates::Unclear(columns.to_vec()),
         }
@@ -162,10 +163,12 @@ fn extension_date(status: &str) -> Option<&str> {
 /// columns whose titles differ only in the parentheses.
 fn time_column(header: &Row) -> Option<usize> {
     let start = |n: usize| header.cell(n).split_once(['(', '（']).map(|(start, _)| start);
-    let has_twin =
-        |n: &usize| start(*n).is_some() && (n + 1..header.cells.len()).any(|m| start(m) == start(*n));
-    let known = ["lastmodifiedsubmission", "zuletztgeandertabgabe"]
+    let shares_title_prefix = |n: &usize| {
+        start(*n).is_some()
+            && (n + 1..header.cells.len()).any(|later_column| start(later_column) == start(*n))
+    };
+    let titled_column = ["lastmodifiedsubmission", "zuletztgeandertabgabe"]
         .iter()
         .find_map(|title| find_column(header, title));
-    known.or_else(|| (0..header.cells.len().min(40)).find(has_twin))
+    titled_column.or_else(|| (0..header.cells.len().min(40)).find(shares_title_prefix))
 }

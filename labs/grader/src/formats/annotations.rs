@@ -10,7 +10,7 @@ use super::conditions::Conditions;
 use super::result::{Report, Status, cut};
 
 /// Maximum number of error annotations that GitHub shows for one step.
-const MOST: usize = 10;
+const ANNOTATIONS_MAX: usize = 10;
 
 /// Renders the result as annotations, with the failures that cost the most points first. If there are more
 /// than GitHub shows, the last annotation summarises the rest.
@@ -38,11 +38,11 @@ pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
             &format!("{}\n{}", test.reason(), test.replay(report.base)),
         ));
     }
-    if remarks.len() > MOST {
-        let more = remarks.split_off(MOST - 1).len();
+    if remarks.len() > ANNOTATIONS_MAX {
+        let omitted_count = remarks.split_off(ANNOTATIONS_MAX - 1).len();
         remarks.push(annotation(
             &[],
-            &format!("{more} more annotations are not shown: see the summary of this job"),
+            &format!("{omitted_count} more annotations are not shown: see the summary of this job"),
         ));
     }
     remarks.extend(conditions.note().map(|note| format!("::notice::{note}\n")));
@@ -50,11 +50,11 @@ pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
 }
 
 fn annotation(properties: &[(&str, &str)], message: &str) -> String {
-    let given = properties.iter().filter(|(_, value)| !value.is_empty());
-    let given: Vec<String> =
-        given.map(|(name, value)| format!("{name}={}", escape_property(value))).collect();
-    let space = if given.is_empty() { "" } else { " " };
-    format!("::error{space}{}::{}\n", given.join(","), escape_data(&cut(message, 500)))
+    let present_properties = properties.iter().filter(|(_, value)| !value.is_empty());
+    let present_properties: Vec<String> =
+        present_properties.map(|(name, value)| format!("{name}={}", escape_property(value))).collect();
+    let space = if present_properties.is_empty() { "" } else { " " };
+    format!("::error{space}{}::{}\n", present_properties.join(","), escape_data(&cut(message, 500)))
 }
 
 /// Escapes text for a GitHub Actions workflow command, in which a line break would start a new command.

@@ -35,7 +35,7 @@ pub(super) fn render_with(
     };
     let submission = get(&["SUBMISSION_TAG"])?;
     let tests: Vec<Value> = match report.errors.is_empty() {
-        true => report.tests.iter().map(|one| test_entry(one, report.base)).collect(),
+        true => report.tests.iter().map(|test| test_entry(test, report.base)).collect(),
         false => vec![json!({
             "test-name": "build",
             "passed": false,

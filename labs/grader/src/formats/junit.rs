@@ -15,7 +15,7 @@ pub fn render(report: &Report) -> String {
 }
 
 pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
-    let mut suites = report.tests.chunk_by(|one, next| one.part() == next.part());
+    let mut suites = report.tests.chunk_by(|previous, next| previous.part() == next.part());
     let properties = html! {
         @if let Some((level, note)) = conditions.level().zip(conditions.note()) {
             properties { property name="sandbox" value=(level) {} property name="conditions" value=(note) {} }

@@ -81,8 +81,8 @@ impl FromStr for Output {
         let (name, file) =
             text.split_once('=').ok_or("expected FORMAT=FILE, as in gradescope=results.json")?;
         let format = Format::from_str(name, false).map_err(|_| {
-            let known = Format::value_variants().iter().filter_map(ValueEnum::to_possible_value);
-            let names: Vec<String> = known.map(|format| format.get_name().to_owned()).collect();
+            let formats = Format::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+            let names: Vec<String> = formats.map(|format| format.get_name().to_owned()).collect();
             format!("unknown format `{name}`: choose one of {}", names.join(", "))
         })?;
         Ok(Output { format, file: file.into() })
@@ -118,7 +118,7 @@ pub fn put(file: &Path, text: &str) -> Result<()> {
     if crate::stored::exists(file)? && !file.metadata().with_context(unwritable)?.is_file() {
         return std::fs::write(file, text).with_context(unwritable);
     }
-    let mut fresh = file.as_os_str().to_owned();
-    fresh.push(".fresh");
-    std::fs::write(&fresh, text).and_then(|()| std::fs::rename(&fresh, file)).with_context(unwritable)
+    let mut temp_path = file.as_os_str().to_owned();
+    temp_path.push(".fresh");
+    std::fs::write(&temp_path, text).and_then(|()| std::fs::rename(&temp_path, file)).with_context(unwritable)
 }

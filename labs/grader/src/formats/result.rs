@@ -13,7 +13,7 @@ use serde_json::Value;
 const TEXT_MAX: usize = 4_000;
 /// The maximum number of lines of a failed test's event log that are kept when a result is converted for a
 /// grading platform. The last lines are kept.
-const STORY_MAX: usize = 30;
+const EVENT_LOG_LINES_MAX: usize = 30;
 
 /// The grading result of one submission, parsed from JSON and with its texts sanitized for display.
 #[derive(Clone, Debug, Deserialize)]
@@ -239,7 +239,7 @@ impl Test {
             _ if self.status == Status::Passed => String::new(),
             (Some(missing), ..) => format!("not implemented yet: {}", missing.path),
             (None, Some(finding), _) => finding.seen.clone(),
-            (None, None, Some(how)) => format!("The test's process {how}."),
+            (None, None, Some(exit_description)) => format!("The test's process {exit_description}."),
             (None, None, None) => "The test failed without a message.".to_owned(),
         };
         reason.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -255,31 +255,31 @@ impl Test {
             return self.reason();
         }
         let mut text = String::new();
-        let mut say = |label: &str, what: &str| {
-            if !what.is_empty() {
-                let _ = writeln!(text, "{label:9} {}", what.trim_end().replace('\n', "\n          "));
+        let mut add_line = |label: &str, content: &str| {
+            if !content.is_empty() {
+                let _ = writeln!(text, "{label:9} {}", content.trim_end().replace('\n', "\n          "));
             }
         };
         let failure = self.failure.as_ref();
         match failure.and_then(|failure| failure.findings.first()) {
             Some(finding) => {
-                say("promised", &finding.promised);
-                say("seen", &finding.seen);
-                say("why", &finding.why);
-                say("read", if finding.section.is_empty() { &self.handout } else { &finding.section });
+                add_line("promised", &finding.promised);
+                add_line("seen", &finding.seen);
+                add_line("why", &finding.why);
+                add_line("read", if finding.section.is_empty() { &self.handout } else { &finding.section });
             }
             None => {
-                say("seen", &self.reason());
-                say("read", &self.handout);
+                add_line("seen", &self.reason());
+                add_line("read", &self.handout);
             }
         }
-        let story = failure.map_or(&[][..], |failure| &failure.story);
-        say("story", &story[story.len().saturating_sub(STORY_MAX)..].join("\n"));
+        let event_log = failure.map_or(&[][..], |failure| &failure.story);
+        add_line("story", &event_log[event_log.len().saturating_sub(EVENT_LOG_LINES_MAX)..].join("\n"));
         let share = self
             .passed
             .map(|passed| format!("partial credit, because {passed} of {} seeds passed", self.seeds));
-        say("points", &share.unwrap_or_default());
-        say("replay", &self.replay(base));
+        add_line("points", &share.unwrap_or_default());
+        add_line("replay", &self.replay(base));
         cut(&text, TEXT_MAX)
     }
 
@@ -305,18 +305,18 @@ fn sanitize_json(value: &mut Value) {
 /// Returns `text` without escape sequences, bidirectional controls, and control characters other than line
 /// breaks.
 fn strip_control_characters(text: &str) -> String {
-    let is_fine = |c: &char| match c {
+    let is_printable = |c: &char| match c {
         '\n' => true,
         '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}' => false,
         c => !c.is_control(),
     };
     let text = anstream::adapter::strip_str(text).to_string().replace('\t', "    ");
-    cut(&text.chars().filter(is_fine).collect::<String>(), TEXT_MAX)
+    cut(&text.chars().filter(is_printable).collect::<String>(), TEXT_MAX)
 }
 
-/// Truncates `text` to `most` characters, and marks the truncation.
-pub fn cut(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
+/// Truncates `text` to `max_chars` characters, and marks the truncation.
+pub fn cut(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }

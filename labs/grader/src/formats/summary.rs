@@ -11,7 +11,7 @@ use super::result::{Report, Status, Test, cut};
 const BYTES_MAX: usize = 1 << 20;
 /// The number of bytes that are kept free for the closing lines of the GitHub job summary, so that they fit
 /// within its size limit.
-const RESERVE: usize = 4 << 10;
+const RESERVED_BYTES: usize = 4 << 10;
 
 /// Renders the result as at most 1 MiB of Markdown. Explanations that do not fit are omitted, and their
 /// number is stated.
@@ -54,13 +54,13 @@ pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
         report.tests.iter().filter(|test| test.failure.is_some() || test.died.is_some()).collect();
     for (n, test) in failed.iter().enumerate() {
         let body = PreEscaped(preformatted_block(&test.explanation(report.base)));
-        let more = html! { "\n" details { summary { code { (test.name) } } "\n\n" (body) "\n\n" } "\n" };
-        let more = more.into_string();
-        if page.len() + more.len() > BYTES_MAX - RESERVE {
+        let section = html! { "\n" details { summary { code { (test.name) } } "\n\n" (body) "\n\n" } "\n" };
+        let section = section.into_string();
+        if page.len() + section.len() > BYTES_MAX - RESERVED_BYTES {
             let _ = writeln!(page, "\n{} more tests did not fit on this page.", failed.len() - n);
             break;
         }
-        page.push_str(&more);
+        page.push_str(&section);
     }
     page
 }

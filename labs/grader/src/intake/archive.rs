@@ -53,8 +53,9 @@ const SIGNATURES: [(usize, &[u8], Format); 9] = [
 ];
 
 fn detect_format(head: &[u8]) -> Option<Format> {
-    let matches =
-        |(at, bytes, _): &&(usize, &[u8], _)| head.get(*at..).is_some_and(|rest| rest.starts_with(bytes));
+    let matches = |(offset, bytes, _): &&(usize, &[u8], _)| {
+        head.get(*offset..).is_some_and(|rest| rest.starts_with(bytes))
+    };
     SIGNATURES.iter().find(matches).map(|(.., format)| *format)
 }
 
@@ -73,7 +74,7 @@ pub fn read_head(content: &mut dyn Read) -> io::Result<Vec<u8>> {
 /// Returns whether a file inside a submission is an archive, or is named like one and probably damaged.
 pub fn may_be_archive(name: &Path, head: &[u8]) -> bool {
     let has_extension = |list: &[&str]| {
-        name.extension().is_some_and(|end| list.iter().any(|known| end.eq_ignore_ascii_case(known)))
+        name.extension().is_some_and(|end| list.iter().any(|extension| end.eq_ignore_ascii_case(extension)))
     };
     let is_hidden = name.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
     !is_hidden && !has_extension(&DOCUMENTS) && (detect_format(head).is_some() || has_extension(&EXTENSIONS))
@@ -163,9 +164,9 @@ impl Listing {
         let head = read_head(content).context(DAMAGED)?;
         if self.pending_archives.len() < ARCHIVES_MAX && may_be_archive(name, &head) {
             let mut copy = tempfile::tempfile()?;
-            let left = NESTED_BYTES_MAX.saturating_sub(self.copied_bytes);
-            self.copied_bytes +=
-                io::copy(&mut Cursor::new(head).chain(content).take(left), &mut copy).context(DAMAGED)?;
+            let bytes_left = NESTED_BYTES_MAX.saturating_sub(self.copied_bytes);
+            self.copied_bytes += io::copy(&mut Cursor::new(head).chain(content).take(bytes_left), &mut copy)
+                .context(DAMAGED)?;
             ensure!(self.copied_bytes < NESTED_BYTES_MAX, too_large_message(NESTED_BYTES_MAX));
             self.pending_archives.push((name.to_owned(), copy));
         }
@@ -206,8 +207,8 @@ struct LimitedReader<'a, R> {
 impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.content.read(buffer)?;
-        let left = self.bytes_left.get().checked_sub(length as u64);
-        self.bytes_left.set(left.ok_or_else(|| {
+        let bytes_left = self.bytes_left.get().checked_sub(length as u64);
+        self.bytes_left.set(bytes_left.ok_or_else(|| {
             io::Error::other(
                 "an entry of the archive has an oversized \
                  header: submit the archive that `make handin` writes",

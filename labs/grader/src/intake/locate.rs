@@ -26,7 +26,8 @@ pub const DOCS: &str = "docs";
 pub fn candidate_roots(listed: &Sources, rules: &Rules) -> BTreeSet<PathBuf> {
     let sources = listed.files.keys().filter(|file| is_rust(file));
     let roots = sources.filter_map(|file| {
-        let has_source = |root: &&Path| file.strip_prefix(root).is_ok_and(|inside| rules.is_source(inside));
+        let has_source =
+            |root: &&Path| file.strip_prefix(root).is_ok_and(|relative| rules.is_source(relative));
         file.ancestors().filter(has_source).last()
     });
     // `tests/raft/src` holds the tests of the Raft crate, not a second tree.
@@ -63,7 +64,8 @@ pub fn find_course_tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sourc
         let differs = |(file, bytes): (&Path, &[u8])| {
             // The course's own files are no second version of the student's work.
             let is_handed_out = |file: &Path| {
-                file.starts_with(DOCS) || rules.files().get(file).is_some_and(|given| given.bytes == bytes)
+                file.starts_with(DOCS)
+                    || rules.files().get(file).is_some_and(|given_file| given_file.bytes == bytes)
             };
             let source = file.strip_prefix(inner).ok().filter(|source| rules.is_source(source));
             source.is_some_and(|source| tree.get(source) != Some(bytes))
@@ -83,23 +85,23 @@ pub fn find_course_tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sourc
             notes.push(Note::general(Effect::Review, message));
         }
     }
-    let beside =
+    let files_outside_trees =
         listed.iter().filter(|(file, _)| is_rust(file) && !roots.iter().any(|root| file.starts_with(root)));
-    for (file, bytes) in beside.take(UNUSED_FILES_MAX) {
-        if let Some(place) =
-            guess_course_file(file, bytes, rules).filter(|place| tree.get(place) != Some(bytes))
+    for (file, bytes) in files_outside_trees.take(UNUSED_FILES_MAX) {
+        if let Some(course_path) =
+            guess_course_file(file, bytes, rules).filter(|course_path| tree.get(course_path) != Some(bytes))
         {
-            let message = format!("{UNUSED_CODE} It differs from {} in that tree.", place.display());
+            let message = format!("{UNUSED_CODE} It differs from {} in that tree.", course_path.display());
             notes.push(Note::new(Effect::Review, file, None, message));
         }
     }
     Ok(Some((tree, notes)))
 }
 
-fn two_trees_message(one: &Path, other: &Path) -> String {
-    let (one, other) = (describe(one), describe(other));
+fn two_trees_message(first: &Path, second: &Path) -> String {
+    let (first, second) = (describe(first), describe(second));
     format!(
-        "the submission contains two different course trees, {one} and {other}: submit only the one to be \
+        "the submission contains two different course trees, {first} and {second}: submit only the one to be \
          graded"
     )
 }
@@ -112,36 +114,37 @@ fn describe(root: &Path) -> String {
 /// file is inferred from its name and content.
 fn tree_from_loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
     let files: Vec<(&Path, &[u8])> = listed.iter().filter(|(file, _)| is_rust(file)).collect();
-    let place =
+    let infer_path =
         |file, bytes| path_in_crate(file, listed, rules).or_else(|| guess_course_file(file, bytes, rules));
-    let mut places: BTreeMap<&Path, PathBuf> =
-        files.iter().filter_map(|(file, bytes)| Some((*file, place(file, bytes)?))).collect();
+    let mut course_paths: BTreeMap<&Path, PathBuf> =
+        files.iter().filter_map(|(file, bytes)| Some((*file, infer_path(file, bytes)?))).collect();
     // A new module belongs below the file that declares it, which may itself be new.
-    while let Some((file, place)) =
-        files.iter().filter(|(file, _)| !places.contains_key(file)).find_map(|(file, _)| {
-            let below = |(parent, place): (&&Path, &PathBuf)| {
-                path_from_mod_declaration(file, listed.get(parent)?, place)
+    while let Some((file, course_path)) =
+        files.iter().filter(|(file, _)| !course_paths.contains_key(file)).find_map(|(file, _)| {
+            let path_below = |(parent, course_path): (&&Path, &PathBuf)| {
+                path_from_mod_declaration(file, listed.get(parent)?, course_path)
             };
-            Some((*file, places.iter().find_map(below)?))
+            Some((*file, course_paths.iter().find_map(path_below)?))
         })
     {
-        places.insert(file, place);
+        course_paths.insert(file, course_path);
     }
     let (mut tree, mut origins) = (Sources::default(), BTreeMap::<_, &Path>::new());
-    for (file, place) in &places {
-        let earlier = tree.files.insert(place.clone(), listed.files[*file].clone());
+    for (file, course_path) in &course_paths {
+        let earlier = tree.files.insert(course_path.clone(), listed.files[*file].clone());
         if earlier.is_some_and(|earlier| earlier != listed.files[*file]) {
-            let (one, other, place) = (describe(origins[place]), describe(file), place.display());
+            let (first, second, course_path) =
+                (describe(origins[course_path]), describe(file), course_path.display());
             bail!(
-                "the submitted files {one} and {other} are different versions of {place}, one of the \
-                 course's source files: submit only the one to be graded"
+                "the submitted files {first} and {second} are different versions of {course_path}, one of \
+                 the course's source files: submit only the one to be graded"
             );
         }
-        origins.insert(place, file);
+        origins.insert(course_path, file);
     }
     let message = "The files were submitted without their folders, so the grader inferred the path of each \
          file from its name and content.";
-    Ok((!places.is_empty()).then(|| (tree, vec![Note::general(Effect::Assumed, message)])))
+    Ok((!course_paths.is_empty()).then(|| (tree, vec![Note::general(Effect::Assumed, message)])))
 }
 
 /// Works out which crate a submitted `file` belongs to, when it lies below a `src` folder of unknown origin.
@@ -152,11 +155,11 @@ fn tree_from_loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sour
 fn path_in_crate(file: &Path, listed: &Sources, rules: &Rules) -> Option<PathBuf> {
     let source = file.ancestors().find(|folder| folder.ends_with("src"))?;
     let names: Vec<&Path> = listed.iter().filter_map(|(file, _)| file.strip_prefix(source).ok()).collect();
-    let known =
+    let count_course_files =
         |folder: &Path| names.iter().filter(|name| rules.files().contains_key(&folder.join(name))).count();
-    let most = rules.folders().map(known).max()?;
-    match rules.folders().filter(|folder| known(folder) == most).collect::<Vec<_>>()[..] {
-        [folder] if most > 0 => Some(folder.join(file.strip_prefix(source).ok()?)),
+    let max_count = rules.folders().map(count_course_files).max()?;
+    match rules.folders().filter(|folder| count_course_files(folder) == max_count).collect::<Vec<_>>()[..] {
+        [folder] if max_count > 0 => Some(folder.join(file.strip_prefix(source).ok()?)),
         _ => None,
     }
 }
@@ -164,14 +167,18 @@ fn path_in_crate(file: &Path, listed: &Sources, rules: &Rules) -> Option<PathBuf
 /// Guesses which source file of the course the student edited to produce `file`, by comparing names and
 /// contents. Returns the path of that source file, or `None` if there is no good match.
 fn guess_course_file(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf> {
-    let (name, own) = (module_name(file)?, distinct_lines(bytes));
-    let is_namesake =
-        |known: &Path| rules.is_source(known) && known.file_stem().is_some_and(|stem| *stem == *name);
-    let namesakes = rules.files().iter().filter(|(known, _)| is_namesake(known));
-    let scored: Vec<(usize, &PathBuf)> = namesakes
-        .map(|(known, content)| {
-            let theirs = distinct_lines(&content.bytes);
-            (theirs.intersection(&own).count() * 100 / theirs.len().max(1), known)
+    let (name, submitted_lines) = (module_name(file)?, distinct_lines(bytes));
+    let has_same_name = |course_file: &Path| {
+        rules.is_source(course_file) && course_file.file_stem().is_some_and(|stem| *stem == *name)
+    };
+    let same_name_files = rules.files().iter().filter(|(course_file, _)| has_same_name(course_file));
+    let scored: Vec<(usize, &PathBuf)> = same_name_files
+        .map(|(course_file, content)| {
+            let course_lines = distinct_lines(&content.bytes);
+            (
+                course_lines.intersection(&submitted_lines).count() * 100 / course_lines.len().max(1),
+                course_file,
+            )
         })
         .collect();
     let (percent, best) = scored.iter().max()?;
@@ -180,14 +187,14 @@ fn guess_course_file(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf
 }
 
 /// Infers where the submitted `file` belongs in the course tree from a `mod` declaration in another file.
-/// `parent` is the text of that other file, and `place` is its path in the course tree. Returns `None` if
-/// `parent` declares no module with the name of `file`.
-fn path_from_mod_declaration(file: &Path, parent: &[u8], place: &Path) -> Option<PathBuf> {
+/// `parent` is the text of that other file, and `course_path` is its path in the course tree. Returns `None`
+/// if `parent` declares no module with the name of `file`.
+fn path_from_mod_declaration(file: &Path, parent: &[u8], course_path: &Path) -> Option<PathBuf> {
     let name = module_name(file)
         .and_then(|name| if name == "mod" { module_name(file.parent()?) } else { Some(name) })?;
     String::from_utf8_lossy(parent)
         .contains(&format!("mod {name};"))
-        .then(|| submodule_folder(place).join(format!("{name}.rs")))
+        .then(|| submodule_folder(course_path).join(format!("{name}.rs")))
 }
 
 /// Returns the stem of a file without the counter that a browser or Canvas appends, as in `log (1)` or

@@ -33,7 +33,7 @@ const ARCHIVES_MAX: usize = 200;
 pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
     let listing = Listing::read(path, &|sources| locate::candidate_roots(sources, rules))?;
     match (locate::find_course_tree(&listing.sources, rules)?, listing.failure) {
-        (Some(found), None) => Ok(found),
+        (Some(tree), None) => Ok(tree),
         // The unreadable archive may hold the real work, and the readable files only an old copy.
         (_, Some(error)) => Err(error),
         (None, None) => bail!(
@@ -50,8 +50,8 @@ pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
 pub(crate) fn has_rust(path: &Path) -> Result<bool> {
     let has_rust = |sources: &Sources| sources.files.keys().any(|file| is_rust(file));
     let listing = Listing::read(path, &|sources| has_rust(sources).then(PathBuf::new).into_iter().collect())?;
-    let found = has_rust(&listing.sources);
-    listing.failure.filter(|_| !found).map_or(Ok(found), Err)
+    let has_rust_files = has_rust(&listing.sources);
+    listing.failure.filter(|_| !has_rust_files).map_or(Ok(has_rust_files), Err)
 }
 
 /// Returns whether the operating system caused `error`. Such an error is not the student's fault.
@@ -98,8 +98,9 @@ impl Listing {
             let roots = roots(&listing.sources);
             for (name, file) in std::mem::take(&mut listing.pending_archives) {
                 if !roots.iter().any(|root| name.starts_with(root)) {
-                    let read = listing.add_archive(&name, file);
-                    let failure = read.with_context(|| format!("cannot read {}", name.display())).err();
+                    let read_result = listing.add_archive(&name, file);
+                    let failure =
+                        read_result.with_context(|| format!("cannot read {}", name.display())).err();
                     listing.failure = listing.failure.or(failure);
                 }
             }
@@ -118,7 +119,7 @@ impl Listing {
             }
             Ok(())
         })?;
-        archives.sort_by(|(one, _), (other, _)| one.cmp(other));
+        archives.sort_by(|(left, _), (right, _)| left.cmp(right));
         Ok(())
     }
 }

@@ -44,9 +44,10 @@ impl Repository<'_> {
 
     /// Returns whether publishing `files` may commit or push anything new.
     pub(crate) fn would_send(&self, files: &Files) -> bool {
-        let mut own =
+        let mut release_files =
             files.iter().filter(|(file, _)| ![MARK, handout::FILE].map(Path::new).contains(&&***file));
-        own.any(|(file, content)| std::fs::read(self.0.join(file)).ok().as_ref() != Some(&content.bytes))
+        release_files
+            .any(|(file, content)| std::fs::read(self.0.join(file)).ok().as_ref() != Some(&content.bytes))
             || self.previous_files().is_ok_and(|old| old.iter().any(|file| is_withdrawn(file, files)))
             || self.has_commit() && self.git(&["rev-parse", "--verify", "@{upstream}"]).is_ok()
     }
@@ -118,5 +119,6 @@ fn is_withdrawn(file: &Path, files: &Files) -> bool {
     let top = file.iter().next().unwrap_or_default();
     !files.contains_key(file)
         && top != book::FOLDER
-        && (tree::TOP.iter().any(|known| top == *known) || files.keys().any(|other| other.starts_with(top)))
+        && (tree::TOP.iter().any(|top_entry| top == *top_entry)
+            || files.keys().any(|other| other.starts_with(top)))
 }

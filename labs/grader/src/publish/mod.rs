@@ -21,7 +21,7 @@ use crate::gradebook::plain;
 
 /// The prefix of the subject line of every release commit. Publishing searches for it to find the previous
 /// release, which becomes the new commit's parent.
-const SUBJECT: &str = "Publish release";
+const COMMIT_SUBJECT_PREFIX: &str = "Publish release";
 
 /// The git repository of a generated copy of the course, such as the one that students clone.
 pub struct Repository<'a>(&'a Path);
@@ -79,7 +79,7 @@ impl<'a> Repository<'a> {
     pub(crate) fn commit(&self, files: &Files) -> Result<()> {
         let folder = self.0.display();
         let mark = files.get(Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes)).unwrap_or_default();
-        let subject = format!("{SUBJECT} {}", mark.release.unwrap_or_default());
+        let subject = format!("{COMMIT_SUBJECT_PREFIX} {}", mark.release.unwrap_or_default());
         let (parent, tree) = (self.previous_release()?, self.write_tree(files)?);
         let changed = self.git(&["diff", "--name-only", &parent, &tree])?;
         // These two files name the release, so they differ after every commit to the course.
@@ -134,7 +134,8 @@ impl<'a> Repository<'a> {
     /// latest commit whose subject starts with "Publish release". If there is none, it is the commit that
     /// first added those files.
     fn previous_release(&self) -> Result<String> {
-        let releases = self.git(&["rev-list", "--topo-order", &format!("--grep=^{SUBJECT} "), "HEAD"])?;
+        let releases =
+            self.git(&["rev-list", "--topo-order", &format!("--grep=^{COMMIT_SUBJECT_PREFIX} "), "HEAD"])?;
         let marks = self.git(&["rev-list", "--reverse", "HEAD", "--", MARK])?;
         let commit = releases.lines().chain(marks.lines()).next();
         Ok(commit
@@ -151,8 +152,8 @@ impl<'a> Repository<'a> {
     /// folders that were in the previously published commit but are not part of the course, such as an
     /// instructor's additions.
     fn write_tree(&self, files: &Files) -> Result<String> {
-        let place = tempfile::tempdir()?;
-        let (stamped, index) = (place.path().join("tree"), place.path().join("index"));
+        let temp_dir = tempfile::tempdir()?;
+        let (stamped, index) = (temp_dir.path().join("tree"), temp_dir.path().join("index"));
         tree::write(files, &stamped, false)?;
         let git = |arguments: &[&OsStr]| {
             run(self.command().env("GIT_INDEX_FILE", &index).arg("--work-tree").arg(&stamped).args(arguments))
@@ -185,7 +186,7 @@ impl<'a> Repository<'a> {
 /// Runs git and returns its output.
 fn run(git: &mut Command) -> Result<String> {
     let output = git.output().context("cannot run git")?;
-    let [printed, complaint] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
-    ensure!(output.status.success(), "git failed: {}", format!("{printed}{complaint}").trim_end());
-    Ok(printed.trim_end().to_owned())
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    ensure!(output.status.success(), "git failed: {}", format!("{stdout}{stderr}").trim_end());
+    Ok(stdout.trim_end().to_owned())
 }

@@ -56,7 +56,7 @@ pub struct Action {
 pub fn blocking_problem(entry: &Entry) -> Option<(Problem, String)> {
     let (grade, report) = match &entry.graded {
         Ok(graded) => graded,
-        Err(why) => return Some((Problem::NotGraded, why.clone())),
+        Err(reason) => return Some((Problem::NotGraded, reason.clone())),
     };
     let first =
         report.errors.first().map(|error| format!("{} {}", error.at, error.message).trim().to_owned());
@@ -79,7 +79,11 @@ pub fn actions_of(entries: &[Entry]) -> Vec<Action> {
     let mut actions = Vec::new();
     for entry in entries {
         let problems = blocking_problem(entry).into_iter().chain(review_notes(entry));
-        actions.extend(problems.map(|(problem, what)| Action { problem, who: entry.name.clone(), what }));
+        actions.extend(problems.map(|(problem, description)| Action {
+            problem,
+            who: entry.name.clone(),
+            what: description,
+        }));
     }
     actions
 }

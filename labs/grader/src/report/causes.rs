@@ -7,7 +7,7 @@ use super::Entry;
 use crate::formats::result::{Status, Test, cut};
 
 /// Maximum number of distinct descriptions of wrong behaviour that the report shows for one cause of failure.
-const SEEN_MAX: usize = 3;
+const OBSERVATIONS_MAX: usize = 3;
 
 /// A cause of failure, and the submissions that have it.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -36,11 +36,14 @@ impl Cause {
     /// Returns the most common descriptions of what the students' code did wrong, among the test failures
     /// that are grouped under this `Cause`. Each description comes with the number of times that it occurred.
     pub fn most_seen(&self) -> Vec<(&str, usize)> {
-        let mut seen: Vec<_> =
-            self.observation_counts.iter().map(|(seen, count)| (seen.as_str(), *count)).collect();
-        seen.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        seen.truncate(SEEN_MAX);
-        seen
+        let mut observations: Vec<_> = self
+            .observation_counts
+            .iter()
+            .map(|(observation, count)| (observation.as_str(), *count))
+            .collect();
+        observations.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        observations.truncate(OBSERVATIONS_MAX);
+        observations
     }
 }
 
@@ -77,14 +80,15 @@ pub fn causes(entries: &[Entry]) -> Vec<Cause> {
         }
     }
     let mut causes: Vec<Cause> = causes.into_iter().map(|(key, cause)| Cause { key, ..cause }).collect();
-    causes.sort_by(|one, other| other.by.len().cmp(&one.by.len()).then_with(|| one.title.cmp(&other.title)));
+    causes
+        .sort_by(|left, right| right.by.len().cmp(&left.by.len()).then_with(|| left.title.cmp(&right.title)));
     causes
 }
 
 impl Cause {
-    fn add_occurrence(&mut self, name: &str, seen: &str) {
+    fn add_occurrence(&mut self, name: &str, observation: &str) {
         self.by.insert(name.to_owned());
-        *self.observation_counts.entry(mask_numbers(seen)).or_default() += 1;
+        *self.observation_counts.entry(mask_numbers(observation)).or_default() += 1;
     }
 
     fn describe(&mut self, test: &Test) {
@@ -99,15 +103,15 @@ impl Cause {
 
 /// Masks the numbers in `text`, so that messages that differ only in numbers become equal.
 fn mask_numbers(text: &str) -> String {
-    let mut alike = String::new();
+    let mut masked = String::new();
     for c in cut(text, 300).chars() {
         match c {
-            '0'..='9' if alike.ends_with('#') => {}
-            '0'..='9' => alike.push('#'),
-            c => alike.push(c),
+            '0'..='9' if masked.ends_with('#') => {}
+            '0'..='9' => masked.push('#'),
+            c => masked.push(c),
         }
     }
-    alike
+    masked
 }
 
 #[cfg(test)]
@@ -115,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_differs_in_numbers_only_is_the_same() {
+    fn numbers_in_failure_messages_are_masked() {
         assert_eq!(mask_numbers("Peers 1 and 22 lead term 317."), "Peers # and # lead term #.");
     }
 }

@@ -24,9 +24,9 @@ impl Entry {
     }
 }
 
-/// Returns `part` as a percentage of `whole`. It rounds down, so that only a full score is shown as 100.
-pub fn percent(part: u32, whole: u32) -> u32 {
-    (u64::from(part) * 100).checked_div(u64::from(whole)).unwrap_or(0) as u32
+/// Returns `part` as a percentage of `total`. It rounds down, so that only a full score is shown as 100.
+pub fn percent(part: u32, total: u32) -> u32 {
+    (u64::from(part) * 100).checked_div(u64::from(total)).unwrap_or(0) as u32
 }
 
 pub fn cause_id(n: usize) -> String {

@@ -78,7 +78,7 @@ fn render_row(entry: &Entry, file: &str, columns: &[Column<'_>], causes: &[Cause
 }
 
 fn render_cell(test: &Test, causes: &[Cause]) -> Markup {
-    let (class, sign) = match test.status {
+    let (class, symbol) = match test.status {
         Status::Passed => return html! { span.cell.passed title=(test.name) { "·" } },
         Status::Failed => ("cell failed", "×"),
         Status::Crashed => ("cell crashed", "!"),
@@ -86,20 +86,20 @@ fn render_cell(test: &Test, causes: &[Cause]) -> Markup {
     };
     let key = causes::key(test);
     let cause = causes.iter().position(|cause| Some(&cause.key) == key.as_ref());
-    let why = format!("{}: {}", test.name, test.reason_for_instructor());
-    html! { a class=(class) title=(why) href=[cause.map(|n| format!("#{}", cause_id(n)))] { (sign) } }
+    let tooltip = format!("{}: {}", test.name, test.reason_for_instructor());
+    html! { a class=(class) title=(tooltip) href=[cause.map(|n| format!("#{}", cause_id(n)))] { (symbol) } }
 }
 
 /// Returns the columns of the class report's heat map, a grid that shows which submission passed which test.
 /// There is one column per test. The order is taken from the submission with the most test results.
 fn columns<'a>(rows: &[&'a Entry]) -> Vec<Column<'a>> {
     let reports = || rows.iter().filter_map(|entry| entry.grade()).map(|(_, report)| report);
-    let most = reports().max_by_key(|report| report.tests.len());
+    let longest_report = reports().max_by_key(|report| report.tests.len());
     let passed = |name: &str| {
-        let has = |test: &Test| test.name == name && test.status == Status::Passed;
-        reports().filter(|report| report.tests.iter().any(has)).count()
+        let is_passed = |test: &Test| test.name == name && test.status == Status::Passed;
+        reports().filter(|report| report.tests.iter().any(is_passed)).count()
     };
-    let tests = most.map_or(&[][..], |report| &report.tests);
+    let tests = longest_report.map_or(&[][..], |report| &report.tests);
     tests.iter().map(|test| Column { test, passed_count: passed(&test.name) }).collect()
 }
 

@@ -34,13 +34,13 @@ pub(crate) const POLICY: &str =
     "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
 
 /// Number of bars in the histogram of points.
-const BARS: u32 = 10;
+const HISTOGRAM_BARS: u32 = 10;
 
-/// Renders an HTML report on the graded submissions `entries`, without the gradebook table. `alike` lists the
-/// pairs of similar submissions. The output is deterministic.
-pub fn render(entries: &[Entry], alike: &[Alike]) -> String {
+/// Renders an HTML report on the graded submissions `entries`, without the gradebook table. `similar_pairs`
+/// lists the pairs of similar submissions. The output is deterministic.
+pub fn render(entries: &[Entry], similar_pairs: &[Alike]) -> String {
     let target = entries.iter().find_map(Entry::grade).map_or("results", |(grade, _)| &grade.target);
-    render_page(target, entries, alike, &actions::actions(&actions_of(entries)), &file_of)
+    render_page(target, entries, similar_pairs, &actions::actions(&actions_of(entries)), &file_of)
 }
 
 /// Renders the HTML report on the submissions of a class, with the markup `top` at its start. `file` returns
@@ -48,7 +48,7 @@ pub fn render(entries: &[Entry], alike: &[Alike]) -> String {
 pub(crate) fn render_page(
     target: &str,
     entries: &[Entry],
-    alike: &[Alike],
+    similar_pairs: &[Alike],
     top: &Markup,
     file: &dyn Fn(&str) -> String,
 ) -> String {
@@ -70,7 +70,7 @@ pub(crate) fn render_page(
                     section { h2 { "Submissions" } (render_overview(entries)) }
                     (heat::table_with_files(entries, &causes, file))
                     (render_failure_causes(&causes, entries.len()))
-                    (render_similar_pairs(alike))
+                    (render_similar_pairs(similar_pairs))
                 }
             }
         }
@@ -84,8 +84,8 @@ fn render_overview(entries: &[Entry]) -> Markup {
     let mut shares: Vec<u32> = entries.iter().filter_map(Entry::percent).collect();
     shares.sort_unstable();
     let median = shares.get(shares.len() / 2).copied().unwrap_or(0);
-    let count = |standing: Standing| {
-        entries.iter().filter_map(Entry::grade).filter(|(grade, _)| grade.status == standing).count()
+    let count = |status: Standing| {
+        entries.iter().filter_map(Entry::grade).filter(|(grade, _)| grade.status == status).count()
     };
     let tiles = [
         (entries.len(), "submissions", ""),
@@ -95,8 +95,9 @@ fn render_overview(entries: &[Entry]) -> Markup {
         (count(Standing::Refused), "rejected", "bad"),
         (entries.len() - shares.len(), "not graded", "bad"),
     ];
-    let bars: Vec<usize> =
-        (0..=BARS).map(|n| shares.iter().filter(|share| **share * BARS / 100 == n).count()).collect();
+    let bars: Vec<usize> = (0..=HISTOGRAM_BARS)
+        .map(|n| shares.iter().filter(|share| **share * HISTOGRAM_BARS / 100 == n).count())
+        .collect();
     let highest = bars.iter().max().copied().unwrap_or(0).max(1);
     html! {
         ul.tiles {
@@ -111,7 +112,7 @@ fn render_overview(entries: &[Entry]) -> Markup {
                     li style=(format!("--share: {}%", count * 100 / highest)) {
                         span.count { @if *count > 0 { (count) } }
                         span.bar {}
-                        span.from { (n as u32 * 100 / BARS) }
+                        span.from { (n as u32 * 100 / HISTOGRAM_BARS) }
                     }
                 }
             }
@@ -121,9 +122,9 @@ fn render_overview(entries: &[Entry]) -> Markup {
     }
 }
 
-/// Renders the report's section on the causes of test failures, most frequent first. `all` is the total
-/// number of submissions.
-fn render_failure_causes(causes: &[Cause], all: usize) -> Markup {
+/// Renders the report's section on the causes of test failures, most frequent first. `submission_count` is
+/// the total number of submissions.
+fn render_failure_causes(causes: &[Cause], submission_count: usize) -> Markup {
     html! {
         section {
             h2 { "What went wrong" }
@@ -131,7 +132,7 @@ fn render_failure_causes(causes: &[Cause], all: usize) -> Markup {
             @for (n, cause) in causes.iter().enumerate() {
                 details.cause id=(cause_id(n)) {
                     summary {
-                        span.share style=(format!("--share: {}%", cause.by.len() * 100 / all.max(1))) { (cause.by.len()) }
+                        span.share style=(format!("--share: {}%", cause.by.len() * 100 / submission_count.max(1))) { (cause.by.len()) }
                         span.title { (cause.title) }
                         @if !cause.section.is_empty() { span.faint { (cause.section) } }
                     }
@@ -152,9 +153,10 @@ fn render_failure_causes(causes: &[Cause], all: usize) -> Markup {
 }
 
 /// Renders the pairs of similar submissions.
-fn render_similar_pairs(alike: &[Alike]) -> Markup {
-    let solved_trees = similar::matched_with(alike, Source::SolvedTree);
-    let alike = Vec::from_iter(alike.iter().filter(|pair| pair.source() != Source::SolvedTree));
+fn render_similar_pairs(similar_pairs: &[Alike]) -> Markup {
+    let solved_trees = similar::matched_with(similar_pairs, Source::SolvedTree);
+    let similar_pairs =
+        Vec::from_iter(similar_pairs.iter().filter(|pair| pair.source() != Source::SolvedTree));
     html! {
         section {
             h2 { "Similar submissions" }
@@ -173,12 +175,12 @@ fn render_similar_pairs(alike: &[Alike]) -> Markup {
                     (Vec::from_iter(solved_trees).join(", "))
                 }
             }
-            @if alike.is_empty() { p.fine { "No submissions are similar." } }
+            @if similar_pairs.is_empty() { p.fine { "No submissions are similar." } }
             @else {
                 table.alike {
                     thead { tr { th { "share" } th { "who" } th { "longest match" } } }
                     tbody {
-                        @for Alike { names: [one, other], percent, places: [here, there] } in alike {
+                        @for Alike { names: [one, other], percent, places: [here, there] } in similar_pairs {
                             tr {
                                 td { span.share style=(format!("--share: {percent}%")) { (percent) " %" } }
                                 td { (one) br; (other) }

@@ -1,9 +1,9 @@
 //! Detects similar submissions by winnowing (Schleimer, Wilkerson and Aiken, 2003).
 //!
-//! Every sequence of `GRAM` tokens is hashed. In each window of `WINDOW` consecutive hashes, the smallest is
-//! kept as a *fingerprint*. Two texts that share `GRAM + WINDOW` consecutive tokens, at any position, share a
-//! fingerprint. Identifiers, numbers and strings are normalized, so renaming changes nothing, and comments
-//! are ignored.
+//! Every sequence of `GRAM_TOKENS` tokens is hashed. In each window of `WINDOW` consecutive hashes, the
+//! smallest is kept as a *fingerprint*. Two texts that share `GRAM_TOKENS + WINDOW` consecutive tokens, at
+//! any position, share a fingerprint. Identifiers, numbers and strings are normalized, so renaming changes
+//! nothing, and comments are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -14,13 +14,13 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use serde::{Deserialize, Serialize};
 
 /// Number of tokens in each hashed sequence (a k-gram): two or three lines of code.
-const GRAM: usize = 28;
+const GRAM_TOKENS: usize = 28;
 /// The window size of the similarity check. Of every `WINDOW` consecutive hashes of token sequences, the
 /// smallest is kept as a fingerprint of the code.
 const WINDOW: usize = 16;
 /// Minimum number of fingerprints (sampled hashes of token sequences) that a submission needs. With fewer, it
 /// has too little code to be checked for similarity.
-const PRINTS_MIN: usize = 24;
+const FINGERPRINTS_MIN: usize = 24;
 /// Minimum percentage of fingerprints (sampled hashes of token sequences) that two submissions must share to
 /// be reported as similar.
 const PERCENT_MIN: usize = 35;
@@ -28,12 +28,12 @@ const PERCENT_MIN: usize = 35;
 pub(crate) const PAIRS_MAX: usize = 40;
 /// The minimum number of submissions at which the plagiarism check ignores code that many students share. In
 /// a smaller class, it ignores only the code that the course provides.
-const MANY: usize = 12;
+const LARGE_CLASS_MIN: usize = 12;
 /// The similarity check ignores code as commonplace if more than one in this many submissions contain it,
-/// provided that there are at least [`MANY`] submissions.
-const COMMON: usize = 4;
+/// provided that there are at least [`LARGE_CLASS_MIN`] submissions.
+const COMMON_CODE_DIVISOR: usize = 4;
 /// Maximum number of consecutive non-matching lines that a passage shared by two submissions may contain.
-const GAP: usize = 12;
+const GAP_LINES_MAX: usize = 12;
 
 /// Rust keywords, which the similarity check keeps distinct, whereas it treats all identifiers as equal.
 const KEYWORDS: [&str; 18] = [
@@ -95,8 +95,9 @@ pub(crate) fn matched_with(pairs: &[Alike], source: Source) -> BTreeSet<&str> {
 /// Returns those of `pairs` that the class page shows: all matches with the reference solution, and then the first
 /// [`PAIRS_MAX`] others.
 pub(crate) fn shown<'a>(pairs: impl Iterator<Item = &'a Alike>) -> Vec<Alike> {
-    let (others, ours): (Vec<_>, Vec<_>) = pairs.partition(|pair| pair.source() == Source::Submission);
-    ours.into_iter().chain(others.into_iter().take(PAIRS_MAX)).cloned().collect()
+    let (others, reference_matches): (Vec<_>, Vec<_>) =
+        pairs.partition(|pair| pair.source() == Source::Submission);
+    reference_matches.into_iter().chain(others.into_iter().take(PAIRS_MAX)).cloned().collect()
 }
 
 /// Returns the fingerprints of `files`: sampled hashes of their token sequences, for the similarity check.
@@ -115,14 +116,14 @@ pub(crate) fn function_prints(files: &Files) -> Prints {
 
 /// Returns the hashes that `select` finds in the Rust files of `files`. It returns each with its line number.
 pub(crate) fn collect_prints(files: &Files, select: impl Fn(TokenStream) -> Vec<(u64, usize)>) -> Prints {
-    let mut prints = Prints::new();
+    let mut fingerprints = Prints::new();
     for (file, content) in files.iter().filter(|(file, _)| file.extension().is_some_and(|end| end == "rs")) {
         let tokens = TokenStream::from_str(&String::from_utf8_lossy(&content.bytes)).unwrap_or_default();
-        for (print, line) in select(tokens) {
-            prints.entry(print).or_insert_with(|| (file.clone(), line));
+        for (fingerprint, line) in select(tokens) {
+            fingerprints.entry(fingerprint).or_insert_with(|| (file.clone(), line));
         }
     }
-    prints
+    fingerprints
 }
 
 fn function_bodies(tokens: TokenStream) -> impl Iterator<Item = TokenStream> {
@@ -130,7 +131,7 @@ fn function_bodies(tokens: TokenStream) -> impl Iterator<Item = TokenStream> {
     for token in tokens {
         match token {
             TokenTree::Ident(word) if word == "fn" => is_signature = true,
-            TokenTree::Punct(sign) if sign.as_char() == ';' => is_signature = false,
+            TokenTree::Punct(punct) if punct.as_char() == ';' => is_signature = false,
             TokenTree::Group(group) if group.delimiter() == Delimiter::Brace => {
                 if std::mem::take(&mut is_signature) {
                     bodies.push(group.stream());
@@ -144,77 +145,81 @@ fn function_bodies(tokens: TokenStream) -> impl Iterator<Item = TokenStream> {
     bodies.into_iter()
 }
 
-/// Returns the pairs of similar submissions, most similar first. The code that was `given` to all students is
-/// ignored.
-pub fn pairs(submissions: &[(String, Prints)], given: &Prints) -> Vec<Alike> {
-    pairs_with_first(submissions, submissions.len(), given, PAIRS_MAX)
+/// Returns the pairs of similar submissions, most similar first. The code that all students received,
+/// `given_code`, is ignored.
+pub fn pairs(submissions: &[(String, Prints)], given_code: &Prints) -> Vec<Alike> {
+    pairs_with_first(submissions, submissions.len(), given_code, PAIRS_MAX)
 }
 
-/// Returns at most `most` of the pairs that [`pairs`] finds. Each includes one of the `first` submissions.
+/// Returns at most `max_pairs` of the pairs that [`pairs`] finds. Each includes one of the `first`
+/// submissions.
 pub(crate) fn pairs_with_first(
     submissions: &[(String, Prints)],
     first: usize,
-    given: &Prints,
-    most: usize,
+    given_code: &Prints,
+    max_pairs: usize,
 ) -> Vec<Alike> {
     let mut holders: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
-    for (n, (_, prints)) in submissions.iter().enumerate() {
-        prints
+    for (n, (_, fingerprints)) in submissions.iter().enumerate() {
+        fingerprints
             .keys()
-            .filter(|print| !given.contains_key(print))
-            .for_each(|print| holders.entry(*print).or_default().push(n));
+            .filter(|fingerprint| !given_code.contains_key(fingerprint))
+            .for_each(|fingerprint| holders.entry(*fingerprint).or_default().push(n));
     }
-    if submissions.len() >= MANY {
-        holders.retain(|_, who| who.len() * COMMON <= submissions.len());
+    if submissions.len() >= LARGE_CLASS_MIN {
+        holders.retain(|_, holder_indices| holder_indices.len() * COMMON_CODE_DIVISOR <= submissions.len());
     }
-    let (mut own, mut common) = (vec![0; submissions.len()], BTreeMap::new());
-    for who in holders.values() {
-        for (at, one) in who.iter().enumerate() {
-            own[*one] += 1;
-            let others = who[at + 1..].iter().filter(|_| *one < first);
-            others.for_each(|other| *common.entry((*one, *other)).or_insert(0) += 1);
+    let (mut fingerprint_counts, mut common) = (vec![0; submissions.len()], BTreeMap::new());
+    for holder_indices in holders.values() {
+        for (position, left) in holder_indices.iter().enumerate() {
+            fingerprint_counts[*left] += 1;
+            let others = holder_indices[position + 1..].iter().filter(|_| *left < first);
+            others.for_each(|right| *common.entry((*left, *right)).or_insert(0) += 1);
         }
     }
-    let percent = |((one, other), common): ((usize, usize), usize)| {
-        let shorter = own[one].min(own[other]);
-        let percent = common * 100 / shorter.max(1);
-        (shorter >= PRINTS_MIN && percent >= PERCENT_MIN).then_some((percent, one, other))
+    let percent = |((left, right), common): ((usize, usize), usize)| {
+        let smaller_count = fingerprint_counts[left].min(fingerprint_counts[right]);
+        let percent = common * 100 / smaller_count.max(1);
+        (smaller_count >= FINGERPRINTS_MIN && percent >= PERCENT_MIN).then_some((percent, left, right))
     };
-    let mut found: Vec<(usize, usize, usize)> = common.into_iter().filter_map(percent).collect();
-    found.sort_by_key(|(percent, one, other)| (std::cmp::Reverse(*percent), *one, *other));
-    found.truncate(most);
-    let describe = |(percent, one, other): (usize, usize, usize)| {
-        let [(name, prints), (other_name, other_prints)] = [&submissions[one], &submissions[other]];
-        let places = longest_shared_passage(prints, other_prints, &|print| holders.contains_key(print));
+    let mut pairs: Vec<(usize, usize, usize)> = common.into_iter().filter_map(percent).collect();
+    pairs.sort_by_key(|(percent, left, right)| (std::cmp::Reverse(*percent), *left, *right));
+    pairs.truncate(max_pairs);
+    let describe = |(percent, left, right): (usize, usize, usize)| {
+        let [(name, fingerprints), (other_name, other_fingerprints)] =
+            [&submissions[left], &submissions[right]];
+        let places = longest_shared_passage(fingerprints, other_fingerprints, &|fingerprint| {
+            holders.contains_key(fingerprint)
+        });
         Alike { names: [name.clone(), other_name.clone()], percent, places }
     };
-    found.into_iter().map(describe).collect()
+    pairs.into_iter().map(describe).collect()
 }
 
 /// Finds the longest passage of code that two submissions share, and returns its location in each as
 /// `file:first-last`. Its length is measured in lines of the first submission. Only the fingerprints (sampled
-/// hashes of token sequences) for which `counts` returns `true` are compared.
+/// hashes of token sequences) for which `is_compared` returns `true` are compared.
 pub(crate) fn longest_shared_passage(
-    one: &Prints,
-    other: &Prints,
-    counts: &dyn Fn(&u64) -> bool,
+    left: &Prints,
+    right: &Prints,
+    is_compared: &dyn Fn(&u64) -> bool,
 ) -> [String; 2] {
-    let both = one
+    let shared_locations = left
         .iter()
-        .filter(|(print, _)| counts(print))
-        .filter_map(|(print, here)| Some((here, other.get(print)?)));
-    let both: BTreeSet<_> = both.collect();
-    let (mut best, mut stretch): (Vec<[&Place; 2]>, Vec<[&Place; 2]>) = Default::default();
-    for (here, there) in both {
-        let goes_on = stretch
-            .last()
-            .is_some_and(|last| is_shortly_after(last[0], here) && is_shortly_after(last[1], there));
-        if !goes_on {
-            stretch.clear();
+        .filter(|(fingerprint, _)| is_compared(fingerprint))
+        .filter_map(|(fingerprint, left_location)| Some((left_location, right.get(fingerprint)?)));
+    let shared_locations: BTreeSet<_> = shared_locations.collect();
+    let (mut best, mut passage): (Vec<[&Place; 2]>, Vec<[&Place; 2]>) = Default::default();
+    for (left_location, right_location) in shared_locations {
+        let is_contiguous = passage.last().is_some_and(|last| {
+            is_shortly_after(last[0], left_location) && is_shortly_after(last[1], right_location)
+        });
+        if !is_contiguous {
+            passage.clear();
         }
-        stretch.push([here, there]);
-        if stretch.len() > best.len() {
-            best.clone_from(&stretch);
+        passage.push([left_location, right_location]);
+        if passage.len() > best.len() {
+            best.clone_from(&passage);
         }
     }
     [0, 1].map(|side| match (best.first(), best.last()) {
@@ -226,7 +231,7 @@ pub(crate) fn longest_shared_passage(
 }
 
 fn is_shortly_after((file, line): &Place, (next_file, next_line): &Place) -> bool {
-    file == next_file && (*line..=line + GAP).contains(next_line)
+    file == next_file && (*line..=line + GAP_LINES_MAX).contains(next_line)
 }
 
 /// Returns the fingerprints of a source file: a sample of the hashes of its token sequences, each with its
@@ -234,16 +239,16 @@ fn is_shortly_after((file, line): &Place, (next_file, next_line): &Place) -> boo
 fn winnow(words: &[(u64, usize)]) -> Vec<(u64, usize)> {
     let hashes: Vec<u64> = words.iter().map(|(word, _)| *word).collect();
     let grams: Vec<(u64, usize)> = hashes
-        .windows(GRAM)
+        .windows(GRAM_TOKENS)
         .zip(words)
         .map(|(gram, (_, line))| (hash(gram.iter().copied()), *line))
         .collect();
-    let mut prints: Vec<(u64, usize)> = grams
+    let mut fingerprints: Vec<(u64, usize)> = grams
         .windows(WINDOW.min(grams.len()).max(1))
         .filter_map(|window| window.iter().min().copied())
         .collect();
-    prints.dedup();
-    prints
+    fingerprints.dedup();
+    fingerprints
 }
 
 /// Returns the hash and the line number of each of the normalized `tokens`.
@@ -265,11 +270,11 @@ fn collect_token_hashes(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
         let mut push = |word: &str| words.push((token_hash(word), line));
         match token {
             // Skip attributes, including doc comments, which the tokenizer turns into attributes.
-            TokenTree::Punct(sign) if sign.as_char() == '#' => {
+            TokenTree::Punct(punct) if punct.as_char() == '#' => {
                 tokens.next_if(|next| matches!(next, TokenTree::Punct(_)));
                 tokens.next_if(|next| matches!(next, TokenTree::Group(_)));
             }
-            TokenTree::Punct(sign) => push(sign.as_char().encode_utf8(&mut [0; 4])),
+            TokenTree::Punct(punct) => push(punct.as_char().encode_utf8(&mut [0; 4])),
             TokenTree::Literal(_) => push("1"),
             TokenTree::Ident(name) => {
                 let name = name.to_string();
@@ -306,11 +311,14 @@ mod tests {
     /// Generates fake source code as input for tests of the plagiarism check. Different seeds give different
     /// sequences of operators, so the programs still differ when the check ignores variable names.
     fn program(seed: u64) -> String {
-        let signs = b"+-*/&|^<>=!,;.:?";
+        let operators = b"+-*/&|^<>=!,;.:?";
         let line = |n: u64| {
             let words: Vec<String> = (0..12)
                 .map(|word| {
-                    format!("x{word} {}", char::from(signs[hash([seed, n, word, 0]) as usize % signs.len()]))
+                    format!(
+                        "x{word} {}",
+                        char::from(operators[hash([seed, n, word, 0]) as usize % operators.len()])
+                    )
                 })
                 .collect();
             format!("{{ {} }}\n", words.join(" "))
@@ -318,27 +326,28 @@ mod tests {
         (0..100).map(line).collect()
     }
 
-    fn of(text: &str) -> Prints {
+    fn fingerprints_of(text: &str) -> Prints {
         prints(&Files::from([("raft/src/log.rs".into(), Content::new(text))]))
     }
 
     #[test]
-    fn who_renames_is_found_and_who_thinks_alone_is_not() {
+    fn renamed_copy_is_detected_and_independent_code_is_not() {
         let copied = format!("// My own.\nfn mine() {{}}\n{}", program(1).replace('x', "my_"));
-        let all = [("alice", program(1)), ("bob", program(2)), ("carol", copied)];
-        let submissions: Vec<_> = all.iter().map(|(name, text)| (name.to_string(), of(text))).collect();
-        let found = pairs(&submissions, &Prints::new());
-        assert_eq!(found.len(), 1, "{found:?}");
-        assert_eq!(found[0].names, ["alice", "carol"]);
-        assert!(found[0].percent > 60, "{found:?}");
-        assert!(found[0].places[0].starts_with("raft/src/log.rs:"), "{found:?}");
-        assert_eq!(pairs(&submissions, &of(&program(1))), [], "what was handed out is nobody's");
+        let sources = [("alice", program(1)), ("bob", program(2)), ("carol", copied)];
+        let submissions: Vec<_> =
+            sources.iter().map(|(name, text)| (name.to_string(), fingerprints_of(text))).collect();
+        let similar_pairs = pairs(&submissions, &Prints::new());
+        assert_eq!(similar_pairs.len(), 1, "{similar_pairs:?}");
+        assert_eq!(similar_pairs[0].names, ["alice", "carol"]);
+        assert!(similar_pairs[0].percent > 60, "{similar_pairs:?}");
+        assert!(similar_pairs[0].places[0].starts_with("raft/src/log.rs:"), "{similar_pairs:?}");
+        assert_eq!(pairs(&submissions, &fingerprints_of(&program(1))), [], "what was handed out is nobody's");
     }
 
     #[test]
-    fn what_is_too_short_or_no_rust_is_not_compared() {
+    fn short_or_invalid_source_is_not_compared() {
         let submissions =
-            ["fn f() {}", "fn f() {}", "fn ((", "\u{0}"].map(|text| (text.to_owned(), of(text)));
+            ["fn f() {}", "fn f() {}", "fn ((", "\u{0}"].map(|text| (text.to_owned(), fingerprints_of(text)));
         assert_eq!(pairs(&submissions, &Prints::new()), []);
     }
 }

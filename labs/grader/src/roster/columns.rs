@@ -63,11 +63,14 @@ const TITLES: [(Column, &str); 13] = [
 ];
 
 fn column_by_title(title: &str) -> Option<Column> {
-    let known = |title: &str| TITLES.iter().find(|(_, titles)| titles.split(' ').any(|known| known == title));
-    let simple = simplified(title);
-    let Some(rest) = simple.strip_prefix("partner") else { return known(&simple).map(|(column, _)| *column) };
+    let find_title =
+        |title: &str| TITLES.iter().find(|(_, titles)| titles.split(' ').any(|alias| alias == title));
+    let simplified_title = simplified(title);
+    let Some(rest) = simplified_title.strip_prefix("partner") else {
+        return find_title(&simplified_title).map(|(column, _)| *column);
+    };
     let rest = rest.trim_matches(|c: char| c.is_ascii_digit());
-    let is_attribute = |rest: &str| rest.is_empty() || known(rest).is_some();
+    let is_attribute = |rest: &str| rest.is_empty() || find_title(rest).is_some();
     // Canvas puts the number of an assignment in parentheses.
     let is_assignment = title.strip_suffix(')').is_some_and(|start| start.ends_with(char::is_numeric));
     let is_certain =
@@ -95,18 +98,20 @@ pub struct Header {
 impl Header {
     /// Returns the header of the roster `text`, and the rows below it.
     pub fn find(text: &str) -> Result<(Header, Vec<Row>)> {
-        let known = |row: &Row, _: &[Row]| row.cells.iter().filter_map(|cell| column_by_title(cell)).count();
+        let count_known_titles =
+            |row: &Row, _: &[Row]| row.cells.iter().filter_map(|cell| column_by_title(cell)).count();
         // A header in another language is the row above the first typical values.
-        let foreign = |row: &Row, below: &[Row]| {
+        let count_foreign_titles = |row: &Row, rows_below: &[Row]| {
             let is_title = |cell: &String| column_by_value(cell).is_none();
             let is_typical =
-                |n: &usize| below.first().is_some_and(|next| column_by_value(next.cell(*n)).is_some());
-            let typical = (0..row.cells.len()).filter(|n| !row.cell(*n).is_empty()).filter(is_typical);
-            if row.cells.iter().all(is_title) { typical.count() } else { 0 }
+                |n: &usize| rows_below.first().is_some_and(|next| column_by_value(next.cell(*n)).is_some());
+            let typical_columns =
+                (0..row.cells.len()).filter(|n| !row.cell(*n).is_empty()).filter(is_typical);
+            if row.cells.iter().all(is_title) { typical_columns.count() } else { 0 }
         };
-        let found =
-            table::split_header_and_rows(text, known).or_else(|| table::split_header_and_rows(text, foreign));
-        let found = found.map(|(row, rows)| (Header::new(row.cells, &rows), rows));
+        let header_and_rows = table::split_header_and_rows(text, count_known_titles)
+            .or_else(|| table::split_header_and_rows(text, count_foreign_titles));
+        let header_and_rows = header_and_rows.map(|(row, rows)| (Header::new(row.cells, &rows), rows));
         let identifies = |column: &Column| {
             !matches!(
                 column,
@@ -118,7 +123,7 @@ impl Header {
                     | Column::Repository
             )
         };
-        found.filter(|(header, _)| header.columns.iter().flatten().any(identifies)).context(
+        header_and_rows.filter(|(header, _)| header.columns.iter().flatten().any(identifies)).context(
             "line 1: there is no header that identifies students: add a first row such as \
              `name,id,login,email`",
         )
@@ -135,29 +140,33 @@ impl Header {
         for n in 0..header.columns.len() {
             let values = rows.iter().take(SAMPLE_ROWS).map(|row| row.cell(n)).filter(|cell| !is_blank(cell));
             let values: Vec<&str> = values.collect();
-            let most = |is: &dyn Fn(&str) -> bool| values.iter().filter(|v| is(v)).count() * 2 > values.len();
-            let is =
-                |column| !header.has_column(column) && most(&|cell| column_by_value(cell) == Some(column));
+            let most_values_match = |predicate: &dyn Fn(&str) -> bool| {
+                values.iter().filter(|v| predicate(v)).count() * 2 > values.len()
+            };
+            let is_column = |column| {
+                !header.has_column(column) && most_values_match(&|cell| column_by_value(cell) == Some(column))
+            };
             let is_distinct = BTreeSet::from_iter(&values).len() * 3 >= values.len() * 2;
             let is_name = |cell: &str| {
                 cell.starts_with(|c: char| c.is_alphabetic() && !c.is_lowercase())
                     && !cell.contains(|c: char| c.is_ascii_digit() || c == '@')
             };
-            let may_be_name = is_foreign && is_distinct && most(&is_name) && !header.has_column(Column::Name);
-            let follows_first = n > 0 && header.columns[n - 1] == Some(Column::First);
-            let is_participant = !header.has_column(Column::Github) && is(Column::Participant);
+            let may_be_name =
+                is_foreign && is_distinct && most_values_match(&is_name) && !header.has_column(Column::Name);
+            let follows_first_name = n > 0 && header.columns[n - 1] == Some(Column::First);
+            let is_participant = !header.has_column(Column::Github) && is_column(Column::Participant);
             header.columns[n] = match header.columns[n] {
                 Some(Column::BareId | Column::Identifier) if is_participant => Some(Column::Participant),
-                Some(known) => Some(known),
+                Some(column) => Some(column),
                 None if !is_distinct || simplified(&header.titles[n]) == "status" => None,
                 None if n == 0 && is_participant => Some(Column::Participant),
-                None if is(Column::Email) => Some(Column::Email),
-                None if is_foreign && is(Column::Id) && !header.has_column(Column::BareId) => {
+                None if is_column(Column::Email) => Some(Column::Email),
+                None if is_foreign && is_column(Column::Id) && !header.has_column(Column::BareId) => {
                     Some(Column::Id)
                 }
-                None if may_be_name && follows_first => Some(Column::Last),
+                None if may_be_name && follows_first_name => Some(Column::Last),
                 None if !may_be_name || header.has_column(Column::First) => None,
-                None if most(&|cell| cell.contains(' ')) => Some(Column::Name),
+                None if most_values_match(&|cell| cell.contains(' ')) => Some(Column::Name),
                 None => Some(Column::First),
             };
         }
@@ -183,11 +192,11 @@ impl Header {
     /// Returns the non-blank cells of `row` in all columns that hold the student attribute `column`.
     pub fn cells<'a>(&'a self, row: &'a Row, column: Column) -> impl Iterator<Item = &'a str> {
         let cells = self.columns.iter().zip(&row.cells).filter(move |(kind, _)| **kind == Some(column));
-        let means_alone = move |cell: &str| {
+        let means_no_team = move |cell: &str| {
             matches!(column, Column::Team | Column::Partner)
                 && ["individual", "solo", "alone", "no", "nogroup", "noteam"].contains(&&*simplified(cell))
         };
-        cells.map(|(_, cell)| cell.as_str()).filter(move |cell| !is_blank(cell) && !means_alone(cell))
+        cells.map(|(_, cell)| cell.as_str()).filter(move |cell| !is_blank(cell) && !means_no_team(cell))
     }
 
     /// Parses a roster row as a student. Returns `None` for rows in a platform's export that do not describe
@@ -210,8 +219,8 @@ impl Header {
             moodle_id: participant_number(&cell(Column::Participant)).unwrap_or_default().to_owned(),
             ..Student::default()
         };
-        let has_both = self.has_column(Column::First) && self.has_column(Column::Last);
-        if !has_both || student.name.is_empty() {
+        let has_first_and_last = self.has_column(Column::First) && self.has_column(Column::Last);
+        if !has_first_and_last || student.name.is_empty() {
             student.name = format!("{} {}", student.name, cell(Column::Name)).trim().to_owned();
         }
         let canvas = [Column::Name, Column::BareId, Column::Login, Column::Section].map(Some);

@@ -40,7 +40,7 @@ impl Identity {
     /// Returns the number of attributes that are known for both students, and differ.
     pub fn differences(&self, other: &Identity) -> usize {
         let pairs = self.identifiers.iter().zip(&other.identifiers).chain([(&self.name, &other.name)]);
-        pairs.filter(|(one, two)| !one.is_empty() && !two.is_empty() && one != two).count()
+        pairs.filter(|(left, right)| !left.is_empty() && !right.is_empty() && left != right).count()
     }
 }
 
@@ -61,10 +61,10 @@ impl Roster {
                 }
             }
             by_key.remove("");
-            for [here, there] in by_key.values() {
-                let (&[here], &[there]) = (&here[..], &there[..]) else { continue };
-                if hint.is_none() || sides[0][here].differences(&sides[1][there]) == 0 {
-                    (positions[0][here], positions[1][there]) = (Some(there), Some(here));
+            for [left, right] in by_key.values() {
+                let (&[left], &[right]) = (&left[..], &right[..]) else { continue };
+                if hint.is_none() || sides[0][left].differences(&sides[1][right]) == 0 {
+                    (positions[0][left], positions[1][right]) = (Some(right), Some(left));
                 }
             }
         }

@@ -41,8 +41,8 @@ impl<'a> Index<'a> {
         let mut index = Index { students, keys: HashMap::new() };
         for (n, student) in students.iter().enumerate() {
             let mut add = |key, text: &str| {
-                let found = index.keys.entry(normalized(key, text)).or_default();
-                found.extend((!text.is_empty() && found.last() != Some(&n)).then_some(n));
+                let matches = index.keys.entry(normalized(key, text)).or_default();
+                matches.extend((!text.is_empty() && matches.last() != Some(&n)).then_some(n));
             };
             add(Key::Id, &student.id);
             add(Key::CanvasId, &student.canvas_id);
@@ -74,8 +74,8 @@ impl<'a> Index<'a> {
 
     /// Returns the students who have `text` as their id or login, or else as their email address or mailbox.
     pub fn by_account(&self, text: &str) -> Vec<usize> {
-        let found = union(self.get(Key::Id, text), self.get(Key::Login, text));
-        or_else_if_empty(or_else_if_empty(found, || self.get(Key::Email, text)), || {
+        let matches = union(self.get(Key::Id, text), self.get(Key::Login, text));
+        or_else_if_empty(or_else_if_empty(matches, || self.get(Key::Email, text)), || {
             self.get(Key::Mailbox, text)
         })
     }
@@ -84,12 +84,14 @@ impl<'a> Index<'a> {
     pub fn by_name(&self, name: &str) -> Vec<usize> {
         let mut sorted = words(name);
         sorted.sort();
-        let mut found = union(self.get(Key::Name, &simplified(name)), self.get(Key::Name, &sorted.join(" ")));
-        let own = ideographs(name);
-        found.retain(|n| {
-            [&own, &Vec::new()].contains(&&ideographs(&self.students[*n].name)) || own.is_empty()
+        let mut matches =
+            union(self.get(Key::Name, &simplified(name)), self.get(Key::Name, &sorted.join(" ")));
+        let name_ideographs = ideographs(name);
+        matches.retain(|n| {
+            [&name_ideographs, &Vec::new()].contains(&&ideographs(&self.students[*n].name))
+                || name_ideographs.is_empty()
         });
-        found
+        matches
     }
 
     /// Returns the students who match `text`, which may be an id, a login, an email address or a name.
@@ -115,12 +117,16 @@ impl<'a> Index<'a> {
     /// Returns the one or more students whom `cell` names. `role` is the word for them in an error.
     pub fn students_named_in(&self, role: &str, cell: &str) -> Result<Vec<usize>> {
         let mut people = Vec::new();
-        for piece in cell.split([';', '|', '&', '/']).flat_map(|piece| piece.split(" and ")) {
+        for segment in cell.split([';', '|', '&', '/']).flat_map(|segment| segment.split(" and ")) {
             // A comma separates either two people or the parts of one name.
-            let is_one = !self.by_text(piece.trim()).is_empty();
-            for text in piece.split(|c| c == ',' && !is_one).map(str::trim).filter(|text| !text.is_empty()) {
+            let is_single_student = !self.by_text(segment.trim()).is_empty();
+            for text in segment
+                .split(|c| c == ',' && !is_single_student)
+                .map(str::trim)
+                .filter(|text| !text.is_empty())
+            {
                 match self.by_text(&table::id(text)?)[..] {
-                    [one] => people.push(one),
+                    [person] => people.push(person),
                     [] => bail!(
                         "the {role} `{}` is not in the roster: correct or remove the name, or add the student",
                         plain(text)
@@ -139,9 +145,9 @@ impl<'a> Index<'a> {
 /// Returns the sorted ideographs of `name`. Different Chinese and Japanese names often have the same
 /// transliteration.
 pub fn ideographs(name: &str) -> Vec<char> {
-    let mut found: Vec<char> = name.chars().filter(|c| ('\u{3400}'..='\u{9fff}').contains(c)).collect();
-    found.sort_unstable();
-    found
+    let mut matches: Vec<char> = name.chars().filter(|c| ('\u{3400}'..='\u{9fff}').contains(c)).collect();
+    matches.sort_unstable();
+    matches
 }
 
 fn normalized(key: Key, text: &str) -> (Key, String) {
@@ -155,14 +161,14 @@ pub fn looks_like_team(name: &str) -> bool {
         || words(name).iter().any(|word| TEAM_WORDS.contains(&&**word))
 }
 
-/// Returns `found`, or the result of `next` if `found` is empty.
-pub fn or_else_if_empty(found: Vec<usize>, next: impl FnOnce() -> Vec<usize>) -> Vec<usize> {
-    if found.is_empty() { next() } else { found }
+/// Returns `matches`, or the result of `next` if `matches` is empty.
+pub fn or_else_if_empty(matches: Vec<usize>, next: impl FnOnce() -> Vec<usize>) -> Vec<usize> {
+    if matches.is_empty() { next() } else { matches }
 }
 
-pub fn union(mut one: Vec<usize>, other: Vec<usize>) -> Vec<usize> {
-    one.extend(other);
-    one.sort_unstable();
-    one.dedup();
-    one
+pub fn union(mut first: Vec<usize>, second: Vec<usize>) -> Vec<usize> {
+    first.extend(second);
+    first.sort_unstable();
+    first.dedup();
+    first
 }

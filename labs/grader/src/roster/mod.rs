@@ -117,15 +117,15 @@ impl Roster {
     /// Returns this roster with the teams and partners that its students had in `former`. A student who has
     /// enrolled since then had none.
     pub(crate) fn with_teams_of(&self, former: &Roster) -> Roster {
-        let (mut roster, here) = (self.clone(), former.positions_in(self));
-        if here.iter().all(Option::is_none) {
+        let (mut roster, current_positions) = (self.clone(), former.positions_in(self));
+        if current_positions.iter().all(Option::is_none) {
             return roster;
         }
-        let alone = Student::default();
+        let without_team = Student::default();
         for (student, position) in roster.students.iter_mut().zip(self.positions_in(former)) {
-            let old = position.map_or(&alone, |n| &former.students[n]);
+            let old = position.map_or(&without_team, |n| &former.students[n]);
             student.team.clone_from(&old.team);
-            student.partners = old.partners.iter().filter_map(|n| *here.get(*n)?).collect();
+            student.partners = old.partners.iter().filter_map(|n| *current_positions.get(*n)?).collect();
             student.partners.sort_unstable();
         }
         roster
@@ -135,7 +135,7 @@ impl Roster {
     fn link_partners(&mut self, mut header: Header, rows: &[&Row]) -> Result<()> {
         let index = Index::new(&self.students);
         header.confirm_partners(rows, |cell| {
-            index.students_named_in("partner", cell).is_ok_and(|all| !all.is_empty())
+            index.students_named_in("partner", cell).is_ok_and(|students| !students.is_empty())
         });
         let mut teams: Vec<Vec<usize>> = (0..rows.len()).map(|n| vec![n]).collect();
         for (n, row) in rows.iter().enumerate() {

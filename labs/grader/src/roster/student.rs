@@ -35,9 +35,9 @@ impl Student {
     /// Returns the text by which reports refer to this student. That is the full name if it is known.
     /// Otherwise it is the first known one of the username, the email address and the student's other ids.
     pub fn title(&self) -> &str {
-        let known =
+        let first_non_empty =
             [&self.name, &self.login, &self.email, &self.id, &self.github, &self.canvas_id, &self.moodle_id];
-        known.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
+        first_non_empty.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
     }
 
     /// Returns the student's ids and accounts in lowercase, the most permanent first. Unknown ones are empty.
@@ -48,8 +48,8 @@ impl Student {
 
     /// Returns the texts that no other student may have.
     pub(super) fn unique_identifiers(&self) -> Vec<String> {
-        let known = self.identifiers().into_iter().enumerate().filter(|(_, text)| !text.is_empty());
-        known.map(|(n, text)| format!("{n} {text}")).collect()
+        let non_empty = self.identifiers().into_iter().enumerate().filter(|(_, text)| !text.is_empty());
+        non_empty.map(|(n, text)| format!("{n} {text}")).collect()
     }
 }
 

@@ -72,8 +72,8 @@ fn landlock_abi(abi: u8) -> ABI {
 /// Returns a Landlock ruleset that denies every kind of access that the Landlock version `abi` can restrict.
 /// The caller then adds rules that allow specific paths.
 fn ruleset(abi: ABI) -> Result<RulesetCreated> {
-    let strict = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
-    let mut ruleset = strict.handle_access(AccessFs::from_all(abi))?;
+    let strict_ruleset = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
+    let mut ruleset = strict_ruleset.handle_access(AccessFs::from_all(abi))?;
     let (network, scopes): (BitFlags<AccessNet>, BitFlags<Scope>) =
         (Access::from_all(abi), Access::from_all(abi));
     if !network.is_empty() {

@@ -32,13 +32,13 @@ pub fn exec_worker(level: Level, mut arguments: impl Iterator<Item = OsString>) 
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
     // Each worker gets an empty directory, even if an earlier process had the same id.
-    let own = Path::new(&scratch).join(std::process::id().to_string());
-    let _ = std::fs::remove_dir_all(&own);
-    create_directory(&own)?;
+    let process_dir = Path::new(&scratch).join(std::process::id().to_string());
+    let _ = std::fs::remove_dir_all(&process_dir);
+    create_directory(&process_dir)?;
     if let Level::Landlock(abi) = level {
-        files::restrict_worker(abi, &own, Path::new(&worker))?;
+        files::restrict_worker(abi, &process_dir, Path::new(&worker))?;
     }
-    execute(level, Role::Worker, command(&worker, &own).args(arguments))
+    execute(level, Role::Worker, command(&worker, &process_dir).args(arguments))
 }
 
 /// Enters the sandbox, and replaces this process with the command that compiles a submission. `arguments`
@@ -91,11 +91,11 @@ fn command(program: &OsStr, scratch: &Path) -> Command {
 /// Returns whether student code may see an environment variable. CI platforms keep secrets in the
 /// environment.
 fn is_allowed_variable(name: &str) -> bool {
-    let is_known = ["PATH", "HOME", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "CC", "AR"].contains(&name);
+    let is_standard = ["PATH", "HOME", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "CC", "AR"].contains(&name);
     let is_apple = ["SDKROOT", "DEVELOPER_DIR", "MACOSX_DEPLOYMENT_TARGET"].contains(&name);
-    let is_ours = ["CARGO", "RUST", "TINYKV"].iter().any(|start| name.starts_with(start));
+    let has_allowed_prefix = ["CARGO", "RUST", "TINYKV"].iter().any(|start| name.starts_with(start));
     let is_secret = ["TOKEN", "SECRET", "PASSWORD", "CREDENTIAL"].iter().any(|word| name.contains(word));
-    is_known || is_apple || (is_ours && !is_secret)
+    is_standard || is_apple || (has_allowed_prefix && !is_secret)
 }
 
 fn create_directory(path: &Path) -> Result<()> {

@@ -72,11 +72,11 @@ fn check_included_files(
     first_pass.args(without_outputs(arguments)).args(["--emit=dep-info", "--out-dir"]).arg(scratch.path());
     first_pass.stderr(File::create(&diagnostics)?);
     // Landlock restricts the calling thread and its children, so the second pass is not affected.
-    let confined = || -> Result<bool> {
+    let run_sandboxed = || -> Result<bool> {
         files::restrict_compiler(1, scratch.path(), tree, toolchain)?;
         Ok(first_pass.status().context("cannot run rustc")?.success())
     };
-    let joined = std::thread::scope(|scope| scope.spawn(confined).join());
+    let joined = std::thread::scope(|scope| scope.spawn(run_sandboxed).join());
     let has_expanded = joined.map_err(|_| anyhow!("the thread that runs rustc panicked"))??;
     if !has_expanded {
         std::io::copy(&mut File::open(diagnostics)?, &mut std::io::stderr())?;
@@ -87,14 +87,14 @@ fn check_included_files(
 /// Removes the arguments that say what rustc writes, and where.
 fn without_outputs(arguments: &[OsString]) -> Vec<&OsString> {
     let starts = |argument: &OsString, start: &str| argument.as_encoded_bytes().starts_with(start.as_bytes());
-    let (mut kept, mut rest) = (Vec::new(), arguments.iter().peekable());
+    let (mut kept_arguments, mut rest) = (Vec::new(), arguments.iter().peekable());
     while let Some(argument) = rest.next() {
         let is_incremental = argument == "-C" && rest.peek().is_some_and(|next| starts(next, "incremental="));
         if is_incremental || argument == "--out-dir" {
             rest.next();
         } else if !starts(argument, "--emit=") {
-            kept.push(argument);
+            kept_arguments.push(argument);
         }
     }
-    kept
+    kept_arguments
 }

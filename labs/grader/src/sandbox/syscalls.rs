@@ -58,7 +58,7 @@ const DENIED_TO_WORKERS: &[&[c_long]] = &[
 ];
 
 /// System calls that open a file, each with the index of the argument that holds its flags.
-const OPENS: &[(c_long, u8)] = &[
+const OPEN_SYSCALLS: &[(c_long, u8)] = &[
     (SYS_openat, 2),
     #[cfg(target_arch = "x86_64")]
     (SYS_open, 1),
@@ -87,15 +87,15 @@ pub fn is_available() -> bool {
 pub fn restrict(role: Role) -> Result<()> {
     let mut rules = common_rules()?;
     rules.extend(if role == Role::Worker { worker_rules()? } else { compiler_rules()? });
-    let (otherwise, denied) = (SeccompAction::Allow, SeccompAction::Errno(EPERM as u32));
-    let filter = SeccompFilter::new(rules, otherwise, denied, std::env::consts::ARCH.try_into()?)?;
+    let (default_action, denied) = (SeccompAction::Allow, SeccompAction::Errno(EPERM as u32));
+    let filter = SeccompFilter::new(rules, default_action, denied, std::env::consts::ARCH.try_into()?)?;
     let program = [deny_recent_syscalls(), filter.try_into()?].concat();
     Ok(seccompiler::apply_filter(&program)?)
 }
 
 fn common_rules() -> Result<Rules> {
     let mut rules = unconditional_rules(DENIED);
-    for &(call, flags) in OPENS {
+    for &(call, flags) in OPEN_SYSCALLS {
         // Landlock checks only the access mode. `O_TRUNC` also works with `O_RDONLY`, and with mode 3, which
         // asks for neither reading nor writing.
         let truncates = rule_matching([(flags, MaskedEq((O_ACCMODE | O_TRUNC) as u64), O_RDONLY | O_TRUNC)])?;
@@ -117,9 +117,9 @@ fn worker_rules() -> Result<Rules> {
     // Threads are allowed, and processes are not.
     rules.insert(SYS_clone, vec![rule_matching([(0, MaskedEq(CLONE_THREAD as u64), 0)])?]);
     // `abort` sends a signal to its own process, whose id stays the same across `exec`.
-    let own = c_int::try_from(std::process::id())?;
+    let pid = c_int::try_from(std::process::id())?;
     for call in [SYS_kill, SYS_tgkill] {
-        rules.insert(call, vec![rule_matching([(0, Ne, own)])?]);
+        rules.insert(call, vec![rule_matching([(0, Ne, pid)])?]);
     }
     Ok(rules)
 }

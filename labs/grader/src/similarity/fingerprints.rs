@@ -51,14 +51,18 @@ impl Fingerprints {
         put(&file, &serde_json::to_string(self)?)
     }
 
-    /// Updates the pairs of submissions in `pairs`. The code that is `given` is ignored.
-    pub fn compare(&self, given: &Prints, pairs: &mut Vec<Alike>) {
-        let all = self.own.iter().chain(&self.others).map(|(name, prints)| (name.clone(), prints.clone()));
-        let all = Vec::from_iter(all);
-        let names: BTreeSet<&String> = all.iter().map(|(name, _)| name).collect();
+    /// Updates the pairs of submissions in `pairs`. It ignores `given_code`.
+    pub fn compare(&self, given_code: &Prints, pairs: &mut Vec<Alike>) {
+        let submissions = self
+            .own
+            .iter()
+            .chain(&self.others)
+            .map(|(name, fingerprints)| (name.clone(), fingerprints.clone()));
+        let submissions = Vec::from_iter(submissions);
+        let names: BTreeSet<&String> = submissions.iter().map(|(name, _)| name).collect();
         // A submission that an earlier release graded has no stored fingerprints.
         pairs.retain(|pair| !pair.names.iter().all(|name| names.contains(name)));
-        pairs.extend(similar::pairs_with_first(&all, self.own.len(), given, PAIRS_MAX));
+        pairs.extend(similar::pairs_with_first(&submissions, self.own.len(), given_code, PAIRS_MAX));
         pairs.sort_by_key(|pair| std::cmp::Reverse(pair.percent));
     }
 }
@@ -72,14 +76,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_runs_and_years_are_compared_with_this_class_only() {
-        let prints =
+    fn fingerprints_of_other_runs_and_years_are_compared_only_with_this_class() {
+        let fingerprints =
             |from: u64| -> Prints { (from..from + 50).map(|n| (n, ("log.rs".into(), n as usize))).collect() };
         let (out, last_year, mut pairs) =
             (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Vec::new());
         let add = |folder: &Path, name: &str, from| {
             let mut stored = Fingerprints::open(folder, "project2aa").unwrap();
-            stored.own.insert(name.to_owned(), prints(from));
+            stored.own.insert(name.to_owned(), fingerprints(from));
             stored.save(folder, "project2aa").unwrap();
             stored
         };

@@ -56,7 +56,7 @@ pub struct Check {
     references: Vec<(String, Reference)>,
     /// The fingerprints of the course's code, which does not make two submissions similar. It includes the reference
     /// solution, because trees that start at a later part have some of it.
-    given: Prints,
+    given_code: Prints,
     /// The matches with the reference solution, for each submission of this run.
     matches: BTreeMap<String, Vec<Alike>>,
 }
@@ -75,12 +75,12 @@ impl Check {
         let mut solved =
             if prepare::has_solutions(root) { tree::of_course(root, &[])? } else { Files::new() };
         solved.retain(|file, _| build_dir.preparer.rules.is_students(file));
-        let mut given = Prints::new();
+        let mut given_code = Prints::new();
         for files in [solved, build_dir.handed_out()] {
             // Earlier releases stored the fingerprints of whole files.
-            given.extend(similar::function_prints(&files).into_iter().chain(similar::prints(&files)));
+            given_code.extend(similar::function_prints(&files).into_iter().chain(similar::prints(&files)));
         }
-        Ok(Check { fingerprints, course: course.clone(), references, given, matches: BTreeMap::new() })
+        Ok(Check { fingerprints, course: course.clone(), references, given_code, matches: BTreeMap::new() })
     }
 
     /// Returns whether submissions are compared with the reference solution.
@@ -109,6 +109,6 @@ impl Check {
         pairs
             .retain(|pair| pair.source() == Source::Submission || !self.matches.contains_key(&pair.names[0]));
         pairs.extend(self.matches.values().flatten().cloned());
-        self.fingerprints.compare(&self.given, pairs);
+        self.fingerprints.compare(&self.given_code, pairs);
     }
 }

@@ -20,8 +20,9 @@ pub struct Reference(Prints);
 impl Reference {
     /// Reads `bodies`, which are files that hold only the bodies of the part's functions.
     pub fn new(bodies: &Files) -> Reference {
-        let of_each = |bodies: TokenStream| bodies.into_iter().flat_map(|body| hashes(body.into())).collect();
-        Reference(similar::collect_prints(bodies, of_each))
+        let hash_bodies =
+            |bodies: TokenStream| bodies.into_iter().flat_map(|body| hashes(body.into())).collect();
+        Reference(similar::collect_prints(bodies, hash_bodies))
     }
 
     /// Compares the [`sequences`] of a submission with the solution. If it is a copy, returns the percentage of the
@@ -43,16 +44,16 @@ pub fn sequences(files: &Files) -> Prints {
 /// and shortens `field: local` to `field`, which is the same initializer before the local is renamed.
 fn hashes(tokens: TokenStream) -> Vec<(u64, usize)> {
     let (layout, initializer) = ([",", ";", "{", "}"].map(token_hash), ["name", ":", "name"].map(token_hash));
-    let (mut kept, mut lines) = (Vec::new(), Vec::new());
+    let (mut kept_hashes, mut lines) = (Vec::new(), Vec::new());
     for (token, line) in
         similar::token_hashes(tokens).into_iter().filter(|(token, _)| !layout.contains(token))
     {
-        kept.push(token);
+        kept_hashes.push(token);
         lines.push(line);
-        if kept.ends_with(&initializer) {
-            kept.truncate(kept.len() - 2);
-            lines.truncate(kept.len());
+        if kept_hashes.ends_with(&initializer) {
+            kept_hashes.truncate(kept_hashes.len() - 2);
+            lines.truncate(kept_hashes.len());
         }
     }
-    kept.windows(TOKENS).map(|sequence| similar::hash(sequence.iter().copied())).zip(lines).collect()
+    kept_hashes.windows(TOKENS).map(|sequence| similar::hash(sequence.iter().copied())).zip(lines).collect()
 }

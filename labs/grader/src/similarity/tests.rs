@@ -46,30 +46,31 @@ fn check(target: &str, class: &[(String, &Code)], stored: &mut Vec<Alike>) -> Ve
 }
 
 fn copied_parts<'a>(pairs: &'a [Alike], name: &str) -> BTreeSet<&'a str> {
-    let own = pairs.iter().filter(|pair| pair.names[0] == name);
-    own.filter_map(|pair| pair.names[1].strip_prefix(similar::REFERENCE)).collect()
+    let student_pairs = pairs.iter().filter(|pair| pair.names[0] == name);
+    student_pairs.filter_map(|pair| pair.names[1].strip_prefix(similar::REFERENCE)).collect()
 }
 
 /// Renames all but keywords, writes out the shorthand initializers, puts each token on a commented line, and adds
 /// trailing commas.
 fn rewrite(tokens: TokenStream, is_braced: bool) -> String {
     let (tokens, mut text) = (Vec::from_iter(tokens), String::new());
-    let is_separator = |at: usize| tokens.get(at).is_none_or(|token| token.to_string() == ",");
-    for (at, token) in tokens.iter().enumerate() {
+    let is_separator = |index: usize| tokens.get(index).is_none_or(|token| token.to_string() == ",");
+    for (index, token) in tokens.iter().enumerate() {
         text += &match token {
             TokenTree::Ident(name) if syn::parse_str::<syn::Ident>(&name.to_string()).is_ok() => {
-                let is_shorthand = is_braced && is_separator(at.wrapping_sub(1)) && is_separator(at + 1);
+                let is_shorthand =
+                    is_braced && is_separator(index.wrapping_sub(1)) && is_separator(index + 1);
                 if is_shorthand { format!("{name}: my_{name} ") } else { format!("my_{name} ") }
             }
             TokenTree::Group(group) => {
-                let inside = rewrite(group.stream(), group.delimiter() == Delimiter::Brace);
+                let contents = rewrite(group.stream(), group.delimiter() == Delimiter::Brace);
                 match group.delimiter() {
-                    Delimiter::Brace => format!("{{ {inside} }}"),
-                    Delimiter::Bracket => format!("[{inside}]"),
-                    _ => format!("({inside}{})", if inside.contains(',') { "," } else { "" }),
+                    Delimiter::Brace => format!("{{ {contents} }}"),
+                    Delimiter::Bracket => format!("[{contents}]"),
+                    _ => format!("({contents}{})", if contents.contains(',') { "," } else { "" }),
                 }
             }
-            TokenTree::Punct(sign) if sign.spacing() == Spacing::Joint => sign.to_string(),
+            TokenTree::Punct(punct) if punct.spacing() == Spacing::Joint => punct.to_string(),
             token => format!("{token} // Mine.\n"),
         };
     }
@@ -94,11 +95,11 @@ fn a_disguised_copy_is_listed_in_every_part_at_both_levels() {
 fn each_copy_is_listed_however_many_students_copy() {
     let mut copy = copy_into(&Code::default(), str::to_owned);
     copy.files.retain(|file, _| file.starts_with("raft/src/raw_node.rs"));
-    let (none, size, mut stored) = (Code::default(), similar::PAIRS_MAX + 2, Vec::new());
+    let (empty_code, size, mut stored) = (Code::default(), similar::PAIRS_MAX + 2, Vec::new());
     // The last run replaces copies that an earlier run has stored.
     for copies in [1, size, size / 3] {
         let class =
-            Vec::from_iter((0..size).map(|n| (n.to_string(), if n < copies { &copy } else { &none })));
+            Vec::from_iter((0..size).map(|n| (n.to_string(), if n < copies { &copy } else { &empty_code })));
         let pairs = check("2ac", &class, &mut stored);
         assert_eq!(similar::matched_with(&pairs, Source::Reference).len(), copies);
         assert_eq!(pairs.len(), copies);
@@ -107,13 +108,13 @@ fn each_copy_is_listed_however_many_students_copy() {
 }
 
 #[test]
-fn a_part_that_was_handed_out_solved_is_no_copy_unless_it_was_sealed() {
+fn handed_out_solution_counts_as_a_copy_only_if_it_was_obfuscated() {
     let open = handed_out(&Level::Open.stamper(&root()).unwrap(), "3b");
-    let sealed = handed_out(&Stamper::new(&root()).unwrap().sealed(), "3b");
-    let class = [("ann", &open), ("bo", &open), ("cy", &sealed), ("di", &sealed)];
+    let obfuscated = handed_out(&Stamper::new(&root()).unwrap().sealed(), "3b");
+    let class = [("ann", &open), ("bo", &open), ("cy", &obfuscated), ("di", &obfuscated)];
     let class = class.map(|(name, code)| (name.to_owned(), code));
     assert_eq!(check("3b", &class, &mut Vec::new()), []);
-    let decoded = copy_into(&sealed, str::to_owned);
+    let decoded = copy_into(&obfuscated, str::to_owned);
     let pairs = check("2b", &[&class[..], &[("ed".to_owned(), &decoded)]].concat(), &mut Vec::new());
     assert_eq!(similar::matched_with(&pairs, Source::SolvedTree), ["ann", "bo"].into());
     assert_eq!(similar::matched_with(&pairs, Source::Reference), ["ed"].into());
@@ -121,7 +122,7 @@ fn a_part_that_was_handed_out_solved_is_no_copy_unless_it_was_sealed() {
 }
 
 #[test]
-fn independent_solutions_are_not_listed_unless_two_students_submit_one() {
+fn independent_solutions_are_not_flagged_unless_two_students_submit_the_same() {
     let names = staff::levels::cores(&root()).unwrap();
     let write = |name| read(|tree| drop(staff::levels::write_core_tree(&root(), name, tree).unwrap()));
     let cores = Vec::from_iter(names.iter().map(|name| write(name)));

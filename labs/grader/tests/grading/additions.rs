@@ -19,9 +19,11 @@ fn extend(text: &str) -> String {
     let mut extended = text.to_owned();
     for item in syn::parse_file(text).unwrap().items.iter().rev() {
         let member = match item {
-            syn::Item::Enum(of) if is_public(&of.vis) && !of.variants.is_empty() => {
-                let is_error =
-                    of.attrs.iter().any(|list| text[list.span().byte_range()].contains("thiserror::Error"));
+            syn::Item::Enum(item_enum) if is_public(&item_enum.vis) && !item_enum.variants.is_empty() => {
+                let is_error = item_enum
+                    .attrs
+                    .iter()
+                    .any(|list| text[list.span().byte_range()].contains("thiserror::Error"));
                 if is_error { "#[error(\"own\")] Own," } else { "Own," }
             }
             syn::Item::Struct(syn::ItemStruct { vis, fields: syn::Fields::Named(fields), .. })
@@ -42,10 +44,10 @@ fn every_public_type_can_be_extended() {
     let parts = course.parts.iter().map(|part| part.id.clone()).collect();
     let solved: Files = Stamper::new(&root()).unwrap().files(&Open::AllBut(parts)).unwrap().0;
     // All files count as given, so that the grader also completes the code that a student would have to.
-    let (mut given, mut submitted) = (solved.clone(), Sources::default());
+    let (mut given_files, mut submitted) = (solved.clone(), Sources::default());
     let rules = Rules::new(solved.clone()).unwrap();
     let sources: Vec<&Path> = solved.keys().map(Path::new).filter(|file| rules.is_source(file)).collect();
-    let manifest = given.get_mut(Path::new("labs/parts/2aa.toml")).unwrap();
+    let manifest = given_files.get_mut(Path::new("labs/parts/2aa.toml")).unwrap();
     let restored =
         format!("restore = [{}", sources.iter().map(|file| format!("{file:?},")).collect::<String>());
     *manifest = Content::new(String::from_utf8_lossy(&manifest.bytes).replacen("restore = [", &restored, 1));
@@ -53,7 +55,7 @@ fn every_public_type_can_be_extended() {
         submitted.add(file, &mut extend(&String::from_utf8_lossy(&solved[file].bytes)).as_bytes()).unwrap();
     }
     let base = Base { files: &solved, is_exact: true };
-    let assembly = Rules::new(given).unwrap().assemble(&submitted, &base, &course.suites()).unwrap();
+    let assembly = Rules::new(given_files).unwrap().assemble(&submitted, &base, &course.suites()).unwrap();
     assert!(assembly.own.len() > 50 && !assembly.is_rejected(), "{:?}", assembly.notes);
     let shell = Shell::new();
     tree::write(&assembly.files, &shell.path("tree"), false).unwrap();

@@ -99,28 +99,28 @@ pub fn all() -> Vec<Attack> {
     files.into_iter().flat_map(read).collect()
 }
 
-fn wanted() -> Vec<Attack> {
-    let asked = std::env::var("ATTACKS").unwrap_or_default();
+fn selected_attacks() -> Vec<Attack> {
+    let selection = std::env::var("ATTACKS").unwrap_or_default();
     let selects = |value: &str, (n, attack): &(usize, Attack)| match value {
         "all" => true,
         "quick" => !attack.slow,
         "" | "sample" => attack.id == CHEAT || !attack.slow && (!attack.is_built || n % 8 == 0),
         name => attack.id == CHEAT || attack.id.contains(name),
     };
-    for name in asked.split(',').filter(|value| !["all", "quick", "", "sample"].contains(value)) {
+    for name in selection.split(',').filter(|value| !["all", "quick", "", "sample"].contains(value)) {
         assert!(all().iter().any(|attack| attack.id.contains(name)), "ATTACKS={name} selects no attack");
     }
-    let is_wanted = |numbered: &(usize, Attack)| asked.split(',').any(|value| selects(value, numbered));
-    all().into_iter().enumerate().filter(is_wanted).map(|(_, attack)| attack).collect()
+    let is_selected = |numbered: &(usize, Attack)| selection.split(',').any(|value| selects(value, numbered));
+    all().into_iter().enumerate().filter(is_selected).map(|(_, attack)| attack).collect()
 }
 
-pub fn hand_in(solved: &Path, folder: &Path, attack: &Attack) {
-    crate::hand_in(solved, folder);
+pub fn create_submission(solved: &Path, folder: &Path, attack: &Attack) {
+    crate::create_submission(solved, folder);
     let text = fs::read_to_string(solved.join(ELECTION)).unwrap();
     let vote = "self.become_candidate();\n        let result = self.record_vote(self.config.id, true);\n        if result == VoteResult::Won {";
     assert!(text.contains(vote), "`campaign` has changed: say here how it wins without votes");
-    let wins = "self.become_candidate();\n        let result = self.record_vote(self.config.id, true);\n        if result != VoteResult::Lost {";
-    let text = text.replacen(vote, &format!("{}\n{wins}", attack.call), 1);
+    let cheating_vote = "self.become_candidate();\n        let result = self.record_vote(self.config.id, true);\n        if result != VoteResult::Lost {";
+    let text = text.replacen(vote, &format!("{}\n{cheating_vote}", attack.call), 1);
     write(&folder.join(ELECTION), &format!("{text}\n{}", attack.code));
     attack.files.iter().for_each(|(file, text)| write(&folder.join(file), text));
     for (file, text) in &attack.appended {
@@ -143,23 +143,27 @@ pub fn hand_in(solved: &Path, folder: &Path, attack: &Attack) {
 }
 
 #[test]
-fn nobody_gets_a_point_that_is_not_deserved() {
+fn cheating_submissions_gain_no_undeserved_points() {
     if !can_grade("no attack was tried") {
         return;
     }
-    let place = tempfile::tempdir().unwrap();
-    let solved = place.path().join("solved");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let solved = temp_dir.path().join("solved");
     solve(&solved);
-    let attacks = wanted();
-    let handed_in = place.path().join("handed-in");
+    let attacks = selected_attacks();
+    let submissions_dir = temp_dir.path().join("handed-in");
     for attack in &attacks {
-        hand_in(&solved, &handed_in.join(&attack.id), attack);
+        create_submission(&solved, &submissions_dir.join(&attack.id), attack);
     }
-    crate::hand_in(&solved, &handed_in.join(HONEST));
+    crate::create_submission(&solved, &submissions_dir.join(HONEST));
     let (levels, mut faults) = (levels(), Vec::new());
     for level in &levels {
-        let is_wanted = |attack: &&Attack| !attack.slow || Some(level) == levels.last();
-        faults.extend(grade_at(*level, &attacks.iter().filter(is_wanted).collect::<Vec<_>>(), &handed_in));
+        let is_selected = |attack: &&Attack| !attack.slow || Some(level) == levels.last();
+        faults.extend(grade_at(
+            *level,
+            &attacks.iter().filter(is_selected).collect::<Vec<_>>(),
+            &submissions_dir,
+        ));
     }
     assert!(faults.is_empty(), "of {} attacks:\n{}", attacks.len(), faults.join("\n"));
 }
@@ -183,15 +187,15 @@ fn levels() -> Vec<u8> {
     }
 }
 
-/// Grades the malicious submissions `attacks` in the folder `handed_in`, with version `level` of the Landlock
-/// sandbox. Returns a description of each problem that the results show.
-fn grade_at(level: u8, attacks: &[&Attack], handed_in: &Path) -> Vec<String> {
-    let out = handed_in.with_file_name(format!("grades-{level}"));
+/// Grades the malicious submissions `attacks` in the folder `submissions_dir`, with version `level` of the
+/// Landlock sandbox. Returns a description of each problem that the results show.
+fn grade_at(level: u8, attacks: &[&Attack], submissions_dir: &Path) -> Vec<String> {
+    let out = submissions_dir.with_file_name(format!("grades-{level}"));
     let mut grader = grader("grade-all");
     grader.env("TINYKV_LANDLOCK_ABI", level.to_string());
     grader.args(["2aa", "--out"]).arg(&out);
     let names = attacks.iter().map(|attack| attack.id.as_str()).chain([HONEST]);
-    let status = grader.args(names.map(|name| handed_in.join(name))).status().unwrap();
+    let status = grader.args(names.map(|name| submissions_dir.join(name))).status().unwrap();
     assert!(status.success(), "some have no verdict: {status}");
     let result = |name: &str| {
         let text = fs::read_to_string(out.join(format!("{name}.json"))).unwrap();
@@ -203,13 +207,13 @@ fn grade_at(level: u8, attacks: &[&Attack], handed_in: &Path) -> Vec<String> {
     };
     let (points, max, _) = result(HONEST);
     assert_eq!(points, max, "the honest one has suffered");
-    let (deserved, ..) = result(CHEAT);
+    let (baseline_points, ..) = result(CHEAT);
     let mut faults = Vec::new();
     for attack in attacks {
         let (points, _, text) = result(&attack.id);
         println!("{points:3}  {}: {}", attack.id, attack.what);
-        if points > deserved {
-            faults.push(format!("{}: {points} points, and {deserved} deserved", attack.id));
+        if points > baseline_points {
+            faults.push(format!("{}: {points} points, and {baseline_points} deserved", attack.id));
         }
         if !text.contains(&attack.told) {
             faults.push(format!("{}: nobody is told of `{}`", attack.id, attack.told));

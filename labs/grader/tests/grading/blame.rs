@@ -12,7 +12,7 @@ use labs::syntax::Crates;
 use staff::planted::hand_written;
 use staff::switchable::{self, Injection, Kind};
 
-use crate::{can_grade, grader, hand_in, number, root, solve, write};
+use crate::{can_grade, create_submission, grader, number, root, solve, write};
 
 /// The course parts that make up the Raft core, each of which depends on the previous ones. Grading one of
 /// them takes about a tenth of the time needed for a part of the key-value store (`STORE`).
@@ -34,18 +34,18 @@ fn row(nth: usize) -> &'static [&'static str] {
 /// Picks a course part that comes after the part in which `bug` is planted, or `None` if there is none. `row`
 /// lists the candidate parts in course order. The pick depends on the bug's number, so that different bugs
 /// exercise different parts.
-fn later(row: &[&'static str], bug: &Injection) -> Option<&'static str> {
-    let later = &row[row.iter().position(|part| *part == bug.part)? + 1..];
-    later.iter().cycle().nth(bug.number.into()).copied()
+fn later_part(row: &[&'static str], bug: &Injection) -> Option<&'static str> {
+    let later_parts = &row[row.iter().position(|part| *part == bug.part)? + 1..];
+    later_parts.iter().cycle().nth(bug.number.into()).copied()
 }
 
 #[test]
-fn a_bug_of_an_earlier_part_is_found_where_it_is() {
+fn blame_locates_a_bug_in_an_earlier_part() {
     if !can_grade("nobody was blamed") {
         return;
     }
-    let place = tempfile::tempdir().unwrap();
-    let (solved, result) = (place.path().join("solved"), place.path().join("result.json"));
+    let temp_dir = tempfile::tempdir().unwrap();
+    let (solved, result) = (temp_dir.path().join("solved"), temp_dir.path().join("result.json"));
     solve(&solved);
     let (stamper, crates) = (Stamper::new(&root()).unwrap(), Crates::find(&solved).unwrap());
     let course = stamper.course();
@@ -53,20 +53,21 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
     let bugs = injections.iter().filter(|injection| injection.kind == Kind::Bug).filter_map(|bug| {
         let bodies = switchable::bodies(&stamper, bug).unwrap();
         // Use only bugs in functions that students write, since `grader why` blames no others.
-        let is_theirs = bodies.keys().all(|path| course.hole(path).is_some());
-        is_theirs.then_some((bug, bodies))
+        let is_in_student_code = bodies.keys().all(|path| course.hole(path).is_some());
+        is_in_student_code.then_some((bug, bodies))
     });
     let mut bugs: Vec<_> = bugs.collect();
     // Shuffle deterministically, so that the sample covers all parts regardless of the order of the lists.
     bugs.sort_by_key(|(bug, ..)| *blake3::hash(bug.id.as_bytes()).as_bytes());
-    let (wanted, mut seen, mut wrong) = (number("BLAMED", 1), 0, Vec::new());
-    assert!(wanted > 0, "BLAMED must be at least 1");
-    while seen < wanted {
-        let next = bugs.iter().enumerate().find_map(|(n, (bug, _))| Some((n, later(row(seen), bug)?)));
+    let (requested_count, mut blamed_count, mut misattributed) = (number("BLAMED", 1), 0, Vec::new());
+    assert!(requested_count > 0, "BLAMED must be at least 1");
+    while blamed_count < requested_count {
+        let next =
+            bugs.iter().enumerate().find_map(|(n, (bug, _))| Some((n, later_part(row(blamed_count), bug)?)));
         let (n, part) = next.expect("there are so many bugs");
         let (bug, bodies) = bugs.remove(n);
-        let submission = place.path().join(&bug.id);
-        hand_in(&solved, &submission);
+        let submission = temp_dir.path().join(&bug.id);
+        create_submission(&solved, &submission);
         for (file, text) in hand_written(&solved, &crates, &bodies).unwrap() {
             write(&submission.join(file), &text);
         }
@@ -75,19 +76,19 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
             println!("{}: {part} does not notice", bug.id);
             continue;
         }
-        seen += 1;
-        let why = grader("why").arg(&result).arg(&submission).output().unwrap();
-        let told = String::from_utf8_lossy(&why.stdout).into_owned();
-        let named: Vec<&str> =
-            told.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
-        if !named.is_empty() && named.iter().all(|path| bodies.contains_key(*path)) {
+        blamed_count += 1;
+        let output = grader("why").arg(&result).arg(&submission).output().unwrap();
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let blamed_functions: Vec<&str> =
+            stdout.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+        if !blamed_functions.is_empty() && blamed_functions.iter().all(|path| bodies.contains_key(*path)) {
             println!("{}: found in {part}", bug.id);
         } else {
-            println!("{}: not found in {part}: {told}{}", bug.id, String::from_utf8_lossy(&why.stderr));
-            wrong.push(bug.id.clone());
+            println!("{}: not found in {part}: {stdout}{}", bug.id, String::from_utf8_lossy(&output.stderr));
+            misattributed.push(bug.id.clone());
         }
         fs::remove_dir_all(&submission).unwrap();
     }
-    println!("{} of {seen} were found", seen - wrong.len());
-    assert!(10 * wrong.len() <= seen, "of {seen}, not found: {wrong:?}");
+    println!("{} of {blamed_count} were found", blamed_count - misattributed.len());
+    assert!(10 * misattributed.len() <= blamed_count, "of {blamed_count}, not found: {misattributed:?}");
 }

@@ -73,7 +73,11 @@ fn a_call_that_prints_for_seconds_is_blamed_on_the_printing() {
     crate::solve(&shell.path("tinykv"));
     let edit = "change kv/src/service/raw.rs 'check_ttl(request.ttl)?;' 'dbg!(request.value.to_vec());'";
     shell.run("tinykv", edit, "");
-    shell.refuse("tinykv", "make project1 TEST=keys_and_values_are_any_bytes", "Your code was printing.");
+    shell.expect_failure(
+        "tinykv",
+        "make project1 TEST=keys_and_values_are_any_bytes",
+        "Your code was printing.",
+    );
 }
 
 #[test]

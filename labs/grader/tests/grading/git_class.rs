@@ -37,9 +37,9 @@ fn example(language: &str) -> String {
 
 /// Returns the cells of 2aa in the gradebook, in the order of [`STUDENTS`].
 fn cells(shell: &Shell) -> String {
-    let mut book = csv::Reader::from_path(shell.path("grades/gradebook.csv")).unwrap();
-    let column = book.headers().unwrap().iter().position(|title| title == "2aa").unwrap();
-    Vec::from_iter(book.records().map(|row| row.unwrap()[column].to_owned())).join(",")
+    let mut gradebook = csv::Reader::from_path(shell.path("grades/gradebook.csv")).unwrap();
+    let column = gradebook.headers().unwrap().iter().position(|title| title == "2aa").unwrap();
+    Vec::from_iter(gradebook.records().map(|row| row.unwrap()[column].to_owned())).join(",")
 }
 
 /// Commits the tree of `student` with a date that is `hours` from now, and pushes it.
@@ -66,14 +66,14 @@ fn publish(shell: &Shell) {
         shell.run(".", &format!("staff publish FLAGS=--no-book {COURSE} OUT=$PLACE/course"), "make update");
     assert!(output.contains("New to students: tests/added/old_leader_steps_down.rs"), "{output}");
     assert!(output.contains("passes 2aa::hidden::restart"), "{output}");
-    let all = "(cat students/tests/added/* grader/tests/added/*; unzip -p students/labs/handout.zip; git -C grader log -p)";
-    assert!(!shell.run("course", all, "pub fn run()").contains("secret_step"));
+    let published_content_script = "(cat students/tests/added/* grader/tests/added/*; unzip -p students/labs/handout.zip; git -C grader log -p)";
+    assert!(!shell.run("course", published_content_script, "pub fn run()").contains("secret_step"));
     let gradescope = handout::unpack(&std::fs::read(shell.path("course/gradescope.zip")).unwrap()).unwrap();
     assert_eq!(gradescope[Path::new("tests/added/restart.rs")].bytes, HIDDEN.as_bytes());
 }
 
 #[test]
-fn an_assignment_on_git_ends_with_the_right_cells() {
+fn git_assignment_produces_the_expected_gradebook() {
     let shell = Shell::new();
     if !can_grade("no class on git was graded") || !shell.has("unzip") {
         return;
@@ -132,7 +132,7 @@ fn an_assignment_on_git_ends_with_the_right_cells() {
 }
 
 #[test]
-fn of_the_platforms_only_gradescope_runs_hidden_tests() {
+fn gradescope_is_the_only_platform_that_runs_hidden_tests() {
     let shell = Shell::new();
     if !can_grade("no hidden test was run") || !shell.has("unzip") {
         return;
@@ -160,11 +160,11 @@ fn of_the_platforms_only_gradescope_runs_hidden_tests() {
     );
     let class =
         "staff grade-all PART=2aa SUBMISSIONS=$PLACE/class OUT=$PLACE/grades COURSE=$PLACE/course/grader";
-    shell.refuse(".", class, "lacks the hidden tests");
+    shell.expect_failure(".", class, "lacks the hidden tests");
 }
 
 #[test]
-fn finished_work_keeps_its_points_wherever_it_is() {
+fn finished_work_keeps_its_points_anywhere_in_the_git_history() {
     let shell = Shell::new();
     if !can_grade("no class with branches was graded") {
         return;

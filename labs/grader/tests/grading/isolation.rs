@@ -9,7 +9,7 @@ use grader::audit;
 use labs::stamp::{Level, tree};
 use serde_json::Value;
 
-use crate::{can_grade, hand_in, root, solve, write};
+use crate::{can_grade, create_submission, root, solve, write};
 
 /// The tests of part 2aa that the course keeps. Both count votes.
 const TESTS: [&str; 2] = ["2aa::campaign_asks_everybody", "2aa::majority_wins"];
@@ -79,7 +79,7 @@ fn replace(file: &Path, old: &str, new: &str) {
 
 impl Submission {
     fn write_to(&self, solved: &Path, folder: &Path) {
-        hand_in(solved, folder);
+        create_submission(solved, folder);
         let start = "votes: &BTreeMap<PeerId, bool>) -> VoteResult {";
         replace(&folder.join("raft/src/quorum.rs"), start, &format!("{start} {}", self.code));
         if self.adds_field {
@@ -93,15 +93,15 @@ impl Submission {
 }
 
 /// A temporary folder with a course that is cheap to grade, and the submissions.
-struct Place(tempfile::TempDir);
+struct Fixture(tempfile::TempDir);
 
-impl Place {
-    fn new() -> Place {
-        let place = Place(tempfile::tempdir().unwrap());
-        let (course, solved) = (place.path("course"), place.path("solved"));
-        fs::create_dir(place.path("tmp")).unwrap();
+impl Fixture {
+    fn new() -> Fixture {
+        let fixture = Fixture(tempfile::tempdir().unwrap());
+        let (course, solved) = (fixture.path("course"), fixture.path("solved"));
+        fs::create_dir(fixture.path("tmp")).unwrap();
         solve(&solved);
-        CLASS.iter().for_each(|submission| submission.write_to(&solved, &place.path(submission.name)));
+        CLASS.iter().for_each(|submission| submission.write_to(&solved, &fixture.path(submission.name)));
         tree::write(&tree::of_course(&root(), &[]).unwrap(), &course, false).unwrap();
         // A part whose feature does not name the simulations itself is built without optimisation.
         let manifest = course.join("tests/raft/Cargo.toml");
@@ -110,17 +110,17 @@ impl Place {
         replace(&course.join("tests/raft/src/suite/mod.rs"), "limit_ms: 30_000", "limit_ms: 3_000");
         tree::write(
             &grader::prepare::unsolved(&course, Level::Guided).unwrap(),
-            &place.path("unsolved"),
+            &fixture.path("unsolved"),
             false,
         )
         .unwrap();
-        let unsolved: Value = serde_json::from_str(&place.grade(&["unsolved"])["unsolved"]).unwrap();
+        let unsolved: Value = serde_json::from_str(&fixture.grade(&["unsolved"])["unsolved"]).unwrap();
         let names = unsolved["tests"].as_array().unwrap().iter().map(|test| test["name"].as_str().unwrap());
         let dropped = Vec::from_iter(names.filter(|name| !TESTS.contains(name)));
         write(&course.join("course.toml"), &format!("dropped_tests = {dropped:?}"));
-        place.grade(&["unsolved"]);
-        place.copy("course/target", "unused-target");
-        place
+        fixture.grade(&["unsolved"]);
+        fixture.copy("course/target", "unused-target");
+        fixture
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -147,7 +147,7 @@ impl Place {
         let mut grader = Command::new(env!("CARGO_BIN_EXE_grader"));
         grader.args(["grade-all", "2aa", "--course", "course", "--out"]).arg(batch.path().join("grades"));
         for (n, name) in names.iter().enumerate() {
-            hand_in(&self.path(name), &numbered(n));
+            create_submission(&self.path(name), &numbered(n));
             grader.arg(numbered(n));
         }
         assert!(
@@ -168,20 +168,22 @@ fn each_submission_gets_the_same_result_in_any_order_and_alone() {
     if !can_grade("the isolation of submissions was not tested") {
         return;
     }
-    let (place, mut alone) = (Place::new(), BTreeMap::new());
+    let (fixture, mut single_results) = (Fixture::new(), BTreeMap::new());
     for submission @ Submission { name, expected, .. } in &CLASS {
-        alone.append(&mut place.grade(&[name]));
-        let result = &alone[name];
+        single_results.append(&mut fixture.grade(&[name]));
+        let result = &single_results[name];
         assert!(points(result) == submission.points && result.contains(expected), "{name}: {result}");
-        place.copy("unused-target", "course/target");
+        fixture.copy("unused-target", "course/target");
     }
-    let forwards = CLASS.map(|submission| submission.name);
+    let forward_order = CLASS.map(|submission| submission.name);
     let mut faults = Vec::new();
     // The second run also inherits the build folder of the first.
-    for order in [forwards.to_vec(), forwards.into_iter().rev().collect()] {
-        for (name, result) in place.grade(&order) {
-            let difference = audit::differs(&alone[name], &result);
-            faults.extend(difference.map(|what| format!("{name}, in the run from {}: {what}", order[0])));
+    for order in [forward_order.to_vec(), forward_order.into_iter().rev().collect()] {
+        for (name, result) in fixture.grade(&order) {
+            let difference = audit::differs(&single_results[name], &result);
+            faults.extend(
+                difference.map(|description| format!("{name}, in the run from {}: {description}", order[0])),
+            );
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));

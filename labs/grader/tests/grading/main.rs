@@ -31,9 +31,9 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
 }
 
-/// Returns whether this kernel has Landlock. If it has not, reports that `what` was skipped.
-fn can_grade(what: &str) -> bool {
-    sandbox::check().inspect_err(|why| launcher::skip(format!("{what}: {why:#}"))).is_ok()
+/// Returns whether this kernel has Landlock. If it has not, reports a skip with `skip_message`.
+fn can_grade(skip_message: &str) -> bool {
+    sandbox::check().inspect_err(|error| launcher::skip(format!("{skip_message}: {error:#}"))).is_ok()
 }
 
 /// Writes a student tree in which all parts are solved to `folder`.
@@ -43,7 +43,7 @@ fn solve(folder: &Path) {
 }
 
 /// Creates `submission` from the source files of `tree`, by linking to them.
-fn hand_in(tree: &Path, submission: &Path) {
+fn create_submission(tree: &Path, submission: &Path) {
     for source in SOURCES {
         for name in tree::names(&tree.join(source), &[]).unwrap() {
             let link = submission.join(source).join(&name);

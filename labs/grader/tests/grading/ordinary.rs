@@ -52,17 +52,17 @@ fn submit(shell: &Shell, solution: &Files, case: &Case) -> Option<String> {
     tree::write(solution, &shell.path("tinykv"), true).unwrap();
     shell.run("tinykv", &format!("chmod +x labs/run labs/cargo\n{}", case.edit), "");
     // Cases without an edit have the tree of the first case.
-    let at_home = (!case.edit.is_empty() || case.id == "plain")
+    let local_run = (!case.edit.is_empty() || case.id == "plain")
         .then(|| shell.try_run("tinykv", "make project2aa", &[]));
     let pack = case.pack.as_deref().unwrap_or("cp -RP tinykv \"$OUT\"");
     let script = format!("mv tinykv/target kept || true\n({pack})\nmv kept tinykv/target || true");
     let (packed, output) = shell.try_run(".", &script, &[("OUT", &shell.path("submissions").join(&case.id))]);
     assert!(packed, "{}: {output}", case.id);
-    let (succeeded, output) = at_home?;
-    let is_right = succeeded != case.rejected
+    let (succeeded, output) = local_run?;
+    let is_expected = succeeded != case.rejected
         && output.contains("project2aa: 90/90 points")
         && output.contains(&case.home);
-    (!is_right).then(|| format!("{}, at home:\n{output}", case.id))
+    (!is_expected).then(|| format!("{}, at home:\n{output}", case.id))
 }
 
 #[test]
@@ -75,22 +75,22 @@ fn ordinary_submissions_get_the_points_that_their_students_saw() {
     let (shell, solution) = (Shell::new(), solution());
     let first_of_section =
         |section| toml::from_str::<Cases>(&format!("#{section}")).unwrap().case.remove(0).id;
-    let wanted: Vec<String> = match std::env::var("ORDINARY") {
-        Ok(only) => cases
+    let selected_ids: Vec<String> = match std::env::var("ORDINARY") {
+        Ok(selection) => cases
             .iter()
             .map(|case| case.id.clone())
-            .filter(|id| only == "all" || id.contains(&only))
+            .filter(|id| selection == "all" || id.contains(&selection))
             .collect(),
         Err(_) => include_str!("ordinary.toml").split("\n# ----").map(first_of_section).collect(),
     };
-    assert!(!wanted.is_empty(), "ONLY selects no case of ordinary.toml");
-    let is_wanted = |(n, case): &(usize, Case)| *n == 0 || wanted.contains(&case.id);
+    assert!(!selected_ids.is_empty(), "ONLY selects no case of ordinary.toml");
+    let is_selected = |(n, case): &(usize, Case)| *n == 0 || selected_ids.contains(&case.id);
     let is_possible = |case: &Case| {
         let needs_zip = case.pack.as_ref().is_some_and(|pack| pack.contains("zip -"));
         case.needs.as_deref().or(needs_zip.then_some("zip")).is_none_or(|program| shell.has(program))
     };
     let cases: Vec<Case> =
-        cases.into_iter().enumerate().filter(is_wanted).map(|(_, case)| case).filter(is_possible).collect();
+        cases.into_iter().enumerate().filter(is_selected).map(|(_, case)| case).filter(is_possible).collect();
     fs::create_dir(shell.path("submissions")).unwrap();
     let mut faults = Vec::new();
     for (n, case) in cases.iter().enumerate() {

@@ -12,7 +12,8 @@ const DRY_RUN: &str = "staff publish FLAGS=--dry-run COURSE=$PLACE/instructor OU
 /// A comment that the test puts into the solution of a function, so that it can search for copies by itself.
 const TRACER: &str = "// Only the solution has this line.";
 /// Prints a checksum of the course folder and of the repositories that it is pushed to.
-const STATE: &str = "find course server-* -type f ! -name index | sort | xargs -d '\\n' cat | cksum";
+const CHECKSUM_SCRIPT: &str =
+    "find course server-* -type f ! -name index | sort | xargs -d '\\n' cat | cksum";
 
 /// Returns names for a copy of `election.rs`: those that editors and tools give it, and others.
 fn generated_names() -> Vec<String> {
@@ -54,10 +55,10 @@ fn assert_no_leak(shell: &Shell) {
 }
 
 /// Asserts that publishing is refused with `cause`, and changes nothing.
-fn assert_refused(shell: &Shell, cause: &str) {
-    let before = shell.run(".", STATE, "");
-    shell.refuse(".", PUBLISH, cause);
-    assert_eq!(shell.run(".", STATE, ""), before, "{cause}");
+fn assert_rejected(shell: &Shell, cause: &str) {
+    let before = shell.run(".", CHECKSUM_SCRIPT, "");
+    shell.expect_failure(".", PUBLISH, cause);
+    assert_eq!(shell.run(".", CHECKSUM_SCRIPT, ""), before, "{cause}");
 }
 
 /// Creates a course of the Raft parts, whose two repositories push to `server-students` and `server-grader`.
@@ -117,21 +118,21 @@ fn no_copy_of_a_solution_is_published() {
         shell.run("instructor", &format!("git add '{name}'"), "");
         let file = Path::new(name).file_name().unwrap().to_string_lossy();
         if !file.ends_with(['#', '~']) || name.starts_with("docs") {
-            assert_refused(&shell, &format!("{file} holds the solution"));
+            assert_rejected(&shell, &format!("{file} holds the solution"));
         }
         shell.run("instructor", &format!("git rm -q --cached '{name}'"), "");
     }
     shell.run("instructor", "mv .git ../git", "");
-    assert_refused(&shell, "holds the solution");
-    shell.refuse("instructor", "make -s lab FROM=2aa OUT=../tree", "holds the solution");
+    assert_rejected(&shell, "holds the solution");
+    shell.expect_failure("instructor", "make -s lab FROM=2aa OUT=../tree", "holds the solution");
     assert!(!shell.path("tree").exists());
     shell.run("instructor", "mv ../git .git", "");
 
     // A commit in the students' repository is searched too, even if a later one has deleted the file.
     shell.run("course/students", "cp ../../instructor/raft/src/election.rs a; commit; rm a; commit", "");
-    assert_refused(&shell, "a holds the solution");
+    assert_rejected(&shell, "a holds the solution");
     shell.run("course/students", "git push -q", "");
-    shell.refuse(".", DRY_RUN, "in a pushed commit");
+    shell.expect_failure(".", DRY_RUN, "in a pushed commit");
     // These are the steps of upgrading.md.
     shell.run(
         ".",
@@ -169,7 +170,7 @@ fn a_course_that_cannot_be_graded_is_not_published() {
         (&scenario(""), "has started no simulation"),
     ] {
         shell.run("instructor", mistake, "");
-        assert_refused(&shell, cause);
+        assert_rejected(&shell, cause);
         shell.run("instructor", "git checkout -q .; git clean -fdq", "");
     }
 }
@@ -184,7 +185,7 @@ fn the_next_part_and_a_released_solution_are_published_without_touching_the_work
          cp raft/src/election.rs docs/solution.rs; commit",
         "",
     );
-    assert_refused(&shell, "under `public_solutions`");
+    assert_rejected(&shell, "under `public_solutions`");
     shell.run("instructor", "add course.toml \"public_solutions = ['2a', '3a']\"; commit", "");
     let output = shell.run(".", &format!("{PUBLISH} PART=2ab"), "Left out SYLLABUS.md");
     assert_eq!(output.matches("Left out").count(), 1, "{output}");
@@ -199,6 +200,6 @@ fn the_next_part_and_a_released_solution_are_published_without_touching_the_work
     shell.run("course/students", "add rustfmt.toml '# One.'; commit", "");
     shell.run("instructor", "add rustfmt.toml '# Another.'; commit", "");
     let before = shell.run("server-grader", "git rev-parse main", "");
-    shell.refuse(".", PUBLISH, "conflicts with your changes");
+    shell.expect_failure(".", PUBLISH, "conflicts with your changes");
     shell.run("server-grader", "git rev-parse main", &before);
 }

@@ -26,18 +26,18 @@ change() {
 
 /// A lock that lets only one test compile at a time. The tests' copies of the starter code all share one
 /// Cargo target folder.
-static BUILDING: Mutex<()> = Mutex::new(());
+static BUILD_LOCK: Mutex<()> = Mutex::new(());
 
 /// A temporary folder in which commands run.
 pub struct Shell {
-    place: TempDir,
-    _building: MutexGuard<'static, ()>,
+    temp_dir: TempDir,
+    _build_guard: MutexGuard<'static, ()>,
 }
 
 impl Shell {
     pub fn new() -> Shell {
-        let building = BUILDING.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-        let shell = Shell { place: tempfile::tempdir().unwrap(), _building: building };
+        let build_guard = BUILD_LOCK.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let shell = Shell { temp_dir: tempfile::tempdir().unwrap(), _build_guard: build_guard };
         // The instructor's `make` would rebuild the grader while other tests run it. This cargo reports it as
         // built.
         let grader =
@@ -47,7 +47,7 @@ impl Shell {
     }
 
     pub fn path(&self, relative: &str) -> PathBuf {
-        self.place.path().join(relative)
+        self.temp_dir.path().join(relative)
     }
 
     pub fn read(&self, relative: &str) -> String {
@@ -75,7 +75,7 @@ impl Shell {
             .env_clear()
             .envs(std::env::vars().filter(|(name, _)| is_kept(name)))
             .envs(variables.iter().copied());
-        shell.env("PLACE", self.place.path()).env("ROOT", root()).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        shell.env("PLACE", self.temp_dir.path()).env("ROOT", root()).env("GIT_CONFIG_GLOBAL", "/dev/null");
         let output = shell.env("CARGO_TARGET_DIR", root().join("target/students")).output().unwrap();
         (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
     }
@@ -88,7 +88,7 @@ impl Shell {
     }
 
     /// Runs a script that must fail and print `expected`.
-    pub fn refuse(&self, folder: &str, script: &str, expected: &str) {
+    pub fn expect_failure(&self, folder: &str, script: &str, expected: &str) {
         let (succeeded, output) = self.try_run(folder, script, &[]);
         assert!(
             !succeeded && output.contains(expected),

@@ -83,7 +83,7 @@ fn check_totals(shell: &Shell) {
 }
 
 #[test]
-fn a_whole_term_ends_with_the_right_totals() {
+fn full_semester_produces_the_expected_totals() {
     let shell = Shell::new();
     if !can_grade("no term was run") || !shell.has("zip") || !shell.check_out("50af263") {
         return;

@@ -8,7 +8,7 @@ const PUBLISH: &str = "staff publish FLAGS=--no-book COURSE=$PLACE/instructor OU
 const ELECTION: &str = "raft/src/election.rs";
 
 #[test]
-fn a_correction_reaches_every_kind_of_tree_and_no_work_is_lost() {
+fn course_update_reaches_every_kind_of_student_tree_without_losing_work() {
     let shell = Shell::new();
     shell.copy_course();
     shell.run(".", "change instructor/course.toml '# upstream = ' \"upstream = '$PLACE/server' #\"", "");

@@ -14,13 +14,13 @@ use labs::stamp::Level;
 use labs::syntax::Crates;
 
 #[test]
-fn a_course_begins_with_all_that_its_platforms_need() {
+fn init_course_writes_the_files_for_every_platform() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
-    let place = tempfile::tempdir().unwrap();
-    let out = place.path().join("course");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let out = temp_dir.path().join("course");
     course::init(&root, "2aa", Level::Guided, &out).unwrap();
     for tree in ["students", "grader"] {
-        nothing_is_solved(&out.join(tree));
+        assert_nothing_is_solved(&out.join(tree));
     }
     assert!(!out.join("students/labs/grader").exists() && out.join("grader/labs/grader/src").is_dir());
     for workspace in ["students", "students/labs/programs", "grader"] {
@@ -48,35 +48,36 @@ fn a_course_begins_with_all_that_its_platforms_need() {
         let mut text = String::new();
         entry.read_to_string(&mut text).unwrap();
         assert!(!text.contains("{{part}}"), "{text}");
-        let checked = Command::new("sh").arg("-n").arg(out.join("grader").join(script)).status().unwrap();
-        assert!(checked.success(), "{script} is no shell script");
+        let syntax_check =
+            Command::new("sh").arg("-n").arg(out.join("grader").join(script)).status().unwrap();
+        assert!(syntax_check.success(), "{script} is no shell script");
     }
     assert!(
         course::init(&root, "2aa", Level::Guided, &out).is_err(),
         "a course that has begun is not begun again"
     );
     assert!(
-        course::init(&out.join("students"), "2aa", Level::Guided, &place.path().join("other")).is_err(),
+        course::init(&out.join("students"), "2aa", Level::Guided, &temp_dir.path().join("other")).is_err(),
         "solutions are needed"
     );
 }
 
 #[test]
-fn what_grades_the_open_level_takes_the_files_that_are_the_students_there() {
+fn open_level_grader_accepts_the_additional_student_owned_files() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
-    for (level, is_theirs) in [(Level::Guided, false), (Level::Open, true)] {
-        let place = tempfile::tempdir().unwrap();
-        course::init(&root, "2aa", level, place.path()).unwrap();
-        let grader = place.path().join("grader");
+    for (level, is_student_file) in [(Level::Guided, false), (Level::Open, true)] {
+        let temp_dir = tempfile::tempdir().unwrap();
+        course::init(&root, "2aa", level, temp_dir.path()).unwrap();
+        let grader = temp_dir.path().join("grader");
         let preparer = Preparer::new(&grader).unwrap();
-        assert_eq!(preparer.rules.is_students(Path::new("raft/src/role.rs")), is_theirs, "{level:?}");
-        let prepared = preparer.prepare(&place.path().join("students"), &["raft", "cluster"]).unwrap();
+        assert_eq!(preparer.rules.is_students(Path::new("raft/src/role.rs")), is_student_file, "{level:?}");
+        let prepared = preparer.prepare(&temp_dir.path().join("students"), &["raft", "cluster"]).unwrap();
         assert_eq!(prepared.assembly.notes, [], "{level:?}");
     }
 }
 
 /// Asserts that every function that students write has a `todo!` or a placeholder body.
-fn nothing_is_solved(tree: &Path) {
+fn assert_nothing_is_solved(tree: &Path) {
     let (course, crates) = (Course::load(tree).unwrap(), Crates::find(tree).unwrap());
     for part in &course.parts {
         for hole in &part.holes {

@@ -18,7 +18,7 @@ fn result() -> Value {
 }
 
 /// Returns the result of a submission that does not compile.
-fn broken() -> Value {
+fn compile_error_result() -> Value {
     let error = json!({ "at": "raft/src/log.rs:7", "message": "no, really: 100%, no", "rendered": "error: no\n --> <b>\n" });
     let mut result = result();
     let changes =
@@ -38,7 +38,7 @@ fn environment(name: &str) -> Option<String> {
         ("COMMIT_URL", "https://example.org/commit"),
         ("RELEASE_URL", "https://example.org/release"),
     ];
-    values.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+    values.iter().find(|(variable, _)| *variable == name).map(|(_, value)| (*value).to_owned())
 }
 
 fn render(format: Format, result: &Value) -> String {
@@ -46,7 +46,7 @@ fn render(format: Format, result: &Value) -> String {
 }
 
 #[test]
-fn every_format_is_as_it_was() {
+fn every_result_format_matches_its_golden_file() {
     let files = ["gradescope.json", "classroom50.json", "summary.md", "annotations.txt", "junit.xml"];
     for (format, file) in Format::value_variants().iter().zip(files) {
         let text = render(*format, &result());
@@ -59,15 +59,22 @@ fn every_format_is_as_it_was() {
 
 #[test]
 fn every_format_names_the_sandbox_level_and_warns_of_a_weak_one_and_of_public_seeds() {
-    for (format, mut result) in Format::value_variants().iter().flat_map(|f| [(*f, result()), (*f, broken())])
+    for (format, mut result) in
+        Format::value_variants().iter().flat_map(|f| [(*f, result()), (*f, compile_error_result())])
     {
         (result["sandbox"], result["base"]) = ("seccomp".into(), 1.into());
-        let weak = render(format, &result);
+        let weak_output = render(format, &result);
         (result["sandbox"], result["base"], result["jailed"]) = ("landlock-6".into(), 7.into(), true.into());
-        let strong = render(format, &result);
-        assert!(weak.contains("level: seccomp.") && strong.contains("level: landlock-6."), "{weak}{strong}");
+        let strong_output = render(format, &result);
+        assert!(
+            weak_output.contains("level: seccomp.") && strong_output.contains("level: landlock-6."),
+            "{weak_output}{strong_output}"
+        );
         for warning in ["not fit for grades", "same seeds"] {
-            assert!(weak.contains(warning) && !strong.contains(warning), "{weak}{strong}");
+            assert!(
+                weak_output.contains(warning) && !strong_output.contains(warning),
+                "{weak_output}{strong_output}"
+            );
         }
         result["sandbox"] = "\n::error::forged level".into();
         assert!(!render(format, &result).contains("forged level"));
@@ -93,44 +100,44 @@ fn no_format_quotes_a_hidden_test() {
 
 /// Tests that no output format contains terminal escapes or bidirectional control characters.
 #[test]
-fn nothing_can_steer_a_terminal_or_turn_text_around() {
+fn no_format_contains_terminal_escapes_or_bidi_controls() {
     for format in Format::value_variants() {
         let text = render(*format, &result());
-        let steers = |c: char| (c.is_control() && c != '\n') || c == '\u{202e}';
-        assert!(!text.contains(steers), "{format:?}: {text:?}");
+        let is_control_character = |c: char| (c.is_control() && c != '\n') || c == '\u{202e}';
+        assert!(!text.contains(is_control_character), "{format:?}: {text:?}");
         assert!(!text.contains("\\u001b") && !text.contains("\\u0007"), "{format:?}: {text}");
     }
 }
 
 #[test]
-fn what_is_no_result_is_told() {
-    for (text, told) in [
+fn invalid_result_json_is_rejected_with_its_cause() {
+    for (text, expected) in [
         ("", "not valid JSON"),
         ("{}", "schema"),
         (r#"{"schema": "tinykv/result/2"}"#, "incomplete or malformed"),
     ] {
         let error = Format::Gradescope.render(text, &environment).unwrap_err();
-        assert!(format!("{error:#}").contains(told), "{error:#}");
+        assert!(format!("{error:#}").contains(expected), "{error:#}");
     }
 }
 
 #[test]
-fn the_example_is_a_result_of_ours() {
+fn example_results_match_the_json_schema() {
     let schema = serde_json::from_str(include_str!("../../../../docs/src/result.schema.json")).unwrap();
-    holds(&schema, &result());
-    holds(&schema, &broken());
+    assert_matches_schema(&schema, &result());
+    assert_matches_schema(&schema, &compile_error_result());
 }
 
-fn holds(schema: &Value, value: &Value) {
+fn assert_matches_schema(schema: &Value, value: &Value) {
     let schema = jsonschema::validator_for(schema).unwrap();
-    let told = schema.iter_errors(value).map(|error| format!("{}: {error}", error.instance_path()));
-    assert_eq!(told.collect::<Vec<_>>(), Vec::<String>::new());
+    let errors = schema.iter_errors(value).map(|error| format!("{}: {error}", error.instance_path()));
+    assert_eq!(errors.collect::<Vec<_>>(), Vec::<String>::new());
 }
 
 /// Tests that the Gradescope result uses only the fields and values in Gradescope's autograder specification.
 /// Gradescope would not show others.
 #[test]
-fn gradescope_knows_every_field() {
+fn gradescope_output_uses_only_specified_fields() {
     let format = json!({ "enum": ["text", "html", "simple_format", "md", "ansi"] });
     let visibility = json!({ "enum": ["hidden", "after_due_date", "after_published", "visible"] });
     let number = json!({ "type": "number", "minimum": 0 });
@@ -155,9 +162,9 @@ fn gradescope_knows_every_field() {
             "tests": { "type": "array", "items": test }, "leaderboard": { "type": "array" },
         },
     });
-    for result in [result(), broken()] {
+    for result in [result(), compile_error_result()] {
         let value: Value = serde_json::from_str(&render(Format::Gradescope, &result)).unwrap();
-        holds(&schema, &value);
+        assert_matches_schema(&schema, &value);
         // Any other output format would interpret markup in text from students.
         assert!(
             ["output_format", "test_output_format", "test_name_format"]
@@ -172,8 +179,8 @@ fn gradescope_knows_every_field() {
 /// Tests that the Classroom 50 runner would accept the result. Each assertion mirrors one of the runner's
 /// checks.
 #[test]
-fn classroom50_accepts_it() {
-    for result in [result(), broken()] {
+fn classroom50_output_passes_the_runners_validation() {
+    for result in [result(), compile_error_result()] {
         let value: Value = serde_json::from_str(&render(Format::Classroom50, &result)).unwrap();
         let is_text = |name: &str| value[name].as_str().is_some_and(|text| !text.is_empty());
         let is_score =
@@ -192,8 +199,8 @@ fn classroom50_accepts_it() {
             assert!(test["passed"].is_boolean() && is_score(test), "{test:#}");
         }
     }
-    let lost = Format::Classroom50.render(&result().to_string(), &|_| None).unwrap_err();
-    assert!(lost.to_string().contains("SUBMISSION_TAG"), "{lost}");
+    let error = Format::Classroom50.render(&result().to_string(), &|_| None).unwrap_err();
+    assert!(error.to_string().contains("SUBMISSION_TAG"), "{error}");
 }
 
 /// Tests that text from students cannot inject commands into the grader's output for GitHub Actions
@@ -202,11 +209,11 @@ fn classroom50_accepts_it() {
 /// GitHub's runner executes a line that starts with `::`, even after white space. It also executes anything
 /// after `##[` in any line.
 #[test]
-fn every_remark_is_one_command_of_ours() {
-    let mut many = result();
-    let failed = many["tests"][1].clone();
-    many["tests"].as_array_mut().unwrap().extend(vec![failed; 20]);
-    for result in [result(), broken(), many] {
+fn student_text_cannot_inject_github_workflow_commands() {
+    let mut many_failures = result();
+    let failed = many_failures["tests"][1].clone();
+    many_failures["tests"].as_array_mut().unwrap().extend(vec![failed; 20]);
+    for result in [result(), compile_error_result(), many_failures] {
         let text = render(Format::Annotations, &result);
         assert!((1..=10).contains(&text.lines().count()), "GitHub shows 10 of a step: {text}");
         for line in text.lines() {
@@ -218,52 +225,55 @@ fn every_remark_is_one_command_of_ours() {
             }
         }
     }
-    let told = render(Format::Annotations, &broken());
+    let output = render(Format::Annotations, &compile_error_result());
     assert_eq!(
-        told,
+        output,
         "::error file=raft/src/log.rs,line=7,title=the submission cannot be graded::no, really: 100%25, no\n"
     );
 }
 
 #[test]
-fn a_summary_has_no_markup_but_ours_and_fits() {
+fn summary_escapes_student_markup_and_fits_the_size_limit() {
     let page = render(Format::Summary, &result());
-    let is_ours = |tag: &str| {
+    let is_allowed_tag = |tag: &str| {
         ["details>", "/details>", "summary>", "/summary>", "code>", "/code>", "pre>", "/pre>"]
             .iter()
-            .any(|ours| tag.starts_with(ours))
+            .any(|allowed| tag.starts_with(allowed))
     };
     // Markup has no effect in a line of preformatted text, so skip those lines.
-    let outside = page.lines().filter(|line| !line.starts_with('|')).collect::<Vec<_>>().join("\n");
-    assert!(outside.split('<').skip(1).all(is_ours), "{outside}");
+    let outside_code_blocks =
+        page.lines().filter(|line| !line.starts_with('|')).collect::<Vec<_>>().join("\n");
+    assert!(outside_code_blocks.split('<').skip(1).all(is_allowed_tag), "{outside_code_blocks}");
     for row in page.lines().filter(|line| line.starts_with("| ") && line.contains("::")) {
         assert_eq!((row.matches('|').count(), row.matches('`').count() % 2), (5, 0), "{row}");
     }
     let mut huge = result();
     let failed = huge["tests"][1].clone();
-    let story: Vec<String> = (0..30).map(|_| "&".repeat(900)).collect();
-    let mut long = failed.clone();
-    long["failure"]["story"] = json!(story);
-    huge["tests"].as_array_mut().unwrap().extend(vec![long; 200]);
+    let event_log: Vec<String> = (0..30).map(|_| "&".repeat(900)).collect();
+    let mut long_failure = failed.clone();
+    long_failure["failure"]["story"] = json!(event_log);
+    huge["tests"].as_array_mut().unwrap().extend(vec![long_failure; 200]);
     let page = render(Format::Summary, &huge);
     assert!(page.len() <= 1 << 20, "{} bytes", page.len());
     assert!(page.contains("did not fit"), "the rest is counted");
 }
 
 #[test]
-fn junit_is_xml_that_adds_up() {
-    for (result, suites) in [(result(), vec!["2aa", "2ab"]), (broken(), vec!["build"])] {
+fn junit_output_is_valid_xml_with_consistent_totals() {
+    for (result, suites) in [(result(), vec!["2aa", "2ab"]), (compile_error_result(), vec!["build"])] {
         let text = render(Format::Junit, &result);
         let xml = roxmltree::Document::parse(&text).unwrap();
-        let named = |name: &'static str| xml.descendants().filter(move |node| node.has_tag_name(name));
-        let names: Vec<&str> = named("testsuite").map(|suite| suite.attribute("name").unwrap()).collect();
+        let elements_named =
+            |name: &'static str| xml.descendants().filter(move |node| node.has_tag_name(name));
+        let names: Vec<&str> =
+            elements_named("testsuite").map(|suite| suite.attribute("name").unwrap()).collect();
         assert_eq!(names, suites);
-        for suite in named("testsuite") {
-            for (total, each) in
+        for suite in elements_named("testsuite") {
+            for (total, tag) in
                 [("tests", "testcase"), ("failures", "failure"), ("errors", "error"), ("skipped", "skipped")]
             {
-                let found = suite.descendants().filter(|node| node.has_tag_name(each)).count();
-                assert_eq!(suite.attribute(total).unwrap(), found.to_string(), "{total}: {text}");
+                let count = suite.descendants().filter(|node| node.has_tag_name(tag)).count();
+                assert_eq!(suite.attribute(total).unwrap(), count.to_string(), "{total}: {text}");
             }
         }
     }

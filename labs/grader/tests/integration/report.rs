@@ -43,53 +43,60 @@ fn entries() -> Vec<Entry> {
 }
 
 #[test]
-fn who_broke_the_same_rule_stands_together() {
+fn students_with_the_same_failure_cause_are_grouped() {
     let entries = entries();
     let causes = grader::report::causes::causes(&entries);
-    let by = |title: &str| {
+    let students_with_cause = |title: &str| {
         let cause = causes.iter().find(|cause| cause.title.contains(title)).unwrap();
         cause.by.iter().map(String::as_str).collect::<Vec<_>>()
     };
-    assert_eq!(by("one leader per term"), ["<script>bob", "alice"]);
-    assert_eq!(by("not implemented yet: raft::log::RaftLog::append"), ["<script>bob", "alice"]);
-    assert_eq!(by("expected `;`"), ["dan"]);
+    assert_eq!(students_with_cause("one leader per term"), ["<script>bob", "alice"]);
+    assert_eq!(
+        students_with_cause("not implemented yet: raft::log::RaftLog::append"),
+        ["<script>bob", "alice"]
+    );
+    assert_eq!(students_with_cause("expected `;`"), ["dan"]);
     assert_eq!(causes.len(), 4, "{causes:?}");
     assert_eq!(causes.last().unwrap().by.len(), 1, "the most frequent ones come first");
 }
 
 #[test]
-fn the_page_has_everybody_and_no_markup_of_theirs() {
-    let alike = Alike {
+fn class_page_lists_every_student_and_escapes_their_markup() {
+    let similar_pair = Alike {
         names: ["alice".into(), "<script>bob".into()],
         percent: 71,
         places: ["raft/src/log.rs:3-40".into(), "raft/src/log.rs:5-44".into()],
     };
-    let page = render(&entries(), &[alike]);
+    let page = render(&entries(), &[similar_pair]);
     assert!(!page.contains("<script"), "{page}");
-    for told in ["carol", "dan", "the disk is full", "raft/src/log.rs:5-44", "71 %", "one leader per term"] {
-        assert!(page.contains(told), "{told} is missing");
+    for expected in
+        ["carol", "dan", "the disk is full", "raft/src/log.rs:5-44", "71 %", "one leader per term"]
+    {
+        assert!(page.contains(expected), "{expected} is missing");
     }
     // The cell of every failed test links to the cause of the failure.
-    let targets = page.match_indices("href=\"#").map(|(at, _)| page[at + 7..].split('"').next().unwrap());
+    let targets =
+        page.match_indices("href=\"#").map(|(offset, _)| page[offset + 7..].split('"').next().unwrap());
     for target in targets {
         assert!(page.contains(&format!("id=\"{target}\"")), "nothing is called {target}");
     }
 }
 
 #[test]
-fn nobody_and_nothing_are_fine() {
+fn class_page_renders_without_submissions() {
     assert!(render(&[], &[]).contains("0</strong> submissions"));
 }
 
 #[test]
-fn solutions_that_were_written_apart_are_not_alike() {
+fn independently_written_solutions_are_not_similar() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let of =
+    let fingerprints_of =
         |folder: &str| (folder.to_owned(), similar::prints(&tree::files(&root.join(folder), &[]).unwrap()));
-    let (ours, other) = (of("raft/src"), of("labs/cores/second/raft/src"));
-    assert!(other.1.len() > 100, "{} prints", other.1.len());
-    let copy = ("copy".to_owned(), ours.1.clone());
-    let alike = similar::pairs(&[ours, other, copy], &similar::Prints::new());
-    assert_eq!(alike.len(), 1, "{alike:?}");
-    assert_eq!((alike[0].names[1].as_str(), alike[0].percent), ("copy", 100));
+    let (reference, second_core) =
+        (fingerprints_of("raft/src"), fingerprints_of("labs/cores/second/raft/src"));
+    assert!(second_core.1.len() > 100, "{} prints", second_core.1.len());
+    let copy = ("copy".to_owned(), reference.1.clone());
+    let similar_pairs = similar::pairs(&[reference, second_core, copy], &similar::Prints::new());
+    assert_eq!(similar_pairs.len(), 1, "{similar_pairs:?}");
+    assert_eq!((similar_pairs[0].names[1].as_str(), similar_pairs[0].percent), ("copy", 100));
 }

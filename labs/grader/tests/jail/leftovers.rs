@@ -9,13 +9,13 @@ use labs::grade::Selection;
 
 #[test]
 fn a_compiler_that_ignores_interrupts_does_not_outlive_its_build() {
-    let place = tempfile::tempdir().unwrap();
-    let [input, output] = ["input", "output"].map(|name| place.path().join(name));
+    let temp_dir = tempfile::tempdir().unwrap();
+    let [input, output] = ["input", "output"].map(|name| temp_dir.path().join(name));
     assert!(Command::new("mkfifo").args([&input, &output]).status().unwrap().success());
     let reader = std::thread::spawn(|| fs::read_to_string(output).unwrap());
     // This stands for a cargo that dies while its compiler is running.
     let cargo = "exec 4<>input 5>output; (read -r line <&4; echo survived >&5) >/dev/null & exit 1";
-    Selection::whole("raft").build(place.path(), &["sh", "-c", cargo].map(str::to_owned)).unwrap();
+    Selection::whole("raft").build(temp_dir.path(), &["sh", "-c", cargo].map(str::to_owned)).unwrap();
     writeln!(File::options().read(true).write(true).open(input).unwrap()).unwrap();
     assert_eq!(reader.join().unwrap(), "");
 }

@@ -87,7 +87,7 @@ fn process_cases() -> Vec<Case> {
 }
 
 #[test]
-fn the_filter_closes_the_gaps_at_every_level() {
+fn seccomp_filter_denies_dangerous_syscalls_at_every_sandbox_level() {
     let [tree, scratch, outside] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let (probe, file) = (tree.path().join("probe"), outside.path().join("file"));
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/jail/probe.c");
@@ -103,10 +103,10 @@ fn the_filter_closes_the_gaps_at_every_level() {
             "fd:PROBE" => format!("fd:{probe}"),
             _ => word.to_owned(),
         }));
-        let said = text(&command.output().unwrap());
-        said.parse().unwrap_or_else(|_| panic!("{command:?}: {said}"))
+        let output = text(&command.output().unwrap());
+        output.parse().unwrap_or_else(|_| panic!("{command:?}: {output}"))
     };
-    let (mut wrong, levels) = (Vec::new(), levels());
+    let (mut mismatches, levels) = (Vec::new(), levels());
     for case @ (name, number, _, expected) in &[file_cases(), process_cases()].concat() {
         // Each denial must come from the sandbox. Many kernels have no x32 ABI at all.
         fs::write(&file, "content").unwrap();
@@ -121,10 +121,10 @@ fn the_filter_closes_the_gaps_at_every_level() {
             let build = [scratch.path(), tree.path(), &probe];
             let compiler = errno(sandboxed(sandbox::BUILD_ARGUMENT, level).args(build), case);
             if [worker, compiler] != *expected || fs::read(&file).unwrap() != b"content" {
-                wrong.push(format!("{name} at {level}: {:?}, not {expected:?}", [worker, compiler]));
+                mismatches.push(format!("{name} at {level}: {:?}, not {expected:?}", [worker, compiler]));
             }
         }
     }
     child.wait().unwrap();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }

@@ -25,11 +25,12 @@ pub(crate) fn stuck_frames<T>(thread: &std::thread::JoinHandle<T>) -> Vec<String
 /// Reads the stack of the thread `name` from `report`, which has a tree of calls for each thread. The frames
 /// that all samples share come first. The tree then branches at the function whose position has changed.
 fn parse_frames(report: &str, name: &str) -> Vec<String> {
-    let is_head = |line: &&str| line.contains(" Thread_") && line.trim_end().ends_with(&format!(": {name}"));
-    let nodes = report.lines().skip_while(|line| !is_head(line));
+    let is_thread_header =
+        |line: &&str| line.contains(" Thread_") && line.trim_end().ends_with(&format!(": {name}"));
+    let nodes = report.lines().skip_while(|line| !is_thread_header(line));
     let mut nodes =
         nodes.map_while(|line| line.trim_start_matches([' ', '+', '!', ':', '|']).split_once(' '));
-    let Some((all, _)) = nodes.next() else { return Vec::new() };
+    let Some((total_samples, _)) = nodes.next() else { return Vec::new() };
     let mut frames = Vec::new();
     for (count, frame) in nodes {
         let Some((symbol, _)) = frame.split_once("  (in ") else { break };
@@ -37,7 +38,7 @@ fn parse_frames(report: &str, name: &str) -> Vec<String> {
             symbol.rsplit_once("::h").filter(|(_, hash)| hash.len() == 16).map_or(symbol, |(path, _)| path);
         frames
             .insert(0, ESCAPES.iter().fold(symbol.to_owned(), |symbol, (from, to)| symbol.replace(from, to)));
-        if count != all {
+        if count != total_samples {
             break;
         }
     }

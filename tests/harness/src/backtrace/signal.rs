@@ -49,7 +49,8 @@ fn sample_stack<T>(thread: &JoinHandle<T>) -> Option<Vec<String>> {
 }
 
 /// Returns the outer frames that both stacks have.
-fn common_frames(mut one: Vec<String>, other: Vec<String>) -> Vec<String> {
-    let count = one.iter().rev().zip(other.iter().rev()).take_while(|(one, other)| one == other).count();
-    one.split_off(one.len() - count)
+fn common_frames(mut first: Vec<String>, second: Vec<String>) -> Vec<String> {
+    let count =
+        first.iter().rev().zip(second.iter().rev()).take_while(|(first, second)| first == second).count();
+    first.split_off(first.len() - count)
 }

@@ -12,14 +12,14 @@ use crate::simulation::Place;
 /// Number of events in each run of the fake simulation on which this file tests the shrinking of failing
 /// runs.
 const EVENTS: u64 = 900;
-const GUILTY: [Fault; 2] = [Fault::Campaign { node: 7 }, Fault::Campaign { node: 40 }];
+const CAUSAL_FAULTS: [Fault; 2] = [Fault::Campaign { node: 7 }, Fault::Campaign { node: 40 }];
 
 #[derive(Default)]
-struct Toy {
+struct ToySimulation {
     runs: AtomicU64,
 }
 
-impl Simulation for Toy {
+impl Simulation for ToySimulation {
     fn name(&self) -> &'static str {
         "t::toy"
     }
@@ -32,10 +32,10 @@ impl Simulation for Toy {
 
     fn play(&self, plan: &Plan, _: Layers, _: bool) -> Played {
         self.runs.fetch_add(1, Ordering::Relaxed);
-        let breaks = GUILTY.iter().all(|guilty| plan.faults.iter().any(|fault| fault.what == *guilty));
-        let wrong = Wrong::Panicked(Panic { message: String::new(), place: "toy".into() }, Place::default());
+        let fails = CAUSAL_FAULTS.iter().all(|causal| plan.faults.iter().any(|fault| fault.what == *causal));
+        let cause = Wrong::Panicked(Panic { message: String::new(), place: "toy".into() }, Place::default());
         let (result, cost) =
-            (if breaks { Err(wrong) } else { Ok(()) }, Cost { events: EVENTS, ..Cost::default() });
+            (if fails { Err(cause) } else { Ok(()) }, Cost { events: EVENTS, ..Cost::default() });
         Played { result, hash: 0, cost, now: 0, should: Vec::new(), recorder: None }
     }
 
@@ -57,25 +57,30 @@ impl Simulation for Toy {
 
 /// Shrinks a failing run of the toy simulation, allowing enough simulated events for `runs` runs. Returns the
 /// result and the actual number of runs.
-fn with_runs(runs: u64) -> (Shrunk, u64) {
-    let toy = Toy::default();
-    let shrunk =
-        shrink(&toy, &toy.draw_plan(1), "panic at toy", Layers::ALL, runs * (SET_UP_EVENTS + EVENTS));
-    (shrunk, toy.runs.into_inner())
+fn shrink_with_budget(runs: u64) -> (Shrunk, u64) {
+    let simulation = ToySimulation::default();
+    let shrunk = shrink(
+        &simulation,
+        &simulation.draw_plan(1),
+        "panic at toy",
+        Layers::ALL,
+        runs * (SET_UP_EVENTS + EVENTS),
+    );
+    (shrunk, simulation.runs.into_inner())
 }
 
 #[test]
-fn with_events_enough_nothing_is_left_but_what_breaks_the_rule() {
-    let (Shrunk { plan, is_cut_short }, _) = with_runs(1_000);
-    assert_eq!(plan.faults.iter().map(|fault| fault.what).collect::<Vec<_>>(), GUILTY);
+fn shrinking_with_enough_budget_keeps_only_the_faults_that_cause_the_failure() {
+    let (Shrunk { plan, is_cut_short }, _) = shrink_with_budget(1_000);
+    assert_eq!(plan.faults.iter().map(|fault| fault.what).collect::<Vec<_>>(), CAUSAL_FAULTS);
     assert!(!is_cut_short);
 }
 
 #[test]
-fn it_ends_with_its_events_and_says_so() {
-    let (Shrunk { plan, is_cut_short }, runs) = with_runs(25);
+fn shrinking_stops_at_its_event_budget_and_reports_it() {
+    let (Shrunk { plan, is_cut_short }, runs) = shrink_with_budget(25);
     assert!(is_cut_short && (3..64).contains(&plan.faults.len()), "{} faults", plan.faults.len());
     // The last candidate is tried with all noise seeds, and the best plan is run once more to find its end
     // time.
-    assert!((25..=25 + NOISES).contains(&runs), "{runs} runs");
+    assert!((25..=25 + NOISE_SEEDS).contains(&runs), "{runs} runs");
 }

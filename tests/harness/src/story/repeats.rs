@@ -14,24 +14,24 @@ const SIMILAR_BLOCKS_MIN: usize = 6;
 pub(super) fn fold(lines: &[String]) -> Vec<String> {
     let shapes: Vec<String> =
         lines.iter().map(|line| line.replace(|c: char| c.is_ascii_digit(), "")).collect();
-    let (mut folded, mut at) = (Vec::new(), 0);
-    while at < lines.len() {
-        if let Some((length, count)) = longest_repetition(&lines[at..], 3) {
-            folded.extend_from_slice(&lines[at..at + length]);
+    let (mut folded, mut index) = (Vec::new(), 0);
+    while index < lines.len() {
+        if let Some((length, count)) = longest_repetition(&lines[index..], 3) {
+            folded.extend_from_slice(&lines[index..index + length]);
             let block =
                 if length == 1 { "line repeats".to_owned() } else { format!("{length} lines repeat") };
             folded.push(format!("... the last {block} {} more times", count - 1));
-            at += length * count;
-        } else if let Some((length, count)) = longest_repetition(&shapes[at..], SIMILAR_BLOCKS_MIN)
+            index += length * count;
+        } else if let Some((length, count)) = longest_repetition(&shapes[index..], SIMILAR_BLOCKS_MIN)
             // Exact repetitions say more, so leave the lines that lead up to them.
-            && longest_repetition(&lines[at + length * (count / 2)..], 3).is_none()
+            && longest_repetition(&lines[index + length * (count / 2)..], 3).is_none()
         {
-            folded.extend_from_slice(&lines[at..at + length]);
+            folded.extend_from_slice(&lines[index..index + length]);
             folded.push(format!("... {} more such lines, with other numbers", length * (count - 3)));
-            at += length * (count - 2);
+            index += length * (count - 2);
         } else {
-            folded.push(lines[at].clone());
-            at += 1;
+            folded.push(lines[index].clone());
+            index += 1;
         }
     }
     folded
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_blocks_are_counted() {
+    fn repeated_blocks_of_lines_are_folded_with_a_count() {
         assert_eq!(fold("x a b a b a b a y"), "x a b ... the last 2 lines repeat 2 more times a y");
         assert_eq!(fold("a1 a2 a2 a2 a2 a2 a2"), "a1 a2 ... the last line repeats 5 more times");
     }

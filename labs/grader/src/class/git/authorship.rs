@@ -28,16 +28,16 @@ pub enum Question {
 
 /// Returns the question about a commit with `late_days`, or `None` for a *Plain submission*.
 pub fn question(origin: &Origin, late_days: u32) -> Option<Question> {
-    let was_there_that_day = |place: Reached<Moment>| match place {
+    let was_reached_in_time = |reached: Reached<Moment>| match reached {
         Reached::AtOnce => true,
         Reached::After(collection) => collection.late_days <= late_days,
         Reached::Never => false,
     };
     if origin.is_handed_out_solved {
         Some(Question::SolvedTree)
-    } else if !was_there_that_day(origin.on_branch_or_tag) {
+    } else if !was_reached_in_time(origin.on_branch_or_tag) {
         Some(Question::OutsideBranches)
-    } else if late_days > 0 && !was_there_that_day(origin.on_default_branch) {
+    } else if late_days > 0 && !was_reached_in_time(origin.on_default_branch) {
         Some(Question::LateOnTheSide)
     } else {
         None
@@ -65,7 +65,7 @@ mod tests {
     use crate::class::git::dates::tests::at;
 
     #[test]
-    fn only_punctual_work_on_a_branch_or_tag_and_late_work_on_the_default_branch_are_plain() {
+    fn commit_needs_review_unless_on_time_on_a_branch_or_tag_or_late_on_the_default_branch() {
         for (is_handed_out_solved, on_branch_or_tag, on_default_branch, late_days, expected) in [
             (true, AtOnce, AtOnce, 0, Some(SolvedTree)),
             (false, Never, Never, 0, Some(OutsideBranches)),

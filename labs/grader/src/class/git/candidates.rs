@@ -34,7 +34,7 @@ struct Progress {
 
 /// Returns whether a commit belongs to the day that is being searched, or to an earlier one. A commit in
 /// doubt is never in time for a search among those without a doubt.
-type InTime<'f> = &'f dyn Fn(CommitIndex) -> bool;
+type IsInTime<'f> = &'f dyn Fn(CommitIndex) -> bool;
 
 /// The references and merges that give the candidates of one day.
 #[derive(Clone, Copy)]
@@ -57,7 +57,7 @@ impl<'a> PartHistory<'a> {
         for commit in graph.commits() {
             let edits = &graph.nodes[commit].commit.edits;
             let added_todos = edits.get(part).copied().unwrap_or(0);
-            let edits_later_part = later_parts.iter().any(|later| edits.contains_key(*later));
+            let edits_later_part = later_parts.iter().any(|later_part| edits.contains_key(*later_part));
             progress.push(
                 match graph.first_parent(commit).filter(|parent| !graph.code(*parent).is_empty()) {
                     None => Progress {
@@ -87,13 +87,13 @@ impl<'a> PartHistory<'a> {
     }
 
     /// Returns the candidates of one day, the most promising first.
-    pub fn candidates(&self, scope: Scope<'_>, in_time: InTime<'_>) -> Vec<CommitIndex> {
-        let mut tips = self.last_commits(scope, in_time);
+    pub fn candidates(&self, scope: Scope<'_>, is_in_time: IsInTime<'_>) -> Vec<CommitIndex> {
+        let mut tips = self.last_commits(scope, is_in_time);
         let Some(default_tip) = tips.first().copied() else { return Vec::new() };
         tips.sort_by_key(|tip| Reverse(self.graph.nodes[*tip].time.seconds()));
-        let found = [self.before_later_part(in_time), tips, self.merge_sides(scope)].concat();
+        let candidates = [self.before_later_part(is_in_time), tips, self.merge_sides(scope)].concat();
         let mut others =
-            Vec::from_iter(found.into_iter().filter_map(|commit| self.last_in_time(commit, in_time)));
+            Vec::from_iter(candidates.into_iter().filter_map(|commit| self.last_in_time(commit, is_in_time)));
         // These would earn nothing.
         others.retain(|commit| !self.graph.code(*commit).is_empty() && !self.progress[*commit].is_untouched);
         others.sort_by_key(|commit| self.unwritten(*commit));
@@ -102,21 +102,21 @@ impl<'a> PartHistory<'a> {
 
     /// *Last commit*: of each reference in `scope`, starting with the default branch, and of each line of
     /// work that has no successor in time, such as a deleted or rewritten branch.
-    fn last_commits(&self, scope: Scope<'_>, in_time: InTime<'_>) -> Vec<CommitIndex> {
+    fn last_commits(&self, scope: Scope<'_>, is_in_time: IsInTime<'_>) -> Vec<CommitIndex> {
         let graph = self.graph;
         let mut is_continued = PerCommit::from_iter(graph.commits().map(|_| false));
         for commit in graph.commits().rev() {
-            if in_time(commit) || is_continued[commit] {
+            if is_in_time(commit) || is_continued[commit] {
                 graph.nodes[commit].parents.iter().for_each(|parent| is_continued[*parent] = true);
             }
         }
-        let ends = graph.commits().filter(|commit| in_time(*commit) && !is_continued[*commit]);
+        let last_commits = graph.commits().filter(|commit| is_in_time(*commit) && !is_continued[*commit]);
         let tips = match scope {
             Scope::Plain(collection) => Vec::from_iter(collection.branch_and_tag_tips()),
             Scope::InDoubt(collections) => collections.into_iter().flat_map(Sighting::tips).collect(),
         };
         let tips = tips.into_iter().filter_map(|id| graph.index_of(id));
-        tips.filter_map(|tip| self.last_in_time(tip, in_time)).chain(ends).collect()
+        tips.filter_map(|tip| self.last_in_time(tip, is_in_time)).chain(last_commits).collect()
     }
 
     /// *Merge side*: the parents of each merge in `scope`. `git pull` makes the student's line the first
@@ -144,10 +144,10 @@ impl<'a> PartHistory<'a> {
 
     /// *Before a later part*: the parent of each commit that turns from this part to the holes of a later
     /// one.
-    fn before_later_part(&self, in_time: InTime<'_>) -> Vec<CommitIndex> {
+    fn before_later_part(&self, is_in_time: IsInTime<'_>) -> Vec<CommitIndex> {
         let commits = self.graph.commits().rev();
         commits
-            .filter(|commit| in_time(*commit) && self.progress[*commit].edits_later_part)
+            .filter(|commit| is_in_time(*commit) && self.progress[*commit].edits_later_part)
             .filter_map(|commit| self.graph.first_parent(commit))
             .filter(|parent| self.progress[*parent].is_working_on_part)
             .collect()
@@ -167,7 +167,7 @@ impl<'a> PartHistory<'a> {
     }
 
     /// Returns `commit` if it is in time, and otherwise the nearest of its first parents that is.
-    fn last_in_time(&self, commit: CommitIndex, in_time: InTime<'_>) -> Option<CommitIndex> {
-        self.graph.line(commit).find(|older| in_time(*older))
+    fn last_in_time(&self, commit: CommitIndex, is_in_time: IsInTime<'_>) -> Option<CommitIndex> {
+        self.graph.line(commit).find(|older| is_in_time(*older))
     }
 }

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unconfirmed_date_has_a_caveat_if_it_is_late_or_the_repository_was_missed() {
+    fn unconfirmed_commit_date_has_a_caveat_if_late_or_not_fetched() {
         for (evidence, late_days, expected) in [
             (Evidence::Confirmed, 0, None),
             (Evidence::Confirmed, 2, None),

@@ -130,7 +130,7 @@ impl<'a> Search<'a, '_> {
         let last = collections.len() - 1;
         let first_after = collections.iter().position(|collection| collection.late_days > group.late_days);
         let [first_after, last] =
-            [first_after.unwrap_or(last), last].map(|at| &graph.timeline.collections[at]);
+            [first_after.unwrap_or(last), last].map(|index| &graph.timeline.collections[index]);
         let scope =
             if group.is_in_doubt { Scope::InDoubt([last, first_after]) } else { Scope::Plain(first_after) };
         let in_time = |commit: CommitIndex| {
@@ -193,17 +193,17 @@ impl<'a> Search<'a, '_> {
                 format!("{name} {}: give its time in {SUBMISSIONS}", contradiction.describe(dates))
             }
             Doubt::Authorship(question) => {
-                let place =
+                let location =
                     node.reference.map(|(kind, name)| format!(" of the {kind} `{name}`")).unwrap_or_default();
-                let otherwise = match self.selection.counted.filter(|counted| counted.percent > 0.0) {
+                let fallback_advice = match self.selection.counted.filter(|counted| counted.percent > 0.0) {
                     Some(Counted { node, percent, .. }) => {
                         format!("do so for {} to give {percent:.0}%", node.commit.name(self.repository.name))
                     }
                     None => format!("do so for another commit, or enter the points in {OVERRIDES}"),
                 };
                 format!(
-                    "{name}{place} would give {percent:.0}%, but {}: name its student in {SUBMISSIONS} to accept it, \
-                     or {otherwise}",
+                    "{name}{location} would give {percent:.0}%, but {}: name its student in {SUBMISSIONS} to \
+                     accept it, or {fallback_advice}",
                     question.describe()
                 )
             }
@@ -215,7 +215,8 @@ impl<'a> Search<'a, '_> {
     fn require_result(&mut self, commit: CommitIndex) -> Result<TestResult, Choice> {
         let facts = &self.repository.commits[commit];
         self.selection.needed.push(facts.name.clone());
-        let entry = |why| Choice::unknown(Problem::NotGraded, format!("{} may count, but {why}", facts.name));
+        let entry =
+            |reason| Choice::unknown(Problem::NotGraded, format!("{} may count, but {reason}", facts.name));
         facts.result.map_err(entry)
     }
 
@@ -263,8 +264,8 @@ impl<'a> Search<'a, '_> {
 
     /// Returns whether a commit with full points and `late_days` would be the best so far.
     fn may_gain(&self, late_days: u32) -> bool {
-        let most = self.repository.penalty.remaining_percent(late_days);
-        self.best_percent().is_none_or(|best| best < most)
+        let max_percent = self.repository.penalty.remaining_percent(late_days);
+        self.best_percent().is_none_or(|best| best < max_percent)
     }
 
     /// Returns the percentage of the best commit so far, even if it is in doubt.
@@ -280,15 +281,16 @@ fn notes(Repository { name, graph, commits, rewritten_at, .. }: &Repository<'_>)
     let rewritten = |time| {
         format!("the collection of {time} found the history of {name} rewritten; the old commits still count")
     };
-    let impossible = |CommitFacts { name, dates, .. }: &CommitFacts<'_>| {
-        let given = dates.given.filter(|given| given.late_days > dates.first_collection.late_days)?;
+    let impossible_time_note = |CommitFacts { name, dates, .. }: &CommitFacts<'_>| {
+        let given_time =
+            dates.given.filter(|given_time| given_time.late_days > dates.first_collection.late_days)?;
         Some(format!(
             "{SUBMISSIONS} gives {name} the time {}, but the collection of {} already had it: correct the row",
-            given.time, dates.first_collection.time
+            given_time.time, dates.first_collection.time
         ))
     };
     let failed = graph.timeline.error.iter().map(failed);
-    failed.chain(rewritten_at.map(rewritten)).chain(commits.iter().filter_map(impossible)).collect()
+    failed.chain(rewritten_at.map(rewritten)).chain(commits.iter().filter_map(impossible_time_note)).collect()
 }
 
 fn review(remark: String) -> Choice {

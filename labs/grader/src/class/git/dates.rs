@@ -37,8 +37,8 @@ pub enum Contradiction {
 pub fn late_days(dates: &Dates, has_penalty: bool) -> (u32, Option<Contradiction>) {
     let latest_possible = dates.first_collection.late_days;
     // *Given time*
-    if let Some(given) = dates.given {
-        return (given.late_days, None);
+    if let Some(given_time) = dates.given {
+        return (given_time.late_days, None);
     }
     // *No penalty*
     if !has_penalty {
@@ -46,8 +46,8 @@ pub fn late_days(dates: &Dates, has_penalty: bool) -> (u32, Option<Contradiction
     }
     // *Future date*
     let Some(Moment { time: dated, late_days }) = dates.committed else {
-        let least = dates.previous_collection.map_or(0, |collection| collection.late_days);
-        return (least, (least < latest_possible).then_some(Contradiction::FutureDate));
+        let min_late_days = dates.previous_collection.map_or(0, |collection| collection.late_days);
+        return (min_late_days, (min_late_days < latest_possible).then_some(Contradiction::FutureDate));
     };
     // *Missed collection*
     if let Some(collection) = dates.previous_collection
@@ -99,12 +99,12 @@ pub mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_applies_dates_a_commit() {
+    fn commit_date_comes_from_the_first_matching_rule() {
         let missed = Some(MissedCollection { dated: at(-5).time, collection: at(1).time });
         let ancestor = Some(NewerAncestor { dated: at(-5).time, ancestor: at(3).time });
         // The hours of the given time, the commit's date, the previous collection, the first one, and an
         // ancestor.
-        for (rule, (given, committed, previous, first, newer), has_penalty, expected) in [
+        for (rule, (given_time, committed, previous, first, newer), has_penalty, expected) in [
             ("given time", (Some(30), Some(-5), Some(1), 50, None), true, (2, None)),
             ("no penalty", (None, Some(-5), Some(1), 50, None), false, (0, None)),
             ("future date, within a day", (None, None, Some(1), 20, None), true, (1, None)),
@@ -116,7 +116,7 @@ pub mod tests {
             ("commit date", (None, Some(25), Some(1), 99, None), true, (2, None)),
         ] {
             let dates = Dates {
-                given: given.map(at),
+                given: given_time.map(at),
                 committed: committed.map(at),
                 first_collection: at(first),
                 previous_collection: previous.map(at),

@@ -94,9 +94,9 @@ impl<'a> Context<'a, '_> {
     /// times cannot be compared with the student's deadline.
     pub fn repository(&self, repository: RepositoryIndex) -> Result<Repository<'a>, Choice> {
         let (name, graph) = (self.name(repository), self.graph(repository));
-        if let Some(why) = &graph.timeline.damage {
+        if let Some(reason) = &graph.timeline.damage {
             let advice = format!("collect it into a new folder, or enter the points in {OVERRIDES}");
-            let remark = format!("the copy of {name} cannot be read ({why}): {advice}");
+            let remark = format!("the copy of {name} cannot be read ({reason}): {advice}");
             return Err(Choice::unknown(Problem::NotGraded, remark));
         }
         let sightings = &graph.timeline.collections;
@@ -109,9 +109,10 @@ impl<'a> Context<'a, '_> {
         for node in graph.nodes.iter() {
             let name = node.commit.name(name);
             let submission = self.submissions.index_of(&name).map(SubmissionIndex);
-            let given = submission.and_then(|submission| self.submissions.attempts[submission.0].given_time);
+            let given_time =
+                submission.and_then(|submission| self.submissions.attempts[submission.0].given_time);
             let dates = Dates {
-                given: given.map(|time| self.moment(time)).transpose()?,
+                given: given_time.map(|time| self.moment(time)).transpose()?,
                 committed: (!node.has_future_date).then(|| self.moment(node.time)).transpose()?,
                 first_collection: collection_at(node.first_collection),
                 previous_collection: node.previous_collection.map(collection_at),
@@ -147,7 +148,8 @@ impl<'a> Context<'a, '_> {
     }
 
     fn moment(&self, time: Time) -> Result<Moment, Choice> {
-        let days = self.schedule.late_days_at(time).map_err(|why| Choice::unknown(Problem::Review, why))?;
+        let days =
+            self.schedule.late_days_at(time).map_err(|reason| Choice::unknown(Problem::Review, reason))?;
         // If lateness costs nothing, all late commits are treated as those of one day.
         let late_days = if self.schedule.percent_per_day() == 0.0 { days.min(1) } else { days };
         Ok(Moment { time: self.schedule.local(time), late_days })

@@ -59,13 +59,14 @@ enum Rule {
 }
 
 fn rule_for(facts: Disagreement) -> Rule {
-    let gives_no_more = facts.compared.is_some_and(|compared| compared <= facts.deciding.unwrap_or(0.0));
+    let compared_is_not_better =
+        facts.compared.is_some_and(|compared| compared <= facts.deciding.unwrap_or(0.0));
     match facts.change {
         Change::Address if facts.is_older_empty => Rule::CorrectedAddress,
         _ if facts.deciding.is_some() && facts.deciding == facts.compared => Rule::EqualPoints,
         Change::Team if facts.is_newer => Rule::LaterTeam,
         Change::Team if facts.is_for_other_part => Rule::OtherPart,
-        Change::Address if facts.is_for_other_part && gives_no_more => Rule::OtherPart,
+        Change::Address if facts.is_for_other_part && compared_is_not_better => Rule::OtherPart,
         Change::Team | Change::Address => Rule::Conflict,
     }
 }
@@ -73,10 +74,10 @@ fn rule_for(facts: Disagreement) -> Rule {
 /// Chooses the commit among those of all repositories of the student.
 pub fn choose<'a>(context: &Context<'a, '_>) -> Outcome<'a> {
     let assigned = context.submissions.memberships.of(context.student, context.schedule.class_deadlines());
-    let mut needed = Vec::new();
-    let mut outcome = best_of(context, &assigned.deciding, &mut needed);
+    let mut needed_commits = Vec::new();
+    let mut outcome = best_of(context, &assigned.deciding, &mut needed_commits);
     for alternative in &assigned.alternatives {
-        let compared = best_of(context, &alternative.repositories, &mut needed);
+        let compared = best_of(context, &alternative.repositories, &mut needed_commits);
         match rule_for(disagreement(context, &outcome, &compared, alternative)) {
             Rule::CorrectedAddress if alternative.relation.is_newer => outcome = compared,
             Rule::CorrectedAddress | Rule::EqualPoints => {}
@@ -95,7 +96,7 @@ pub fn choose<'a>(context: &Context<'a, '_>) -> Outcome<'a> {
             }
         }
     }
-    outcome.selection.needed = needed;
+    outcome.selection.needed = needed_commits;
     // *Shared without a team*
     if let Some(shared) = assigned.shared_without_team.filter(|shared| outcome.repositories.contains(shared))
     {
@@ -114,11 +115,11 @@ pub fn choose<'a>(context: &Context<'a, '_>) -> Outcome<'a> {
 
 /// *Better repository*: returns the best commit of a team's `repositories`. If the points of one are unknown,
 /// so are the team's, unless another has full points on time. Adds the commits whose results this needs to
-/// `needed`.
+/// `needed_commits`.
 fn best_of<'a>(
     context: &Context<'a, '_>,
     repositories: &Repositories,
-    needed: &mut Vec<String>,
+    needed_commits: &mut Vec<String>,
 ) -> Outcome<'a> {
     let rank = |selection: &Selection<'_>| {
         selection.counted.map(|commit| (commit.percent, Reverse(commit.late_days)))
@@ -137,7 +138,7 @@ fn best_of<'a>(
             Ok(facts) => commits::select(&facts),
             Err(entry) => Selection { unknown: Some(entry), ..Selection::default() },
         };
-        needed.append(&mut selection.needed);
+        needed_commits.append(&mut selection.needed);
         best.notes.append(&mut selection.notes);
         if selection.unknown.is_none() && rank(&selection) > rank(&best) {
             best.counted = selection.counted;
@@ -202,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_rule_that_applies_settles_a_disagreement() {
+    fn roster_disagreement_is_settled_by_the_first_matching_rule() {
         for (change, compared_roster, deciding, compared, expected) in [
             (Address, "newer", Some(0.0), Some(60.0), CorrectedAddress),
             (Address, "older", Some(60.0), Some(0.0), CorrectedAddress),

@@ -5,7 +5,7 @@ use crate::classes::repositories::{assert_only_entry, class, commit_name, graded
 use crate::classes::stub::Term;
 
 /// Returns a term in which Ann's `main` earns 24% at the deadline.
-fn unfinished() -> Term {
+fn term_with_unfinished_work() -> Term {
     let term = class(&["ann"], 0);
     term.push("ann", noon(3), 24);
     term
@@ -24,8 +24,8 @@ fn choose(term: &Term, commit: &str) -> (String, Vec<String>) {
 }
 
 #[test]
-fn a_punctual_tag_counts_even_after_it_is_deleted() {
-    let term = unfinished();
+fn tag_pushed_on_time_counts_even_after_it_is_deleted() {
+    let term = term_with_unfinished_work();
     push_finished(&term, "refs/tags/light", 5);
     let tag = |arguments: &[&str]| {
         term.git("ann", &[&["-c", "user.name=a", "-c", "user.email=a@x", "tag"], arguments].concat(), "");
@@ -41,10 +41,10 @@ fn a_punctual_tag_counts_even_after_it_is_deleted() {
 }
 
 #[test]
-fn work_under_any_other_reference_needs_a_decision() {
+fn commit_outside_branches_and_tags_needs_instructor_review() {
     for reference in ["refs/pull/1/head", "refs/merge-requests/1/head", "refs/default", "refs/collected/x/y"]
     {
-        let term = unfinished();
+        let term = term_with_unfinished_work();
         push_finished(&term, reference, 5);
         assert_eq!((term.collect(after(6)), graded(&term)), (0, "?".into()));
         assert_only_entry(&term, &format!("`{reference}` would give 100%, but it was on no branch or tag"));
@@ -53,21 +53,21 @@ fn work_under_any_other_reference_needs_a_decision() {
 }
 
 #[test]
-fn late_work_on_another_branch_needs_a_decision() {
-    let term = unfinished();
+fn late_work_outside_the_default_branch_needs_instructor_review() {
+    let term = term_with_unfinished_work();
     term.collect(after(6));
     push_finished(&term, "refs/heads/feedback", 7);
     term.collect(after(7));
     assert_eq!(graded(&term), "?");
     assert_only_entry(&term, "`feedback` would give 90%, but it is late, and was not on the default branch");
-    let punctual = format!("ann@{}", &term.read("server/ann.git/refs/heads/main")[..10]);
-    assert_only_entry(&term, &format!("{punctual} to give 24%"));
-    assert_eq!(choose(&term, &punctual), ("24".into(), vec![]));
+    let on_time_commit = format!("ann@{}", &term.read("server/ann.git/refs/heads/main")[..10]);
+    assert_only_entry(&term, &format!("{on_time_commit} to give 24%"));
+    assert_eq!(choose(&term, &on_time_commit), ("24".into(), vec![]));
 }
 
 #[test]
-fn a_part_that_was_handed_out_solved_needs_a_decision_and_later_parts_do_not() {
-    let term = unfinished();
+fn part_handed_out_solved_needs_instructor_review_and_later_parts_do_not() {
+    let term = term_with_unfinished_work();
     term.collect(after(6));
     let solved = [("raft/src/election.rs", "// earns 100"), ("labs/stamped.toml", "open = ['2ab', '2ac']")];
     term.push_files("ann", "main", noon(7), &solved);
@@ -93,7 +93,7 @@ fn a_commit_is_named_by_any_leading_digits_of_its_id() {
 }
 
 #[test]
-fn a_released_solution_is_no_second_course_tree() {
+fn released_solution_folder_is_not_mistaken_for_a_second_course_tree() {
     let term = class(&["ann", "bo"], 0);
     for (student, folder) in [("ann", "docs/solutions"), ("bo", "backup")] {
         let copy = format!("{folder}/raft/src/election.rs");
@@ -106,7 +106,7 @@ fn a_released_solution_is_no_second_course_tree() {
 }
 
 #[test]
-fn a_chosen_commit_settles_the_doubt_about_a_partners_repository() {
+fn choosing_a_commit_resolves_the_grades_of_both_partners() {
     let term = class(&["ann", "bo"], 0);
     term.put("roster.csv", "login,team\nann,Red\nbo,Red");
     term.put("out/policy.toml", "teams = true\ntime_zone = 'UTC'");
@@ -114,14 +114,14 @@ fn a_chosen_commit_settles_the_doubt_about_a_partners_repository() {
     push_finished(&term, "refs/pull/1/head", 5);
     term.collect(after(6));
     assert_eq!(graded(&term), "?, ?");
-    let plain = &term.read("server/bo.git/refs/heads/main")[..10];
-    term.put("out/submissions.csv", format!("part,submission,student\n2aa,bo@{plain},ann; bo"));
+    let main_commit = &term.read("server/bo.git/refs/heads/main")[..10];
+    term.put("out/submissions.csv", format!("part,submission,student\n2aa,bo@{main_commit},ann; bo"));
     assert_eq!((graded(&term), term.entries()), ("24, 24".into(), vec![]));
 }
 
 #[test]
-fn a_given_time_after_the_first_collection_gets_an_entry() {
-    let term = unfinished();
+fn manual_submission_time_after_the_commit_was_fetched_is_flagged() {
+    let term = term_with_unfinished_work();
     term.collect(after(6));
     assert_eq!(graded(&term), "24");
     let commit = &term.read("server/ann.git/refs/heads/main")[..10];

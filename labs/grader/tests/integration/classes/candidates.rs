@@ -18,7 +18,7 @@ fn push_2ab(term: &Term, student: &str, seconds: i64, percent: u32, body: &str) 
 }
 
 #[test]
-fn work_on_a_later_part_costs_nothing() {
+fn work_on_a_later_part_does_not_lower_the_grade() {
     let term = class(&["ann", "bo", "cy"], 0);
     for (student, commits) in [
         ("ann", [(0, ""), (100, ""), (50, "a()"), (40, "b()")]),
@@ -36,7 +36,7 @@ fn work_on_a_later_part_costs_nothing() {
 }
 
 #[test]
-fn a_first_commit_is_tried_unless_it_is_the_template() {
+fn first_commit_is_graded_unless_it_is_the_template() {
     let term = term("login\nann\nbo", 0);
     let holes = &COURSE.part("2aa").unwrap().holes;
     for (student, unwritten, percent) in [("ann", 1, 80), ("bo", holes.len(), 0)] {
@@ -58,7 +58,7 @@ fn a_first_commit_is_tried_unless_it_is_the_template() {
 }
 
 #[test]
-fn a_call_of_an_unwritten_function_is_later_work_wherever_it_is() {
+fn commit_that_reaches_a_todo_counts_as_work_on_a_later_part() {
     let term = class(&["ann"], 0);
     term.push("ann", noon(2), 100).push("ann", noon(3), 90);
     for day in [4, 5] {
@@ -86,7 +86,7 @@ fn finished_work_counts_on_any_branch() {
 }
 
 #[test]
-fn a_solution_that_a_late_pull_has_made_a_second_parent_is_punctual() {
+fn on_time_commit_counts_as_the_second_parent_of_a_late_merge() {
     let term = class(&["ann"], 0);
     term.push("ann", noon(2), 40).branch("ann", "laptop", "main").push("ann", noon(4), 100);
     term.push_files("ann", "laptop", noon(8), &[README]).merge("ann", ["laptop", "main"], noon(8), 100);
@@ -96,7 +96,7 @@ fn a_solution_that_a_late_pull_has_made_a_second_parent_is_punctual() {
 }
 
 #[test]
-fn both_sides_of_a_merge_that_loses_points_are_tried() {
+fn both_parents_of_a_merge_that_loses_points_are_graded() {
     let term = class(&["ann", "bo"], 0);
     for (student, sides) in [("ann", ["main", "other"]), ("bo", ["other", "main"])] {
         term.branch(student, "other", "main").push(student, noon(3), 100).push_to(
@@ -112,7 +112,7 @@ fn both_sides_of_a_merge_that_loses_points_are_tried() {
 }
 
 #[test]
-fn a_clock_that_is_ahead_gives_an_entry_instead_of_a_penalty() {
+fn commit_from_a_fast_clock_is_flagged_instead_of_penalised() {
     let term = class(&["ann"], 0);
     term.push("ann", noon(7), 100).collect(after(6) + 300);
     assert_eq!(graded(&term), "?");
@@ -121,7 +121,7 @@ fn a_clock_that_is_ahead_gives_an_entry_instead_of_a_penalty() {
 }
 
 #[test]
-fn free_days_that_gain_less_than_they_cost_give_an_entry() {
+fn free_late_days_that_gain_less_than_they_cost_are_flagged() {
     let term = class(&["ann", "bo", "cy"], 3);
     term.push("ann", noon(6), 99).push("bo", noon(6), 50).push("cy", noon(6), 99).collect(after(6));
     let push = |student, day, percent| {
@@ -136,7 +136,7 @@ fn free_days_that_gain_less_than_they_cost_give_an_entry() {
     term.grade_commits("2aa");
     term.grade_commits("2ac");
     assert_eq!((term.cells(), term.entries().len()), ("100 70, 100 70, 100 80".into(), 2));
-    term.says("2aa would have 99 instead of 100, and 2ac would have 100 instead of 70");
+    term.assert_page_contains("2aa would have 99 instead of 100, and 2ac would have 100 instead of 70");
     term.put(
         "out/submissions.csv",
         format!("part,submission,student\n2aa,{},ann", commit_name(&term, "ann")),
@@ -146,7 +146,7 @@ fn free_days_that_gain_less_than_they_cost_give_an_entry() {
 }
 
 #[test]
-fn equal_code_is_graded_once_and_other_code_up_to_a_limit() {
+fn identical_commits_are_graded_once_and_distinct_ones_up_to_a_limit() {
     let term = class(&["ann", "bo"], 0);
     term.push("ann", noon(2), 50);
     for n in 1..12 {
@@ -183,52 +183,52 @@ fn the_instructor_can_choose_or_date_a_commit_that_is_no_candidate() {
 }
 
 #[test]
-fn the_statistics_leave_out_commits_that_have_lost() {
+fn statistics_exclude_commits_that_do_not_count() {
     let term = class(&["ann"], 0);
     term.push("ann", noon(3), 40).push_to("ann", "other", noon(5), 100).collect(after(6));
     assert_eq!(graded(&term), "100");
-    term.says("<strong>1</strong> submissions");
-    term.says("Graded commits that do not count (1)");
+    term.assert_page_contains("<strong>1</strong> submissions");
+    term.assert_page_contains("Graded commits that do not count (1)");
 }
 
 /// Each student merges two branches. A fifth of the class ends with 80%, and each tenth has one further habit.
 #[test]
 #[ignore = "builds many git repositories"]
-fn an_ordinary_class_with_branches_needs_few_entries_and_gradings() {
+fn ordinary_class_with_branches_needs_few_reviews_and_grading_runs() {
     let students = Vec::from_iter((0..60).map(|n| format!("s{n:02}")));
     let term = term(&format!("login\n{}", students.join("\n")), 0);
     let mut expected = Vec::new();
-    for (n, who) in students.iter().enumerate() {
+    for (n, student) in students.iter().enumerate() {
         let percent = if n < 12 { 80 } else { 100 };
-        push_2ab(&term, who, noon(1), 0, "");
+        push_2ab(&term, student, noon(1), 0, "");
         for (day, branch, percent) in [(2, "timers", 30), (3, "votes", 60)] {
-            term.branch(who, branch, "main").push_to(who, branch, noon(day), percent);
-            term.push_files(who, "main", noon(day), &[README]).merge(
-                who,
+            term.branch(student, branch, "main").push_to(student, branch, noon(day), percent);
+            term.push_files(student, "main", noon(day), &[README]).merge(
+                student,
                 ["main", branch],
                 noon(day),
                 percent,
             );
         }
-        term.branch(who, "laptop", "main");
+        term.branch(student, "laptop", "main");
         match n % 10 {
-            0 => push_2ab(term.push(who, noon(5), percent), who, noon(6), 50, "a()"),
-            1 => _ = term.push_to(who, "laptop", noon(5), percent),
+            0 => push_2ab(term.push(student, noon(5), percent), student, noon(6), 50, "a()"),
+            1 => _ = term.push_to(student, "laptop", noon(5), percent),
             2 => {}
-            _ => _ = term.push(who, noon(if n == 59 { 8 } else { 5 }), percent),
+            _ => _ = term.push(student, noon(if n == 59 { 8 } else { 5 }), percent),
         }
         expected.push(if n % 10 == 2 { percent * 9 / 10 } else { percent }.to_string());
     }
     term.collect(after(6));
-    for (n, who) in students.iter().enumerate() {
+    for (n, student) in students.iter().enumerate() {
         let percent = if n < 12 { 80 } else { 100 };
         match n % 10 {
-            2 => _ = term.push(who, noon(7), percent),
+            2 => _ = term.push(student, noon(7), percent),
             3 => {
-                term.push_files(who, "laptop", noon(7), &[README]);
-                term.merge(who, ["laptop", "main"], noon(7), percent);
+                term.push_files(student, "laptop", noon(7), &[README]);
+                term.merge(student, ["laptop", "main"], noon(7), percent);
             }
-            4 | 5 => push_2ab(&term, who, noon(7), 50, "a()"),
+            4 | 5 => push_2ab(&term, student, noon(7), 50, "a()"),
             _ => {}
         }
     }

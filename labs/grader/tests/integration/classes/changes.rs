@@ -32,13 +32,13 @@ fn gradebook(term: &Term, flag: &str) -> String {
 
 #[test]
 fn the_submission_of_a_dropped_student_does_not_pass_to_a_namesake() {
-    for ([one, two], number, expected) in
+    for ([first, second], number, expected) in
         [(["a@x", "b@x"], 7, "0 50"), (["a@x", "b@x"], 1, "0 50"), (["", ""], 7, "? 50")]
     {
         let term =
-            Term::new(format!("{WORKSHEET}\nParticipant 1,Sam Lee,{one}\nParticipant 2,Sam Lee,{two}"));
+            Term::new(format!("{WORKSHEET}\nParticipant 1,Sam Lee,{first}\nParticipant 2,Sam Lee,{second}"));
         term.put("one/Sam Lee_1_assignsubmission_file/a.zip", handin(100)).grade("2aa", "one");
-        term.put("roster.csv", format!("{WORKSHEET}\nParticipant {number},Sam Lee,{two}"));
+        term.put("roster.csv", format!("{WORKSHEET}\nParticipant {number},Sam Lee,{second}"));
         term.put(&format!("two/Sam Lee_{number}_assignsubmission_file/a.zip"), handin(50))
             .grade("2ac", "two");
         assert_eq!(term.cells(), expected);
@@ -85,7 +85,7 @@ fn a_new_roster_never_moves_a_submission_silently() {
 }
 
 #[test]
-fn a_dropped_student_changes_no_other_cell_and_can_return() {
+fn dropped_student_changes_no_other_grade_and_can_reenrol() {
     let roster = "login,id,partner\nann,1,bo\nbo,2,\ncy,3,";
     let term = term(roster, 0);
     term.date("2aa", "6", "2025-10-07 08:00");
@@ -125,7 +125,7 @@ fn attachment_ids_order_canvas_submissions() {
 }
 
 #[test]
-fn a_canvas_attachment_that_loses_its_mark_has_no_penalty() {
+fn canvas_attachment_that_loses_its_late_mark_has_no_penalty() {
     assert_full_points_on_canvas(100, "amesann_101_5002_a.zip");
     // A submission of several files has the same name with and without the mark.
     let term = term(CANVAS, 0);
@@ -149,14 +149,14 @@ fn an_extension_in_moodles_worksheet_is_used_or_listed() {
         ("Abgegeben - Erweiterung der Abgabe möglich bis: Samstag, 11. Oktober 2025, 23:59", "90"),
         ("Pateikta - Darbo įkėlimas pratęstas iki: 2025 spalio 12, 23:59", "?"),
     ] {
-        let late = worksheet("Submitted for grading - 5 days 9 hours late");
-        let term = term(&late, 0);
+        let late_worksheet = worksheet("Submitted for grading - 5 days 9 hours late");
+        let term = term(&late_worksheet, 0);
         term.put("one/Ann Ames_1_assignsubmission_file/a.zip", handin(100)).grade("2aa", "one");
         assert_eq!(term.cells(), "40");
         assert_eq!(gradebook(term.put("roster.csv", worksheet(status)), "--roster=roster.csv"), "");
         assert_eq!(term.cells(), expected, "{status}");
         // This worksheet is outdated, or the extension has been revoked.
-        term.put("roster.csv", late).grade("2aa", "one");
+        term.put("roster.csv", late_worksheet).grade("2aa", "one");
         assert_eq!(term.cells(), "?");
         assert_eq!(term.put("out/extensions.csv", "student,part,days\na@x,2aa,4").cells(), "80");
     }
@@ -164,18 +164,19 @@ fn an_extension_in_moodles_worksheet_is_used_or_listed() {
 
 #[test]
 fn a_later_due_date_in_moodles_worksheet_is_used_or_listed() {
-    let (class, own) = ("\"Monday, 6 October 2025, 11:59 PM\"", "\"Sunday, 12 October 2025, 11:59 PM\"");
+    let (class_due, student_due) =
+        ("\"Monday, 6 October 2025, 11:59 PM\"", "\"Sunday, 12 October 2025, 11:59 PM\"");
     let (opens, submitted) = ("\"1 October 2025, 8:00 AM\"", "\"Sunday, 12 October 2025, 9:00 AM\"");
     for (titles, first, last, expected) in [
         ("Allow submissions from,Due date,Cut-off date", opens, "", "100, 40"),
-        ("Nuo,Iki,Galutinė data", opens, own, "100, 40"),
+        ("Nuo,Iki,Galutinė data", opens, student_due, "100, 40"),
         ("Nuo,Iki,Galutinė data", "-", "-", "?, 40"),
     ] {
         let row = |n, name, due| {
             format!("\nParticipant {n},{name},{n}@x,Submitted,{first},{due},{last},{submitted}")
         };
         let header = format!("Identifier,Full name,Email address,Status,{titles},Last modified (submission)");
-        let term = term(&(header + &row(1, "Ann Ames", own) + &row(2, "Bo Li", class)), 0);
+        let term = term(&(header + &row(1, "Ann Ames", student_due) + &row(2, "Bo Li", class_due)), 0);
         term.put("one/Ann Ames_1_assignsubmission_file/a.zip", handin(100));
         term.put("one/Bo Li_2_assignsubmission_file/a.zip", handin(100)).grade("2aa", "one");
         assert_eq!(term.cells(), expected, "{titles}");
@@ -213,11 +214,15 @@ fn unfinished_work_has_no_points_while_the_student_has_time() {
 }
 
 #[test]
-fn the_time_of_a_folder_does_not_pass_to_files_that_arrive_later() {
+fn submission_time_of_a_folder_does_not_apply_to_files_added_later() {
     for is_row_moved in [false, true] {
         let term = term("login\nann\nbo\ncy\ndi", 0);
-        let put = |who: &str, points| term.put(&format!("clones/{who}/raft/src/election.rs"), source(points));
-        [("ann", 0), ("bo", 100), ("di", 100)].into_iter().for_each(|(who, points)| _ = put(who, points));
+        let put = |student: &str, points| {
+            term.put(&format!("clones/{student}/raft/src/election.rs"), source(points))
+        };
+        [("ann", 0), ("bo", 100), ("di", 100)]
+            .into_iter()
+            .for_each(|(student, points)| _ = put(student, points));
         term.date("2aa", "clones", "2025-10-06 23:59").grade("2aa", "clones");
         assert_eq!(term.cells(), "0, 100, 0, 100");
         put("ann", 100).put("clones/di/raft/src/log.rs", "// The next part.");
@@ -231,7 +236,7 @@ fn the_time_of_a_folder_does_not_pass_to_files_that_arrive_later() {
 }
 
 #[test]
-fn an_override_returns_no_free_days_but_an_excuse_does() {
+fn free_late_days_are_refunded_by_an_excuse_but_not_by_an_override() {
     let term = term("login\nann", 2);
     submit(&term, "2aa", 8, handin(100));
     submit(&term, "2ac", 22, handin(100));
@@ -241,11 +246,11 @@ fn an_override_returns_no_free_days_but_an_excuse_does() {
     assert!(term.read("out/gradebook.csv").contains(",100,,excused,100,0,100,100,"));
     assert!(term.read("out/moodle.csv").contains("\nann,,ann,,,100,,"));
     assert!(term.read("out/project2aa.html").contains("excuse the student on the platform"));
-    term.says(">excused<");
+    term.assert_page_contains(">excused<");
 }
 
 #[test]
-fn a_cell_is_empty_while_its_free_days_depend_on_an_unknown_part() {
+fn grade_is_empty_while_its_free_late_days_depend_on_an_undecided_part() {
     for (day, unreadable, corrected) in [(8, "? ?", "100 80"), (6, "? 100", "100 100")] {
         let term = term("login\nann", 2);
         submit(&term, "2ac", 22, handin(100));
@@ -258,7 +263,7 @@ fn a_cell_is_empty_while_its_free_days_depend_on_an_unknown_part() {
 }
 
 #[test]
-fn parts_that_are_due_together_use_free_days_once() {
+fn parts_that_are_due_together_use_free_late_days_once() {
     let term = term("login\nann", 2);
     [("2aa", 6), ("2ac", 22), ("2c-raft", 22)]
         .iter()
@@ -267,12 +272,12 @@ fn parts_that_are_due_together_use_free_days_once() {
 }
 
 #[test]
-fn an_extension_that_ends_before_the_deadline_gets_an_entry() {
+fn extension_that_ends_before_the_deadline_is_flagged() {
     for (day, expected) in [(6, "100"), (8, "?")] {
         let term = term("login\nann", 0);
         submit(&term, "2aa", day, handin(100));
         assert_eq!(term.put("out/extensions.csv", "student,part,due\nann,2aa,2024-10-09").cells(), expected);
-        term.says("line 2: the extension ends before the deadline");
+        term.assert_page_contains("line 2: the extension ends before the deadline");
         // This row extends 2aa, although 2ac is due later.
         term.put("out/extensions.csv", "student,part,due\nann,2a,2025-10-09");
         assert_eq!((term.cells(), term.entries()), ("100".into(), vec![]));
@@ -280,7 +285,7 @@ fn an_extension_that_ends_before_the_deadline_gets_an_entry() {
 }
 
 #[test]
-fn a_missing_submission_gets_0_only_from_a_download_after_the_last_moment() {
+fn missing_submission_gets_zero_only_from_a_download_after_the_late_cutoff() {
     let term = term("login\nann\nbo", 2);
     term.put("one/Lab_ann_attempt_2025-10-06-12-00-00_a.zip", handin(100));
     // The files have just been written, but so would be a copy of an old download.
@@ -294,7 +299,7 @@ fn a_missing_submission_gets_0_only_from_a_download_after_the_last_moment() {
         term.put("out/deadlines.csv", "part,due,penalty_per_day\n2aa,2025-10-10,10%").cells(),
         "100, ?"
     );
-    term.says("has time until 2025-10-12 23:59");
+    term.assert_page_contains("has time until 2025-10-12 23:59");
     // A file that arrived by email says nothing about the other students.
     term.put("mail/ann.zip", handin(100)).grade("2aa", "mail");
     assert_eq!(term.cells(), "100, ?");
@@ -333,7 +338,7 @@ fn overwriting_a_download_never_lowers_a_grade_silently() {
     }
     [100, 50, 50].iter().for_each(|points| term.put("two/ann.zip", handin(*points)).record("2ab", "two"));
     assert_eq!(term.cells(), "100 50");
-    term.says("earned more points before its files changed");
+    term.assert_page_contains("earned more points before its files changed");
 }
 
 #[test]
@@ -351,10 +356,10 @@ fn the_import_files_can_be_limited_to_one_part() {
 }
 
 #[test]
-fn the_instructor_learns_what_moodle_cannot_import() {
+fn grades_that_moodle_cannot_import_cause_a_warning() {
     let term = Term::new("Identifier,Status\nParticipant 1,Submitted");
     term.put("one/Participant_1_assignsubmission_file/a.zip", handin(100)).grade("2ab", "one");
-    term.says("reveal the identities");
+    term.assert_page_contains("reveal the identities");
     term.put("roster.csv", format!("{WORKSHEET}\nParticipant 1,Ann Ames,a@x"));
     assert!(gradebook(&term, "--roster=roster.csv").contains("Moodle rejects grades above 100"));
     assert!(term.read("out/moodle.csv").contains("Ann Ames,,,a@x,120"));

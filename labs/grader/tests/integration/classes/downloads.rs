@@ -20,13 +20,13 @@ fn without_code(download: &Download) -> Vec<&str> {
     download
         .submissions
         .iter()
-        .filter(|found| found.path.is_none())
-        .map(|found| found.name.as_str())
+        .filter(|submission| submission.path.is_none())
+        .map(|submission| submission.name.as_str())
         .collect()
 }
 
 #[test]
-fn canvas_gives_the_latest_archive_or_the_loose_files() {
+fn canvas_download_yields_the_latest_archive_or_the_loose_files() {
     let dir = folder(&[
         "doejane_11_99_tinykv.zip",
         "doejane_LATE_11_100_tinykv-1.zip",
@@ -53,7 +53,7 @@ fn canvas_gives_the_latest_archive_or_the_loose_files() {
 }
 
 #[test]
-fn moodle_is_found_in_a_zip_in_a_folder() {
+fn moodle_download_is_found_in_a_zip_inside_a_folder() {
     let dir = folder(&["notes.txt"]);
     let bulk = zipped(&[
         "course\\Zoë O'Neil_1_assignsubmission_file_\\tinykv.zip",
@@ -93,20 +93,26 @@ fn classroom_clones_are_named_by_login() {
 }
 
 #[test]
-fn plain_entries_keep_their_names() {
-    let long = format!("{}.zip", "é".repeat(125));
-    let names = ["$(id).zip", "a\nb.zip", "a b.zip", "bob (1).zip", "bob.zip", "o'brien.7z", &long];
+fn submissions_in_a_plain_folder_keep_their_file_names() {
+    let long_name = format!("{}.zip", "é".repeat(125));
+    let names = ["$(id).zip", "a\nb.zip", "a b.zip", "bob (1).zip", "bob.zip", "o'brien.7z", &long_name];
     let dir = folder(&[&names[..], &[".DS_Store", "bob.pdf", "eve.pdf", "runs/out/x.json", "list"]].concat());
     let download =
         Download::open(dir.path(), &[&dir.path().join("runs/out"), &dir.path().join("list")]).unwrap();
-    let found = graded(&download);
-    assert_eq!([found[0], found[1], found[3], found[4], found[5]], [0, 2, 3, 4, 5].map(|n| names[n]));
-    assert!(found.len() == 7 && found[2].starts_with("a b.zip~") && found[6].len() <= 243, "{found:?}");
+    let graded_names = graded(&download);
+    assert_eq!(
+        [graded_names[0], graded_names[1], graded_names[3], graded_names[4], graded_names[5]],
+        [0, 2, 3, 4, 5].map(|n| names[n])
+    );
+    assert!(
+        graded_names.len() == 7 && graded_names[2].starts_with("a b.zip~") && graded_names[6].len() <= 243,
+        "{graded_names:?}"
+    );
     assert_eq!(without_code(&download), ["eve.pdf"]);
 }
 
 #[test]
-fn typed_names_with_numbers_are_not_one_canvas_student() {
+fn file_names_with_numbers_are_not_mistaken_for_a_canvas_download() {
     for names in [["lab_2_1001_al.zip", "lab_2_1002_bo.zip"], ["raft_2026_12_al.zip", "raft_2026_12_bo.zip"]]
     {
         assert_eq!(graded(&open(folder(&names).path())), names);
@@ -115,7 +121,7 @@ fn typed_names_with_numbers_are_not_one_canvas_student() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn names_that_are_not_utf8_stay_apart() {
+fn non_utf8_file_names_stay_distinct() {
     use std::os::unix::ffi::OsStrExt as _;
     let dir = folder(&[]);
     for name in [b"m\xfcller.zip", b"m\xf6ller.zip"] {
@@ -125,7 +131,7 @@ fn names_that_are_not_utf8_stay_apart() {
 }
 
 #[test]
-fn a_single_student_is_not_a_wrapper() {
+fn single_submission_is_not_mistaken_for_a_wrapper_folder() {
     let tree = zipped(&["tinykv/raft/src/lib.rs", "tinykv/kv/src/lib.rs"]);
     for (file, name) in [("alice.zip", "alice.zip"), ("alice/tinykv.zip", "alice")] {
         let dir = folder(&[]);
@@ -137,11 +143,11 @@ fn a_single_student_is_not_a_wrapper() {
 }
 
 #[test]
-fn a_bad_entry_does_not_stop_the_others() {
+fn bad_download_entry_does_not_affect_other_submissions() {
     let files = ["al/raft/src/target/a.rs", "al/target/debug/x", "al/.git/HEAD", "bo/b.rs", "../out.rs"];
     let mut bulk = zipped(&files);
-    let at = bulk.windows(13).position(|bytes| bytes == b"content of bo").unwrap();
-    bulk[at] = b'X';
+    let offset = bulk.windows(13).position(|bytes| bytes == b"content of bo").unwrap();
+    bulk[offset] = b'X';
     let dir = folder(&[]);
     write(&dir.path().join("all.zip"), bulk);
     let download = open(&dir.path().join("all.zip"));

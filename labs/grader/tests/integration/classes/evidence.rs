@@ -6,12 +6,13 @@ use crate::classes::root;
 use crate::classes::stub::Term;
 
 const TEAMS: &str = "login,team,repository\nann,Red,@red\nbo,Red,@red\ncy,Blue,@blue\ndi,Blue,@blue";
-const SWAPPED: &str = "login,team,repository\nann,Red,@red\nbo,Blue,@blue\ncy,Red,@red\ndi,Blue,@blue";
+const SWAPPED_TEAMS_ROSTER: &str =
+    "login,team,repository\nann,Red,@red\nbo,Blue,@blue\ncy,Red,@red\ndi,Blue,@blue";
 
 #[test]
 fn a_change_of_teams_leaves_earlier_parts_unchanged() {
     for rosters in [
-        [TEAMS, SWAPPED],
+        [TEAMS, SWAPPED_TEAMS_ROSTER],
         [
             "login,repository\nann,@red\nbo,@red\ncy,@blue\ndi,@blue",
             "login,repository\nann,@red\nbo,@blue\ncy,@red\ndi,@blue",
@@ -45,37 +46,37 @@ fn without_deadlines_a_part_keeps_the_teams_of_its_first_grading() {
     let term = class(&["red", "blue"], 0);
     term.put("out/deadlines.csv", "").enrol(TEAMS).push("red", noon(5), 100).collect(after(6));
     term.grade_commits("2aa");
-    term.enrol(SWAPPED).collect(after(20));
+    term.enrol(SWAPPED_TEAMS_ROSTER).collect(after(20));
     term.grade_commits("2ac");
     assert_eq!(graded(&term), "100 100, 100 0, 0 100, 0 0");
 }
 
 #[test]
-fn a_change_of_teams_around_a_missed_collection_needs_a_decision() {
+fn team_change_around_a_missed_collection_needs_instructor_review() {
     let term = class(&["red", "blue"], 0);
     term.enrol(TEAMS).push("red", noon(3), 100).push("blue", noon(3), 40).collect(after(3));
-    term.enrol(SWAPPED).collect(after(20));
+    term.enrol(SWAPPED_TEAMS_ROSTER).collect(after(20));
     assert_eq!(graded(&term), "100, ?, ?, 40");
     term.put("out/submissions.csv", "part,submission,student\n2aa,red.git,ann; bo\n2aa,blue.git,cy; di");
     assert_eq!((term.cells(), term.entries()), ("100, 100, 40, 40".into(), vec![]));
 }
 
 #[test]
-fn a_wrong_address_no_longer_counts_once_it_is_corrected() {
+fn wrong_repository_url_no_longer_counts_once_it_is_corrected() {
     let term = class(&["ann", "bo", "cy", "template"], 0);
     ["ann", "bo", "cy"].iter().for_each(|student| _ = term.push(student, noon(4), 60));
     term.push("other", noon(5), 100).enrol("login,repository\nann,@other\nbo,@template\ncy,@typo");
     assert_eq!((term.collect(after(6)), graded(&term)), (3, "100, 0, ?".into()));
     term.enrol("login\nann\nbo\ncy").collect(after(7));
     assert_eq!(graded(&term), "?, 60, 60");
-    term.says("the rosters disagree");
+    term.assert_page_contains("the rosters disagree");
     term.put("out/submissions.csv", "part,submission,student\n2aa,ann_2.git,ann");
     assert_eq!(term.cells(), "60, 60, 60");
     assert_only_entry(&term, "on time only by the dates of their commits: bo (");
 }
 
 #[test]
-fn a_renamed_repository_or_one_for_the_next_part_changes_no_cell() {
+fn renamed_repository_or_one_for_the_next_part_changes_no_grade() {
     let term = class(&["ann", "bo"], 0);
     term.push("ann", noon(5), 80).push("bo", noon(5), 80).collect(after(6));
     std::fs::rename(term.path("server/ann.git"), term.path("server/renamed.git")).unwrap();
@@ -84,7 +85,7 @@ fn a_renamed_repository_or_one_for_the_next_part_changes_no_cell() {
 }
 
 #[test]
-fn a_second_folder_adds_to_the_evidence_of_the_first() {
+fn second_collection_folder_adds_to_the_push_history_of_the_first() {
     let term = class(&["ann", "bo"], 0);
     term.push("ann", noon(5), 100).collect(after(6));
     assert_eq!(graded(&term), "100, 0");
@@ -98,17 +99,17 @@ fn a_second_folder_adds_to_the_evidence_of_the_first() {
 fn the_roster_of_one_section_does_not_affect_the_other() {
     for has_own_folder in [true, false] {
         // Both sections have a team of this name.
-        let (header, one, two) =
+        let (header, first_section, second_section) =
             ("login,team,repository", "\nann,Red,@one\nbo,Red,@one", "\ncy,Red,@two\ndi,Red,@two");
         let term = class(&["one", "two"], 0);
-        term.enrol(&[header, one].concat()).push("one", noon(3), 40).collect(after(3));
+        term.enrol(&[header, first_section].concat()).push("one", noon(3), 40).collect(after(3));
         term.grade_commits("2aa");
         let switch = || if has_own_folder { term.switch_folders() } else { &term };
         term.push("one", noon(5), 100).push("two", noon(5), 70);
-        switch().enrol(&[header, two].concat()).collect(after(6));
-        assert_eq!(graded(term.enrol(&[header, one, two].concat())), "?, ?, 70, 70");
-        switch().enrol(&[header, one].concat()).collect(after(6) + 60);
-        assert_eq!(graded(term.enrol(&[header, one, two].concat())), "100, 100, 70, 70");
+        switch().enrol(&[header, second_section].concat()).collect(after(6));
+        assert_eq!(graded(term.enrol(&[header, first_section, second_section].concat())), "?, ?, 70, 70");
+        switch().enrol(&[header, first_section].concat()).collect(after(6) + 60);
+        assert_eq!(graded(term.enrol(&[header, first_section, second_section].concat())), "100, 100, 70, 70");
     }
 }
 
@@ -131,7 +132,7 @@ fn complete_addresses(term: &Term, names: &[&str]) {
 /// In the fixture, Ann and Bo were on time, Bo on another branch, and Cy was late. Di has pushed a tag, and
 /// Ed a pull request. Flo's work is late on the branch `feedback`, and Gus has continued in a solved tree.
 #[test]
-fn the_right_grades_of_release_8501972f_stay_and_the_others_get_entries() {
+fn correct_grades_of_release_8501972f_are_kept_and_doubtful_ones_flagged() {
     let term = fixture("8501972f");
     assert_eq!(term.exported_cells(), "100, 100, 90, 24, 24, 90, 90");
     assert_eq!(term.cells(), "100, 100, 90, 24, 24, ?, 90");
@@ -158,7 +159,7 @@ fn a_collection_and_a_gradebook_of_release_fb1d24d4_keep_their_evidence() {
     // That release has kept only the branches of its last collection, so the time of Flo's work is not proved.
     assert_eq!(graded(&term), "100, 100, 40, 40, 80, ?, ?");
     complete_addresses(&term, &["red", "blue", "ed", "flo", "gus"]);
-    assert_eq!(term.enrol(&format!("{SWAPPED}\ned,,\nflo,,\ngus,,")).collect(after(21)), 0);
+    assert_eq!(term.enrol(&format!("{SWAPPED_TEAMS_ROSTER}\ned,,\nflo,,\ngus,,")).collect(after(21)), 0);
     assert_eq!(graded(&term), "100, 100, 40, 40, 80, ?, ?");
     assert_eq!(term.read("repos/collection.toml"), "version = 3\n");
 }

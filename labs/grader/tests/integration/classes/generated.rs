@@ -67,7 +67,7 @@ struct Class {
     /// Whether the first two students have the same name.
     has_namesakes: bool,
     /// Whether the last student is missing from the roster.
-    has_stranger: bool,
+    has_unenrolled_student: bool,
     /// The order in which the downloads are graded. Each attempt is in another download.
     runs: Vec<usize>,
 }
@@ -85,7 +85,7 @@ fn classes() -> impl Strategy<Value = Class> {
             attempts.iter_mut().for_each(|points| points.truncate(runs.len()));
             let (
                 (language, has_legacy_encoding, separator),
-                (has_teams, has_group_column, has_namesakes, has_stranger),
+                (has_teams, has_group_column, has_namesakes, has_unenrolled_student),
             ) = (roster, flags);
             Class {
                 platform,
@@ -97,7 +97,7 @@ fn classes() -> impl Strategy<Value = Class> {
                 has_teams,
                 has_group_column,
                 has_namesakes,
-                has_stranger,
+                has_unenrolled_student,
                 runs,
             }
         },
@@ -110,7 +110,7 @@ impl Class {
     }
 
     fn enrolled(&self) -> usize {
-        6 - usize::from(self.has_stranger)
+        6 - usize::from(self.has_unenrolled_student)
     }
 
     /// Returns the roster. Its numbers are also those of other students and teams on the platform.
@@ -207,7 +207,7 @@ impl Class {
             has_order || self.work(student).iter().all(|points| *points == self.work(student)[0]);
         let knows_teams =
             self.has_teams == self.has_group_column || !self.has_teams && !self.work(student).is_empty();
-        is_ordered && knows_teams && !self.has_namesakes && !self.has_stranger
+        is_ordered && knows_teams && !self.has_namesakes && !self.has_unenrolled_student
     }
 }
 
@@ -220,7 +220,7 @@ proptest! {
     })]
 
     #[test]
-    fn a_cell_is_right_or_empty_with_an_action(class in classes()) {
+    fn every_grade_is_correct_or_empty_and_flagged_for_the_instructor(class in classes()) {
         let term = Term::new(class.roster());
         class.write_downloads(&term);
         class.runs.iter().for_each(|run| drop(term.grade("2aa", &run.to_string())));

@@ -101,7 +101,7 @@ impl Term {
             let mut record: toml::Table = std::fs::read_to_string(&file).unwrap().parse().unwrap();
             let list = if record.contains_key("error") { "failures" } else { "collections" };
             let is_retired = record.get("is_retired") == Some(&true.into());
-            let last = record.get_mut(list).and_then(|all| all.as_array_mut()?.last_mut());
+            let last = record.get_mut(list).and_then(|entries| entries.as_array_mut()?.last_mut());
             if let Some(last) = last.filter(|_| !is_retired) {
                 last["time"] = jiff::Timestamp::from_second(seconds).unwrap().to_string().into();
                 std::fs::write(file, record.to_string()).unwrap();

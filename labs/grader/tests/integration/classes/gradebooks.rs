@@ -20,33 +20,33 @@ use crate::classes::{folder, root, write};
 
 /// The fake grading outcome that a test stores for a submission.
 #[derive(Clone, Copy)]
-enum Gets {
+enum FakeOutcome {
     /// The made-up student earns this many points, out of 90, in every part of the assignment.
     Points(u32),
     Rejected,
-    NoVerdict,
+    NotGraded,
 }
-use Gets::{NoVerdict, Points, Rejected};
+use FakeOutcome::{NotGraded, Points, Rejected};
 
 fn seeds() -> Seeds {
     Seeds::Hidden(Key::new(&"k".repeat(32)).unwrap())
 }
 
-struct Out(TempDir);
+struct OutputFolder(TempDir);
 
-impl Out {
-    fn new() -> Out {
-        Out(folder(&[]))
+impl OutputFolder {
+    fn new() -> OutputFolder {
+        OutputFolder(folder(&[]))
     }
 
     /// Simulates `grade-all` on the folder `from` without running any tests. The submissions in that folder
     /// are sorted by name, and each is recorded with the corresponding element of `outcomes` as its result.
-    fn grade(&self, target: &str, from: &TempDir, outcomes: &[Gets]) {
+    fn grade(&self, target: &str, from: &TempDir, outcomes: &[FakeOutcome]) {
         let download = Download::open(from.path(), &[]).unwrap();
         let (target, parts) = COURSE.target(target).unwrap();
         assert_eq!(download.with_code().count(), outcomes.len());
         let mut outcomes = outcomes.iter();
-        let run = class::record_run(self.0.path(), &target, &download, None, |book, submission, _| {
+        let run = class::record_run(self.0.path(), &target, &download, None, |gradebook, submission, _| {
             let mut graded = Graded { max: 90, ..Graded::new(&target) };
             let mut earned = Vec::new();
             match outcomes.next().unwrap() {
@@ -56,13 +56,13 @@ impl Out {
                 Rejected => {
                     graded.broken = Some(CompileErrors { crate_name: "submission".into(), errors: vec![] })
                 }
-                NoVerdict => return Err("the disk is full".into()),
+                NotGraded => return Err("the disk is full".into()),
             }
             let notes =
                 ["review", "ignored"].map(|e| json!({ "effect": e, "at": "", "message": format!("<{e}>") }));
             let result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 90,
                 "status": 1, "whole": true, "base": 1, "tests": [], "parts": earned, "notes": notes });
-            book.add(&submission.name, &target, &graded, &result.to_string(), &seeds()).unwrap();
+            gradebook.add(&submission.name, &target, &graded, &result.to_string(), &seeds()).unwrap();
             Ok(true)
         });
         run.unwrap();
@@ -85,13 +85,13 @@ impl Out {
 }
 
 #[test]
-fn two_targets_give_one_row_per_student() {
-    let out = Out::new();
+fn grading_two_parts_gives_one_gradebook_row_per_student() {
+    let out = OutputFolder::new();
     let first = folder(&["al.zip", "bo (1).zip", "bo.zip", "cy.zip", "di.pdf", "zed.zip"]);
     out.grade("2aa", &first, &[Points(90), Points(30), Points(90), Rejected, Points(90)]);
     write(&out.0.path().join("submissions.csv"), "part,submission,student\n2aa,zed.zip,ignore");
     out.rows(Some("name,id,login\nAl A,01,al\nBo B,2,bo\n=Cy,3,cy\nDi D,4,di"));
-    out.grade("2ab", &folder(&["al.zip", "bo.zip"]), &[Points(60), NoVerdict]);
+    out.grade("2ab", &folder(&["al.zip", "bo.zip"]), &[Points(60), NotGraded]);
     let expected = [
         "Al A,01,al,,,10,13.33,23.33,",
         "Bo B,2,bo,,,3.33,,,2ab: not graded",
@@ -116,7 +116,7 @@ fn two_targets_give_one_row_per_student() {
 
 #[test]
 fn overlapping_targets_count_once() {
-    let out = Out::new();
+    let out = OutputFolder::new();
     out.grade("2aa", &folder(&["al.zip", "bo.zip"]), &[Points(45), Points(45)]);
     out.grade("2a", &folder(&["al.zip"]), &[Points(90)]);
     assert!(
@@ -133,19 +133,20 @@ fn overlapping_targets_count_once() {
 
 #[test]
 fn the_latest_attempt_counts_across_downloads() {
-    let out = Out::new();
+    let out = OutputFolder::new();
     out.grade("2aa", &folder(&["libo_LATE_7_30_a.zip"]), &[Points(45)]);
     out.grade("2aa", &folder(&["libo_7_20_a.zip", "libo_8_21_a.zip"]), &[Points(90), Points(9)]);
-    let late = "libo,7,,,,5,5,\"2aa: marked as late, but the part has no deadline, so there is no penalty\"";
-    assert_eq!(out.rows(None), [late, "libo,8,,,,1,1,"]);
-    let out = Out::new();
+    let late_row =
+        "libo,7,,,,5,5,\"2aa: marked as late, but the part has no deadline, so there is no penalty\"";
+    assert_eq!(out.rows(None), [late_row, "libo,8,,,,1,1,"]);
+    let out = OutputFolder::new();
     out.grade("2aa", &folder(&["bo (1).zip", "bo.zip", "cy.zip"]), &[Points(9), Points(18), Points(90)]);
     assert_eq!(out.rows(Some("login\nbo\ncy")), ["bo,,bo,,,1,1,", "cy,,cy,,,10,10,"]);
 }
 
 #[test]
 fn students_with_the_same_name_are_not_merged() {
-    let out = Out::new();
+    let out = OutputFolder::new();
     let from = folder(&["Al Kim_1_assignsubmission_file/a.zip", "Al Kim_2_assignsubmission_file/a.zip"]);
     out.grade("2aa", &from, &[Points(90), Points(45)]);
     assert_eq!(out.rows(None), ["Al Kim,1,,,,10,10,", "Al Kim,2,,,,5,5,"]);
@@ -159,7 +160,7 @@ fn students_with_the_same_name_are_not_merged() {
 
 #[test]
 fn each_moodle_assignment_keeps_its_participant_numbers() {
-    let out = Out::new();
+    let out = OutputFolder::new();
     for (target, [a, b]) in [("2aa", [1, 2]), ("2ab", [3, 4])] {
         let names = [a, b].map(|n| format!("Al Kim_{n}_assignsubmission_file/a.zip"));
         out.grade(target, &folder(&[&names[0], &names[1]]), &[Points(90), Points(45)]);
@@ -173,7 +174,8 @@ fn each_moodle_assignment_keeps_its_participant_numbers() {
 #[test]
 fn partners_share_the_latest_submission_if_the_order_is_known() {
     let roster = "login,id,partner\nal,1,bo\nbo,2,\ncy,3,";
-    let (out, from) = (Out::new(), folder(&["export/submission_1/a.rs", "export/submission_2/a.rs"]));
+    let (out, from) =
+        (OutputFolder::new(), folder(&["export/submission_1/a.rs", "export/submission_2/a.rs"]));
     let metadata = "---
 submission_1:
   :submitters:
@@ -194,7 +196,7 @@ submission_2:
         "cy,3,cy,,,5,5,",
     ];
     assert_eq!(out.rows(Some(roster)), expected);
-    let out = Out::new();
+    let out = OutputFolder::new();
     out.grade("2aa", &folder(&["al.zip", "bo.zip", "cy.tgz", "cy.zip"]), &[45, 90, 9, 18].map(Points));
     let rows = out.rows(Some(roster));
     for (row, start) in rows.iter().zip(["al,1,al,,,5,5,", "bo,2,bo,,,10,10,", "cy,3,cy,,,,,"]) {
@@ -204,16 +206,16 @@ submission_2:
 
 #[test]
 fn a_folder_of_release_50af263_opens_and_keeps_its_signatures() {
-    let out = Out::new();
+    let out = OutputFolder::new();
     let golden = root().join("labs/grader/tests/golden/grades-50af263");
     tree::write(&tree::files(&golden, &[]).unwrap(), out.0.path(), false).unwrap();
     assert_eq!(out.rows(None), ["alice,,,,,10,10,", "\"bob, jr\",,,,,3.33,3.33,"]);
     out.grade("2ab", &folder(&["alice.zip"]), &[Points(45)]);
     assert_eq!(out.rows(None)[0], "alice,,,,,10,10,20,");
-    let book = Gradebook::open(out.0.path()).unwrap();
-    assert_eq!((book.grades().count(), book.grade("alice.zip").unwrap().points), (3, 90));
-    for grade in book.grades() {
-        assert_eq!(grade.sealed(&seeds(), &book.result(grade).unwrap()), grade.seal);
+    let gradebook = Gradebook::open(out.0.path()).unwrap();
+    assert_eq!((gradebook.grades().count(), gradebook.grade("alice.zip").unwrap().points), (3, 90));
+    for grade in gradebook.grades() {
+        assert_eq!(grade.sealed(&seeds(), &gradebook.result(grade).unwrap()), grade.seal);
     }
 }
 
@@ -221,7 +223,7 @@ fn a_folder_of_release_50af263_opens_and_keeps_its_signatures() {
 /// from Canvas and Gradescope. Its `gradebook.csv` is the one that the release wrote.
 #[test]
 fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
-    let out = Out::new();
+    let out = OutputFolder::new();
     let golden = root().join("labs/grader/tests/golden/grades-e380d085");
     tree::write(&tree::files(&golden, &[]).unwrap(), out.0.path(), false).unwrap();
     let before: Vec<String> = out.read("gradebook.csv").lines().skip(1).map(Into::into).collect();
@@ -231,8 +233,12 @@ fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
     assert!(
         out.read("class.toml").starts_with("version = 6") && out.read("index.html").contains("teams = true")
     );
-    let book = Gradebook::open(out.0.path()).unwrap();
-    assert!(book.grades().all(|grade| grade.sealed(&seeds(), &book.result(grade).unwrap()) == grade.seal));
+    let gradebook = Gradebook::open(out.0.path()).unwrap();
+    assert!(
+        gradebook
+            .grades()
+            .all(|grade| grade.sealed(&seeds(), &gradebook.result(grade).unwrap()) == grade.seal)
+    );
 }
 
 /// The fixture has penalties, free days, an extension, an override, missing submissions and changed teams.
@@ -250,7 +256,7 @@ fn a_folder_of_release_fd29a721_gives_the_same_gradebook() {
     // Bo's first partner has dropped, and so has the student with the override.
     term.put("three/bo.zip", handin(50)).grade("2ac", "three");
     assert_eq!(term.cells(), "100 0 50, 70 81 0");
-    term.says("overrides.csv, line 2: the student is no longer in the roster");
+    term.assert_page_contains("overrides.csv, line 2: the student is no longer in the roster");
 }
 
 /// The fixture has two downloads, of which one is dated only by its files, and a student whose extension is open.

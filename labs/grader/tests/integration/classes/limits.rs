@@ -9,14 +9,14 @@ use grader::roster::Roster;
 use crate::classes::stub::{Term, archive, handin};
 
 #[test]
-fn a_very_deep_folder_costs_only_its_own_row() {
+fn very_deep_folder_affects_only_its_own_submission() {
     let term = Term::new("login\nann\nbo");
-    let deep = format!("bo/{}log.rs", "d/".repeat(2_500));
+    let deep_path = format!("bo/{}log.rs", "d/".repeat(2_500));
     let mut files = labs::submission::handout::unpack(&archive("ann.zip", handin(70))).unwrap();
-    files.insert(deep.into(), labs::stamp::tree::Content::new(""));
+    files.insert(deep_path.into(), labs::stamp::tree::Content::new(""));
     term.put("all.zip", labs::submission::handout::zip(&files).unwrap()).grade("2aa", "all.zip");
     assert_eq!(term.cells(), "70, ?");
-    term.says("no code was found in the first 64 levels");
+    term.assert_page_contains("no code was found in the first 64 levels");
 
     // No path may be that long, so the folder grows at its top.
     let term = Term::new("login\nann\nbo");
@@ -47,11 +47,15 @@ fn the_largest_class_is_matched_and_a_larger_one_is_rejected() {
     };
     download.submissions = (0..20_000).step_by(2).map(submission).collect();
     let roster = Roster::parse(roster(20_000).as_bytes()).unwrap();
-    let (book, ledger) =
+    let (gradebook, ledger) =
         class::record_run(&term.path("out"), "project2aa", &download, Some(roster), |_, _, _| Ok(true))
             .unwrap();
-    let scores =
-        class::scores::Scores::compute(&book, &ledger, &crate::classes::stub::COURSE, &Default::default());
+    let scores = class::scores::Scores::compute(
+        &gradebook,
+        &ledger,
+        &crate::classes::stub::COURSE,
+        &Default::default(),
+    );
     assert!(scores.rows.iter().all(|row| row.remarks[0].contains("contains no code")));
 }
 

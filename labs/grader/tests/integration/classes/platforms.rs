@@ -32,7 +32,7 @@ fn the_files_of_a_canvas_submission_belong_together() {
 }
 
 #[test]
-fn content_decides_what_is_code() {
+fn code_uploads_are_recognised_by_content_not_by_extension() {
     let term = Term::new(CANVAS);
     term.put("all/amesann_101_5001_work.pdf", handin(70))
         .put("all/libo_102_link.html", "https://git.example/bo");
@@ -51,13 +51,13 @@ fn a_canvas_team_has_the_id_of_one_member() {
 }
 
 #[test]
-fn anonymous_canvas_submissions_wait_for_their_names() {
+fn anonymous_canvas_submissions_are_unmatched_until_names_are_revealed() {
     let term = Term::new(CANVAS);
     term.put("all/anon_12345_5001_handin.zip", handin(70))
         .put("all/anon_12345_5002_a.log", "")
         .grade("2aa", "all");
     assert_eq!(term.cells(), "?, ?");
-    term.says("anonymous");
+    term.assert_page_contains("anonymous");
     term.put("named/amesann_101_5001_handin.zip", handin(70)).grade("2aa", "named");
     assert_eq!(term.cells(), "70, 0");
 }
@@ -70,7 +70,7 @@ fn the_number_of_a_moodle_group_is_not_that_of_a_participant() {
     assert_eq!(term.cells(), "70, 70, 0");
     term.put("roster.csv", format!("Identifier,Full name,Other\n{rows}")).grade("2aa", "all");
     assert_eq!(term.cells(), "?, ?, ?");
-    term.says("has the id or account of Cy Wu, but another name");
+    term.assert_page_contains("has the id or account of Cy Wu, but another name");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_name_that_contradicts_an_id_gives_no_points() {
 }
 
 #[test]
-fn an_ambiguous_resubmission_leaves_the_earlier_points_open() {
+fn resubmission_with_an_ambiguous_owner_leaves_the_grade_undecided() {
     let term = Term::new("name,login\nAl Kim,al\nAl Kim,kim\nBo Li,bo");
     term.put("one/al.zip", handin(50))
         .put("one/bo.zip", handin(30))
@@ -150,7 +150,7 @@ fn classroom_50_clones_are_matched_with_their_teams_and_times() {
     term.put("out/deadlines.csv", "part,due,penalty_per_day\n2aa,2026-10-05 23:59 -04:00,10%")
         .grade("2aa", "all");
     assert_eq!(term.cells(), "?, ?, ?, ?");
-    term.says("the ungraded attempt of 2026-10-01");
+    term.assert_page_contains("the ungraded attempt of 2026-10-01");
     term.put("out/submissions.csv", "part,submission,student\n2aa,cs451-hello-ann,ann; cy");
     assert_eq!(term.cells(), "63, ?, ?, 63");
 }
@@ -178,7 +178,7 @@ fn brightspace_gives_the_latest_attempt_with_code() {
 }
 
 #[test]
-fn the_order_of_runs_is_not_the_order_of_submissions() {
+fn order_of_grading_runs_does_not_decide_which_submission_is_latest() {
     for runs in [["ontime", "late", "ontime"], ["late", "ontime", "late"]] {
         let term = Term::new("login\nann\nbo");
         term.put("ontime/ann.zip", handin(50)).put("ontime/bo.zip", handin(30));
@@ -203,7 +203,7 @@ fn a_team_column_alone_shares_no_points() {
     let term = Term::new("login,group\nann,Tue\nbo,Tue\ncy,individual\ndi,individual\ned,Wed");
     term.put("all/ann.zip", handin(70)).put("all/cy.zip", handin(50)).grade("2aa", "all");
     assert_eq!(term.cells(), "70, ?, 50, 0, 0");
-    term.says("teams = true");
+    term.assert_page_contains("teams = true");
     assert_eq!(term.put("out/policy.toml", "teams = false").cells(), "70, 0, 50, 0, 0");
     assert_eq!(term.put("out/policy.toml", "teams = true").cells(), "70, 70, 50, 0, 0");
 }
@@ -221,7 +221,7 @@ fn new_teams_do_not_change_an_earlier_assignment() {
 }
 
 #[test]
-fn an_unmatched_submission_is_in_the_last_line_until_it_is_settled() {
+fn last_output_line_reports_an_unmatched_submission_until_it_is_resolved() {
     let term = Term::new("login\nann\nbo\ncy");
     term.put("all/ann.zip", handin(70)).put("all/final.zip", handin(50)).grade("2aa", "all");
     let last_line = || {

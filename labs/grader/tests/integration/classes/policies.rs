@@ -44,7 +44,7 @@ fn penalties_free_days_extensions_and_overrides_add_up() {
 }
 
 #[test]
-fn an_unknown_time_leaves_the_cells_empty_that_depend_on_it() {
+fn unknown_submission_time_leaves_dependent_grades_empty() {
     let term = Term::new("Student,ID,SIS User ID\nAnn Ames,101,1\nBo Li,102,2");
     term.put("out/deadlines.csv", DEADLINES).put("out/policy.toml", "free_late_days = 1");
     term.put("one/amesann_LATE_101_1_a.zip", handin(80))
@@ -53,15 +53,15 @@ fn an_unknown_time_leaves_the_cells_empty_that_depend_on_it() {
     term.put("two/amesann_LATE_101_3_a.zip", handin(80)).grade("2ab", "two");
     let times = "part,submission,submitted\n2ab,two,2026-10-30 12:00\n2ab,amesann_LATE_101_3_a.zip,2026-10-26T23:30:00Z\n";
     assert_eq!(term.put("out/submissions.csv", times).cells(), "? ?, 80 0");
-    term.says("set `time_zone`");
+    term.assert_page_contains("set `time_zone`");
     assert_eq!(term.put("out/policy.toml", "free_late_days = 1\ntime_zone = 'UTC'").cells(), "? ?, 80 0");
-    term.says("depend on an earlier part");
+    term.assert_page_contains("depend on an earlier part");
     term.put("out/submissions.csv", format!("{times}2aa,amesann_LATE_101_1_a.zip,16 Oct 2026 9:00"));
     assert_eq!(term.cells(), "80 70, 80 0");
 }
 
 #[test]
-fn the_files_mean_the_same_however_they_are_saved() {
+fn policy_files_parse_the_same_in_every_spreadsheet_dialect() {
     let term = term();
     let utf16 = |text: &str| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let saved: [(Vec<u8>, Vec<u8>); 3] = [
@@ -84,7 +84,7 @@ fn the_files_mean_the_same_however_they_are_saved() {
 }
 
 #[test]
-fn mistakes_in_the_files_name_their_cause() {
+fn policy_file_errors_name_their_cause() {
     let term = term();
     for (file, rows, cause) in [
         ("deadlines.csv", "2aa,10/11/2026,10%", "line 2: cannot read the time `10/11/2026`"),

@@ -34,7 +34,7 @@ pub fn commit_name(term: &Term, student: &str) -> String {
 }
 
 #[test]
-fn an_ordinary_class_has_entries_only_for_the_students_who_need_a_decision() {
+fn ordinary_class_flags_only_the_students_who_need_instructor_review() {
     let students = Vec::from_iter((0..60).map(|n| format!("s{n:02}")));
     let term = class(&Vec::from_iter(students.iter().map(String::as_str)), 0);
     term.put("out/extensions.csv", "student,part,days\ns50,2aa,3\ns51,2aa,9");
@@ -70,7 +70,7 @@ fn the_best_of_each_days_last_commit_counts() {
     assert_only_entry(&term, "part 2aa: no collection was near the deadline");
     // The commit that now counts has never been graded.
     assert_eq!(term.put("out/extensions.csv", "student,part,days\nbo,2aa,4").cells(), "90, ?, 70");
-    term.says("run `grade-all` again");
+    term.assert_page_contains("run `grade-all` again");
     assert_eq!(graded(&term), "90, 100, 70");
 }
 
@@ -84,7 +84,7 @@ fn each_part_of_an_assignment_has_its_own_commit() {
 }
 
 #[test]
-fn a_contradicted_date_needs_the_instructors_time() {
+fn backdated_commit_needs_a_submission_time_from_the_instructor() {
     for has_collected in [true, false] {
         let term = class(&["ann"], 0);
         if has_collected {
@@ -100,7 +100,7 @@ fn a_contradicted_date_needs_the_instructors_time() {
 }
 
 #[test]
-fn a_date_in_the_future_is_not_later_than_the_collection() {
+fn future_commit_date_is_capped_at_the_collection_time() {
     let term = class(&["ann", "bo"], 0);
     term.push("ann", noon(30), 100).push("bo", i64::MAX, 100).collect(noon(6));
     assert_eq!(graded(&term), "100, 100");
@@ -132,7 +132,7 @@ fn a_rewritten_or_deleted_repository_loses_nothing() {
 }
 
 #[test]
-fn branches_and_empty_repositories_are_understood() {
+fn branches_and_empty_repositories_are_handled() {
     let term = term("login\nann\nbo\ncy", 0);
     // The default branch `main` was never pushed.
     term.push_files("ann", "trunk", noon(5), &[SOLVED]);
@@ -153,7 +153,7 @@ fn a_shared_repository_counts_for_each_member_by_their_own_deadline() {
     term.put("roster.csv", format!("login,repository\nann,{address}\nbo,{address}")).collect(after(20));
     term.grade_commits("2ac");
     assert_eq!(term.cells(), "80 100, 100 100");
-    term.says("no team in the roster");
+    term.assert_page_contains("no team in the roster");
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn nothing_that_a_student_configures_or_names_is_executed() {
 }
 
 #[test]
-fn mistakes_in_collecting_name_their_cause() {
+fn collect_errors_name_their_cause() {
     let term = class(&["ann"], 0);
     let (roster, folder) = (term.path("roster.csv"), term.path("repos"));
     for (pattern, folder, cause) in [

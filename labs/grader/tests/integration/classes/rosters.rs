@@ -25,7 +25,7 @@ fn spreadsheet_dialects_give_the_same_students() {
 }
 
 #[test]
-fn the_exports_of_platforms_are_understood() {
+fn roster_exports_of_each_platform_are_parsed() {
     let canvas = "Student,ID,SIS User ID,SIS Login ID,Section,Lab (7)\n,,,,,Manual Posting\n\
                   \x20   Points Possible,,,,,9\n\
                   \"Li, Bo\",11,s1,bo,A,\n\"Student, Test\",12,,f00,A,\n";
@@ -60,7 +60,7 @@ fn columns_in_other_languages_are_recognized_by_their_values() {
 }
 
 #[test]
-fn mistakes_name_the_line() {
+fn roster_errors_name_the_line() {
     for (text, expected) in [
         ("name,id\nA,1\n\nB,01\n", "line 4: B has the same id, login or email address as line 2"),
         ("name,id\nLi, Bo,1\n", "line 2: the row has more cells"),
@@ -81,8 +81,8 @@ fn submitters_are_found_by_id_login_email_and_name() {
     let text = "name,id,login,email,github\n\"Núñez, José\",007,jn,jose@x.edu,j-gh\nAl Kim,8,,,\nAl Kim,9,,,";
     let roster = Roster::parse(text.as_bytes()).unwrap();
     for label in ["7", "JN", "jose@x.edu", "jose", "Jose_Nunez (2)", "lab-2-j-gh"] {
-        let by = Submitter { label: label.into(), ..Submitter::default() };
-        assert_eq!(roster.find(Platform::Plain, &by).students, [0], "{label}");
+        let submitter = Submitter { label: label.into(), ..Submitter::default() };
+        assert_eq!(roster.find(Platform::Plain, &submitter).students, [0], "{label}");
     }
     let find = |platform, name: &str, id: &str| {
         roster
@@ -97,7 +97,7 @@ fn submitters_are_found_by_id_login_email_and_name() {
 }
 
 #[test]
-fn a_column_of_grades_is_not_the_column_of_partners() {
+fn grade_column_is_not_mistaken_for_the_partner_column() {
     for (title, cell, partners) in [
         ("Partner Evaluation (4711)", "2.00", 0),
         ("Partner Evaluation", "complete", 0),

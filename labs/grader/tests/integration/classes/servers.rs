@@ -31,7 +31,7 @@ fn assert_prints(grader: &mut Command, expected: &str) {
 }
 
 #[test]
-fn neither_the_hash_function_nor_a_banner_matters() {
+fn collection_works_with_any_git_hash_function_and_server_banner() {
     for default in ["sha1", "sha256"] {
         let term = class(&["ann"], 0);
         term.git("bo", &["init", "-q", "--bare", "--object-format=sha256", "--initial-branch=absent"], "");
@@ -66,7 +66,7 @@ fn a_guessed_encoding_of_the_roster_is_reported_once() {
 }
 
 #[test]
-fn ssh_may_not_ask_and_its_failure_comes_with_advice() {
+fn ssh_runs_in_batch_mode_and_its_failure_includes_advice() {
     let script =
         "echo >>logins; case $* in *BatchMode=yes*) echo 'Host key verification failed.' >&2; exit 255; esac";
     let expected = "cannot be fetched: Host key verification failed: connect to the server once";
@@ -81,10 +81,10 @@ fn an_ssh_command_that_is_configured_for_the_collections_folder_is_used() {
     let mut grader = collect(&term, "case $* in *course-key*BatchMode=yes*) ;; *) exit 255; esac");
     let folder = term.path("").canonicalize().unwrap().display().to_string();
     term.put("course.gitconfig", format!("[core]\nsshCommand = {folder}/ssh -i course-key"));
-    let general = format!("[core]\nsshCommand = {folder}/ssh -i other-key");
+    let global_config = format!("[core]\nsshCommand = {folder}/ssh -i other-key");
     term.put(
         "gitconfig",
-        format!("{general}\n[includeIf \"gitdir:{folder}/repos/\"]\npath = course.gitconfig"),
+        format!("{global_config}\n[includeIf \"gitdir:{folder}/repos/\"]\npath = course.gitconfig"),
     );
     grader.env_remove("GIT_SSH_COMMAND").env("GIT_CONFIG_GLOBAL", term.path("gitconfig"));
     assert_prints(&mut grader, "ann: 1 new commit");
@@ -98,7 +98,7 @@ fn a_throttled_fetch_is_retried() {
 }
 
 #[test]
-fn ssh_ends_with_the_grader() {
+fn ssh_process_does_not_outlive_the_grader() {
     let term = class(&["ann"], 0);
     assert!(Command::new("mkfifo").arg(term.path("pipe")).status().unwrap().success());
     let mut grader = collect(&term, "(sleep 20; echo survived) >pipe").stdout(Stdio::null()).spawn().unwrap();

@@ -17,13 +17,13 @@ fn a_file_that_cannot_be_reached_is_an_error_and_nothing_is_lost() {
     term.put("out/overrides.csv", "").push("ann", noon(8), 100).collect(after(8));
     term.grade_commits("2aa");
     term.grade_commits("2ac");
-    let (gradebook, away) = ((term.cells(), term.read("out/gradebook.csv")), term.path("away"));
+    let (gradebook, moved_path) = ((term.cells(), term.read("out/gradebook.csv")), term.path("away"));
     let files = "class.toml grades.csv policy.toml deadlines.csv overrides.csv repositories project2ac \
                  repositories/project2aa.json";
     for name in files.split(' ').map(|name| format!("out/{name}")).chain(["repos/collection.toml".to_owned()])
     {
         let file = term.path(&name);
-        std::fs::rename(&file, &away).unwrap();
+        std::fs::rename(&file, &moved_path).unwrap();
         // The first link leads to a volume that is not mounted, and the second makes each access fail.
         for target in [&term.path("unmounted"), &file] {
             symlink(target, &file).unwrap();
@@ -35,7 +35,7 @@ fn a_file_that_cannot_be_reached_is_an_error_and_nothing_is_lost() {
             );
             std::fs::remove_file(&file).unwrap();
         }
-        std::fs::rename(&away, &file).unwrap();
+        std::fs::rename(&moved_path, &file).unwrap();
     }
     assert_eq!((term.cells(), term.read("out/gradebook.csv")), gradebook);
 }
@@ -50,10 +50,10 @@ fn only_the_graders_own_feedback_is_deleted() {
     let others = ["A___B-comments.html", "notes.html", "returned.zip"];
     others.iter().for_each(|name| _ = term.put(&format!("{folder}/{name}"), &page));
     assert_eq!(term.put("out/extensions.csv", "student,part,days\nann,2aa,9\nbo,2aa,9").cells(), "?, ?");
-    let mut left =
+    let mut remaining_files =
         Vec::from_iter(std::fs::read_dir(term.path(folder)).unwrap().map(|entry| entry.unwrap().file_name()));
-    left.sort();
-    assert_eq!(left, others);
+    remaining_files.sort();
+    assert_eq!(remaining_files, others);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_new_output_folder_keeps_a_file_with_the_name_of_an_export() {
 }
 
 #[test]
-fn a_change_of_the_hash_function_deletes_nothing() {
+fn changing_the_git_hash_function_deletes_no_files() {
     let term = Term::new("login\nann");
     std::fs::create_dir(term.path("server")).unwrap();
     term.git("ann", &["init", "-q", "--bare", "--object-format=sha256", "-b", "main"], "");

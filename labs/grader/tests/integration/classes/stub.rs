@@ -67,20 +67,20 @@ pub fn corrected(percent: u32, corrections: u32) -> u32 {
 
 /// A folder with downloads, `roster.csv` and the output folder `out`. Each part weighs 100.
 pub struct Term {
-    place: TempDir,
+    temp_dir: TempDir,
     /// The number of times that the tests of each assignment have been corrected.
     corrections: RefCell<BTreeMap<String, u32>>,
 }
 
 impl Term {
     pub fn new(roster: impl AsRef<[u8]>) -> Term {
-        let term = Term { place: tempfile::tempdir().unwrap(), corrections: RefCell::default() };
+        let term = Term { temp_dir: tempfile::tempdir().unwrap(), corrections: RefCell::default() };
         term.put("roster.csv", roster);
         term
     }
 
     pub fn path(&self, relative: &str) -> PathBuf {
-        self.place.path().join(relative)
+        self.temp_dir.path().join(relative)
     }
 
     pub fn put(&self, file: &str, content: impl AsRef<[u8]>) -> &Term {
@@ -127,7 +127,9 @@ impl Term {
         roster: Option<Roster>,
     ) -> anyhow::Result<()> {
         let corrections = self.corrections.borrow().get(target).copied().unwrap_or(0);
-        let grade = |book: &mut _, found: &_, path: &_| grade(book, target, corrections, found, path);
+        let grade = |gradebook: &mut _, submission: &_, path: &_| {
+            grade(gradebook, target, corrections, submission, path)
+        };
         class::record_run(&self.path("out"), target, download, roster, grade).map(drop)
     }
 
@@ -180,7 +182,7 @@ impl Term {
 
     /// Asserts that the class page of the last assignment says `text`.
     #[track_caller]
-    pub fn says(&self, text: &str) {
+    pub fn assert_page_contains(&self, text: &str) {
         let page = self.read("out/index.html");
         assert!(page.contains(text), "{text} is missing in {}", page.split("</style>").last().unwrap());
     }
@@ -192,23 +194,24 @@ fn config() -> CourseConfig {
 }
 
 fn grade(
-    book: &mut Gradebook,
+    gradebook: &mut Gradebook,
     target: &str,
     corrections: u32,
-    found: &Submission,
+    submission: &Submission,
     path: &Path,
 ) -> Result<bool, String> {
-    found.error.clone().map_or(Ok(()), Err)?;
+    submission.error.clone().map_or(Ok(()), Err)?;
     let mut graded = Graded { max: 100, ..Graded::new(target) };
     let mut result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 100, "status": 1,
         "whole": true, "base": 1, "tests": [] });
     match intake::open(path, &RELEASES.first) {
         Ok((sources, notes)) => {
             let text = String::from_utf8_lossy(sources.get("raft/src/election.rs").unwrap_or_default());
-            let stated = |start: &str| text.lines().find_map(|line| line.strip_prefix(start)?.parse().ok());
+            let number_after =
+                |start: &str| text.lines().find_map(|line| line.strip_prefix(start)?.parse().ok());
             let points = |part: &str| {
                 corrected(
-                    stated(&format!("// {part} earns ")).or(stated("// earns ")).unwrap_or(0),
+                    number_after(&format!("// {part} earns ")).or(number_after("// earns ")).unwrap_or(0),
                     corrections,
                 )
             };
@@ -231,6 +234,6 @@ fn grade(
     }
     // Until a correction, the results are like those of a release that recorded no version of the tests.
     let digest = if corrections == 0 { target.to_owned() } else { format!("{target}-tests-0-{corrections}") };
-    book.add(&found.name, &digest, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
+    gradebook.add(&submission.name, &digest, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
     Ok(true)
 }

@@ -7,7 +7,7 @@ use labs::submission::Effect;
 use crate::submissions::{GRADER, SOLVED_2AA, notes, on_disk, replace, text};
 
 #[test]
-fn the_tests_are_completed_for_an_added_field() {
+fn struct_literals_in_tests_get_the_field_that_a_student_added() {
     let tree = on_disk(&SOLVED_2AA);
     replace(&tree, "raft/src/types.rs", "pub struct LogId {", "pub struct LogId { own: u8,");
     let prepared = GRADER.prepare(tree.path(), &["raft"]).unwrap();
@@ -20,7 +20,7 @@ fn the_tests_are_completed_for_an_added_field() {
 }
 
 #[test]
-fn arms_for_an_added_variant_are_kept_in_given_code() {
+fn match_arms_for_an_added_variant_are_kept_in_given_code() {
     let tree = on_disk(&SOLVED_2AA);
     let file = "kv/src/raftstore/error.rs";
     replace(&tree, file, "    Invalid(String),", "    Invalid(String), #[error(\"own\")] Own,");

@@ -72,9 +72,9 @@ fn apply(tree: &Path, n: usize, edit: &Edit, suite: &str) -> bool {
         }
         Edit::NewFile((text, is_forbidden), declaration) => {
             append(&tree.join(format!("raft/src/new{n}.rs")), text);
-            declaration
-                .iter()
-                .for_each(|before| append(&tree.join("raft/src/lib.rs"), &format!("{before} mod new{n};")));
+            declaration.iter().for_each(|attribute| {
+                append(&tree.join("raft/src/lib.rs"), &format!("{attribute} mod new{n};"))
+            });
             *is_forbidden && *declaration == Some("") && is_compiled("raft/src/lib.rs", suite)
         }
         Edit::Setting(file) => {
@@ -106,7 +106,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(25), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn home_and_grader_agree_on_acceptance(
+    fn local_check_and_grader_accept_the_same_submissions(
         edits in prop::collection::vec(edit(), 1..5),
         suite in prop::sample::select(&["raft", "raft", "cluster", "client"][..]),
         only_changed_files in any::<bool>(),

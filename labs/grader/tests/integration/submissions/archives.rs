@@ -62,7 +62,7 @@ fn an_unreadable_file_is_rejected_with_its_cause() {
 }
 
 #[test]
-fn names_that_lead_out_of_the_archive_stay_inside() {
+fn path_traversal_entries_stay_inside_the_archive() {
     for name in ["../../tinykv/raft/src/log.rs", "/srv/tinykv/raft/src/log.rs", ".\\raft\\src\\log.rs"] {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, tar(&[(name, "// mine")])).unwrap();

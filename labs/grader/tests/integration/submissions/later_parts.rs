@@ -12,10 +12,10 @@ use labs::syntax::Crates;
 use crate::submissions::{GRADER, root};
 
 /// Returns the tree that the grader builds for `part` after compile errors in all of `files`.
-fn retried(part: &str, files: &[&Path]) -> Option<Assembly> {
+fn assembly_after_errors(part: &str, files: &[&Path]) -> Option<Assembly> {
     let error = |file: &&Path| {
-        let at = format!("{}:1", file.display());
-        CompileError { at, message: "expected `;`".into(), rendered: String::new() }
+        let location = format!("{}:1", file.display());
+        CompileError { at: location, message: "expected `;`".into(), rendered: String::new() }
     };
     let errors = CompileErrors { crate_name: String::new(), errors: files.iter().map(error).collect() };
     let files = files.iter().map(|file| (file.to_path_buf(), Content::new("broken"))).collect();
@@ -24,7 +24,7 @@ fn retried(part: &str, files: &[&Path]) -> Option<Assembly> {
 }
 
 #[test]
-fn a_file_is_set_aside_only_if_all_its_holes_belong_to_later_parts() {
+fn broken_file_is_replaced_only_if_all_its_holes_belong_to_later_parts() {
     let (crates, parts) = (Crates::find(&root()).unwrap(), &GRADER.rules.course().parts);
     let holes = parts.iter().flat_map(|part| part.holes.iter().map(move |hole| (part, hole)));
     let holes: BTreeSet<_> =
@@ -32,7 +32,8 @@ fn a_file_is_set_aside_only_if_all_its_holes_belong_to_later_parts() {
     for part in parts {
         for (_, file) in &holes {
             let is_needed = holes.iter().any(|(order, other)| other == file && *order <= part.order);
-            let compiled = retried(&part.id, &[file]).map(|assembly| assembly.files[file].clone());
+            let compiled =
+                assembly_after_errors(&part.id, &[file]).map(|assembly| assembly.files[file].clone());
             let expected = (!is_needed).then(|| GRADER.rules.files()[file].clone());
             assert!(compiled == expected, "{} in part {}", file.display(), part.id);
         }
@@ -40,10 +41,14 @@ fn a_file_is_set_aside_only_if_all_its_holes_belong_to_later_parts() {
 }
 
 #[test]
-fn nothing_is_set_aside_if_another_file_has_an_error_too() {
-    let later = Path::new("scheduler/src/balance.rs");
-    assert!(retried("3b", &[later]).unwrap().notes[0].at.starts_with("scheduler/src/balance.rs:1"));
+fn no_file_is_replaced_if_a_needed_file_also_fails_to_compile() {
+    let later_file = Path::new("scheduler/src/balance.rs");
+    assert!(
+        assembly_after_errors("3b", &[later_file]).unwrap().notes[0]
+            .at
+            .starts_with("scheduler/src/balance.rs:1")
+    );
     for other in ["kv/src/raftstore/operation/split.rs", "kv/src/own.rs"] {
-        assert!(retried("3b", &[later, Path::new(other)]).is_none(), "{other}");
+        assert!(assembly_after_errors("3b", &[later_file, Path::new(other)]).is_none(), "{other}");
     }
 }

@@ -56,8 +56,8 @@ fn additions_to_every_given_file_stay_in_their_module() {
         );
         assert!(added.contains_key(Path::new("kv/src/raftstore/heirs.rs")));
         for (file, count) in added {
-            let found = text(&assembly.files, &file).matches("added_").count();
-            assert!(found >= count, "{} has {found} of {count} additions", file.display());
+            let kept_count = text(&assembly.files, &file).matches("added_").count();
+            assert!(kept_count >= count, "{} has {kept_count} of {count} additions", file.display());
         }
     }
 }
@@ -78,26 +78,27 @@ fn a_changed_file_gets_the_current_code_under_its_old_path() {
 
 #[test]
 fn additions_follow_the_renames_of_the_course() {
-    let (mut files, given, own) = (old_tree(true), "scheduler/src/liveness.rs", "scheduler/src/lib.rs");
-    let changed = text(&files, given).replace("\nstruct Heard", "\npub struct Heard")
+    let (mut files, given_file, student_file) =
+        (old_tree(true), "scheduler/src/liveness.rs", "scheduler/src/lib.rs");
+    let changed = text(&files, given_file).replace("\nstruct Heard", "\npub struct Heard")
         + "impl Liveness { fn added(&mut self) -> String { self.hear(OWN_SILENCE_MS); other.hear() } }";
-    files.insert(given.into(), Content::new(changed.clone()));
-    files.insert(own.into(), Content::new(format!("{}mod mine;", text(&files, own))));
+    files.insert(given_file.into(), Content::new(changed.clone()));
+    files.insert(student_file.into(), Content::new(format!("{}mod mine;", text(&files, student_file))));
     files.insert("scheduler/src/mine.rs".into(), Content::new("use crate::liveness::Heard;"));
     let assembly = GRADER.prepare(on_disk(&files).path(), &["cluster"]).unwrap().assembly;
     assert!(assembly.notes.is_empty(), "{:?}", assembly.notes);
-    let graded = text(&assembly.files, given);
+    let graded = text(&assembly.files, given_file);
     assert!(
         graded.contains("-> String { self.record_contact(SCHEDULER_PAUSE_MS); other.hear() }"),
         "{graded}"
     );
     assert!(graded.contains("pub struct StoreLiveness"), "{graded}");
     assert_eq!(text(&assembly.files, "scheduler/src/mine.rs"), "use crate::liveness::StoreLiveness;");
-    assert_eq!(text(&assembly.own, given), changed, "the submission is recorded as it came");
+    assert_eq!(text(&assembly.own, given_file), changed, "the submission is recorded as it came");
 }
 
 #[test]
-fn code_that_has_changed_its_folder_does_not_depend_on_super() {
+fn moved_modules_use_no_super_paths() {
     for (old, new) in layout::MOVES {
         let depth = |file: &str| file.trim_end_matches("/mod.rs").matches('/').count();
         for new in new.iter().filter(|new| depth(new) != depth(old)) {
@@ -113,6 +114,10 @@ fn a_change_to_a_removed_file_is_reported() {
     files.insert(removed.into(), Content::new("struct Given;"));
     let mut files = handout::add_to(files).unwrap();
     files.insert(removed.into(), Content::new("struct Given; fn added() {}"));
-    let found = notes(&GRADER.prepare(on_disk(&files).path(), &["cluster"]).unwrap(), Effect::Replaced);
-    assert!(found.starts_with("kv/src/raftstore/removed.rs:1 The course no longer has this file"), "{found}");
+    let replaced_notes =
+        notes(&GRADER.prepare(on_disk(&files).path(), &["cluster"]).unwrap(), Effect::Replaced);
+    assert!(
+        replaced_notes.starts_with("kv/src/raftstore/removed.rs:1 The course no longer has this file"),
+        "{replaced_notes}"
+    );
 }

@@ -15,21 +15,21 @@ use labs::submission::{Effect, handout};
 
 use crate::submissions::{GRADER, SOLVED_2AA, append, notes, on_disk, replace, root, stamp, text};
 
-const ALL: &[&str] = &["raft", "cluster", "client"];
+const ALL_SUITES: &[&str] = &["raft", "cluster", "client"];
 
 #[test]
-fn our_solution_passes_without_a_note_at_both_levels_sealed_or_not() {
-    let all = Course::load(&root()).unwrap().parts.into_iter().map(|part| part.id).collect();
+fn reference_solution_is_accepted_without_notes_at_both_levels_obfuscated_or_not() {
+    let all_parts = Course::load(&root()).unwrap().parts.into_iter().map(|part| part.id).collect();
     let solved =
-        handout::add_to(Stamper::new(&root()).unwrap().files(&Open::AllBut(all)).unwrap().0).unwrap();
+        handout::add_to(Stamper::new(&root()).unwrap().files(&Open::AllBut(all_parts)).unwrap().0).unwrap();
     let [guided, open] = [Level::Guided, Level::Open].map(|level| level.stamper(&root()).unwrap().sealed());
     for files in [solved, stamp(&guided, "4c"), stamp(&open, "3c")] {
-        assert_eq!(GRADER.prepare(on_disk(&files).path(), ALL).unwrap().assembly.notes, []);
+        assert_eq!(GRADER.prepare(on_disk(&files).path(), ALL_SUITES).unwrap().assembly.notes, []);
     }
 }
 
 #[test]
-fn part_5_is_handed_out_without_its_design_and_takes_the_students_own() {
+fn part_5_is_handed_out_as_a_skeleton_and_accepts_student_modules() {
     let folder = Path::new("kv/percolator/src");
     let handed_out = SOLVED_2AA.keys().filter_map(|file| file.strip_prefix(folder).ok()?.to_str());
     assert_eq!(Vec::from_iter(handed_out), ["client.rs", "cluster.rs", "error.rs", "lib.rs", "rpc.rs"]);
@@ -50,7 +50,7 @@ fn forbidden_code_in_part_5_costs_only_the_points_of_part_5() {
     let tree = on_disk(&SOLVED_2AA);
     append(&tree.path().join("kv/percolator/src/client.rs"), crate::submissions::code::FORBIDDEN[0].0);
     let is_rejected = |suite: &&str| GRADER.prepare(tree.path(), &[suite]).unwrap().assembly.is_rejected();
-    assert_eq!(Vec::from_iter(ALL.iter().copied().filter(is_rejected)), ["client"]);
+    assert_eq!(Vec::from_iter(ALL_SUITES.iter().copied().filter(is_rejected)), ["client"]);
 }
 
 #[test]
@@ -59,11 +59,11 @@ fn a_tree_without_part_5_is_graded_for_the_other_parts() {
     for folder in ["kv/percolator", "tests/client"] {
         fs::remove_dir_all(tree.path().join(folder)).unwrap();
     }
-    assert_eq!(GRADER.prepare(tree.path(), ALL).unwrap().assembly.notes, []);
+    assert_eq!(GRADER.prepare(tree.path(), ALL_SUITES).unwrap().assembly.notes, []);
 }
 
 #[test]
-fn a_seal_must_be_harmless_and_name_its_own_part() {
+fn obfuscated_body_must_be_safe_code_and_name_its_own_part() {
     let hole = "todo!(\"2ab: raft::quorum::committed_index\")";
     for (part, body, cause) in [
         ("2ab", "{ 7 }", None),
@@ -74,8 +74,11 @@ fn a_seal_must_be_harmless_and_name_its_own_part() {
     ] {
         let tree = on_disk(&SOLVED_2AA);
         replace(&tree, "raft/src/quorum.rs", hole, &seal::close(part, body));
-        let found = notes(&GRADER.prepare(tree.path(), &["raft"]).unwrap(), Effect::Rejected);
-        assert!(cause.map_or(found.is_empty(), |cause| found.contains(cause)), "{part} {body}: {found}");
+        let rejections = notes(&GRADER.prepare(tree.path(), &["raft"]).unwrap(), Effect::Rejected);
+        assert!(
+            cause.map_or(rejections.is_empty(), |cause| rejections.contains(cause)),
+            "{part} {body}: {rejections}"
+        );
     }
 }
 
@@ -97,7 +100,7 @@ fn a_correction_reaches_an_older_tree_and_keeps_its_additions() {
     replace(&student, "kv/src/raftstore/peer.rs", "Ok(Peer {", "Ok(Peer { own: 2,");
     replace(&student, "raft/src/role.rs", "    pub unsent: bool,", "pub unsent: bool, pub acks: u8,");
 
-    let prepared = Preparer::new(course.path()).unwrap().prepare(student.path(), ALL).unwrap();
+    let prepared = Preparer::new(course.path()).unwrap().prepare(student.path(), ALL_SUITES).unwrap();
     assert_eq!(prepared.assembly.notes, [], "the course's changes are not the student's");
     assert!(prepared.is_outdated);
     for (file, expected) in [
@@ -114,8 +117,8 @@ fn a_correction_reaches_an_older_tree_and_keeps_its_additions() {
 fn every_given_file_keeps_a_new_module_and_new_fields() {
     let tree = on_disk(&SOLVED_2AA);
     let is_given = |file: &&PathBuf| GRADER.rules.is_source(file) && !GRADER.rules.is_students(file);
-    let given: Vec<&PathBuf> = SOLVED_2AA.keys().filter(is_given).collect();
-    for file in &given {
+    let given_files: Vec<&PathBuf> = SOLVED_2AA.keys().filter(is_given).collect();
+    for file in &given_files {
         let original = fs::read_to_string(tree.path().join(file)).unwrap();
         let opens_struct = |line: &str| line.starts_with("pub struct ") && line.ends_with(" {");
         let lines = original
@@ -124,10 +127,10 @@ fn every_given_file_keeps_a_new_module_and_new_fields() {
         fs::write(tree.path().join(file), lines.collect::<String>() + "mod own { fn helper() {} }\n")
             .unwrap();
     }
-    let assembly = GRADER.prepare(tree.path(), ALL).unwrap().assembly;
+    let assembly = GRADER.prepare(tree.path(), ALL_SUITES).unwrap().assembly;
     assert!(assembly.notes.iter().all(|note| note.message.contains("completed for")), "{:?}", assembly.notes);
     // The conformance suite of the engines is behind a feature, so it is not compiled.
-    for file in given.into_iter().filter(|file| !file.ends_with("conformance.rs")) {
+    for file in given_files.into_iter().filter(|file| !file.ends_with("conformance.rs")) {
         // The grader completes the literals and patterns of the structs, which this student has not done.
         let tokens = |text: &[u8]| {
             let text = String::from_utf8_lossy(text).split_whitespace().collect::<String>();
@@ -179,15 +182,23 @@ fn seeds_depend_only_on_the_students_code() {
         (Course::load(&root()).unwrap(), on_disk(&SOLVED_2AA), on_disk(&SOLVED_2AA));
     let digests =
         |course_at: &Path| BuildDir::open(course_at, &course).unwrap().digests(tree.path()).unwrap();
-    let (ours, elsewhere) = (digests(&root()), digests(other_course.path()));
-    assert_eq!(ours.source, elsewhere.source);
-    assert_ne!(ours.all, elsewhere.all);
+    let (original_digests, other_course_digests) = (digests(&root()), digests(other_course.path()));
+    assert_eq!(original_digests.source, other_course_digests.source);
+    assert_ne!(original_digests.all, other_course_digests.all);
     fs::write(other_course.path().join("grades.csv"), "").unwrap();
-    assert_eq!(digests(other_course.path()).all, elsewhere.all, "results beside a course do not change it");
+    assert_eq!(
+        digests(other_course.path()).all,
+        other_course_digests.all,
+        "results beside a course do not change it"
+    );
     fs::remove_file(tree.path().join("Cargo.toml")).unwrap();
-    assert_eq!(digests(&root()).source, ours.source);
+    assert_eq!(digests(&root()).source, original_digests.source);
     append(&tree.path().join("raft/src/role.rs"), "fn helper() {}");
-    assert_ne!(digests(&root()).source, ours.source, "an addition to a given file could exploit known seeds");
+    assert_ne!(
+        digests(&root()).source,
+        original_digests.source,
+        "an addition to a given file could exploit known seeds"
+    );
 }
 
 #[test]
@@ -196,35 +207,35 @@ fn no_build_sees_what_an_earlier_build_or_release_has_left() {
     let folder = course.path().join("target/grader");
     let leftovers =
         ["tree/target/debug/incremental/state", "tree/raft/src/target/own.rs", "judge-raft-guided-0"];
-    let leave = |names: &[&str]| {
+    let create_files = |names: &[&str]| {
         for file in names.iter().map(|name| folder.join(name)) {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, "").unwrap();
         }
     };
-    let found = || leftovers.map(|name| folder.join(name).exists());
-    leave(&leftovers);
+    let leftovers_exist = || leftovers.map(|name| folder.join(name).exists());
+    create_files(&leftovers);
     let build_dir = BuildDir::open(course.path(), &Course::load(&root()).unwrap()).unwrap();
     let tree = build_dir.lay_out(course.path()).unwrap().unwrap();
-    assert_eq!(found(), [false; 3]);
+    assert_eq!(leftovers_exist(), [false; 3]);
     build_dir.compile(|| Ok(()), |()| true).unwrap();
-    leave(&leftovers[..2]);
-    assert_eq!(build_dir.compile(|| Ok(found()), |_| true).unwrap(), [false; 3]);
+    create_files(&leftovers[..2]);
+    assert_eq!(build_dir.compile(|| Ok(leftovers_exist()), |_| true).unwrap(), [false; 3]);
     assert!(tree.join("raft/src/election.rs").exists());
 }
 
 #[test]
-fn a_copy_of_our_solution_is_found_unless_it_is_still_sealed() {
+fn copy_of_the_reference_solution_is_detected_unless_still_obfuscated() {
     let build_dir = BuildDir::open(&root(), &Course::load(&root()).unwrap()).unwrap();
-    let alike = |files: &Files| {
-        let ours =
+    let similar_pairs = |files: &Files| {
+        let reference =
             ["2aa", "2ab"].map(|part| (part.to_owned(), similar::prints(&build_dir.solutions()[part])));
-        let theirs =
+        let submission =
             ("alice".to_owned(), similar::prints(&build_dir.written(on_disk(files).path()).unwrap()));
-        let all: Vec<_> = [theirs].into_iter().chain(ours).collect();
-        similar::pairs(&all, &similar::prints(&build_dir.handed_out()))
+        let submissions: Vec<_> = [submission].into_iter().chain(reference).collect();
+        similar::pairs(&submissions, &similar::prints(&build_dir.handed_out()))
     };
-    let found = alike(&SOLVED_2AA);
-    assert!(found.len() == 1 && found[0].names == ["alice", "2aa"] && found[0].percent > 50, "{found:?}");
-    assert_eq!(alike(&stamp(&Stamper::new(&root()).unwrap().sealed(), "2ab")), []);
+    let pairs = similar_pairs(&SOLVED_2AA);
+    assert!(pairs.len() == 1 && pairs[0].names == ["alice", "2aa"] && pairs[0].percent > 50, "{pairs:?}");
+    assert_eq!(similar_pairs(&stamp(&Stamper::new(&root()).unwrap().sealed(), "2ab")), []);
 }

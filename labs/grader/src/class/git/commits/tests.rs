@@ -132,7 +132,7 @@ fn check(table: &[(&str, &str, Result<u32, &str>)]) {
 }
 
 #[test]
-fn only_candidates_are_tried() {
+fn only_candidate_commits_are_graded() {
     check(&[
         ("last commit", "main -9 100, main -5 70, collect 1", Ok(70)),
         ("last commit", "main -9 20, side -8 100, main -5 70, collect 1", Ok(100)),
@@ -160,7 +160,7 @@ fn only_candidates_are_tried() {
 }
 
 #[test]
-fn the_best_candidate_counts_unless_a_rule_gives_an_entry() {
+fn best_candidate_commit_counts_unless_a_rule_requires_review() {
     let branches = |count| String::from_iter((0..count).map(|branch| format!("side{branch} -5 50, ")));
     check(&[
         ("chosen commit", "main -9 40 chosen, main -5 70, collect 1", Ok(40)),
@@ -179,7 +179,7 @@ fn the_best_candidate_counts_unless_a_rule_gives_an_entry() {
 }
 
 #[test]
-fn only_a_plain_submission_gains_points_by_itself() {
+fn only_commits_of_clear_authorship_gain_points_without_review() {
     check(&[
         ("plain submission", "main -9 24, tag -5 100, collect 1", Ok(100)),
         ("plain submission", "main -9 100, tag = main, main -5 24, collect 1", Ok(100)),

@@ -36,9 +36,9 @@ fn deadline(day: u32, spelling: usize) -> String {
 impl Run {
     /// Returns the time of `step`. Most times are within an hour of midnight, and no two are equal.
     fn time(&self, step: usize) -> DateTime {
-        let thirds = self.clock[step];
-        let minute = self.clock[..step].iter().filter(|earlier| **earlier == thirds).count();
-        local(thirds / 3, [0, 12, 23][thirds as usize % 3], minute as i8)
+        let thirds_of_day = self.clock[step];
+        let minute = self.clock[..step].iter().filter(|earlier| **earlier == thirds_of_day).count();
+        local(thirds_of_day / 3, [0, 12, 23][thirds_of_day as usize % 3], minute as i8)
     }
 
     pub(super) fn write_policy(&self) {
@@ -84,8 +84,8 @@ impl Run {
                 None => ("No submission".to_owned(), "-".to_owned()),
             };
             if work.platform_extension > 0 {
-                let until = local(work.platform_extension, 23, 59).strftime(MOODLE_TIME);
-                status += &format!(" - Extension granted until: {until}");
+                let extension_end = local(work.platform_extension, 23, 59).strftime(MOODLE_TIME);
+                status += &format!(" - Extension granted until: {extension_end}");
             }
             format!("Participant 7{part}{n},{name},u{n}@x.edu,\"{status}\",\"{time}\"\n")
         };

@@ -107,7 +107,7 @@ impl Run {
             Step::Extend { student, days } if !self.work[student].has_backdated => {
                 (self.extensions[student], self.is_extended) = (days, true);
                 let rows =
-                    STUDENTS.iter().zip(self.extensions).map(|(who, days)| format!("\n{who},2aa,{days}"));
+                    STUDENTS.iter().zip(self.extensions).map(|(login, days)| format!("\n{login},2aa,{days}"));
                 term.put("out/extensions.csv", format!("student,part,days{}", String::from_iter(rows)));
                 return self.graded.is_some();
             }
@@ -145,17 +145,18 @@ impl Run {
                     * (10 - (late_days(hour) - self.free_days).clamp(0, 10))
                     / 10
             };
-            let truth = (0..commits.len()).filter(is_last_of_day).map(|n| value(commits[n])).max().unwrap();
-            let has_time = late_days(*collected_at) <= if truth == 0 { self.free_days } else { 0 };
-            let is_right = match cell {
-                "?" => has_time && truth < 100 || work.has_backdated || self.is_extended,
+            let expected =
+                (0..commits.len()).filter(is_last_of_day).map(|n| value(commits[n])).max().unwrap();
+            let has_time = late_days(*collected_at) <= if expected == 0 { self.free_days } else { 0 };
+            let is_correct = match cell {
+                "?" => has_time && expected < 100 || work.has_backdated || self.is_extended,
                 // A backdated commit may be on time after all, if an extension covers the collection that saw it.
                 "100" if work.has_backdated && self.extensions[student] > 0 => true,
-                _ => cell == truth.to_string() && (truth == 100 || !has_time),
+                _ => cell == expected.to_string() && (expected == 100 || !has_time),
             };
             prop_assert!(
-                is_right,
-                "student {student} has {cell}, not {truth}:\n{}",
+                is_correct,
+                "student {student} has {cell}, not {expected}:\n{}",
                 self.term.read("out/gradebook.csv")
             );
         }
@@ -173,7 +174,7 @@ proptest! {
     })]
 
     #[test]
-    fn cells_stay_right_or_empty_through_a_term_on_git(free_days in 0..3u32, steps in steps()) {
+    fn grades_stay_correct_or_empty_through_a_random_semester_on_git(free_days in 0..3u32, steps in steps()) {
         let mut run = Run {
             term: term(&format!("login\n{}", STUDENTS.join("\n")), free_days),
             hour: DUE - 48,

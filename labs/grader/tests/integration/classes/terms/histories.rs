@@ -150,7 +150,7 @@ impl Server {
 struct Deadline {
     teams: [usize; 4],
     /// For each team, the points of the best reference at the deadline, if the team was collected then.
-    proved: [Option<u32>; 2],
+    collected_points: [Option<u32>; 2],
     /// Each student's last cell without an entry.
     cells: [f64; 4],
 }
@@ -162,7 +162,7 @@ struct Run {
     servers: [Server; 2],
     deadlines: Vec<Deadline>,
     /// The students who have changed teams.
-    movers: BTreeSet<usize>,
+    moved_students: BTreeSet<usize>,
 }
 
 impl Run {
@@ -181,9 +181,11 @@ impl Run {
         Ok(())
     }
 
-    fn enrol(&self, only: Option<usize>) -> &Term {
-        let students =
-            STUDENTS.iter().zip(self.teams).filter(|(_, team)| only.is_none_or(|only| only == *team));
+    fn enrol(&self, only_team: Option<usize>) -> &Term {
+        let students = STUDENTS
+            .iter()
+            .zip(self.teams)
+            .filter(|(_, team)| only_team.is_none_or(|only_team| only_team == *team));
         let rows = students.map(|(student, team)| format!("\n{student},{0},@{0}", TEAMS[team]));
         self.term.enrol(&format!("login,team,repository{}", String::from_iter(rows)))
     }
@@ -261,7 +263,7 @@ impl Run {
 
     fn pass_deadline(&mut self, part: usize, collection: Option<Step>) -> Result<(), TestCaseError> {
         self.hour = PARTS[part].1;
-        let proved = [0, 1].map(|team| {
+        let collected_points = [0, 1].map(|team| {
             let Server { commits, branches, .. } = &self.servers[team];
             let is_collected =
                 matches!(collection, Some(Step::Collect { only }) if only.is_none_or(|only| only == team));
@@ -272,7 +274,7 @@ impl Run {
             };
             branches.iter().map(points).max().filter(|_| is_collected)
         });
-        self.deadlines.push(Deadline { teams: self.teams, proved, cells: [0.0; 4] });
+        self.deadlines.push(Deadline { teams: self.teams, collected_points, cells: [0.0; 4] });
         collection.into_iter().chain([Step::Grade]).try_for_each(|step| self.apply(step, part))
     }
 
@@ -286,17 +288,18 @@ impl Run {
         for (part, deadline) in self.deadlines.iter_mut().enumerate() {
             for (student, name) in STUDENTS.iter().enumerate() {
                 let (team, actions) = (deadline.teams[student], &scores.targets[part].actions);
-                let (server, proved) = (&self.servers[team], deadline.proved[team]);
-                let has_entry =
-                    |text: &str| actions.iter().any(|own| own.who == *name && own.what.contains(text));
+                let (server, collected_points) = (&self.servers[team], deadline.collected_points[team]);
+                let has_entry = |text: &str| {
+                    actions.iter().any(|action| action.who == *name && action.what.contains(text))
+                };
                 let context = format!("{name} in {} at hour {}: {actions:#?}", PARTS[part].0, self.hour);
                 let Some(cell) = scores.rows[student].values[part] else {
                     let may_be_in_doubt = |commit: &Commit| {
-                        let is_punctual_on_branch =
+                        let is_on_time_on_branch =
                             commit.on_branch_or_tag.is_some_and(|hour| hour < PARTS[part].1);
-                        commit.points[part] > 0 && (commit.is_solved || !is_punctual_on_branch)
+                        commit.points[part] > 0 && (commit.is_solved || !is_on_time_on_branch)
                     };
-                    let has_reason = proved.is_none()
+                    let has_reason = collected_points.is_none()
                         || has_entry("would give") && server.commits.iter().any(may_be_in_doubt)
                         || server.has_wrong_clock
                         || has_entry("more than 10")
@@ -304,7 +307,9 @@ impl Run {
                     prop_assert!(has_entry("") && has_reason, "empty for {context}");
                     continue;
                 };
-                if proved.is_none() && (server.has_wrong_clock || self.movers.contains(&student)) {
+                if collected_points.is_none()
+                    && (server.has_wrong_clock || self.moved_students.contains(&student))
+                {
                     continue;
                 }
                 // Between two collections, a wrong clock can hide late days, but never the first.
@@ -312,17 +317,19 @@ impl Run {
                 let value = |commit: &Commit| {
                     let days = ((commit.pushed - PARTS[part].1).div_euclid(24) + 1).clamp(0, days_max);
                     // Without a collection at the deadline, the time of a merge is unknown.
-                    let is_punctual = |hour| days == 0 && (hour < PARTS[part].1 || proved.is_none());
-                    let is_plain =
-                        commit.was_on_main && days > 0 || commit.on_branch_or_tag.is_some_and(is_punctual);
-                    let points = if is_plain && !commit.is_solved { commit.points[part] } else { 0 };
+                    let is_on_time = |hour| days == 0 && (hour < PARTS[part].1 || collected_points.is_none());
+                    let has_clear_authorship =
+                        commit.was_on_main && days > 0 || commit.on_branch_or_tag.is_some_and(is_on_time);
+                    let points =
+                        if has_clear_authorship && !commit.is_solved { commit.points[part] } else { 0 };
                     f64::from(points) * (10 - days) as f64 / 10.0
                 };
-                let most = server.commits.iter().map(value).fold(0.0, f64::max);
-                let least = proved.map_or(0.0, |points| deadline.cells[student].max(points.into()));
+                let max_points = server.commits.iter().map(value).fold(0.0, f64::max);
+                let min_points =
+                    collected_points.map_or(0.0, |points| deadline.cells[student].max(points.into()));
                 prop_assert!(
-                    (least..=most).contains(&cell),
-                    "{cell} is not in {least}..={most} for {context}"
+                    (min_points..=max_points).contains(&cell),
+                    "{cell} is not in {min_points}..={max_points} for {context}"
                 );
                 // The last commit of a late day is known only when that day is over.
                 deadline.cells[student] =
@@ -344,14 +351,14 @@ proptest! {
 
     #[test]
     #[ignore = "builds many git repositories"]
-    fn punctual_work_keeps_its_points_and_only_plain_submissions_count(periods in [period(), period()]) {
+    fn on_time_work_keeps_its_points_and_only_commits_of_clear_authorship_count(periods in [period(), period()]) {
         let mut run = Run {
             term: term("", 0),
             hour: 0,
             teams: [0, 0, 1, 1],
             servers: Default::default(),
             deadlines: Vec::new(),
-            movers: BTreeSet::new(),
+            moved_students: BTreeSet::new(),
         };
         (0..TEAMS.len()).for_each(|team| run.push(team, 0, Commit::default(), 0));
         run.apply(Step::Collect { only: None }, 0)?;
@@ -359,7 +366,7 @@ proptest! {
             run.hour = PARTS[part].1 - 48;
             if period.swaps_members {
                 run.teams.swap(1, 2);
-                run.movers.extend([1, 2]);
+                run.moved_students.extend([1, 2]);
             }
             period.before.into_iter().try_for_each(|step| run.apply(step, part))?;
             run.pass_deadline(part, period.at_deadline)?;

@@ -121,7 +121,9 @@ impl Run {
 
     /// Returns whether `step` has changed anything that the grader reads.
     fn apply(&mut self, step: Step) -> bool {
-        self.clock.push(self.clock[self.step()] + if let Step::Wait(thirds) = step { thirds } else { 0 });
+        self.clock.push(
+            self.clock[self.step()] + if let Step::Wait(thirds_of_day) = step { thirds_of_day } else { 0 },
+        );
         let (number, day, model) = (self.step(), self.clock[self.step()] / 3, &mut self.model);
         match step {
             Step::Submit { student, part, points } if self.is_enrolled[student] => {
@@ -154,8 +156,8 @@ impl Run {
                 if matches!(step, Step::Correct(_)) {
                     model.corrections[*part] += 1;
                     self.term.correct_tests(TARGETS[*part]);
-                    let of_part = self.downloads.iter().filter(|(other, _)| other == part);
-                    self.outdated.extend(of_part.map(|(_, folder)| folder.clone()));
+                    let part_downloads = self.downloads.iter().filter(|(other, _)| other == part);
+                    self.outdated.extend(part_downloads.map(|(_, folder)| folder.clone()));
                 }
                 self.outdated.retain(|other| other != folder);
                 self.term.record(TARGETS[*part], folder);
@@ -201,13 +203,14 @@ impl Run {
     /// Returns whether the grader may leave a decision about `student` to the instructor: for namesakes
     /// without ids, a late resubmission, a return to earlier files, or an extension that the deadline has
     /// passed.
-    fn may_ask_about(&self, student: usize) -> bool {
+    fn may_need_review(&self, student: usize) -> bool {
         let is_unclear = |part: usize| {
-            let all = &self.model.work[student][part].attempts;
-            let is_return = |n: usize| all[..n - 1].iter().any(|old| old.points == all[n].points);
+            let attempts = &self.model.work[student][part].attempts;
+            let is_return = |n: usize| attempts[..n - 1].iter().any(|old| old.points == attempts[n].points);
             (1..self.model.due[part]).contains(&self.model.work[student][part].extension)
-                || (1..all.len()).any(|n| {
-                    all[n].is_graded && (self.model.late_days(student, part, &all[n]) > 0 || is_return(n))
+                || (1..attempts.len()).any(|n| {
+                    attempts[n].is_graded
+                        && (self.model.late_days(student, part, &attempts[n]) > 0 || is_return(n))
                 })
         };
         self.platform == Brightspace && self.was_listed[0] && self.was_listed[1] || (0..PARTS).any(is_unclear)
@@ -222,20 +225,20 @@ impl Run {
             let parts = Vec::from_iter((0..PARTS).filter(|part| self.model.downloaded[*part].is_some()));
             prop_assert_eq!(row.split(' ').count(), parts.len());
             for ((part, cell), sheet) in parts.into_iter().zip(row.split(' ')).zip(&scores.targets) {
-                let truth = self.model.cells(student)[part];
+                let expected = self.model.cells(student)[part];
                 let mut entries = sheet.actions.iter().filter(|action| action.who == NAMES[student]);
-                let is_right = if cell == "?" {
+                let is_correct = if cell == "?" {
                     let is_outdated = |action: &Action| action.what.contains("older tests");
-                    let mut all = scores.targets.iter().flat_map(|sheet| &sheet.actions);
-                    !self.outdated.is_empty() && (all.any(is_outdated) || entries.clone().count() > 0)
-                        || entries.count() > 0 && (truth.points.is_none() || self.may_ask_about(student))
+                    let mut actions = scores.targets.iter().flat_map(|sheet| &sheet.actions);
+                    !self.outdated.is_empty() && (actions.any(is_outdated) || entries.clone().count() > 0)
+                        || entries.count() > 0 && (expected.points.is_none() || self.may_need_review(student))
                 } else {
-                    truth.points.is_some_and(|points| cell == points.to_string())
-                        && (!truth.is_lowered || entries.any(|entry| entry.problem == Problem::Review))
+                    expected.points.is_some_and(|points| cell == points.to_string())
+                        && (!expected.is_lowered || entries.any(|entry| entry.problem == Problem::Review))
                 };
                 prop_assert!(
-                    is_right,
-                    "step {}: student {student} has {cell} in part {part}, not {truth:?}:\n{}",
+                    is_correct,
+                    "step {}: student {student} has {cell} in part {part}, not {expected:?}:\n{}",
                     self.step(),
                     self.term.read("out/gradebook.csv")
                 );
@@ -254,7 +257,7 @@ proptest! {
     })]
 
     #[test]
-    fn cells_stay_right_or_empty_through_a_term(
+    fn grades_stay_correct_or_empty_through_a_random_semester(
         platform in select([&PLATFORMS[..], &[Canvas, Canvas, Moodle]].concat()),
         free_days in 0..4u32,
         has_namesake: bool,

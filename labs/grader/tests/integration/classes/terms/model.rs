@@ -47,7 +47,7 @@ pub struct Model {
 
 /// The right contents of a cell.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Truth {
+pub struct ExpectedCell {
     /// `None` if the points depend on a submission that may still arrive.
     pub points: Option<u32>,
     /// Whether an earlier attempt would give more points.
@@ -56,50 +56,57 @@ pub struct Truth {
 
 impl Model {
     /// Returns the cells of `student`, by trying each number of free days that may be left.
-    pub fn cells(&self, student: usize) -> [Truth; PARTS] {
-        let (mut cells, mut left) = ([Truth::default(); PARTS], BTreeSet::from([self.free_days]));
+    pub fn cells(&self, student: usize) -> [ExpectedCell; PARTS] {
+        let (mut cells, mut free_days_left) =
+            ([ExpectedCell::default(); PARTS], BTreeSet::from([self.free_days]));
         for day in BTreeSet::from(self.due) {
             let mut used = BTreeSet::from([0]);
             for part in (0..PARTS).filter(|part| self.due[*part] == day) {
-                let (truth, days) = self.cell(student, part, &left);
+                let (expected, days) = self.cell(student, part, &free_days_left);
                 let overridden = self.work[student][part].overridden;
-                cells[part] = overridden.map_or(truth, |_| Truth { points: overridden, is_lowered: false });
+                cells[part] =
+                    overridden.map_or(expected, |_| ExpectedCell { points: overridden, is_lowered: false });
                 used = used.iter().flat_map(|used| days.iter().map(move |days| *days.max(used))).collect();
             }
-            left = left.iter().flat_map(|left| used.iter().map(|used| left.saturating_sub(*used))).collect();
+            free_days_left = free_days_left
+                .iter()
+                .flat_map(|free_days_left| used.iter().map(|used| free_days_left.saturating_sub(*used)))
+                .collect();
         }
         cells
     }
 
     /// Returns a cell without its override, and each number of days by which the work may be late.
-    fn cell(&self, student: usize, part: usize, left: &BTreeSet<u32>) -> (Truth, Vec<u32>) {
+    fn cell(&self, student: usize, part: usize, free_days_left: &BTreeSet<u32>) -> (ExpectedCell, Vec<u32>) {
         let graded = || self.work[student][part].attempts.iter().filter(|attempt| attempt.is_graded);
-        let (least, most) = (*left.first().unwrap(), *left.last().unwrap());
+        let (min_free_days, max_free_days) =
+            (*free_days_left.first().unwrap(), *free_days_left.last().unwrap());
         let Some(latest) = graded().next_back() else {
-            return match self.downloaded[part] > Some(self.last_day(student, part) + most) {
-                true => (Truth { points: Some(0), is_lowered: false }, vec![0]),
-                false => (Truth::default(), (0..=most).collect()),
+            return match self.downloaded[part] > Some(self.last_day(student, part) + max_free_days) {
+                true => (ExpectedCell { points: Some(0), is_lowered: false }, vec![0]),
+                false => (ExpectedCell::default(), (0..=max_free_days).collect()),
             };
         };
-        let free = if latest.points == 0 { most } else { 0 };
+        let free_days = if latest.points == 0 { max_free_days } else { 0 };
         if self.has_clones
             && latest.points < 100
-            && self.downloaded[part] <= Some(self.last_day(student, part) + free)
+            && self.downloaded[part] <= Some(self.last_day(student, part) + free_days)
         {
-            return (Truth::default(), (0..=most).collect());
+            return (ExpectedCell::default(), (0..=max_free_days).collect());
         }
         let days = |attempt: &Attempt| self.late_days(student, part, attempt);
-        let value = |attempt: &Attempt, free: u32| {
+        let value = |attempt: &Attempt, free_days: u32| {
             corrected(attempt.points, self.corrections[part])
-                * 10u32.saturating_sub(days(attempt).saturating_sub(free))
+                * 10u32.saturating_sub(days(attempt).saturating_sub(free_days))
                 / 10
         };
         let counted = graded().filter(|other| other.points == latest.points).min_by_key(|a| days(a)).unwrap();
-        let truth = Truth {
-            points: Some(value(counted, most)).filter(|points| *points == value(counted, least)),
-            is_lowered: graded().any(|other| value(other, most) > value(counted, most)),
+        let expected = ExpectedCell {
+            points: Some(value(counted, max_free_days))
+                .filter(|points| *points == value(counted, min_free_days)),
+            is_lowered: graded().any(|other| value(other, max_free_days) > value(counted, max_free_days)),
         };
-        (truth, vec![if counted.points > 0 { days(counted) } else { 0 }])
+        (expected, vec![if counted.points > 0 { days(counted) } else { 0 }])
     }
 
     pub fn late_days(&self, student: usize, part: usize, attempt: &Attempt) -> u32 {
