@@ -40,7 +40,7 @@ fn other_command_lines_reach_the_program() {
 }
 
 #[test]
-fn each_kind_of_tree_names_its_own_commit() {
+fn commit_hash_is_found_for_each_kind_of_source_tree() {
     let tree = tempfile::tempdir().unwrap();
     let (root, package) = (tree.path(), tree.path().join("kv/cli"));
     let write = |file: &str, text: &str| {

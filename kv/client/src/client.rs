@@ -234,21 +234,21 @@ impl Client {
         end: &[u8],
         limit: u32,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let (mut found, mut from) = (Vec::new(), Bytes::copy_from_slice(start));
+        let (mut pairs, mut from) = (Vec::new(), Bytes::copy_from_slice(start));
         loop {
             let request = RawScanRequest {
                 start_key: from.clone(),
-                limit: limit - found.len() as u32,
+                limit: limit - pairs.len() as u32,
                 cf: cf.to_owned(),
                 end_key: Bytes::copy_from_slice(end),
                 ..RawScanRequest::default()
             };
             let response = self.call(&from, request).await?;
-            found.extend(response.kvs.into_iter().map(|pair| (pair.key, pair.value)));
+            pairs.extend(response.kvs.into_iter().map(|pair| (pair.key, pair.value)));
             let region_end = self.last_region.take().unwrap_or_default().end_key;
             let is_last = region_end.is_empty() || (!end.is_empty() && region_end.as_ref() >= end);
-            if is_last || found.len() as u32 >= limit {
-                return Ok(found);
+            if is_last || pairs.len() as u32 >= limit {
+                return Ok(pairs);
             }
             from = region_end;
         }
@@ -286,8 +286,8 @@ impl Client {
     /// Records that an attempt of a [`Link`] method begins, and returns its deadline.
     fn begin_attempt(&mut self) -> tokio::time::Instant {
         self.last_attempt = Instant::now();
-        let spent = if self.is_retrying { self.first_attempt.elapsed() } else { Duration::ZERO };
-        deadline(self.options.timeout.saturating_sub(spent))
+        let elapsed = if self.is_retrying { self.first_attempt.elapsed() } else { Duration::ZERO };
+        deadline(self.options.timeout.saturating_sub(elapsed))
     }
 }
 

@@ -128,8 +128,8 @@ impl Pd {
             Ok(timestamp) => return Ok(timestamp),
             Err(status) => self.leader.on_failure(&status),
         }
-        let again = timestamps.next(self.client().await, self.header).await;
-        again.map_err(|status| self.unavailable(&status))
+        let retried = timestamps.next(self.client().await, self.header).await;
+        retried.map_err(|status| self.unavailable(&status))
     }
 
     /// Allocates a cluster-wide unique id, which a new store uses as its store id.
@@ -244,8 +244,8 @@ impl Pd {
         };
         let response = self.received(self.client().await.scan_regions(request).await)?;
         check(response.header)?;
-        let info = |found: proto::pdpb::Region| {
-            Some(RegionInfo { region: found.region?, leader: found.leader.filter(|leader| leader.id != 0) })
+        let info = |entry: proto::pdpb::Region| {
+            Some(RegionInfo { region: entry.region?, leader: entry.leader.filter(|leader| leader.id != 0) })
         };
         Ok(response.regions.into_iter().filter_map(info).collect())
     }
@@ -255,17 +255,17 @@ impl Pd {
     /// # Errors
     /// See [`Error`].
     pub async fn all_regions(&mut self) -> Result<Vec<RegionInfo>> {
-        let mut all: Vec<RegionInfo> = Vec::new();
+        let mut regions: Vec<RegionInfo> = Vec::new();
         loop {
-            let next = all.last().map(|info| info.region.end_key.clone()).unwrap_or_default();
-            if !all.is_empty() && next.is_empty() {
-                return Ok(all);
+            let next = regions.last().map(|info| info.region.end_key.clone()).unwrap_or_default();
+            if !regions.is_empty() && next.is_empty() {
+                return Ok(regions);
             }
-            let found = self.regions_from(&next).await?;
-            if found.is_empty() {
-                return Ok(all);
+            let page = self.regions_from(&next).await?;
+            if page.is_empty() {
+                return Ok(regions);
             }
-            all.extend(found);
+            regions.extend(page);
         }
     }
 
@@ -378,19 +378,19 @@ impl Pd {
         response.map(Response::into_inner).map_err(|status| self.unavailable(&status))
     }
 
-    fn stream_error(&self, why: &str) -> Error {
-        self.unavailable(&Status::unavailable(why))
+    fn stream_error(&self, reason: &str) -> Error {
+        self.unavailable(&Status::unavailable(reason))
     }
 
     fn unavailable(&self, status: &Status) -> Error {
-        let why = describe(status);
+        let reason = describe(status);
         match status.code() {
-            tonic::Code::FailedPrecondition | tonic::Code::InvalidArgument => Error::Refused(why),
-            tonic::Code::Aborted => Error::NotYet(why),
+            tonic::Code::FailedPrecondition | tonic::Code::InvalidArgument => Error::Refused(reason),
+            tonic::Code::Aborted => Error::NotYet(reason),
             _ => {
                 let address = self.leader.address().to_string();
                 self.leader.on_failure(status);
-                Error::Unavailable { address, why }
+                Error::Unavailable { address, why: reason }
             }
         }
     }
@@ -454,8 +454,8 @@ impl Heartbeats {
         let response = self.responses.message().await.map_err(|status| self.pd.unavailable(&status))?;
         let response =
             response.ok_or_else(|| self.pd.stream_error("the scheduler closed the heartbeat stream"))?;
-        if let Err(refused) = check(response.header.clone()) {
-            log::info!("the heartbeat of region {} failed: {refused}", response.region_id);
+        if let Err(error) = check(response.header.clone()) {
+            log::info!("the heartbeat of region {} failed: {error}", response.region_id);
         }
         Ok(response)
     }

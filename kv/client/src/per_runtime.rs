@@ -20,8 +20,8 @@ struct Entry<T> {
 }
 
 impl<T: Default> PerRuntime<T> {
-    /// Calls `act` with the value of the current runtime, under a lock.
-    pub(crate) fn with<R>(&self, act: impl FnOnce(&mut T) -> R) -> R {
+    /// Calls `operation` with the value of the current runtime, under a lock.
+    pub(crate) fn with<R>(&self, operation: impl FnOnce(&mut T) -> R) -> R {
         let (runtime, mut entries) =
             (Handle::current(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
         entries.retain(|entry| !entry.alive.is_closed());
@@ -31,6 +31,6 @@ impl<T: Default> PerRuntime<T> {
             entries.push(Entry { runtime_id: runtime.id(), alive, value: T::default() });
             entries.len() - 1
         });
-        act(&mut entries[index].value)
+        operation(&mut entries[index].value)
     }
 }

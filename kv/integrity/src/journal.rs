@@ -56,18 +56,18 @@ impl Journal {
     /// Returns whether no crash can have left this tail. `synced` is the value of the sync mark.
     pub fn is_damaged(&self, synced: Option<u64>) -> bool {
         // If the batch is whole, a sequence number is wrong. No checksum covers those.
-        let Err(flaw) = parse_batch(&self.tail) else { return true };
+        let Err(error) = parse_batch(&self.tail) else { return true };
         let trailers =
             self.tail.windows(TRAILER.len()).zip(TRAILER.len()..).filter(|(word, _)| *word == TRAILER);
         let mut batch_ends = trailers.map(|(_, end)| end).peekable();
         // A wrong length also leads past the end of the file, but leaves the trailer.
-        if matches!(flaw, Flaw::Truncated) && batch_ends.peek().is_none() {
+        if matches!(error, BatchError::Truncated) && batch_ends.peek().is_none() {
             return false;
         }
         // The damage may be in the trailer itself.
-        let own_end = if let Flaw::WrongFooter { length } = flaw { Some(length) } else { None };
+        let batch_end = if let BatchError::WrongFooter { length } = error { Some(length) } else { None };
         let intact_at = |at: usize| Some((at, parse_batch(&self.tail[at..]).ok()?.0));
-        let next_intact = own_end.into_iter().chain(batch_ends).find_map(intact_at);
+        let next_intact = batch_end.into_iter().chain(batch_ends).find_map(intact_at);
         match (synced, self.last_seqno) {
             (Some(synced), Some(last)) => last < synced,
             (Some(0), None) => false,
@@ -89,7 +89,7 @@ impl Journal {
 }
 
 /// The reason why a batch is not intact.
-enum Flaw {
+enum BatchError {
     Truncated,
     WrongTag,
     /// The batch has `length` bytes, and a wrong checksum or trailer.
@@ -99,11 +99,11 @@ enum Flaw {
 }
 
 /// Returns the sequence number and the length of the batch at the start of `bytes`.
-fn parse_batch(bytes: &[u8]) -> Result<(u64, usize), Flaw> {
+fn parse_batch(bytes: &[u8]) -> Result<(u64, usize), BatchError> {
     let record = |tag: u8, at: usize, length: usize| match bytes.get(at..at + length) {
         Some(record) if record[0] == tag => Ok(record),
-        Some(_) => Err(Flaw::WrongTag),
-        None => Err(Flaw::Truncated),
+        Some(_) => Err(BatchError::WrongTag),
+        None => Err(BatchError::Truncated),
     };
     let (header, mut end) = (record(1, 0, BATCH_HEADER_BYTES)?, BATCH_HEADER_BYTES);
     for _ in 0..little_endian(&header[1..5]) {
@@ -114,7 +114,10 @@ fn parse_batch(bytes: &[u8]) -> Result<(u64, usize), Flaw> {
     let (checksum, trailer) = record(3, end, BATCH_FOOTER_BYTES)?[1..].split_at(8);
     let is_intact = trailer == TRAILER && little_endian(checksum) == xxh3_64(&bytes[BATCH_HEADER_BYTES..end]);
     let length = end + BATCH_FOOTER_BYTES;
-    seqno_of(header).filter(|_| is_intact).map(|seqno| (seqno, length)).ok_or(Flaw::WrongFooter { length })
+    seqno_of(header)
+        .filter(|_| is_intact)
+        .map(|seqno| (seqno, length))
+        .ok_or(BatchError::WrongFooter { length })
 }
 
 fn seqno_of(batch: &[u8]) -> Option<u64> {

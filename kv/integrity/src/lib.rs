@@ -151,6 +151,6 @@ fn damaged(id: u64, journal: &Journal) -> io::Error {
     ))
 }
 
-fn corrupt(what: String) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, what)
+fn corrupt(message: String) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, message)
 }

@@ -60,6 +60,6 @@ pub(crate) fn unexpected(path: &Path) -> io::Error {
     misplaced(path, "does not belong to the database: move it away, and start again")
 }
 
-fn misplaced(path: &Path, what: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidInput, format!("{} {what}", path.display()))
+fn misplaced(path: &Path, description: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, format!("{} {description}", path.display()))
 }

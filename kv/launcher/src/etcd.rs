@@ -66,7 +66,8 @@ impl Etcd {
     /// Kills any running members, and starts all members with their data and addresses.
     pub fn restart(&mut self) -> Result<()> {
         self.members.clear();
-        let all: Vec<_> = (1..).zip(&self.peers).map(|(n, peer)| format!("etcd{n}=http://{peer}")).collect();
+        let members: Vec<_> =
+            (1..).zip(&self.peers).map(|(n, peer)| format!("etcd{n}=http://{peer}")).collect();
         for (n, (client, peer)) in (1..).zip(self.addresses.iter().zip(&self.peers)) {
             let (client, peer) = (self.client_url(client), format!("http://{peer}"));
             let name = format!("etcd{n}");
@@ -74,7 +75,14 @@ impl Etcd {
             command.args(["--name", &name, "--data-dir"]).arg(self.dir.join(&name));
             command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
             command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-            command.args(["--initial-cluster", &all.join(","), "--logger", "zap", "--log-level", "error"]);
+            command.args([
+                "--initial-cluster",
+                &members.join(","),
+                "--logger",
+                "zap",
+                "--log-level",
+                "error",
+            ]);
             if let Some([ca, cert, key]) = &self.tls {
                 command.arg("--client-cert-auth").arg("--trusted-ca-file").arg(ca);
                 command.arg("--cert-file").arg(cert).arg("--key-file").arg(key);

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_at_which_a_program_listens_is_skipped() {
+    fn port_in_use_is_skipped() {
         let mut reserved = another_process();
         let first = reserved.next_address().unwrap();
         let _listener = TcpListener::bind(first).unwrap();

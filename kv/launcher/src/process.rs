@@ -69,13 +69,17 @@ impl Process {
     }
 
     /// Calls `probe` repeatedly until it returns `Some`, and returns that value. Fails if the process exits
-    /// first, or after [`TIMEOUT`]. `what` describes the awaited condition in the timeout error.
-    pub fn wait_for<T>(&mut self, what: &str, mut probe: impl FnMut(&Process) -> Option<T>) -> Result<T> {
-        let found = retry(TIMEOUT, POLL_INTERVAL, || match probe(self) {
-            Some(found) => Ok(Ok(found)),
+    /// first, or after [`TIMEOUT`]. `description` describes the awaited condition in the timeout error.
+    pub fn wait_for<T>(
+        &mut self,
+        description: &str,
+        mut probe: impl FnMut(&Process) -> Option<T>,
+    ) -> Result<T> {
+        let result = retry(TIMEOUT, POLL_INTERVAL, || match probe(self) {
+            Some(result) => Ok(Ok(result)),
             None => self.check_running().err().map(Err).ok_or(()),
         });
-        found.map_err(|()| self.timed_out(what))?
+        result.map_err(|()| self.timed_out(description))?
     }
 
     /// Waits until the process has written a whole line with `text`, and returns the rest of that line.
@@ -103,9 +107,9 @@ impl Process {
         self.wait_for_exit()
     }
 
-    fn timed_out(&self, what: &str) -> anyhow::Error {
+    fn timed_out(&self, description: &str) -> anyhow::Error {
         anyhow!(
-            "timed out after {TIMEOUT:?} waiting for {what}; the log {} contains:\n{}",
+            "timed out after {TIMEOUT:?} waiting for {description}; the log {} contains:\n{}",
             self.log.display(),
             self.output()
         )
@@ -131,10 +135,10 @@ pub fn retry<T, E>(
     pause: Duration,
     mut attempt: impl FnMut() -> Result<T, E>,
 ) -> Result<T, E> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         match attempt() {
-            Err(_) if began.elapsed() < timeout => std::thread::sleep(pause),
+            Err(_) if started_at.elapsed() < timeout => std::thread::sleep(pause),
             result => return result,
         }
     }
@@ -145,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_sees_only_this_start_and_reports_an_early_exit() {
+    fn waiting_for_a_log_line_ignores_earlier_runs_and_reports_an_early_exit() {
         let log = tempfile::NamedTempFile::new().unwrap();
         let start = |script| Process::spawn(Command::new("sh").args(["-c", script]), log.path()).unwrap();
         let mut first = start("echo ready at 1; exec sleep 60");

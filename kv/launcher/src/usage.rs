@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_found_by_its_whole_name() {
+    fn memory_field_is_matched_by_its_full_name() {
         let text = "Name:\tstore\nVmHWM:\t    2048 kB\nVmRSS:\t    1024 kB\nVmRSSx:\t 1 kB\n";
         assert_eq!(parse_kibibytes(text, "VmRSS"), Some(1 << 20));
         assert_eq!(parse_kibibytes(text, "VmHWM"), Some(2 << 20));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn cpu_time_is_found_after_any_process_name() {
+    fn cpu_time_is_parsed_for_any_process_name() {
         let text = "12 (a (b) c) S 1 2 3 4 5 6 7 8 9 10 70 30 0 0 20";
         assert_eq!(parse_cpu_ticks(text), Some(100));
     }

@@ -37,10 +37,10 @@ pub fn check_connect(address: &str) -> Result<(), String> {
 /// # Errors
 /// An address is invalid, or `addr` is a wildcard and no address is advertised. The message names the option.
 pub fn check_server(addr: &str, advertised: Option<&str>) -> Result<(), String> {
-    check_listen(addr).map_err(|why| format!("invalid addr {addr:?}: {why}"))?;
+    check_listen(addr).map_err(|reason| format!("invalid addr {addr:?}: {reason}"))?;
     match advertised {
         Some(address) => {
-            check_connect(address).map_err(|why| format!("invalid advertise_addr {address:?}: {why}"))
+            check_connect(address).map_err(|reason| format!("invalid advertise_addr {address:?}: {reason}"))
         }
         None if split_host_port(addr).is_some_and(|(host, _)| is_wildcard(host)) => Err(format!(
             "addr is the wildcard address {addr:?}, to which other machines cannot connect: set \
@@ -51,9 +51,9 @@ pub fn check_server(addr: &str, advertised: Option<&str>) -> Result<(), String> 
 }
 
 /// Returns the address to advertise for a socket that listens on `addr`. If `addr` has a wildcard host such
-/// as `0.0.0.0`, the host is taken from `known`, an address that this machine already advertises.
-pub fn advertised(addr: SocketAddr, known: &str) -> String {
-    match split_host_port(known) {
+/// as `0.0.0.0`, the host is taken from `advertised_addr`, an address that this machine already advertises.
+pub fn advertised(addr: SocketAddr, advertised_addr: &str) -> String {
+    match split_host_port(advertised_addr) {
         Some((host, _)) if addr.ip().is_unspecified() => format!("{host}:{}", addr.port()),
         _ => addr.to_string(),
     }
@@ -62,10 +62,10 @@ pub fn advertised(addr: SocketAddr, known: &str) -> String {
 /// Splits an address into host and port. An IPv6 host must be in brackets, since it contains colons.
 fn split_host_port(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
-    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let is_host = match bare.len() == host.len() {
+    let unbracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let is_host = match unbracketed.len() == host.len() {
         true => !host.is_empty() && !host.contains([':', '/', ' ', '[', ']']),
-        false => bare.parse::<IpAddr>().is_ok(),
+        false => unbracketed.parse::<IpAddr>().is_ok(),
     };
     port.parse().ok().filter(|_| is_host).map(|port| (host, port))
 }
@@ -90,7 +90,7 @@ mod tests {
         for invalid in
             ["", "nowhere", "20160", ":20160", "host:", "host:99999", "http://host:1", "::1:20160", "[x]:1"]
         {
-            assert!(check_listen(invalid).is_err_and(|why| why.contains("host:port")), "{invalid}");
+            assert!(check_listen(invalid).is_err_and(|reason| reason.contains("host:port")), "{invalid}");
         }
     }
 
@@ -100,7 +100,7 @@ mod tests {
             assert!(check_connect(invalid).is_err(), "{invalid}");
             assert!(check_server("127.0.0.1:0", Some(invalid)).is_err(), "{invalid}");
         }
-        assert!(check_server("0.0.0.0:20160", None).is_err_and(|why| why.contains("--advertise-addr")));
+        assert!(check_server("0.0.0.0:20160", None).is_err_and(|reason| reason.contains("--advertise-addr")));
         assert_eq!(check_server("0.0.0.0:20160", Some("store-1:20160")), Ok(()));
         assert_eq!(check_server("127.0.0.1:0", None), Ok(()));
     }

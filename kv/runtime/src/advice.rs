@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hint_is_the_unit_that_comes_closest_to_the_default() {
+    fn suggested_unit_brings_the_value_closest_to_the_default() {
         let size = RecommendedRange {
             unit: Unit::Bytes,
             default: 144 << 20,

@@ -167,11 +167,11 @@ impl ConnectionLimit {
         has_evicted || !idle.is_empty()
     }
 
-    fn warn_throttled(&self, what: &str) {
+    fn warn_throttled(&self, message: &str) {
         let mut table = lock(&self.table);
         if table.last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
             table.last_warning = Some(Instant::now());
-            log::warn!("{what}");
+            log::warn!("{message}");
         }
     }
 }

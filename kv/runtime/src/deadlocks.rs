@@ -27,7 +27,7 @@ impl WaitGraph {
     /// whether that is a deadlock. It is one if `holder` already waits for `waiter`, directly or through
     /// other transactions. The wait is then not recorded. A duration of zero ends an earlier wait.
     pub fn record_wait(&mut self, waiter: u64, holder: u64, duration: Duration, now: Instant) -> bool {
-        self.waits.retain(|wait, until| *until > now && *wait != (waiter, holder));
+        self.waits.retain(|wait, expires_at| *expires_at > now && *wait != (waiter, holder));
         if duration.is_zero() {
             return false;
         }

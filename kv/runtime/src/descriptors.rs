@@ -27,9 +27,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_is_raised_as_far_as_it_may() {
+    fn file_descriptor_limit_is_raised_to_the_hard_limit() {
         let maximum = getrlimit(Resource::Nofile).maximum;
-        setrlimit(Resource::Nofile, Rlimit { current: maximum.map(|most| most - 1), maximum }).unwrap();
+        setrlimit(Resource::Nofile, Rlimit { current: maximum.map(|hard_limit| hard_limit - 1), maximum })
+            .unwrap();
         raise_limit();
         assert_eq!(Some(limit() as u64), maximum);
     }

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holes_occupy_nothing() {
+    fn disk_usage_excludes_holes_in_sparse_files() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("below")).unwrap();
         let file = fs::File::create(dir.path().join("below/holes")).unwrap();

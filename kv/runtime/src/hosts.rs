@@ -32,7 +32,9 @@ impl AllowedHosts {
     pub fn check(&self, host: Option<&str>) -> Result<(), String> {
         let Some(name) = host.map(normalize_host) else { return Ok(()) };
         let is_private = !name.contains('.') || PRIVATE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
-        if is_private || name.parse::<IpAddr>().is_ok() || self.0.iter().any(|own| *own == name || own == "*")
+        if is_private
+            || name.parse::<IpAddr>().is_ok()
+            || self.0.iter().any(|allowed| *allowed == name || allowed == "*")
         {
             return Ok(());
         }

@@ -71,9 +71,9 @@ impl Scrape {
         let cpu = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
         self.counter("process_cpu_seconds_total", "User and system CPU time, in seconds.", &[], cpu);
         // Alerts count every change of the start time as a restart, so it is computed only once.
-        static STARTED: OnceLock<Duration> = OnceLock::new();
-        let since_1970 = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let started = STARTED.get_or_init(|| since_1970().saturating_sub(uptime));
+        static START_TIME: OnceLock<Duration> = OnceLock::new();
+        let unix_time = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let started = START_TIME.get_or_init(|| unix_time().saturating_sub(uptime));
         let open = fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as f64);
         for (name, help, value) in [
             ("process_start_time_seconds", "Start time, in seconds since 1970.", Some(started.as_secs_f64())),

@@ -116,19 +116,19 @@ struct DatabaseFiles {
 impl DatabaseFiles {
     fn check(&mut self) -> Result<()> {
         self.check_journal()?;
-        for (keyspace, known) in &mut self.keyspaces {
+        for (keyspace, highest) in &mut self.keyspaces {
             let current = keyspace.join("current");
             let read =
                 || fs::read(&current).map(|bytes| bytes.first_chunk().copied().map(u64::from_le_bytes));
             match read() {
-                Ok(Some(number)) if number >= *known => *known = number,
+                Ok(Some(number)) if number >= *highest => *highest = number,
                 Err(error) if !is_missing(&error) => continue,
                 _ => return Err(LostFile(current).into()),
             }
-            let version = keyspace.join(format!("v{known}"));
+            let version = keyspace.join(format!("v{highest}"));
             let is_deleted = fs::metadata(&version).is_err_and(|error| is_missing(&error));
             // fjall may have moved on to the next version meanwhile.
-            ensure!(!is_deleted || !read().is_ok_and(|number| number == Some(*known)), LostFile(version));
+            ensure!(!is_deleted || !read().is_ok_and(|number| number == Some(*highest)), LostFile(version));
         }
         Ok(())
     }
@@ -146,7 +146,7 @@ impl DatabaseFiles {
         let number =
             |entry: fs::DirEntry| entry.file_name().to_str()?.strip_suffix(".jnl")?.parse::<u64>().ok();
         match entries.flatten().filter_map(number).max() {
-            Some(newest) if self.journal.as_ref().is_none_or(|(known, _)| newest > *known) => {
+            Some(newest) if self.journal.as_ref().is_none_or(|(current_id, _)| newest > *current_id) => {
                 if let Ok(journal) = OpenFile::open(self.path.join(format!("{newest}.jnl"))) {
                     self.journal_bytes = journal.file.metadata().map_or(0, |metadata| metadata.len());
                     self.journal = Some((newest, journal));

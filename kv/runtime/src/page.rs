@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_come_in_groups() {
+    fn digits_are_grouped_in_thousands() {
         assert_eq!(group_digits(0), "0");
         assert_eq!(group_digits(999), "999");
         assert_eq!(group_digits(1_234_567), "1\u{202f}234\u{202f}567");
@@ -180,13 +180,16 @@ mod tests {
     /// Tests that no column in the status pages' CSS has a minimum width that would overflow the narrowest
     /// phones, which are 320 pixels (20rem) wide.
     #[test]
-    fn no_column_is_wider_than_a_phone() {
+    fn css_columns_fit_a_phone_screen() {
         let columns: Vec<&str> = STYLE.split("minmax(").skip(1).collect();
         assert!(!columns.is_empty());
         for column in columns {
-            let least = column.split(',').next().unwrap_or_default().strip_suffix("rem");
-            let least = least.and_then(|least| least.parse::<f64>().ok());
-            assert!(column.starts_with("min(100%") || least.is_some_and(|least| least < 18.0), "{column}");
+            let min_width = column.split(',').next().unwrap_or_default().strip_suffix("rem");
+            let min_width = min_width.and_then(|min_width| min_width.parse::<f64>().ok());
+            assert!(
+                column.starts_with("min(100%") || min_width.is_some_and(|min_width| min_width < 18.0),
+                "{column}"
+            );
         }
     }
 }

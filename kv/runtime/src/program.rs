@@ -121,15 +121,15 @@ pub fn limit_shutdown(grace: Duration) -> io::Result<()> {
 
 /// An error that a restart cannot cure. It reads like the error inside.
 #[derive(Debug)]
-struct Permanent(anyhow::Error);
+struct PermanentError(anyhow::Error);
 
-impl fmt::Display for Permanent {
+impl fmt::Display for PermanentError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.0, formatter)
     }
 }
 
-impl Error for Permanent {
+impl Error for PermanentError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         self.0.source()
     }
@@ -138,7 +138,7 @@ impl Error for Permanent {
 /// Marks `error` as one that needs an administrator, unless an I/O error has caused it. The kind of that I/O
 /// error decides instead.
 pub fn permanent(error: anyhow::Error) -> anyhow::Error {
-    if error.chain().any(|cause| cause.is::<io::Error>()) { error } else { Permanent(error).into() }
+    if error.chain().any(|cause| cause.is::<io::Error>()) { error } else { PermanentError(error).into() }
 }
 
 /// Prints the error of a server, if there is one, and returns its exit status: 2 if the error needs an
@@ -148,7 +148,7 @@ pub fn exit_server(program: &str, outcome: anyhow::Result<()>) -> ExitCode {
     let is_permanent = |cause: &(dyn Error + 'static)| match cause.downcast_ref().map(io::Error::kind) {
         Some(NotFound | AlreadyExists | NotADirectory | IsADirectory | InvalidFilename) => true,
         Some(PermissionDenied | ReadOnlyFilesystem | InvalidInput | InvalidData) => true,
-        _ => cause.is::<Permanent>(),
+        _ => cause.is::<PermanentError>(),
     };
     let status = if outcome.as_ref().is_err_and(|error| error.chain().any(is_permanent)) { 2 } else { 1 };
     exit_with(program, outcome, status)
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_is_printed_once() {
+    fn error_chain_prints_each_cause_once() {
         let error = anyhow::anyhow!("no such disk").context("cannot write: no such disk").context("start");
         assert_eq!(format_error_chain(&error), "start: cannot write: no such disk");
     }
@@ -190,10 +190,10 @@ mod tests {
     #[tokio::test]
     async fn a_second_signal_ends_the_wait_for_a_shutdown() {
         let mut signals = Signals::new().unwrap();
-        let ourselves = rustix::process::getpid();
-        rustix::process::kill_process(ourselves, rustix::process::Signal::TERM).unwrap();
+        let pid = rustix::process::getpid();
+        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
         signals.recv().await;
-        rustix::process::kill_process(ourselves, rustix::process::Signal::TERM).unwrap();
+        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
         let error = signals.wait_for_shutdown(std::future::pending()).await.unwrap_err();
         assert!(error.to_string().contains("second stop signal"), "{error}");
     }

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stays_as_it_is() {
+    fn only_unprintable_bytes_and_backslashes_are_escaped() {
         for text in ["hello", "ключ", "键", "it's \"so\"", "😀 é"] {
             assert_eq!(readable(text.as_bytes()), text);
         }
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_bytes_and_back() {
+    fn escaped_bytes_round_trip() {
         assert_eq!(parse("a\\xff\\n\\\\é").unwrap(), b"a\xff\n\\\xc3\xa9");
         for first in 0..=255u8 {
             for second in [b'a', b'\\', 0x80, 0xbf, 0xff] {

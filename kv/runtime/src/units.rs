@@ -28,8 +28,9 @@ type Suffixes = [(&'static str, u64)];
 const BINARY: &Suffixes = &[("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
 const DECIMAL: &Suffixes =
     &[("kB", 1000), ("MB", 1_000_000), ("GB", 1_000_000_000), ("TB", 1_000_000_000_000)];
-const TIME: &Suffixes = &[("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-/// The alternative spellings of each duration suffix in [`TIME`], in the singular.
+const TIME_SUFFIXES: &Suffixes =
+    &[("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+/// The alternative spellings of each duration suffix in [`TIME_SUFFIXES`], in the singular.
 const TIME_WORDS: [&[&str]; 5] =
     [&["msec", "millisecond"], &["sec", "second"], &["min", "minute"], &["hr", "hour"], &["day"]];
 const TOO_LARGE: &str = "the value is too large";
@@ -39,12 +40,12 @@ impl Unit {
     /// Infers an option's unit from its name: for example, bytes for `region_bytes_max` and milliseconds for
     /// `balance-ms`.
     pub fn of_option(name: &str) -> Unit {
-        let has = |word| name.split(['_', '-']).any(|part| part == word);
+        let has_word = |word| name.split(['_', '-']).any(|part| part == word);
         match () {
-            () if has("bytes") && has("second") => Unit::BytesPerSecond,
-            () if has("bytes") => Unit::Bytes,
-            () if has("ms") => Unit::Millis,
-            () if has("ticks") => Unit::Ticks,
+            () if has_word("bytes") && has_word("second") => Unit::BytesPerSecond,
+            () if has_word("bytes") => Unit::Bytes,
+            () if has_word("ms") => Unit::Millis,
+            () if has_word("ticks") => Unit::Ticks,
             () => Unit::Count,
         }
     }
@@ -54,7 +55,7 @@ impl Unit {
     /// # Errors
     /// Says what is wrong with the value, and what is accepted.
     pub fn parse(self, text: &str) -> Result<u64, String> {
-        self.convert(text.trim()).map_err(|why| format!("{why}; expected {}", self.describe_syntax()))
+        self.convert(text.trim()).map_err(|reason| format!("{reason}; expected {}", self.describe_syntax()))
     }
 
     /// Returns a parser for a command-line flag whose value must lie in `range`.
@@ -85,21 +86,21 @@ impl Unit {
     /// Formats `value` in the largest unit of which it is a whole number, such as `96MiB`. [`Unit::parse`]
     /// reads the result back.
     pub fn format(self, value: u64) -> String {
-        let whole = self.suffixes().rev().find(|(_, size)| value > 0 && value.is_multiple_of(*size));
-        whole.map_or_else(|| value.to_string(), |(suffix, size)| format!("{}{suffix}", value / size))
+        let exact_suffix = self.suffixes().rev().find(|(_, size)| value > 0 && value.is_multiple_of(*size));
+        exact_suffix.map_or_else(|| value.to_string(), |(suffix, size)| format!("{}{suffix}", value / size))
     }
 
     /// Returns the suffixes with which values of this unit are printed, smallest first, each with its
     /// multiplier. For a size in bytes, one of the pairs is `("KiB", 1024)`.
     pub fn suffixes(self) -> impl DoubleEndedIterator<Item = (String, u64)> {
-        let (all, tail) = match self {
+        let (suffixes, tail) = match self {
             Unit::Bytes => (BINARY, ""),
             Unit::BytesPerSecond => (BINARY, "/s"),
-            Unit::Millis => (TIME, ""),
-            Unit::Seconds => (&TIME[1..], ""),
+            Unit::Millis => (TIME_SUFFIXES, ""),
+            Unit::Seconds => (&TIME_SUFFIXES[1..], ""),
             Unit::Ticks | Unit::Count => (&[][..], ""),
         };
-        all.iter().map(move |(suffix, size)| (format!("{suffix}{tail}"), size / self.base().1))
+        suffixes.iter().map(move |(suffix, size)| (format!("{suffix}{tail}"), size / self.base().1))
     }
 
     /// Returns the words for a plain number of this unit in messages, and the unit's size in bytes or
@@ -192,18 +193,20 @@ fn parse_decimal(number: &str) -> Result<(u128, u64), &'static str> {
 /// Returns the number of bytes that a size suffix stands for. Ignores case, and also accepts the short binary
 /// suffixes of Kubernetes, such as `Mi`.
 fn size_suffix(suffix: &str) -> Option<u64> {
-    let is = |name: &str| name.eq_ignore_ascii_case(suffix);
-    let is_short = |name: &str| name.ends_with("iB") && is(&name[..2]);
-    let found = BINARY.iter().chain(DECIMAL).find(|(name, _)| is(name) || is_short(name));
-    found.map(|(_, bytes)| *bytes).or((is("byte") || is("bytes")).then_some(1))
+    let matches_suffix = |name: &str| name.eq_ignore_ascii_case(suffix);
+    let is_short = |name: &str| name.ends_with("iB") && matches_suffix(&name[..2]);
+    let found = BINARY.iter().chain(DECIMAL).find(|(name, _)| matches_suffix(name) || is_short(name));
+    found.map(|(_, bytes)| *bytes).or((matches_suffix("byte") || matches_suffix("bytes")).then_some(1))
 }
 
 /// Returns the number of milliseconds that a duration suffix stands for. The suffix must be in lower case,
 /// because `M` could mean months.
 fn time_suffix(suffix: &str) -> Option<u64> {
     let singular = suffix.strip_suffix('s').unwrap_or(suffix);
-    let found =
-        TIME.iter().zip(TIME_WORDS).find(|((name, _), words)| *name == suffix || words.contains(&singular));
+    let found = TIME_SUFFIXES
+        .iter()
+        .zip(TIME_WORDS)
+        .find(|((name, _), words)| *name == suffix || words.contains(&singular));
     found.map(|((_, ms), _)| *ms)
 }
 
@@ -272,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_declares_its_unit() {
+    fn option_name_determines_its_unit() {
         let names =
             ["region_bytes_max", "x_bytes_per_second", "reconnect_ms_max", "balance-ms", "gc_ticks", "items"];
         assert_eq!(names.map(Unit::of_option), [Bytes, BytesPerSecond, Millis, Millis, Ticks, Count]);

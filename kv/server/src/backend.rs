@@ -76,8 +76,8 @@ impl Backend {
         let mut snapshots_watch = None;
         let (storage, kind) = if config.server.standalone {
             let path = config.server.path.join(KV_DIR);
-            let times = metrics.databases.kv.clone();
-            let mut database = Database::open(&path, &Cf::ALL, files, board.clone(), times).await?;
+            let kv_times = metrics.databases.kv.clone();
+            let mut database = Database::open(&path, &Cf::ALL, files, board.clone(), kv_times).await?;
             directory::check_standalone(&config.server.path, &*database.engine()).map_err(permanent)?;
             directory::record(&config.server.path, true)?;
             database.start_disk_probe()?;
@@ -172,17 +172,17 @@ impl Backend {
         }
     }
 
-    /// Closes the storage backend. Writes are fsynced only if `is_sound` is set, which means that the store
+    /// Closes the storage backend. Writes are fsynced only if `is_healthy` is set, which means that the store
     /// has had no fatal error.
     ///
     /// # Errors
     /// The final fsync failed.
-    pub async fn close(self, is_sound: bool) -> Result<()> {
+    pub async fn close(self, is_healthy: bool) -> Result<()> {
         drop(self.storage);
         let close = move || match self.kind {
-            Kind::Standalone(data) if is_sound => data.engine().sync().context("cannot fsync the data"),
+            Kind::Standalone(data) if is_healthy => data.engine().sync().context("cannot fsync the data"),
             Kind::Standalone(_) => Ok(()),
-            Kind::Node(node) => node.close(is_sound),
+            Kind::Node(node) => node.close(is_healthy),
         };
         tokio::task::spawn_blocking(close).await?
     }
@@ -208,13 +208,15 @@ impl Storage for Blocking {
         callback: Callback<()>,
     ) {
         let board = self.board.clone();
-        let watched: Callback<()> = Box::new(move |result| {
+        let checked_callback: Callback<()> = Box::new(move |result| {
             if let Err(Error::Engine(reason)) = &result {
                 board.fail(reason.clone());
             }
             callback(result);
         });
-        tokio::task::block_in_place(|| self.storage.async_write(context, guard_term, modifies, watched));
+        tokio::task::block_in_place(|| {
+            self.storage.async_write(context, guard_term, modifies, checked_callback)
+        });
     }
 
     fn writable_range(&self, context: &kvrpcpb::Context) -> storage::Result<KeyRange> {

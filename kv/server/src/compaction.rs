@@ -119,12 +119,13 @@ impl Worker {
                 Ok(Task::Compact(response)) => drop(response.send(self.compact_on_request())),
                 Ok(Task::Stop) | Err(mpsc::RecvTimeoutError::Disconnected) => return,
                 Err(mpsc::RecvTimeoutError::Timeout) => {
-                    let began = Instant::now();
+                    let started_at = Instant::now();
                     // If the database has failed, its watchdog stops the store.
                     let report =
                         self.run_pass(false).inspect_err(|error| log::warn!("cannot compact: {error}"));
                     let is_idle = !report.is_ok_and(|report| report.steps > 0);
-                    let pause = if is_idle { began.elapsed() * IDLE_BACKOFF_FACTOR } else { Duration::ZERO };
+                    let pause =
+                        if is_idle { started_at.elapsed() * IDLE_BACKOFF_FACTOR } else { Duration::ZERO };
                     wait = interval.max(pause);
                 }
             }

@@ -75,8 +75,10 @@ impl Monitor {
                 _ => TRANSFER_BACKOFF_MIN,
             };
             (attempt, previous_count) = (attempt + 1, leaders.len());
-            for step in
-                leaders.iter().zip(attempt..).filter_map(|(leader, turn)| transfer_leader_step(leader, turn))
+            for step in leaders
+                .iter()
+                .zip(attempt..)
+                .filter_map(|(leader, rotation)| transfer_leader_step(leader, rotation))
             {
                 self.control.execute_operator_step(step);
             }
@@ -85,10 +87,10 @@ impl Monitor {
     }
 }
 
-/// Returns the step that transfers the leadership to another voter. Each `turn` chooses the next one.
-fn transfer_leader_step(leader: &PeerStatus, turn: usize) -> Option<RegionHeartbeatResponse> {
+/// Returns the step that transfers the leadership to another voter. Each `rotation` chooses the next one.
+fn transfer_leader_step(leader: &PeerStatus, rotation: usize) -> Option<RegionHeartbeatResponse> {
     let voters = leader.region.peers.iter().filter(|peer| !peer.is_learner() && peer.id != leader.peer.id);
-    let target = voters.clone().nth(turn.checked_rem(voters.count())?)?;
+    let target = voters.clone().nth(rotation.checked_rem(voters.count())?)?;
     Some(RegionHeartbeatResponse {
         region_id: leader.region.id,
         region_epoch: leader.region.region_epoch,

@@ -112,7 +112,7 @@ pub struct ServerConfig {
 
 /// An upper bound, in bytes, on the memory that one response needs on top of the keys and values that it
 /// returns.
-const ANSWER_OVERHEAD_BYTES: u64 = 16 << 20;
+const RESPONSE_OVERHEAD_BYTES: u64 = 16 << 20;
 
 impl Default for ServerConfig {
     fn default() -> ServerConfig {
@@ -150,8 +150,8 @@ impl Config {
     /// The error lists every invalid option, and says how to correct it.
     pub fn validate(&self) -> Result<()> {
         let mut problems = self.server.problems();
-        if let Err(kv::config::InvalidConfig(more)) = self.raftstore.validate() {
-            problems.extend(more);
+        if let Err(kv::config::InvalidConfig(raftstore_problems)) = self.raftstore.validate() {
+            problems.extend(raftstore_problems);
         }
         let longest =
             self.raftstore.raft_entry_bytes_max.saturating_add(self.raftstore.raft_message_bytes_max);
@@ -192,7 +192,7 @@ impl Config {
     fn memory_problems(&self) -> Vec<String> {
         let (server, entry) = (&self.server, self.raftstore.raft_entry_bytes_max);
         // A response may always hold one pair, however large, and needs some memory beyond the pair's bytes.
-        let answer = entry.saturating_add(ANSWER_OVERHEAD_BYTES);
+        let response_bytes = entry.saturating_add(RESPONSE_OVERHEAD_BYTES);
         let mut problems = Vec::new();
         if server.requests_bytes_max < server.request_bytes_max as u64 {
             problems.push(format!(
@@ -201,10 +201,10 @@ impl Config {
                 server.requests_bytes_max, server.request_bytes_max
             ));
         }
-        if server.answers_bytes_max < answer {
+        if server.answers_bytes_max < response_bytes {
             problems.push(format!(
-                "answers_bytes_max is {}, too small for one response: set it to at least {answer}, or lower \
-                 raft_entry_bytes_max",
+                "answers_bytes_max is {}, too small for one response: set it to at least {response_bytes}, \
+                 or lower raft_entry_bytes_max",
                 server.answers_bytes_max
             ));
         }
@@ -221,24 +221,24 @@ impl Config {
 
 impl ServerConfig {
     fn address_problems(&self) -> impl Iterator<Item = String> {
-        let told = self.advertise_addr.as_deref();
+        let advertised = self.advertise_addr.as_deref();
         // Nobody is told of a store that stands alone.
-        let own = match self.standalone && told.is_none() {
+        let addr_check = match self.standalone && advertised.is_none() {
             true => address::check_listen(&self.addr)
-                .map_err(|why| format!("invalid addr {:?}: {why}", self.addr)),
-            false => address::check_server(&self.addr, told),
+                .map_err(|reason| format!("invalid addr {:?}: {reason}", self.addr)),
+            false => address::check_server(&self.addr, advertised),
         };
         let is_set = |addr: &&str| !addr.is_empty();
         let status = Some(self.status_addr.as_str()).filter(is_set).into_iter();
         let status = status.map(|addr| ("status_addr", addr, address::check_listen(addr)));
         let schedulers =
-            Some(self.scheduler.as_str()).filter(is_set).into_iter().flat_map(|all| all.split(','));
+            Some(self.scheduler.as_str()).filter(is_set).into_iter().flat_map(|list| list.split(','));
         let schedulers =
             schedulers.map(str::trim).map(|addr| ("scheduler", addr, address::check_connect(addr)));
-        let others = status.chain(schedulers).filter_map(|(name, addr, checked)| {
-            checked.err().map(|why| format!("invalid {name} {addr:?}: {why}"))
+        let other_problems = status.chain(schedulers).filter_map(|(name, addr, checked)| {
+            checked.err().map(|reason| format!("invalid {name} {addr:?}: {reason}"))
         });
-        own.err().into_iter().chain(others)
+        addr_check.err().into_iter().chain(other_problems)
     }
 
     fn problems(&self) -> Vec<String> {
@@ -292,7 +292,8 @@ impl ServerConfig {
             ),
         ];
         let zeros = positive.iter().filter(|(_, value, _)| *value == 0);
-        problems.extend(zeros.map(|(name, _, why)| format!("{name} is 0, so {why}: set it to at least 1")));
+        problems
+            .extend(zeros.map(|(name, _, reason)| format!("{name} is 0, so {reason}: set it to at least 1")));
         if self.snapshot_chunk_bytes.saturating_add(1 << 16) > self.request_bytes_max {
             problems.push(format!(
                 "snapshot_chunk_bytes is {}, too large for one request of request_bytes_max ({}): lower \
@@ -312,35 +313,35 @@ mod tests {
 
     use super::*;
 
-    fn complete() -> Config {
+    fn valid_config() -> Config {
         let mut config = Config::default();
         config.server.path = "data".into();
         config.server.scheduler = "127.0.0.1:2379".to_owned();
         config
     }
 
-    fn complaint(change: impl FnOnce(&mut Config)) -> String {
-        let mut config = complete();
+    fn validation_error(change: impl FnOnce(&mut Config)) -> String {
+        let mut config = valid_config();
         change(&mut config);
         config.validate().unwrap_err().to_string()
     }
 
     #[test]
-    fn the_defaults_need_a_path_and_a_scheduler() {
-        let told = Config::default().validate().unwrap_err().to_string();
-        assert!(told.contains("--path") && told.contains("--scheduler"), "{told}");
-        complete().validate().unwrap();
+    fn default_config_requires_a_path_and_a_scheduler() {
+        let error = Config::default().validate().unwrap_err().to_string();
+        assert!(error.contains("--path") && error.contains("--scheduler"), "{error}");
+        valid_config().validate().unwrap();
     }
 
     #[test]
     fn standalone_needs_no_scheduler() {
-        let mut config = complete();
+        let mut config = valid_config();
         config.server = ServerConfig { scheduler: String::new(), standalone: true, ..config.server };
         config.validate().unwrap();
     }
 
     #[test]
-    fn files_set_what_they_name_and_leave_the_rest() {
+    fn config_file_overrides_only_the_options_it_sets() {
         let text = "[server]\npath = \"x\"\n[raftstore]\nread_mode = \"index\"\nraft_heartbeat_ticks = 3\n";
         let config = Config::parse(text).unwrap();
         assert_eq!(config.server.path, Path::new("x"));
@@ -362,36 +363,37 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_not_known_are_errors() {
-        let told = format!("{:#}", Config::parse("[raftstore]\nraft_heartbeat_tics = 3\n").unwrap_err());
-        assert!(told.contains("raft_heartbeat_tics"), "{told}");
-        let told = format!("{:#}", Config::parse("[server]\naddr = 5\n").unwrap_err());
-        assert!(told.contains("line 2"), "{told}");
+    fn unknown_options_and_wrong_types_are_rejected() {
+        let error = format!("{:#}", Config::parse("[raftstore]\nraft_heartbeat_tics = 3\n").unwrap_err());
+        assert!(error.contains("raft_heartbeat_tics"), "{error}");
+        let error = format!("{:#}", Config::parse("[server]\naddr = 5\n").unwrap_err());
+        assert!(error.contains("line 2"), "{error}");
     }
 
     #[test]
-    fn impossible_options_are_refused_with_what_to_do() {
-        let told = complaint(|config| config.raftstore.raft_election_timeout_ticks = 1);
-        assert!(told.contains("more than raft_heartbeat_ticks"), "{told}");
-        let told = complaint(|config| config.server.addr = "20160".to_owned());
-        assert!(told.contains("host:port"), "{told}");
-        let told = complaint(|config| config.server.addr = "0.0.0.0:20160".to_owned());
-        assert!(told.contains("--advertise-addr"), "{told}");
-        let told = complaint(|config| config.server.advertise_addr = Some("0.0.0.0:20160".to_owned()));
-        assert!(told.contains("cannot connect to a wildcard address"), "{told}");
-        let told = complaint(|config| config.server.scheduler = "a:1, b:0".to_owned());
-        assert!(told.contains("invalid scheduler \"b:0\""), "{told}");
-        let told = complaint(|config| config.server.scheduler = "a:1,b".to_owned());
-        assert!(told.contains("invalid scheduler \"b\""), "{told}");
-        let told = complaint(|config| config.server.request_bytes_max = 1 << 20);
-        assert!(told.contains("raft_entry_bytes_max"), "{told}");
-        let told = complaint(|config| config.server.answers_bytes_max = 8 << 20);
-        assert!(told.contains("too small for one response"), "{told}");
-        let told = complaint(|config| config.server.writes_bytes_max = 1 << 20);
-        assert!(told.contains("too small for one write"), "{told}");
-        let told = complaint(|config| config.server.loglevel = "loud".to_owned());
-        assert!(told.contains("use error, warn, info, debug or trace"), "{told}");
-        let told = complaint(|config| config.server.snapshot_chunk_bytes = 0);
-        assert!(told.contains("a snapshot transfer would never finish"), "{told}");
+    fn invalid_options_are_rejected_with_advice() {
+        let error = validation_error(|config| config.raftstore.raft_election_timeout_ticks = 1);
+        assert!(error.contains("more than raft_heartbeat_ticks"), "{error}");
+        let error = validation_error(|config| config.server.addr = "20160".to_owned());
+        assert!(error.contains("host:port"), "{error}");
+        let error = validation_error(|config| config.server.addr = "0.0.0.0:20160".to_owned());
+        assert!(error.contains("--advertise-addr"), "{error}");
+        let error =
+            validation_error(|config| config.server.advertise_addr = Some("0.0.0.0:20160".to_owned()));
+        assert!(error.contains("cannot connect to a wildcard address"), "{error}");
+        let error = validation_error(|config| config.server.scheduler = "a:1, b:0".to_owned());
+        assert!(error.contains("invalid scheduler \"b:0\""), "{error}");
+        let error = validation_error(|config| config.server.scheduler = "a:1,b".to_owned());
+        assert!(error.contains("invalid scheduler \"b\""), "{error}");
+        let error = validation_error(|config| config.server.request_bytes_max = 1 << 20);
+        assert!(error.contains("raft_entry_bytes_max"), "{error}");
+        let error = validation_error(|config| config.server.answers_bytes_max = 8 << 20);
+        assert!(error.contains("too small for one response"), "{error}");
+        let error = validation_error(|config| config.server.writes_bytes_max = 1 << 20);
+        assert!(error.contains("too small for one write"), "{error}");
+        let error = validation_error(|config| config.server.loglevel = "loud".to_owned());
+        assert!(error.contains("use error, warn, info, debug or trace"), "{error}");
+        let error = validation_error(|config| config.server.snapshot_chunk_bytes = 0);
+        assert!(error.contains("a snapshot transfer would never finish"), "{error}");
     }
 }

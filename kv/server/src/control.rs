@@ -100,7 +100,7 @@ impl Control {
         split_keys: Vec<Bytes>,
     ) -> Result<RaftCmdResponse, Status> {
         let mut pd = self.pd.clone();
-        let seen_before = self.reporter().map_or(0, |reporter| reporter.highest_id(region));
+        let highest_seen_id = self.reporter().map_or(0, |reporter| reporter.highest_id(region));
         let ids = match pd.ask_split(region.clone(), split_keys.len()).await {
             Ok(ids) => ids,
             Err(error @ pd::Error::Refused(_)) => {
@@ -116,13 +116,13 @@ impl Control {
         let cuts = split_keys.into_iter().zip(ids).map(cut).collect();
         let split = Split { cuts, right_derive: RIGHT_DERIVE };
         if let Some(reporter) = self.reporter() {
-            reporter.admit_split(&split, seen_before).map_err(Status::unavailable)?;
+            reporter.admit_split(&split, highest_seen_id).map_err(Status::unavailable)?;
         }
-        let (answer, callback) = response_channel();
+        let (receiver, callback) = response_channel();
         self.router()?
             .split_region(region, leader, split, callback)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        wait_for(answer).await
+        wait_for(receiver).await
     }
 
     /// Returns a response with the region error `EpochNotMatch`, which clients retry, if the scheduler knows a
@@ -154,19 +154,19 @@ impl Control {
         split_keys.dedup();
         let context = context.unwrap_or_default();
         let Some(status) = self.board.peer(context.region_id) else {
-            let gone = kv::raftstore::Error::RegionNotFound(context.region_id);
-            return Ok(SplitRegionResponse { region_error: Some((&gone).into()), ..Default::default() });
+            let not_found = kv::raftstore::Error::RegionNotFound(context.region_id);
+            return Ok(SplitRegionResponse { region_error: Some((&not_found).into()), ..Default::default() });
         };
         // Check the epoch first, so that a stale request allocates no ids.
-        let known = context.region_epoch.unwrap_or_default();
-        if let Err(changed) = check_region_epoch(known, EpochParts::BOTH, &status.region, true) {
+        let request_epoch = context.region_epoch.unwrap_or_default();
+        if let Err(changed) = check_region_epoch(request_epoch, EpochParts::BOTH, &status.region, true) {
             return Ok(SplitRegionResponse { region_error: Some((&changed).into()), ..Default::default() });
         }
         self.formats.admit_split(&status.region, &split_keys).await?;
-        let answer = self.split(&status.region, context.peer.unwrap_or(status.peer), split_keys).await?;
-        let regions = answer.admin_response.and_then(|admin| admin.splits).unwrap_or_default().regions;
+        let response = self.split(&status.region, context.peer.unwrap_or(status.peer), split_keys).await?;
+        let regions = response.admin_response.and_then(|admin| admin.splits).unwrap_or_default().regions;
         let (left, right) = (regions.first().cloned(), regions.last().cloned());
-        let region_error = answer.header.and_then(|header| header.error);
+        let region_error = response.header.and_then(|header| header.error);
         Ok(SplitRegionResponse { region_error, left, right, regions })
     }
 
@@ -229,7 +229,8 @@ impl Control {
 
     /// Starts a consistency check of a region, if this store leads it.
     pub(crate) fn check_consistency(&self, region_id: u64) {
-        let Some(status) = self.board.peer(region_id).filter(|it| it.raft.role == raft::Role::Leader) else {
+        let Some(status) = self.board.peer(region_id).filter(|status| status.raft.role == raft::Role::Leader)
+        else {
             return;
         };
         let header = RaftRequestHeader { region_id, peer: Some(status.peer), ..RaftRequestHeader::default() };
@@ -268,11 +269,11 @@ impl Control {
     }
 
     async fn check_membership(&self, region: &Region, peer: Peer) {
-        let Ok(known) = self.pd.clone().region(region.id).await else { return };
-        let epoch = known.region.region_epoch.unwrap_or_default();
+        let Ok(scheduler_view) = self.pd.clone().region(region.id).await else { return };
+        let epoch = scheduler_view.region.region_epoch.unwrap_or_default();
         // A region with other keys only shares the id, which an outdated scheduler has allocated twice.
-        if ranges_overlap(&known.region, region)
-            && known.region.peers.iter().all(|member| member.id != peer.id)
+        if ranges_overlap(&scheduler_view.region, region)
+            && scheduler_view.region.peers.iter().all(|member| member.id != peer.id)
             && let Ok(router) = self.router()
         {
             router.report_peer_removed(region.id, peer.id, epoch);
@@ -293,12 +294,12 @@ impl Placement for PlacementClient {
         let control = self.0.clone();
         self.0.runtime.spawn(async move {
             let keys = control.formats.choose_split_keys(&region, split_keys);
-            let refused = match async { control.split(&region, leader, keys.await?).await }.await {
-                Ok(answer) => answer.header.and_then(|header| header.error).map(|error| error.message),
+            let rejection = match async { control.split(&region, leader, keys.await?).await }.await {
+                Ok(response) => response.header.and_then(|header| header.error).map(|error| error.message),
                 Err(status) => Some(status.message().to_owned()),
             };
-            if let Some(why) = refused {
-                log::info!("region {} cannot be split now: {why}", region.id);
+            if let Some(reason) = rejection {
+                log::info!("region {} cannot be split now: {reason}", region.id);
             }
         });
     }
@@ -326,15 +327,15 @@ impl rpc::controlpb::control_server::Control for Control {
             self.check_new_ids(admin)?;
         }
         self.formats.admit_command(&command, &self.board).await?;
-        let (answer, callback) = response_channel();
+        let (receiver, callback) = response_channel();
         self.router()?.send_command(RaftCommand { command, guard_term: 0, callback });
-        Ok(Response::new(wait_for(answer).await?))
+        Ok(Response::new(wait_for(receiver).await?))
     }
 }
 
-type Answer = oneshot::Receiver<Option<RaftCmdResponse>>;
+type ResponseReceiver = oneshot::Receiver<Option<RaftCmdResponse>>;
 
-fn response_channel() -> (Answer, Callback) {
+fn response_channel() -> (ResponseReceiver, Callback) {
     let (sender, receiver) = oneshot::channel();
     let callback = Callback::new(move |result| {
         // Sending fails only if the caller has stopped waiting.
@@ -343,12 +344,12 @@ fn response_channel() -> (Answer, Callback) {
     (receiver, callback)
 }
 
-async fn wait_for(answer: Answer) -> Result<RaftCmdResponse, Status> {
-    let late = || {
+async fn wait_for(receiver: ResponseReceiver) -> Result<RaftCmdResponse, Status> {
+    let timed_out = || {
         Status::deadline_exceeded("the admin command timed out: it may or may not have changed the region")
     };
-    let answer = tokio::time::timeout(TIMEOUT, answer).await.map_err(|_| late())?;
-    answer.ok().flatten().ok_or_else(|| {
+    let response = tokio::time::timeout(TIMEOUT, receiver).await.map_err(|_| timed_out())?;
+    response.ok().flatten().ok_or_else(|| {
         Status::unknown(
             "the outcome of the admin command is unknown: it may or may not have changed the region",
         )

@@ -54,10 +54,10 @@ impl Database {
         board: Arc<Board>,
         times: Arc<DatabaseTimes>,
     ) -> Result<Database> {
-        let owned = path.to_owned();
+        let owned_path = path.to_owned();
         let open = move || {
             let options = FjallOptions { open_files, ..FjallOptions::default() };
-            FjallEngine::open_with(owned, cfs, &options)
+            FjallEngine::open_with(owned_path, cfs, &options)
         };
         let opened = tokio::task::spawn_blocking(open).await?;
         let untimed_engine = opened.with_context(|| format!("cannot open {}", path.display()))?;
@@ -125,16 +125,16 @@ impl Read for TimedEngine {
 
 impl Engine for TimedEngine {
     fn write(&self, batch: WriteBatch) -> engine::Result<()> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let written = self.engine.write(batch);
-        self.times.writes.observe(began.elapsed());
+        self.times.writes.observe(started_at.elapsed());
         written
     }
 
     fn sync(&self) -> engine::Result<()> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let synced = self.engine.sync();
-        self.times.syncs.observe(began.elapsed());
+        self.times.syncs.observe(started_at.elapsed());
         synced
     }
 
@@ -153,7 +153,8 @@ impl Engine for TimedEngine {
 
 /// Starts the watchdog thread that polls the health of the database in the directory `path`.
 fn start_watchdog(engine: Arc<dyn Engine>, path: &Path, board: Arc<Board>) -> Result<Periodic> {
-    let (place, directory) = (path.display().to_string(), OpenDirectory::of_database(&path.join("data/db"))?);
+    let (shown_path, directory) =
+        (path.display().to_string(), OpenDirectory::of_database(&path.join("data/db"))?);
     let format_file = OpenDirectory::open(path.join("data/format"))?;
     let check = move || {
         let health = engine.check_health();
@@ -163,7 +164,7 @@ fn start_watchdog(engine: Arc<dyn Engine>, path: &Path, board: Arc<Board>) -> Re
         match health {
             Ok(()) => return ControlFlow::Continue(()),
             Err(error @ engine::Error::Corrupt { .. }) => board.fail_permanently(error.to_string()),
-            Err(error) => board.fail(format!("the database in {place} has failed: {error}")),
+            Err(error) => board.fail(format!("the database in {shown_path} has failed: {error}")),
         }
         ControlFlow::Break(())
     };

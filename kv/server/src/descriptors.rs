@@ -33,9 +33,9 @@ impl Shares {
     }
 
     fn of(limit: usize, connections_max: usize) -> Shares {
-        let rest = limit.saturating_sub(RESERVED_FILES);
-        let engine_files = (rest / 4).clamp(1, ENGINE_FILES);
-        let connections = rest.saturating_sub(ENGINES * (engine_files + ENGINE_SLACK));
+        let available = limit.saturating_sub(RESERVED_FILES);
+        let engine_files = (available / 4).clamp(1, ENGINE_FILES);
+        let connections = available.saturating_sub(ENGINES * (engine_files + ENGINE_SLACK));
         Shares { connections: connections.max(CONNECTIONS_MIN).min(connections_max), engine_files }
     }
 }
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_takes_what_the_engines_need() {
+    fn connections_leave_enough_file_descriptors_for_the_engines() {
         for limit in [256, 1024, 4096, 20_000, 1 << 20] {
             let shares = Shares::of(limit, 10_000);
             let engines = ENGINES * (shares.engine_files + ENGINE_SLACK);

@@ -38,33 +38,34 @@ const _: () = assert!(
 /// file operation failed.
 pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
     check_format(path)?;
-    let (file, shown) = (path.join(PURPOSE_FILE), path.display());
-    let has = |name: &str| exists(&path.join(name));
-    if has("scheduler.lock")? && has("version")? {
-        bail!("{shown} belongs to a scheduler: give the store a directory of its own");
+    let (file, shown_path) = (path.join(PURPOSE_FILE), path.display());
+    let has_file = |name: &str| exists(&path.join(name));
+    if has_file("scheduler.lock")? && has_file("version")? {
+        bail!("{shown_path} belongs to a scheduler: give the store a directory of its own");
     }
-    if has("data/db")? {
-        bail!("{shown} is one of a store's two databases: set --path to its parent directory");
+    if has_file("data/db")? {
+        bail!("{shown_path} is one of a store's two databases: set --path to its parent directory");
     }
-    let recorded = has(PURPOSE_FILE)?.then(|| fs::read(&file)).transpose();
+    let recorded = has_file(PURPOSE_FILE)?.then(|| fs::read(&file)).transpose();
     let recorded = recorded.with_context(|| format!("cannot read {}", file.display()))?;
     let recorded = recorded.as_deref().map(String::from_utf8_lossy);
     match recorded.as_deref().map(|text| text.trim_end_matches(|c: char| c.is_ascii_digit() || c == '\n')) {
         Some(CLUSTER) if is_standalone => bail!(cluster_directory_error(path)),
         Some(STANDALONE) if !is_standalone => {
-            bail!("{shown} belongs to a standalone store: add --standalone, or choose another --path")
+            bail!("{shown_path} belongs to a standalone store: add --standalone, or choose another --path")
         }
         Some(CLUSTER | STANDALONE) => check_databases(path, is_standalone),
         Some(_) => bail!("the file {} is damaged: delete it, and restart the store", file.display()),
         // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the
         // identity in kvdb decides.
-        None if is_standalone && has(SNAP_DIR)? => bail!(cluster_directory_error(path)),
-        None if has(KV_DIR)? || has(RAFT_DIR)? => Ok(()),
+        None if is_standalone && has_file(SNAP_DIR)? => bail!(cluster_directory_error(path)),
+        None if has_file(KV_DIR)? || has_file(RAFT_DIR)? => Ok(()),
         None => {
             for database in databases(is_standalone).iter().map(|name| path.join(name)) {
                 let marked = fs::create_dir_all(&database)
                     .and_then(|()| fs::write(database.join(CREATION_MARKER), ""));
-                marked.with_context(|| format!("cannot use the directory {shown} for the store's data"))?;
+                marked
+                    .with_context(|| format!("cannot use the directory {shown_path} for the store's data"))?;
             }
             record(path, is_standalone)
         }

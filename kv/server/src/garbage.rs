@@ -91,11 +91,11 @@ impl Collector {
     }
 
     async fn gc_loop(&self, mut safe_points: watch::Receiver<u64>) {
-        let (mut before, mut regions) = (0, BTreeMap::new());
+        let (mut previous_safe_point, mut regions) = (0, BTreeMap::new());
         while safe_points.changed().await.is_ok() {
             let safe_point = *safe_points.borrow_and_update();
-            self.gc_regions(&mut regions, before).await;
-            before = safe_point;
+            self.gc_regions(&mut regions, previous_safe_point).await;
+            previous_safe_point = safe_point;
         }
     }
 
@@ -139,7 +139,7 @@ impl Collector {
             return;
         }
         let mut client = Client::new(self.pd.clone(), Options::default());
-        let moved = match resolve_locks(&mut client, target_ts).await {
+        let advanced = match resolve_locks(&mut client, target_ts).await {
             Ok(resolved_ts) => {
                 if resolved_ts < target_ts {
                     // The hold makes the live transaction visible in `tinykv-ctl status`. GC does not depend
@@ -157,33 +157,34 @@ impl Collector {
             }
             Err(error) => Err(error.to_string()),
         };
-        match moved {
+        match advanced {
             Ok(safe_point) => {
                 log::debug!("advanced the GC safe point to {safe_point}")
             }
-            Err(why) => log::info!("cannot advance the GC safe point, will retry: {why}"),
+            Err(error) => log::info!("cannot advance the GC safe point, will retry: {error}"),
         }
     }
 
     /// Deletes the versions that no transaction after `safe_point` can read, in the regions that this store
-    /// leads. `known` holds each region's state from the previous pass, by region id, so that regions without
-    /// new garbage are skipped.
-    async fn gc_regions(&self, known: &mut BTreeMap<u64, RegionGcState>, safe_point: u64) {
+    /// leads. `gc_states` holds each region's state from the previous pass, by region id, so that regions
+    /// without new garbage are skipped.
+    async fn gc_regions(&self, gc_states: &mut BTreeMap<u64, RegionGcState>, safe_point: u64) {
         let Ok(now) = self.pd.clone().timestamp().await else { return };
         let service = View::Transactional.of(&self.service);
-        let led = self.board.leaders();
-        known.retain(|region_id, _| led.binary_search_by_key(region_id, |peer| peer.region.id).is_ok());
-        for peer in led.into_iter().filter(|_| safe_point > 0) {
+        let leaders = self.board.leaders();
+        gc_states
+            .retain(|region_id, _| leaders.binary_search_by_key(region_id, |peer| peer.region.id).is_ok());
+        for peer in leaders.into_iter().filter(|_| safe_point > 0) {
             let applied = peer.apply_state.applied_index;
-            let state = known.entry(peer.region.id).or_default();
+            let state = gc_states.entry(peer.region.id).or_default();
             if state.applied_index != applied {
                 *state = RegionGcState { applied_index: applied, written_before: now, is_clean: false };
             }
             if !state.is_clean && self.may_collect().await {
-                let (sender, done) = oneshot::channel();
+                let (sender, receiver) = oneshot::channel();
                 service.collect_garbage(&peer, safe_point, Box::new(|result| drop(sender.send(result))));
                 // A failed pass is retried at the next safe point.
-                state.is_clean = matches!(done.await, Ok(Ok(()))) && safe_point >= state.written_before;
+                state.is_clean = matches!(receiver.await, Ok(Ok(()))) && safe_point >= state.written_before;
             }
         }
     }

@@ -68,11 +68,11 @@ struct Retry {
 }
 
 impl Retry {
-    async fn back_off(&mut self, why: &str) {
+    async fn back_off(&mut self, reason: &str) {
         if let Some(line) = self.failure_log.on_failure(
             Instant::now().into_std(),
             "cannot send heartbeats to the scheduler",
-            why,
+            reason,
         ) {
             log::warn!("{line}");
         }
@@ -99,8 +99,9 @@ pub async fn run(mut sources: Sources, config: RaftStoreConfig, stopping: Stoppi
 impl Sources {
     /// Sends heartbeats forever, and reconnects to the scheduler whenever the stream fails.
     async fn send_forever(&mut self, config: &RaftStoreConfig) {
-        let start_time =
-            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as u32);
+        let start_time = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since_epoch| since_epoch.as_secs() as u32);
         let mut retry = Retry { wait: BACKOFF_MIN, failure_log: ThrottledLog::default() };
         loop {
             let outcome = async {
@@ -109,8 +110,8 @@ impl Sources {
                 self.send_on_stream(&mut stream, config, start_time, &mut retry).await
             };
             let outcome = outcome.await;
-            let why = outcome.map_or_else(|error| error.to_string(), |never| match never {});
-            retry.back_off(&why).await;
+            let reason = outcome.map_or_else(|error| error.to_string(), |never| match never {});
+            retry.back_off(&reason).await;
         }
     }
 
@@ -139,23 +140,25 @@ impl Sources {
         self.send_region_heartbeats(stream, config, self.board.leaders()).await?;
         self.send_store_heartbeat(stream, config, start_time).await?;
         retry.on_success();
-        let every = |ticks: u32| {
+        let ticker = |ticks: u32| {
             let length = ticks_to_duration(ticks, config);
             let mut interval = interval_at(Instant::now() + length, length);
             interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
             interval
         };
-        let mut of_store = every(config.store_heartbeat_ticks);
-        let mut of_regions = every(config.region_heartbeat_ticks);
+        let mut store_ticker = ticker(config.store_heartbeat_ticks);
+        let mut region_ticker = ticker(config.region_heartbeat_ticks);
         loop {
             tokio::select! {
                 error = stream.ended() => return Err(error),
                 () = self.board.store_heartbeat_requested() => self.send_store_heartbeat(stream, config, start_time).await?,
-                _ = of_store.tick() => {
+                _ = store_ticker.tick() => {
                     self.report().await?;
                     self.send_store_heartbeat(stream, config, start_time).await?;
                 }
-                _ = of_regions.tick() => self.send_region_heartbeats(stream, config, self.board.leaders()).await?,
+                _ = region_ticker.tick() => {
+                    self.send_region_heartbeats(stream, config, self.board.leaders()).await?;
+                }
                 leaders = self.board.new_leaders() => self.send_region_heartbeats(stream, config, leaders).await?,
             }
         }
@@ -188,11 +191,11 @@ impl Sources {
         // A disk whose free space is unknown must not look full.
         let reserve_bytes = space.map_or(0, |_| config.disk_reserve_bytes);
         let merge_bytes = self.board.merges.bytes();
-        let (all, available) = space.unwrap_or_default();
+        let (total, available) = space.unwrap_or_default();
         let (peers, snap) = (self.board.peer_summary(), self.snap.stats());
         let stats = StoreStats {
             store_id: self.board.identity().store.id,
-            capacity: all,
+            capacity: total,
             available,
             region_count: peers.count as u32,
             sending_snap_count: snap.sending as u32,
@@ -201,15 +204,15 @@ impl Sources {
             start_time,
             // The scheduler sends a busy store no leaders or replicas.
             is_busy: self.stats.take_busy() || self.stats.declines_leaders(),
-            used_size: all.saturating_sub(available),
+            used_size: total.saturating_sub(available),
             is_stopping: self.stats.is_stopping(),
             disk_usage: usage_with_merges(available, reserve_bytes, merge_bytes).into(),
             reserve_bytes: reserve_with_merges(reserve_bytes, merge_bytes),
         };
         self.exchange_conditions(stats.store_id).await?;
-        let wanted = self.pd.store_heartbeat(stats).await?;
-        let wanted = wanted.into_iter().filter_map(|region_id| self.board.peer(region_id)).collect();
-        self.send_region_heartbeats(stream, config, wanted).await?;
+        let requested = self.pd.store_heartbeat(stats).await?;
+        let requested = requested.into_iter().filter_map(|region_id| self.board.peer(region_id)).collect();
+        self.send_region_heartbeats(stream, config, requested).await?;
         let mut stores = self.pd.stores().await?;
         if other_registration(&stores, &self.board.identity().store).is_some() {
             // A scheduler that was restored since the last report may list an old address. A report corrects it.
@@ -241,21 +244,21 @@ impl Sources {
     /// considered this process dead, and accepted another one that runs on a copy of its directory. Two
     /// processes must not act as one store, so only the registered one continues.
     fn check_identity(&self, stores: &[Store]) {
-        let own = self.board.identity().store;
-        if let Some(other) = other_registration(stores, &own) {
+        let local_store = self.board.identity().store;
+        if let Some(other) = other_registration(stores, &local_store) {
             self.board.fail_permanently(format!(
                 "store {} is now registered at {}, because the scheduler considered this process at {} \
                  dead. Two data directories have the same store id. If the other process keeps running, leave \
                  this one stopped. If it exits because its directory is an old copy, restart this one",
-                own.id, other.address, own.address
+                local_store.id, other.address, local_store.address
             ));
         }
     }
 }
 
-/// Returns the entry of `stores` that has the id of the store `own`, but another address.
-fn other_registration<'a>(stores: &'a [Store], own: &Store) -> Option<&'a Store> {
-    stores.iter().find(|store| store.id == own.id && store.address != own.address)
+/// Returns the entry of `stores` that has the id of the store `local_store`, but another address.
+fn other_registration<'a>(stores: &'a [Store], local_store: &Store) -> Option<&'a Store> {
+    stores.iter().find(|store| store.id == local_store.id && store.address != local_store.address)
 }
 
 /// Converts a number of Raft ticks, each `raft_base_tick_ms` long, to a duration.

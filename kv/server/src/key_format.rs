@@ -147,18 +147,19 @@ impl KeyFormats {
         })
     }
 
-    /// Returns whether the cluster's key format allows requests of the `wanted` kind, raw or transactional.
-    /// If the format is undecided, it is first set from the existing data, or to `wanted` if there is none.
+    /// Returns whether the cluster's key format allows requests of the `requested` kind, raw or
+    /// transactional. If the format is undecided, it is first set from the existing data, or to `requested`
+    /// if there is none.
     ///
     /// # Errors
     /// [`Rejection::Unavailable`] if the format is undecided and cannot be decided now.
-    pub(crate) async fn claim(&self, wanted: KeyFormat) -> Result<bool, Rejection> {
-        let allows = |format| format == wanted || format == KeyFormat::Mixed;
+    pub(crate) async fn claim(&self, requested: KeyFormat) -> Result<bool, Rejection> {
+        let allows = |format| format == requested || format == KeyFormat::Mixed;
         // The slow path is boxed to keep the future of every request small.
-        Ok(allows(self.cached()) || allows(Box::pin(self.decide_format(wanted)).await?))
+        Ok(allows(self.cached()) || allows(Box::pin(self.decide_format(requested)).await?))
     }
 
-    async fn decide_format(&self, wanted: KeyFormat) -> Result<KeyFormat, Rejection> {
+    async fn decide_format(&self, requested: KeyFormat) -> Result<KeyFormat, Rejection> {
         // Another store may have decided, or the administrator may have changed the format a moment ago.
         let format = self.refresh().await;
         if format != KeyFormat::Undecided {
@@ -170,7 +171,7 @@ impl KeyFormats {
         let decision = tokio::spawn(async move {
             let _guard = guard;
             match this.cached() {
-                KeyFormat::Undecided => this.survey_and_claim(wanted).await,
+                KeyFormat::Undecided => this.survey_and_claim(requested).await,
                 decided => Ok(decided),
             }
         });
@@ -182,13 +183,13 @@ impl KeyFormats {
         })
     }
 
-    async fn survey_and_claim(&self, wanted: KeyFormat) -> anyhow::Result<KeyFormat> {
+    async fn survey_and_claim(&self, requested: KeyFormat) -> anyhow::Result<KeyFormat> {
         let format = match self.authority.clone() {
             Authority::Scheduler(mut pd) => {
-                let found = survey::cluster(&pd, wanted).await?;
-                pd.claim_key_format(found.format(wanted), false).await?
+                let findings = survey::cluster(&pd, requested).await?;
+                pd.claim_key_format(findings.format(requested), false).await?
             }
-            Authority::Data(storage) => survey::standalone(&*storage).await?.format(wanted),
+            Authority::Data(storage) => survey::standalone(&*storage).await?.format(requested),
         };
         self.cached.store(format.into(), Ordering::Relaxed);
         if format == KeyFormat::Mixed {

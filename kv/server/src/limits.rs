@@ -25,13 +25,13 @@ impl Config {
             "the keys and values of one response",
         );
         limits.add("snapshot_chunk_bytes", chunk, Per::Piece, "one chunk of a snapshot in flight");
-        let answers = "the pairs of all responses that are being sent";
+        let responses = "the pairs of all responses that are being sent";
         // The excess covers the chunks that are being sent, and memory that the allocator has not yet reused.
         limits.add_over(
             "answers_bytes_max",
             (server.answers_bytes_max, server.answers_bytes_max),
             Per::Store,
-            answers,
+            responses,
         );
         let writes = "all writes that have no response yet";
         limits.add("writes_bytes_max", server.writes_bytes_max, Per::Store, writes);
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_limit_in_bytes_is_left_out() {
+    fn limits_list_includes_every_byte_size_option() {
         let limits = Config::default().limits();
         let options = toml::Table::try_from(Config::default()).unwrap();
         let options = options.values().filter_map(|table| table.as_table()).flat_map(|table| table.keys());

@@ -130,10 +130,11 @@ fn serve(file: ConfigFile, security: Security) -> Result<()> {
     runtime::disk::create_files_privately();
     program::stop_on_stdin_eof();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let ended = runtime.block_on(run(file, security, Duration::from_millis(config.server.shutdown_grace_ms)));
+    let result =
+        runtime.block_on(run(file, security, Duration::from_millis(config.server.shutdown_grace_ms)));
     // Tasks that are still blocked on the disk or the scheduler must not delay the exit.
     runtime.shutdown_background();
-    ended
+    result
 }
 
 async fn run(file: ConfigFile, security: Security, grace: Duration) -> Result<()> {
@@ -160,9 +161,9 @@ async fn run(file: ConfigFile, security: Security, grace: Duration) -> Result<()
 /// must not be used. Call this only after the databases are open: opening a corrupt database may panic, and
 /// that is reported as an error.
 fn stop_on_panic() {
-    let tell = std::panic::take_hook();
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tell(panic);
+        default_hook(panic);
         std::process::abort();
     }));
 }

@@ -38,8 +38,8 @@ pub struct Histogram {
 
 impl Histogram {
     /// Records one latency.
-    pub fn observe(&self, took: Duration) {
-        let micros = took.as_micros() as u64;
+    pub fn observe(&self, duration: Duration) {
+        let micros = duration.as_micros() as u64;
         self.buckets[BUCKETS.partition_point(|end| *end < micros)].add(1);
         self.micros.add(micros);
     }
@@ -52,13 +52,13 @@ impl Histogram {
     /// Returns the upper bound of the bucket that contains the quantile `q`, or `None` without observations.
     pub fn quantile(&self, q: f64) -> Option<Duration> {
         let rank = (self.count() as f64 * q).ceil() as u64;
-        let mut seen = 0;
-        let ends = BUCKETS.iter().copied().chain([u64::MAX]);
-        let reached = self.buckets.iter().zip(ends).find(|(bucket, _)| {
-            seen += bucket.get();
-            seen >= rank
+        let mut cumulative = 0;
+        let upper_bounds = BUCKETS.iter().copied().chain([u64::MAX]);
+        let quantile_bucket = self.buckets.iter().zip(upper_bounds).find(|(bucket, _)| {
+            cumulative += bucket.get();
+            cumulative >= rank
         });
-        reached.filter(|_| rank > 0).map(|(_, end)| Duration::from_micros(end))
+        quantile_bucket.filter(|_| rank > 0).map(|(_, end)| Duration::from_micros(end))
     }
 
     fn add_to(&self, scrape: &mut Scrape, name: &str, help: &str, labels: Labels<'_>) {
@@ -311,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_ends_of_buckets() {
+    fn histogram_quantile_is_the_upper_bound_of_its_bucket() {
         let histogram = Histogram::default();
         assert_eq!(histogram.quantile(0.5), None);
         for micros in [40, 90, 90, 90, 90, 90, 90, 90, 90, 7000] {
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_counts_what_happened() {
+    fn prometheus_text_reports_recorded_counters_and_histograms() {
         let metrics = Metrics::default();
         metrics.of("RawPut").took.observe(Duration::from_micros(300));
         metrics.of("RawPut").region_errors.add(2);

@@ -216,28 +216,28 @@ impl Node {
     pub async fn transfer_leaders(&self, timeout: Duration) -> bool {
         self.store.stats().set_stopping();
         self.board.request_store_heartbeat();
-        let began = Instant::now();
-        while self.board.leads_replicated_region() && began.elapsed() < timeout {
+        let started_at = Instant::now();
+        while self.board.leads_replicated_region() && started_at.elapsed() < timeout {
             self.store.router().transfer_leaders_for_shutdown();
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.board.peers().iter().any(|peer| peer.region.peers.len() > 1)
     }
 
-    /// Stops the raftstore, and fsyncs both databases if the store `is_sound` (has not failed). Blocks until
-    /// done.
+    /// Stops the raftstore, and fsyncs both databases if the store `is_healthy` (has not failed). Blocks
+    /// until done.
     ///
     /// # Errors
     /// The final write or fsync failed.
-    pub fn close(self, is_sound: bool) -> Result<()> {
+    pub fn close(self, is_healthy: bool) -> Result<()> {
         drop((self.ticks, self.storage, self.streams, self.control));
         drop(self.store);
         self.recovery.close();
-        self.reporter.close(is_sound).context(
+        self.reporter.close(is_healthy).context(
             "cannot record the shutdown on disk: writing the counters that mark older copies of the data \
              directory as outdated failed. If such a copy is restored, the store may not notice",
         )?;
-        if is_sound {
+        if is_healthy {
             self.raft.engine().sync().context("cannot fsync the Raft log")?;
             self.kv.engine().sync().context("cannot fsync the data")?;
         }
@@ -314,8 +314,8 @@ fn directory_error_context(config: &Config) -> String {
 /// between only wastes an id.
 async fn load_or_allocate_store_id(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     let cluster_id = pd.cluster_id();
-    let known = tokio::task::block_in_place(|| check_store_ident(engines))?;
-    if let Some(ident) = known.as_ref().filter(|ident| ident.cluster_id != cluster_id) {
+    let stored_ident = tokio::task::block_in_place(|| check_store_ident(engines))?;
+    if let Some(ident) = stored_ident.as_ref().filter(|ident| ident.cluster_id != cluster_id) {
         // The scheduler rejects this report, and shows the store among the cluster's problems.
         let store = Some(Store { id: ident.store_id, ..Store::default() });
         let report = ReportRequest { cluster_id: ident.cluster_id, store, ..ReportRequest::default() };
@@ -327,7 +327,7 @@ async fn load_or_allocate_store_id(engines: &Engines, pd: &Pd, board: &Board) ->
             ident.cluster_id
         )));
     }
-    let store_id = match known {
+    let store_id = match stored_ident {
         Some(ident) => ident.store_id,
         None => retry_until_available(board, || async { pd.clone().alloc_id().await }).await?,
     };
@@ -358,10 +358,10 @@ async fn join_cluster(
     let guard = tokio::task::block_in_place(|| RestoreGuard::open(engines))?;
     let reporter = Arc::new(Reporter::new(guard, board.clone(), raftdb));
     // Each attempt begins with a report, because the scheduler may have restarted and wait for one.
-    let (own, reports) = (&store, &*reporter);
+    let (local_store, reports) = (&store, &*reporter);
     let register = |mut pd: Pd| async move {
         reports.report(&mut pd, true).await?;
-        pd.put_store(own.clone()).await?;
+        pd.put_store(local_store.clone()).await?;
         reports.report(&mut pd, true).await?;
         reports.checkpoint()?;
         reports.report(&mut pd, true).await?;
@@ -371,19 +371,19 @@ async fn join_cluster(
     Ok((store, reporter, safe_point))
 }
 
-/// Calls `ask`, which sends one request to the scheduler, and retries while the scheduler is unavailable or
-/// not ready, for example during a failover. Meanwhile, `board` shows the reason for the wait as the store's
-/// status.
-async fn retry_until_available<T, A>(board: &Board, ask: impl Fn() -> A) -> Result<T>
+/// Calls `request`, which sends one request to the scheduler, and retries while the scheduler is unavailable
+/// or not ready, for example during a failover. Meanwhile, `board` shows the reason for the wait as the
+/// store's status.
+async fn retry_until_available<T, A>(board: &Board, request: impl Fn() -> A) -> Result<T>
 where
     A: Future<Output = pd::Result<T>>,
 {
     loop {
-        match ask().await {
+        match request().await {
             Err(error @ (pd::Error::Unavailable { .. } | pd::Error::NotYet(_))) => {
                 board.set_phase(&format!("waiting: {error}"))
             }
-            answer => return Ok(answer?),
+            result => return Ok(result?),
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

@@ -37,9 +37,12 @@ impl RecoveryService {
         self.replicas.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 
-    fn with_replicas<T>(&self, act: impl FnOnce(&Replicas) -> kv::raftstore::Result<T>) -> Result<T, Status> {
+    fn with_replicas<T>(
+        &self,
+        operation: impl FnOnce(&Replicas) -> kv::raftstore::Result<T>,
+    ) -> Result<T, Status> {
         let result = tokio::task::block_in_place(|| {
-            self.replicas.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(act)
+            self.replicas.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(operation)
         });
         let result = result.ok_or_else(|| Status::unavailable("the store is stopping"))?;
         result.map_err(|error| Status::failed_precondition(error.to_string()))
@@ -80,13 +83,13 @@ impl StoreRecovery for RecoveryService {
             ));
         }
         let region = replica.region.clone().unwrap_or_default();
-        let (region_id, what) = (region.id, describe(&action));
+        let (region_id, description) = (region.id, describe(&action));
         self.with_replicas(|replicas| match action {
             Action::Commit(commit) => replicas.commit(&replica, commit),
             Action::Destroy(_) => replicas.destroy(&replica),
             Action::Create(_) => replicas.create(region),
         })?;
-        self.board.log_event(format!("region {region_id}: forced recovery {what}"));
+        self.board.log_event(format!("region {region_id}: forced recovery {description}"));
         Ok(Response::new(ForceResponse {}))
     }
 }

@@ -51,15 +51,15 @@ impl Reporter {
         }
     }
 
-    /// Calls `act` with the store's `RestoreGuard`, the persistent state that detects a restore from an old
-    /// copy. `act` may block on the disk. Returns `None` if the databases are closed or if `act` fails. A
-    /// failure also stops the store.
+    /// Calls `operation` with the store's `RestoreGuard`, the persistent state that detects a restore from an
+    /// old copy. `operation` may block on the disk. Returns `None` if the databases are closed or if
+    /// `operation` fails. A failure also stops the store.
     fn with_restore_guard<T>(
         &self,
-        act: impl FnOnce(&mut RestoreGuard) -> kv::raftstore::Result<T>,
+        operation: impl FnOnce(&mut RestoreGuard) -> kv::raftstore::Result<T>,
     ) -> Option<T> {
         let result = tokio::task::block_in_place(|| {
-            self.guard.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(act)
+            self.guard.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(operation)
         });
         result?.map_err(|error| self.board.fail(error.to_string())).ok()
     }
@@ -74,15 +74,15 @@ impl Reporter {
         self.with_restore_guard(RestoreGuard::checkpoint).ok_or_else(stopped_error)
     }
 
-    /// Releases the databases at shutdown. `is_sound` means that the store has not failed. In that case, this
-    /// first increments the restore-detection counters `run` and `generation` on disk. A copy of the data
-    /// directory that was made before the shutdown then has lower values, and is recognized as outdated.
+    /// Releases the databases at shutdown. `is_healthy` means that the store has not failed. In that case,
+    /// this first increments the restore-detection counters `run` and `generation` on disk. A copy of the
+    /// data directory that was made before the shutdown then has lower values, and is recognized as outdated.
     ///
     /// # Errors
     /// The engine failed to write the counters.
-    pub fn close(&self, is_sound: bool) -> kv::raftstore::Result<()> {
+    pub fn close(&self, is_healthy: bool) -> kv::raftstore::Result<()> {
         let guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner).take();
-        guard.filter(|_| is_sound).map_or(Ok(()), |mut guard| guard.checkpoint())
+        guard.filter(|_| is_healthy).map_or(Ok(()), |mut guard| guard.checkpoint())
     }
 
     /// Sends the scheduler a report with the store's *generation*, a counter that grows as the store writes.
@@ -157,14 +157,14 @@ impl Reporter {
         self.with_restore_guard(|guard| Ok(guard.observe(region))).unwrap_or(u64::MAX)
     }
 
-    /// Checks that the new region and peer ids of `split` are unused. Each must be above `seen_before`, the
-    /// highest id that the store had seen when it requested them. See [`RestoreGuard::admit_split`].
+    /// Checks that the new region and peer ids of `split` are unused. Each must be above `highest_seen_id`,
+    /// the highest id that the store had seen when it requested them. See [`RestoreGuard::admit_split`].
     ///
     /// # Errors
     /// The reason why the split must not be proposed.
-    pub fn admit_split(&self, split: &Split, seen_before: u64) -> Result<(), String> {
-        let admitted = self.with_restore_guard(|guard| match guard.admit_split(split, seen_before) {
-            Err(kv::raftstore::Error::Invalid(why)) => Ok(Err(why)),
+    pub fn admit_split(&self, split: &Split, highest_seen_id: u64) -> Result<(), String> {
+        let admitted = self.with_restore_guard(|guard| match guard.admit_split(split, highest_seen_id) {
+            Err(kv::raftstore::Error::Invalid(reason)) => Ok(Err(reason)),
             other => other.map(Ok),
         });
         admitted.unwrap_or_else(|| Err(stopped_error().to_string()))
@@ -187,8 +187,8 @@ impl Observer for Reporter {
         self.board.on_peer_halted(peer_id);
     }
 
-    fn on_replicas_compared(&self, region_id: u64, do_agree: bool) {
-        self.board.on_replicas_compared(region_id, do_agree);
+    fn on_replicas_compared(&self, region_id: u64, are_consistent: bool) {
+        self.board.on_replicas_compared(region_id, are_consistent);
     }
 
     fn on_entries_lost(&self, evidence: &str) {

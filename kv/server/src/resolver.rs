@@ -57,15 +57,15 @@ impl Resolver {
     /// # Errors
     /// The scheduler is unavailable and no address is cached, or the store is unknown or a tombstone.
     pub async fn resolve(&self, store_id: u64) -> Result<Arc<str>, Error> {
-        let known = self.cache().get(&store_id).cloned();
+        let cached = self.cache().get(&store_id).cloned();
         let mut pd = self.pd.clone();
-        let store = match known {
+        let store = match cached {
             None => pd.store(store_id).await?,
             Some(CachedAddress { address, is_stale: false }) => return Ok(address),
             Some(CachedAddress { address, .. }) => {
                 match tokio::time::timeout(LOOKUP_TIMEOUT, pd.store(store_id)).await {
                     Err(_) | Ok(Err(pd::Error::Unavailable { .. })) => return Ok(address),
-                    Ok(answer) => answer?,
+                    Ok(result) => result?,
                 }
             }
         };
@@ -80,8 +80,8 @@ impl Resolver {
     /// Marks the cached address of a store as suspect after a failed connection. The store may have moved, so
     /// the next lookup queries the scheduler.
     pub fn mark_stale(&self, store_id: u64) {
-        if let Some(known) = self.cache().get_mut(&store_id) {
-            known.is_stale = true;
+        if let Some(cached) = self.cache().get_mut(&store_id) {
+            cached.is_stale = true;
         }
     }
 

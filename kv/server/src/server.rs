@@ -89,7 +89,7 @@ pub struct Running {
     /// the store is starting, serving or stopping.
     pub board: Arc<Board>,
     stop: Stop,
-    ended: JoinHandle<Result<()>>,
+    task: JoinHandle<Result<()>>,
 }
 
 /// Starts a store, and returns when it serves requests. In a new cluster, that needs all initial stores to be
@@ -135,10 +135,10 @@ async fn launch(file: ConfigFile, security: Security) -> Result<Running> {
     let status = status_addr.map(|addr| address::advertised(addr, &store)).unwrap_or_default();
     let addresses = Addresses { store, status };
     let watchdog = board.stall.start_watchdog()?;
-    let parts = Parts { config, security, board: board.clone(), metrics, _watchdog: watchdog };
-    let backend = parts.open(addresses, closing).await.map_err(classify_start_error)?;
-    let ended = tokio::spawn(parts.run(listener, backend, stopping, close));
-    Ok(Running { addr, status_addr, board, stop, ended })
+    let context = StoreContext { config, security, board: board.clone(), metrics, _watchdog: watchdog };
+    let backend = context.open(addresses, closing).await.map_err(classify_start_error)?;
+    let task = tokio::spawn(context.run(listener, backend, stopping, close));
+    Ok(Running { addr, status_addr, board, stop, task })
 }
 
 impl Running {
@@ -148,7 +148,7 @@ impl Running {
     /// The store had a fatal error before or during the shutdown.
     pub async fn stop(self) -> Result<()> {
         self.stop.stop();
-        self.ended.await?
+        self.task.await?
     }
 
     /// Waits until the store stops by itself.
@@ -156,7 +156,7 @@ impl Running {
     /// # Errors
     /// The fatal error that stopped the store.
     pub async fn failed(&mut self) -> Result<()> {
-        (&mut self.ended).await?
+        (&mut self.task).await?
     }
 }
 
@@ -219,7 +219,7 @@ async fn serve_status(
 
 /// The configuration, TLS settings, status and metrics of a store. Unlike the storage backend, they exist
 /// from the beginning of start-up to the end of shutdown.
-struct Parts {
+struct StoreContext {
     config: Config,
     security: Security,
     board: Arc<Board>,
@@ -227,7 +227,7 @@ struct Parts {
     _watchdog: Periodic,
 }
 
-impl Parts {
+impl StoreContext {
     /// Opens the store's storage. `addresses` are the addresses at which others can reach the store. The
     /// storage's background tasks run until `closing` fires.
     ///
@@ -237,11 +237,11 @@ impl Parts {
         let (config, board, metrics) = (self.config.clone(), self.board.clone(), self.metrics.clone());
         let security = self.security.clone();
         // Dropping the set aborts the task.
-        let mut opening = JoinSet::new();
-        opening.spawn(async move {
+        let mut open_task = JoinSet::new();
+        open_task.spawn(async move {
             Backend::open_with(&config, security, &addresses, board, metrics, closing).await
         });
-        self.until_fatal_error(opening.join_next()).await?.expect("the set holds one task")?
+        self.until_fatal_error(open_task.join_next()).await?.expect("the set holds one task")?
     }
 
     /// Serves requests until shutdown or a fatal error, then closes the backend.
@@ -256,16 +256,16 @@ impl Parts {
         let requests = self.build_kv_service(&backend);
         let (health, health_service) = tonic_health::server::health_reporter();
         health.set_serving::<TikvServer<Service>>().await;
-        let (end, ended) = stopping::channel();
-        let service = self.service(&backend, &requests, &requests_in_flight, ended.clone());
+        let (end, serving_ended) = stopping::channel();
+        let service = self.service(&backend, &requests, &requests_in_flight, serving_ended.clone());
         let router =
             self.server().add_routes(unsupported_routes()).add_service(service).add_service(health_service);
         let router = router.add_optional_service(backend.control().map(ControlServer::from_arc));
         let router = router.add_optional_service(backend.recovery().map(StoreRecoveryServer::from_arc));
         let router =
             router.add_service(MaintenanceServer::new(backend.maintenance(self.config.server.path.clone())));
-        self.collect_garbage(&backend, requests, ended.clone());
-        let mut server = tokio::spawn(self.serve(router, listener, ended));
+        self.collect_garbage(&backend, requests, serving_ended.clone());
+        let mut server = tokio::spawn(self.serve(router, listener, serving_ended));
         self.board.set_phase(SERVING);
         let mut outcome = tokio::select! {
             outcome = wait_for_shutdown(&mut server, &self.board, stopping) => outcome,
@@ -339,14 +339,14 @@ impl Parts {
         backend: &Backend,
         requests: &KvService,
         requests_in_flight: &Arc<InFlightRequests>,
-        ended: Stopping,
+        serving_ended: Stopping,
     ) -> TimeoutLayer<ResponseMemoryLayer<RequestMemoryLayer<TikvServer<Service>>>> {
         let timeout = Duration::from_millis(self.config.server.request_timeout_ms);
         let pools = ReadPools::new(requests, backend.storage());
-        let admission = backend.admission(ended.clone());
+        let admission = backend.admission(serving_ended.clone());
         let commands = CommandStreams {
             requests_max: self.config.server.requests_per_connection_max as usize,
-            stopping: ended,
+            stopping: serving_ended,
         };
         let service = Service::new(
             pools,
@@ -370,12 +370,12 @@ impl Parts {
         &self,
         router: Router,
         listener: TcpListener,
-        ended: Stopping,
+        serving_ended: Stopping,
     ) -> impl Future<Output = Result<(), tonic::transport::Error>> + Send + 'static {
-        let seats = Shares::of_this_process(self.config.server.connections_max).connections;
-        log::info!("accepting up to {seats} connections");
-        let incoming = self.security.incoming(listener, ConnectionLimit::new(seats));
-        router.serve_with_incoming_shutdown(incoming, async move { ended.wait().await })
+        let connections_max = Shares::of_this_process(self.config.server.connections_max).connections;
+        log::info!("accepting up to {connections_max} connections");
+        let incoming = self.security.incoming(listener, ConnectionLimit::new(connections_max));
+        router.serve_with_incoming_shutdown(incoming, async move { serving_ended.wait().await })
     }
 }
 
@@ -453,19 +453,19 @@ async fn shut_down_gracefully(
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     close.stop();
-    let rest = deadline.saturating_duration_since(Instant::now());
-    if tokio::time::timeout(rest, server).await.is_err() {
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    if tokio::time::timeout(time_left, server).await.is_err() {
         log::warn!("shutting down although requests are still in flight after {} ms", grace.as_millis());
     }
 }
 
 /// Waits until the store has had no request in flight for `IDLE_TIME`, or until `deadline`.
 async fn wait_until_idle(requests_in_flight: &InFlightRequests, deadline: Instant) {
-    let (mut started, mut since) = (requests_in_flight.started(), Instant::now());
-    while Instant::now() < deadline && since.elapsed() < IDLE_TIME {
+    let (mut request_count, mut idle_since) = (requests_in_flight.started(), Instant::now());
+    while Instant::now() < deadline && idle_since.elapsed() < IDLE_TIME {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if requests_in_flight.any_in_flight() || requests_in_flight.started() != started {
-            (started, since) = (requests_in_flight.started(), Instant::now());
+        if requests_in_flight.any_in_flight() || requests_in_flight.started() != request_count {
+            (request_count, idle_since) = (requests_in_flight.started(), Instant::now());
         }
     }
 }

@@ -105,13 +105,13 @@ impl Reserve {
 pub fn watch(config: &ServerConfig, board: Arc<Board>, stopping: Stopping) -> (Arc<AtomicBool>, String) {
     let (reserve, is_low) = (Reserve::new(config, board), Arc::new(AtomicBool::new(false)));
     reserve.check(&is_low);
-    let watched = (is_low.clone(), reserve.explain());
+    let result = (is_low.clone(), reserve.explain());
     tokio::spawn(async move {
         while tokio::time::timeout(INTERVAL, stopping.wait()).await.is_err() {
             reserve.check(&is_low);
         }
     });
-    watched
+    result
 }
 
 /// Adds `reason` to the message of `error`, if the raftstore has rejected a write for lack of disk space.

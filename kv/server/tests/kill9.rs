@@ -27,8 +27,8 @@ use cluster_tests::check::linear::{self, Verdict};
 use kv::client::{Transaction, resolve_locks};
 use kv::codec::encode_key;
 use scheduler_server::server::placement::Options as Placement;
-use support::Draws;
-use support::killing::{Fight, Shared, variable, wait_for};
+use support::Rng;
+use support::killing::{KillTest, Shared, variable, wait_for};
 use support::wait::TIMEOUT;
 use tools::bank::Bank;
 use tools::regions::Regions;
@@ -41,98 +41,104 @@ const KEYS: u64 = 6;
 const BUDGET: u64 = 10_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_stores_lose_nothing_that_was_acknowledged() {
-    let mut fight = Fight::start(|round, draws| key(round, draws.below(KEYS)).key).await;
-    let began = Instant::now();
+async fn killed_stores_lose_no_acknowledged_write() {
+    let mut test = KillTest::start(|round, rng| key(round, rng.below(KEYS)).key).await;
+    let started_at = Instant::now();
     let mut clients = Vec::new();
     for id in 0..CLIENTS {
-        clients.push(tokio::spawn(work(id, fight.client().await, fight.shared.clone(), began)));
+        clients.push(tokio::spawn(run_client(id, test.client().await, test.shared.clone(), started_at)));
     }
-    let kills = fight.kill(120).await;
+    let kills = test.kill(120).await;
     let mut operations = Vec::new();
     for client in clients {
         operations.extend(client.await.unwrap());
     }
-    operations.extend(read_everything(&mut fight.client().await, kills, began).await);
+    operations.extend(read_everything(&mut test.client().await, kills, started_at).await);
     let unknown = operations.iter().filter(|operation| operation.outcome == Outcome::Unknown).count();
     let count = operations.len();
     let verdict = linear::check(&History::new(operations), BUDGET);
     println!("{count} operations, {unknown} of unknown outcome: {verdict:?}");
     assert_eq!(verdict, Verdict::Ok);
-    fight.stop().await;
+    test.stop().await;
 }
 
 /// The number of regions in the test that loses a store.
 const REGIONS: u64 = 100;
 /// The time without heartbeats after which the scheduler replaces a store's replicas, in milliseconds.
-const GONE_MS: u64 = 5000;
+const STORE_DOWN_MS: u64 = 5000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_never_comes_back_is_replaced() {
-    let placement = Placement { down_ms: GONE_MS, disconnected_ms: GONE_MS / 2, ..Placement::default() };
-    let mut fight = Fight::start_quiet(placement).await;
-    let mut regions = Regions::new(fight.client().await.pd().clone(), TIMEOUT);
+    let placement =
+        Placement { down_ms: STORE_DOWN_MS, disconnected_ms: STORE_DOWN_MS / 2, ..Placement::default() };
+    let mut test = KillTest::start_without_region_moves(placement).await;
+    let mut regions = Regions::new(test.client().await.pd().clone(), TIMEOUT);
     // One region for the keys of each round.
-    let cuts: Vec<Bytes> = (1..REGIONS).map(|round| key(round, 0).key).collect();
-    regions.split(&cuts).await.unwrap();
-    let began = Instant::now();
+    let split_keys: Vec<Bytes> = (1..REGIONS).map(|round| key(round, 0).key).collect();
+    regions.split(&split_keys).await.unwrap();
+    let started_at = Instant::now();
     let mut clients = Vec::new();
     for id in 0..CLIENTS {
-        clients.push(tokio::spawn(work(id, fight.client().await, fight.shared.clone(), began)));
+        clients.push(tokio::spawn(run_client(id, test.client().await, test.shared.clone(), started_at)));
     }
-    wait_for(&fight.shared, 200).await;
-    let (gone, lost) = (fight.lose_a_store().await, Instant::now());
+    wait_for(&test.shared, 200).await;
+    let (killed_store, killed_at) = (test.kill_store_permanently().await, Instant::now());
     loop {
-        let all = regions.list().await.unwrap();
-        assert_eq!(all.len() as u64, REGIONS);
-        let is_whole = |info: &RegionInfo| {
+        let infos = regions.list().await.unwrap();
+        assert_eq!(infos.len() as u64, REGIONS);
+        let is_fully_replicated = |info: &RegionInfo| {
             let peers = &info.region.peers;
-            info.leader.is_some_and(|leader| leader.store_id != gone)
+            info.leader.is_some_and(|leader| leader.store_id != killed_store)
                 && peers.len() == 3
-                && peers.iter().all(|peer| peer.store_id != gone && !peer.is_learner())
+                && peers.iter().all(|peer| peer.store_id != killed_store && !peer.is_learner())
         };
-        let left = all.iter().filter(|info| !is_whole(info)).count();
-        if left == 0 {
+        let unrepaired = infos.iter().filter(|info| !is_fully_replicated(info)).count();
+        if unrepaired == 0 {
             break;
         }
-        assert!(lost.elapsed() < TIMEOUT, "{left} regions are not whole");
-        fight.shared.round.store(lost.elapsed().as_millis() as u64 / 50 % REGIONS, Ordering::SeqCst);
+        assert!(killed_at.elapsed() < TIMEOUT, "{unrepaired} regions are not whole");
+        test.shared.round.store(killed_at.elapsed().as_millis() as u64 / 50 % REGIONS, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let took = lost.elapsed();
-    wait_for(&fight.shared, 200).await;
-    fight.shared.done.store(true, Ordering::SeqCst);
+    let repair_time = killed_at.elapsed();
+    wait_for(&test.shared, 200).await;
+    test.shared.done.store(true, Ordering::SeqCst);
     let mut operations = Vec::new();
     for client in clients {
         operations.extend(client.await.unwrap());
     }
-    operations.extend(read_everything(&mut fight.client().await, REGIONS - 1, began).await);
+    operations.extend(read_everything(&mut test.client().await, REGIONS - 1, started_at).await);
     let count = operations.len();
     let verdict = linear::check(&History::new(operations), BUDGET);
-    println!("{REGIONS} regions have all replicas again after {took:?}; {count} operations: {verdict:?}");
+    println!(
+        "{REGIONS} regions have all replicas again after {repair_time:?}; {count} operations: {verdict:?}"
+    );
     assert_eq!(verdict, Verdict::Ok);
-    let most = variable("REPAIR_MS", TIMEOUT.as_millis() as u64);
-    assert!(took.as_millis() as u64 <= most, "{took:?}, and {most} ms are the most");
-    fight.stop().await;
+    let repair_ms_max = variable("REPAIR_MS", TIMEOUT.as_millis() as u64);
+    assert!(
+        repair_time.as_millis() as u64 <= repair_ms_max,
+        "{repair_time:?}, and {repair_ms_max} ms are the most"
+    );
+    test.stop().await;
 }
 
 const BANK: Bank = Bank { accounts: 50, balance: 100 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_stores_neither_make_nor_lose_money() {
-    let mut fight = Fight::start(|_, draws| encode_key(&Bank::key(draws.below(BANK.accounts))).into()).await;
-    let mut client = fight.client().await;
+    let mut test = KillTest::start(|_, rng| encode_key(&Bank::key(rng.below(BANK.accounts))).into()).await;
+    let mut client = test.client().await;
     BANK.create_accounts(&mut client).await.unwrap();
-    let mut tellers = Vec::new();
+    let mut transfer_tasks = Vec::new();
     for id in 0..CLIENTS {
-        tellers.push(tokio::spawn(move_money(id, fight.client().await, fight.shared.clone())));
+        transfer_tasks.push(tokio::spawn(run_transfers(id, test.client().await, test.shared.clone())));
     }
-    let auditor = tokio::spawn(audit(fight.client().await, fight.shared.clone()));
-    fight.kill(30).await;
+    let auditor = tokio::spawn(audit(test.client().await, test.shared.clone()));
+    test.kill(30).await;
     let audits = auditor.await.unwrap();
     let mut committed = 0;
-    for (id, teller) in tellers.into_iter().enumerate() {
-        let (acknowledged, attempted) = teller.await.unwrap();
+    for (id, task) in transfer_tasks.into_iter().enumerate() {
+        let (acknowledged, attempted) = task.await.unwrap();
         let mut txn = Transaction::begin(&mut client).await.unwrap();
         let receipt = txn.get(&receipt(id as u64)).await.unwrap().unwrap();
         let receipt: u64 = std::str::from_utf8(&receipt).unwrap().parse().unwrap();
@@ -146,29 +152,29 @@ async fn killed_stores_neither_make_nor_lose_money() {
     while resolve_locks(&mut client, now).await.unwrap() < now {}
     assert_eq!(client.scan("lock", b"", b"", 10).await.unwrap(), [], "locks are left");
     println!("the last of the receipts come to {committed}; {audits} audits");
-    fight.stop().await;
+    test.stop().await;
 }
 
-/// Returns the key under which the client with the id `teller` stores the sequence number of its last money
-/// transfer.
-fn receipt(teller: u64) -> Bytes {
-    format!("receipt-{teller}").into()
+/// Returns the key under which the client with the id `client_id` stores the sequence number of its last
+/// money transfer.
+fn receipt(client_id: u64) -> Bytes {
+    format!("receipt-{client_id}").into()
 }
 
 /// Runs the client `id`, which transfers money between random accounts until the test ends, and numbers its
 /// transfers from 1. Returns the numbers of the last acknowledged transfer and of the last attempted one.
-async fn move_money(id: u64, mut client: Client, shared: Arc<Shared>) -> (u64, u64) {
-    let (mut draws, mut acknowledged, mut attempted) = (Draws(id), 0, 0);
+async fn run_transfers(id: u64, mut client: Client, shared: Arc<Shared>) -> (u64, u64) {
+    let (mut rng, mut acknowledged, mut attempted) = (Rng(id), 0, 0);
     while !shared.done.load(Ordering::SeqCst) {
         attempted += 1;
-        let (from, to) = (draws.below(BANK.accounts), draws.below(BANK.accounts));
+        let (from, to) = (rng.below(BANK.accounts), rng.below(BANK.accounts));
         let receipt = (receipt(id), attempted.to_string().into());
-        match Bank::transfer(&mut client, (from, to), draws.below(50), Some(receipt)).await {
+        match Bank::transfer(&mut client, (from, to), rng.below(50), Some(receipt)).await {
             Ok(_) => {
                 acknowledged = attempted;
-                shared.answered.fetch_add(1, Ordering::SeqCst);
+                shared.completed.fetch_add(1, Ordering::SeqCst);
             }
-            Err(kv::client::Error::Refused(why)) => panic!("a transfer was refused: {why}"),
+            Err(kv::client::Error::Refused(reason)) => panic!("a transfer was refused: {reason}"),
             Err(_) => {}
         }
     }
@@ -190,36 +196,36 @@ async fn audit(mut client: Client, shared: Arc<Shared>) -> u64 {
 
 /// Runs one client, which performs random operations until it is told to stop. It switches to new keys after
 /// each kill of a store. Returns the history of its operations.
-async fn work(id: u64, mut client: Client, shared: Arc<Shared>, began: Instant) -> Vec<Operation> {
-    let (mut draws, mut operations) = (Draws(100 + id), Vec::new());
-    let mut last: Option<Bytes> = None;
+async fn run_client(id: u64, mut client: Client, shared: Arc<Shared>, started_at: Instant) -> Vec<Operation> {
+    let (mut rng, mut operations) = (Rng(100 + id), Vec::new());
+    let mut last_read: Option<Bytes> = None;
     while !shared.done.load(Ordering::SeqCst) {
-        let key = key(shared.round.load(Ordering::SeqCst), draws.below(KEYS));
+        let key = key(shared.round.load(Ordering::SeqCst), rng.below(KEYS));
         // No value is written twice, so every read tells which write it saw.
         let value = Bytes::from(format!("{id}.{}", operations.len()));
-        let call = match draws.below(10) {
+        let call = match rng.below(10) {
             0..4 => Call::Get { key },
             4..7 => Call::Put { key, value },
             7 => Call::Delete { key },
-            _ => Call::Cas { key, expected: last.clone(), value },
+            _ => Call::Cas { key, expected: last_read.clone(), value },
         };
-        let invoked = began.elapsed().as_micros() as u64;
+        let invoked = started_at.elapsed().as_micros() as u64;
         let outcome = execute(&mut client, &call).await;
-        if let Outcome::Ok(answer) = &outcome {
-            shared.answered.fetch_add(1, Ordering::SeqCst);
-            last = match answer {
+        if let Outcome::Ok(response) = &outcome {
+            shared.completed.fetch_add(1, Ordering::SeqCst);
+            last_read = match response {
                 Answer::Value(value) => value.clone(),
-                _ => last,
+                _ => last_read,
             };
         }
-        let returned = began.elapsed().as_micros() as u64;
+        let returned = started_at.elapsed().as_micros() as u64;
         operations.push(Operation { client: id, call, invoked, returned, outcome });
     }
     operations
 }
 
 async fn execute(client: &mut Client, call: &Call) -> Outcome {
-    let answer = match call {
+    let result = match call {
         Call::Get { key } => client.get("", &key.key).await.map(Answer::Value),
         Call::Put { key, value } => client.put("", &key.key, value).await.map(|()| Answer::Done),
         Call::Delete { key } => client.delete("", &key.key).await.map(|()| Answer::Done),
@@ -229,25 +235,25 @@ async fn execute(client: &mut Client, call: &Call) -> Outcome {
             .map(|(done, previous)| Answer::Swapped { done, previous }),
         Call::Scan(range) => panic!("no client scans {range:?}"),
     };
-    match answer {
-        Ok(answer) => Outcome::Ok(answer),
+    match result {
+        Ok(result) => Outcome::Ok(result),
         Err(Error::Timeout { .. }) => Outcome::Failed,
         Err(Error::Unknown(_)) => Outcome::Unknown,
-        Err(Error::Refused(why)) => panic!("{call:?} was refused: {why}"),
+        Err(Error::Refused(reason)) => panic!("{call:?} was refused: {reason}"),
     }
 }
 
 /// Reads every key that the clients may have used, after they have stopped, and returns these reads for the
 /// history. They reveal a lost final write. The clients switch to new keys after each store kill, so the
-/// number of `kills` determines the keys. Times are measured from `began`.
-async fn read_everything(client: &mut Client, kills: u64, began: Instant) -> Vec<Operation> {
+/// number of `kills` determines the keys. Times are measured from `started_at`.
+async fn read_everything(client: &mut Client, kills: u64, started_at: Instant) -> Vec<Operation> {
     let mut operations = Vec::new();
     for (round, number) in (0..=kills).flat_map(|round| (0..KEYS).map(move |number| (round, number))) {
         let call = Call::Get { key: key(round, number) };
-        let invoked = began.elapsed().as_micros() as u64;
+        let invoked = started_at.elapsed().as_micros() as u64;
         let outcome = execute(client, &call).await;
         assert!(matches!(outcome, Outcome::Ok(_)), "{call:?} cannot be read: {outcome:?}");
-        let returned = began.elapsed().as_micros() as u64;
+        let returned = started_at.elapsed().as_micros() as u64;
         operations.push(Operation { client: CLIENTS, call, invoked, returned, outcome });
     }
     operations

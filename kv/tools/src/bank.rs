@@ -52,8 +52,8 @@ impl Bank {
     ) -> Result<u64> {
         let mut txn = client.begin().await?;
         let (from, to) = (Bank::key(from), Bank::key(to));
-        let mut found = txn.get_all(&[from.clone(), to.clone()]).await?.into_iter().map(balance);
-        let (from_balance, to_balance) = (found.next().unwrap_or(0), found.next().unwrap_or(0));
+        let mut balances = txn.get_all(&[from.clone(), to.clone()]).await?.into_iter().map(balance);
+        let (from_balance, to_balance) = (balances.next().unwrap_or(0), balances.next().unwrap_or(0));
         let amount = if from == to { 0 } else { amount.min(from_balance) };
         txn.put(from, (from_balance - amount).to_string());
         txn.put(to, (to_balance + amount).to_string());

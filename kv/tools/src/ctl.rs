@@ -38,23 +38,23 @@ struct Flags {
     /// Address of the scheduler, or a comma-separated list of addresses
     #[arg(
         long, short = 'u', alias = "pd", env = "TINYKV_SCHEDULER", default_value = DEFAULT_SCHEDULER, global = true,
-        help_heading = ONLINE
+        help_heading = CONNECTION_HEADING
     )]
     scheduler: String,
     /// Address of a standalone store, for get, put, delete, cas and scan
-    #[arg(long, value_name = "ADDRESS", global = true, help_heading = ONLINE)]
+    #[arg(long, value_name = "ADDRESS", global = true, help_heading = CONNECTION_HEADING)]
     standalone: Option<String>,
     /// Column family: default, lock or write
-    #[arg(long, default_value = "default", global = true, help_heading = ONLINE)]
+    #[arg(long, default_value = "default", global = true, help_heading = CONNECTION_HEADING)]
     cf: String,
     /// Timeout of one operation: seconds, or a duration such as 2m
     #[arg(
-        long, value_name = "DURATION", default_value_t = 15, global = true, help_heading = ONLINE,
+        long, value_name = "DURATION", default_value_t = 15, global = true, help_heading = CONNECTION_HEADING,
         allow_hyphen_values = true, value_parser = Unit::Seconds.parser(1..=u64::MAX)
     )]
     timeout: u64,
     /// Print JSON, one object per line
-    #[arg(long, global = true, help_heading = ONLINE)]
+    #[arg(long, global = true, help_heading = CONNECTION_HEADING)]
     json: bool,
     #[command(flatten)]
     tls: tls::TlsFlags,
@@ -65,7 +65,7 @@ struct Flags {
 /// The scheduler's address if neither `--scheduler` nor `TINYKV_SCHEDULER` gives one.
 pub(crate) const DEFAULT_SCHEDULER: &str = "127.0.0.1:2379";
 /// The help heading of the options that offline commands such as `inspect` ignore.
-const ONLINE: &str = "For commands that connect to a cluster";
+const CONNECTION_HEADING: &str = "For commands that connect to a cluster";
 
 #[derive(Subcommand)]
 enum Command {
@@ -171,8 +171,9 @@ async fn run(flags: Flags) -> Result<ExitCode> {
                 .done(&format!("the replica of region {region} rejoins its region when the store starts"))?;
         }
         Command::Playground(args) => {
-            let usual = std::env::var("TINYKV_SCHEDULER").unwrap_or_else(|_| DEFAULT_SCHEDULER.to_owned());
-            if flags.scheduler != usual {
+            let default_scheduler =
+                std::env::var("TINYKV_SCHEDULER").unwrap_or_else(|_| DEFAULT_SCHEDULER.to_owned());
+            if flags.scheduler != default_scheduler {
                 bail!("a playground starts its own scheduler: use --port instead of --scheduler");
             }
             if security()?.is_tls() {
@@ -180,7 +181,7 @@ async fn run(flags: Flags) -> Result<ExitCode> {
                     "a playground runs without TLS: omit --cacert, --cert and --key, and unset their variables"
                 );
             }
-            crate::playground::run(args, &usual, flags.json).await?;
+            crate::playground::run(args, &default_scheduler, flags.json).await?;
         }
         Command::Backup(command) => {
             let summary = command.run_with(&flags.scheduler, security()?, timeout, flags.json).await?;

@@ -70,9 +70,11 @@ pub fn inspect(path: &Path, entries: u64) -> Result<String> {
 /// # Errors
 /// The directory holds no store or is in use, or it has no marked replica of that region.
 pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
-    let (kv, shown) = (open_kvdb(path)?, path.display());
+    let (kv, shown_path) = (open_kvdb(path)?, path.display());
     if !states::load_region_state(&*kv, region_id)?.is_some_and(|state| state.differs) {
-        bail!("{shown} has no halted replica of region {region_id}: see `tinykv-ctl inspect {shown}`");
+        bail!(
+            "{shown_path} has no halted replica of region {region_id}: see `tinykv-ctl inspect {shown_path}`"
+        );
     }
     Ok(set_corruption_mark(&*kv, region_id, false)?)
 }
@@ -151,8 +153,12 @@ fn write_region(
         writeln!(text, "  snapshot   being installed, up to entry {}", waiting.last_index)?;
     }
     let raft_state = states::load_raft_state(raft, region.id)?.unwrap_or_default();
-    let hard = raft_state.hard_state.unwrap_or_default();
-    writeln!(text, "  raft       term {}, voted for {}, committed {}", hard.term, hard.vote, hard.commit)?;
+    let hard_state = raft_state.hard_state.unwrap_or_default();
+    writeln!(
+        text,
+        "  raft       term {}, voted for {}, committed {}",
+        hard_state.term, hard_state.vote, hard_state.commit
+    )?;
     let apply_state = states::load_apply_state(kv, region.id)?.unwrap_or_default();
     let truncated = apply_state.truncated_state.unwrap_or_default();
     writeln!(

@@ -31,13 +31,13 @@ pub async fn show_or_set(
     is_json: bool,
     out: &mut impl Write,
 ) -> Result<()> {
-    let wanted = match choice {
+    let requested = match choice {
         None => KeyFormat::Undecided,
         Some(Choice::Raw) => KeyFormat::Raw,
         Some(Choice::Transactional) => KeyFormat::Transactional,
         Some(Choice::Mixed) => KeyFormat::Mixed,
     };
-    let name = pd.claim_key_format(wanted, choice.is_some()).await?.as_str_name().to_lowercase();
+    let name = pd.claim_key_format(requested, choice.is_some()).await?.as_str_name().to_lowercase();
     let line = if is_json { json!({ "key_format": name }).to_string() } else { name };
     Ok(writeln!(out, "{line}")?)
 }

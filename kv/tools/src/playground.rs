@@ -48,10 +48,10 @@ pub async fn run(args: Args, ctl_scheduler: &str, is_json: bool) -> Result<()> {
     let mut cluster =
         LocalCluster::supervise(programs, &directory.path, addrs, replicas, flags.unwrap_or_default())?;
     let serve = async {
-        let known = supervisor::start(&mut cluster).await?;
+        let registered = supervisor::start(&mut cluster).await?;
         match is_json {
-            true => print_line(&summary_json(&cluster, &known, &directory.path)),
-            false => print_line(&summary(&cluster, &known, &directory.path, ctl_scheduler)),
+            true => print_line(&summary_json(&cluster, &registered, &directory.path)),
+            false => print_line(&summary(&cluster, &registered, &directory.path, ctl_scheduler)),
         }
         supervisor::watch(&mut cluster).await
     };
@@ -130,12 +130,15 @@ fn ignores_hangup() -> bool {
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }
 
-/// Returns the id of `store`, by looking up its address in `known`, the scheduler's list of stores.
-fn store_id(store: &LocalStore, known: &[Store]) -> Option<u64> {
-    known.iter().find(|known| known.address == store.addr.to_string()).map(|known| known.id)
+/// Returns the id of `store`, by looking up its address in `registered`, the scheduler's list of stores.
+fn store_id(store: &LocalStore, registered: &[Store]) -> Option<u64> {
+    registered
+        .iter()
+        .find(|registered| registered.address == store.addr.to_string())
+        .map(|registered| registered.id)
 }
 
-fn summary(cluster: &LocalCluster, known: &[Store], dir: &Path, ctl_scheduler: &str) -> String {
+fn summary(cluster: &LocalCluster, registered: &[Store], dir: &Path, ctl_scheduler: &str) -> String {
     let row = |name: &str, id: &str, addr: &str, page: &str, pid: &str| {
         format!("  {name:<10} {id:<4} {addr:<16} {page:<24} {pid}\n")
     };
@@ -144,7 +147,7 @@ fn summary(cluster: &LocalCluster, known: &[Store], dir: &Path, ctl_scheduler: &
     let mut table = row("server", "id", "address", "status page", "process");
     table += &row("scheduler", "", scheduler, &format!("http://{scheduler}/"), &pid(cluster.scheduler_pid()));
     for store in cluster.stores() {
-        let id = store_id(store, known).map(|id| id.to_string()).unwrap_or_default();
+        let id = store_id(store, registered).map(|id| id.to_string()).unwrap_or_default();
         let (name, page) = (format!("store{}", store.number), format!("http://{}/", store.status_addr));
         table += &row(&name, &id, &store.addr.to_string(), &page, &pid(store.pid()));
     }
@@ -164,10 +167,10 @@ fn summary(cluster: &LocalCluster, known: &[Store], dir: &Path, ctl_scheduler: &
     )
 }
 
-fn summary_json(cluster: &LocalCluster, known: &[Store], dir: &Path) -> String {
+fn summary_json(cluster: &LocalCluster, registered: &[Store], dir: &Path) -> String {
     let stores = cluster.stores().iter().enumerate().map(|(index, store)| {
         json!({
-            "id": store_id(store, known), "address": store.addr, "status_address": store.status_addr,
+            "id": store_id(store, registered), "address": store.addr, "status_address": store.status_addr,
             "pid": store.pid(), "log": cluster.log_path(Some(index)).to_string_lossy(),
         })
     });

@@ -131,12 +131,12 @@ async fn run_command(
             let commit_ts = open.take().ok_or_else(not_open)?.commit().await?;
             *has_writes = false;
             client.wait_for_cleanup().await;
-            let done = if commit_ts == 0 {
+            let message = if commit_ts == 0 {
                 "committed, without writes".to_owned()
             } else {
                 format!("committed at {commit_ts}")
             };
-            writeln!(out, "{done}").context("committed, but cannot print that")?;
+            writeln!(out, "{message}").context("committed, but cannot print that")?;
         }
         ("rollback", []) => {
             open.take().ok_or_else(not_open)?.rollback().await;

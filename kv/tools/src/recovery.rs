@@ -177,7 +177,7 @@ impl Recovery {
     /// recreated as an empty region, but only if it lies within the gaps that the administrator has
     /// `confirmed`.
     async fn repair(&mut self, confirmed: &[Gap]) -> Result<()> {
-        let (mut before, mut since) = (None, Instant::now());
+        let (mut last_progress, mut progress_at) = (None, Instant::now());
         loop {
             // In this order: a new leader may apply a membership change that costs its region the quorum
             // again.
@@ -190,18 +190,18 @@ impl Recovery {
             let epochs: Vec<_> =
                 repairs.iter().map(|repair| plan::region_of(&repair.replica).region_epoch).collect();
             let progress = Some((epochs, gaps.len()));
-            if progress != before {
+            if progress != last_progress {
                 match repairs.len() + gaps.len() {
                     0 => eprintln!("waiting for elections"),
-                    left => eprintln!("{left} regions are left to repair"),
+                    remaining => eprintln!("{remaining} regions are left to repair"),
                 }
-                (before, since) = (progress, Instant::now());
-            } else if since.elapsed() > STALL_TIMEOUT {
+                (last_progress, progress_at) = (progress, Instant::now());
+            } else if progress_at.elapsed() > STALL_TIMEOUT {
                 bail!("the recovery makes no progress: look at the stores' logs, then run the command again");
             }
             self.run_repair_steps(repairs).await?;
             for gap in gaps {
-                if !confirmed.iter().any(|known| plan::contains(&known.range, &gap.range)) {
+                if !confirmed.iter().any(|confirmed_gap| plan::contains(&confirmed_gap.range, &gap.range)) {
                     bail!(
                         "the recovery has stopped, because it found a key range that has lost all its \
                          replicas, and you have not confirmed the loss of that data: run the command again \
@@ -217,10 +217,10 @@ impl Recovery {
     /// Returns whether the scheduler routes every key to a leader on a surviving store.
     async fn is_serving(&self) -> Result<bool> {
         let regions = self.pd.clone().all_regions().await?;
-        let is_led =
+        let has_live_leader =
             |leader: Option<Peer>| leader.is_some_and(|peer| self.survivors.contains_key(&peer.store_id));
         let ranges = regions.iter().map(|info| &info.region);
-        Ok(regions.iter().all(|info| is_led(info.leader))
+        Ok(regions.iter().all(|info| has_live_leader(info.leader))
             && plan::uncovered_ranges(&Region::default(), ranges).is_empty())
     }
 
@@ -258,8 +258,8 @@ impl Recovery {
             };
             let command = admin.map(|admin| Command::new(header, CommandBody::Admin(admin))).transpose()?;
             // Any other member can play the leader. One on a lost store keeps the survivors out of it.
-            let others = region.peers.iter().filter(|peer| Some(**peer) != replica.peer);
-            let leader = others.min_by_key(|peer| self.survivors.contains_key(&peer.store_id)).copied();
+            let other_peers = region.peers.iter().filter(|peer| Some(**peer) != replica.peer);
+            let leader = other_peers.min_by_key(|peer| self.survivors.contains_key(&peer.store_id)).copied();
             let commit = ForceCommit { term, leader, command: command.map(|command| command.to_request()) };
             self.force_replica_action(replica, Action::Commit(commit)).await?;
         }
@@ -272,8 +272,8 @@ impl Recovery {
         let Some(store_id) = gap.free_store else { return Ok(()) };
         // Clients prefer the higher version of two overlapping regions, so it exceeds every one that is
         // known.
-        let known = self.pd.all_regions().await?;
-        let versions = known.iter().map(|info| info.region.region_epoch.unwrap_or_default().version);
+        let known_regions = self.pd.all_regions().await?;
+        let versions = known_regions.iter().map(|info| info.region.region_epoch.unwrap_or_default().version);
         let version = versions.fold(gap.version, u64::max) + 1;
         let (id, peer) = (self.pd.alloc_id().await?, Peer::voter(self.pd.alloc_id().await?, store_id));
         let region_epoch = Some(RegionEpoch { conf_ver: 1, version });

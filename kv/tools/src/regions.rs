@@ -80,7 +80,7 @@ impl Regions {
     /// See [`Error`].
     pub async fn split(&mut self, keys: &[Bytes]) -> Result<Vec<Region>, Error> {
         let Some(first) = keys.first() else { return Ok(Vec::new()) };
-        let began = Instant::now();
+        let started_at = Instant::now();
         let mut parent: Option<Region> = None;
         loop {
             // An earlier attempt may have succeeded even though its response was lost.
@@ -93,13 +93,13 @@ impl Regions {
             let failure = match self.try_split(&info, keys).await {
                 Ok(parts) => {
                     for part in &parts {
-                        self.wait_until_reported(began, part.id, &info.region).await;
+                        self.wait_until_reported(started_at, part.id, &info.region).await;
                     }
                     return Ok(parts);
                 }
                 Err(failure) => failure,
             };
-            self.back_off(began, failure).await?;
+            self.back_off(started_at, failure).await?;
             parent.get_or_insert(info.region);
         }
     }
@@ -126,7 +126,7 @@ impl Regions {
     /// # Errors
     /// See [`Error`].
     pub async fn transfer_leader(&mut self, region_id: u64, store_id: u64) -> Result<(), Error> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
             let info = self.pd.region(region_id).await?;
             if info.leader.is_some_and(|leader| leader.store_id == store_id) {
@@ -134,11 +134,11 @@ impl Regions {
             }
             let admin = AdminCommand::TransferLeader { to: peer_on(&info.region, store_id)? };
             // An accepted request does not mean that the transfer has happened, so check again.
-            let asked = self.send_admin_command(&info, admin).await;
-            let failure = asked
+            let result = self.send_admin_command(&info, admin).await;
+            let failure = result
                 .err()
                 .unwrap_or_else(|| Failure::Retry("the peer has not become the leader yet".to_owned()));
-            self.back_off(began, failure).await?;
+            self.back_off(started_at, failure).await?;
         }
     }
 
@@ -149,7 +149,7 @@ impl Regions {
     pub async fn add_peer(&mut self, region_id: u64, store_id: u64, is_learner: bool) -> Result<(), Error> {
         let info = self.pd.region(region_id).await?;
         let peer = match find_peer(&info.region, store_id) {
-            Some(known) => Peer::voter(known.id, store_id),
+            Some(existing) => Peer::voter(existing.id, store_id),
             None => {
                 // Check the store first, because a peer that is never created still counts towards the
                 // quorum.
@@ -184,7 +184,7 @@ impl Regions {
         peer: Peer,
         is_done: impl Fn(&Region) -> bool,
     ) -> Result<(), Error> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
             let info = self.pd.region(region_id).await?;
             if is_done(&info.region) {
@@ -193,30 +193,30 @@ impl Regions {
             let admin = AdminCommand::ChangePeer(ChangePeer { change_type: kind, peer });
             let failure = match self.send_admin_command(&info, admin).await {
                 Ok(()) => {
-                    self.wait_until_reported(began, region_id, &info.region).await;
+                    self.wait_until_reported(started_at, region_id, &info.region).await;
                     return Ok(());
                 }
                 Err(failure) => failure,
             };
-            self.back_off(began, failure).await?;
+            self.back_off(started_at, failure).await?;
         }
     }
 
     /// Waits until the scheduler knows of a change to the region, that is, until it reports an epoch other
     /// than that of `before`. The next command relies on the scheduler's view of the region. A timeout is not
     /// an error, because the change has already been made.
-    async fn wait_until_reported(&mut self, began: Instant, region_id: u64, before: &Region) {
+    async fn wait_until_reported(&mut self, started_at: Instant, region_id: u64, before: &Region) {
         let is_newer = |known: RegionInfo| known.region.region_epoch != before.region_epoch;
-        while began.elapsed() < self.timeout && !self.pd.region(region_id).await.is_ok_and(is_newer) {
+        while started_at.elapsed() < self.timeout && !self.pd.region(region_id).await.is_ok_and(is_newer) {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
-    async fn back_off(&self, began: Instant, failure: Failure) -> Result<(), Error> {
+    async fn back_off(&self, started_at: Instant, failure: Failure) -> Result<(), Error> {
         match failure {
-            Failure::Refused(why) => return Err(Error::Refused(why)),
-            Failure::Retry(why) if began.elapsed() >= self.timeout => {
-                return Err(Error::Timeout(self.timeout, why));
+            Failure::Refused(reason) => return Err(Error::Refused(reason)),
+            Failure::Retry(reason) if started_at.elapsed() >= self.timeout => {
+                return Err(Error::Timeout(self.timeout, reason));
             }
             Failure::Retry(_) => tokio::time::sleep(RETRY_PAUSE).await,
         }
@@ -262,7 +262,7 @@ impl Regions {
     }
 
     async fn connect_to_leader(&mut self, info: &RegionInfo) -> Result<(metapb::Peer, Channel), Failure> {
-        let retry = |why: String| Failure::Retry(why);
+        let retry = |reason: String| Failure::Retry(reason);
         let leader = info.leader.ok_or_else(|| retry(format!("region {} has no leader", info.region.id)))?;
         let store = self.pd.store(leader.store_id).await.map_err(|error| retry(error.to_string()))?;
         let endpoint = self.pd.security().endpoint(&store.address);

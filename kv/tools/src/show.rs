@@ -33,11 +33,11 @@ pub struct RegionCounts {
 impl RegionCounts {
     /// Counts the peers and leaders that the store `id` has among `regions`.
     pub fn of(id: u64, regions: &[RegionInfo]) -> RegionCounts {
-        let has = |info: &&RegionInfo| info.region.peers.iter().any(|peer| peer.store_id == id);
-        let leads = |info: &&RegionInfo| info.leader.is_some_and(|leader| leader.store_id == id);
+        let has_peer = |info: &&RegionInfo| info.region.peers.iter().any(|peer| peer.store_id == id);
+        let is_leader = |info: &&RegionInfo| info.leader.is_some_and(|leader| leader.store_id == id);
         RegionCounts {
-            regions: regions.iter().filter(has).count(),
-            leads: regions.iter().filter(leads).count(),
+            regions: regions.iter().filter(has_peer).count(),
+            leads: regions.iter().filter(is_leader).count(),
         }
     }
 }
@@ -80,8 +80,8 @@ impl<W: Write> Printer<W> {
     ///
     /// # Errors
     /// As [`Printer::value`].
-    pub fn done(&mut self, what: &str) -> Result<()> {
-        self.print(what.to_owned(), json!({ "done": what }))
+    pub fn done(&mut self, message: &str) -> Result<()> {
+        self.print(message.to_owned(), json!({ "done": message }))
     }
 
     /// Prints a store and its state. `counts` holds the numbers of peers and leaders on the store, which are
@@ -91,8 +91,8 @@ impl<W: Write> Printer<W> {
     /// # Errors
     /// As [`Printer::value`].
     pub fn store(&mut self, store: &Store, now_ms: u64, counts: RegionCounts) -> Result<()> {
-        let heard_ms = u64::try_from(store.last_heartbeat / 1_000_000).unwrap_or_default();
-        let silent_ms = now_ms.saturating_sub(heard_ms);
+        let last_heartbeat_ms = u64::try_from(store.last_heartbeat / 1_000_000).unwrap_or_default();
+        let silent_ms = now_ms.saturating_sub(last_heartbeat_ms);
         let health = StoreHealth {
             condition: if silent_ms < DOWN_AFTER_MS { "up" } else { "down" }.to_owned(),
             silent_ms,
@@ -185,8 +185,9 @@ fn describe_region(info: &RegionInfo, health: Option<&RegionHealth>) -> (String,
     first.extend((start_txn.is_some() || end_txn.is_some()).then(|| key_span(start_key, end_key)));
     first.extend(health.map(|health| health.state.clone()));
     // The last known leader of such a region no longer leads it.
-    let leader =
-        info.leader.filter(|_| health.is_none_or(|it| !["no-quorum", "no-leader"].contains(&&*it.state)));
+    let leader = info
+        .leader
+        .filter(|_| health.is_none_or(|health| !["no-quorum", "no-leader"].contains(&&*health.state)));
     let (mut lines, mut members) = (vec![first.join("   ")], Vec::new());
     for peer in peers {
         let role = match leader {
@@ -216,7 +217,7 @@ pub(crate) fn txn_key(boundary: &[u8]) -> Option<String> {
 /// Lists the replicas of a region that are not working, such as `store 2 down, store 3 full`.
 pub(crate) fn describe_faults(region: &RegionHealth) -> String {
     let faults: Vec<String> =
-        region.faults.iter().map(|it| format!("store {} {}", it.store_id, it.fault)).collect();
+        region.faults.iter().map(|fault| format!("store {} {}", fault.store_id, fault.fault)).collect();
     if faults.is_empty() { "no fault known".to_owned() } else { faults.join(", ") }
 }
 
@@ -225,7 +226,7 @@ pub(crate) fn faults_json(region: &RegionHealth) -> Value {
     region
         .faults
         .iter()
-        .map(|it| json!({ "peer": it.peer_id, "store": it.store_id, "fault": it.fault }))
+        .map(|fault| json!({ "peer": fault.peer_id, "store": fault.store_id, "fault": fault.fault }))
         .collect()
 }
 
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_text_for_people_and_programs() {
+    fn keys_are_escaped_in_text_and_json_output() {
         let pair = |printer: &mut Printer<Vec<u8>>| printer.pair("ключ".as_bytes(), b"a\xff\"");
         assert_eq!(printed(false, pair), "ключ\ta\\xff\"\n");
         let object: Value = serde_json::from_str(&printed(true, pair)).unwrap();
@@ -271,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_store_is_not_called_up() {
+    fn store_without_recent_heartbeats_is_shown_as_down() {
         let store =
             Store { id: 3, address: "a:1".to_owned(), last_heartbeat: 5_000_000_000, ..Store::default() };
         let counts = RegionCounts { regions: 7, leads: 2 };

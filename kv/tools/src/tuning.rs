@@ -59,8 +59,10 @@ pub(crate) async fn run<W: Write>(pd: &mut Pd, args: Args, printer: &mut Printer
     let Some(name) = name else {
         return Ok(settings.iter().try_for_each(|setting| printer.setting(setting))?);
     };
-    let name =
-        PD_NAMES.iter().find(|(theirs, _)| *theirs == name).map_or(name, |(_, ours)| (*ours).to_owned());
+    let name = PD_NAMES
+        .iter()
+        .find(|(pd_name, _)| *pd_name == name)
+        .map_or(name, |(_, local_name)| (*local_name).to_owned());
     let setting = find_setting(&settings, &name)?;
     let Some(value) = value else { return Ok(printer.setting(setting)?) };
     let value = parse(&name, &value)?;
@@ -98,7 +100,7 @@ pub fn parse(name: &str, text: &str) -> Result<Option<u64>> {
         _ => match Unit::of_option(name).parse(text) {
             Ok(value) => Ok(Some(value)),
             Err(_) if is_switch => Err(anyhow!("{name} is {text:?}: expected on, off or default")),
-            Err(why) => Err(anyhow!("{name} is {text:?}: {why}")),
+            Err(reason) => Err(anyhow!("{name} is {text:?}: {reason}")),
         },
     }
 }

@@ -63,17 +63,19 @@ pub async fn connect(address: &str) -> Result<Channel> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true).connect().await?)
 }
 
-/// Retries `attempt` until it succeeds, for at most `START_TIMEOUT`. `what` names the server in the error
-/// message.
-pub async fn until_ready<T>(what: &str, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-    let began = Instant::now();
+/// Retries `attempt` until it succeeds, for at most `START_TIMEOUT`. `description` names the server in the
+/// error message.
+pub async fn until_ready<T>(description: &str, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let started_at = Instant::now();
     loop {
         match attempt().await {
-            Err(_) if began.elapsed() < START_TIMEOUT => tokio::time::sleep(Duration::from_millis(100)).await,
+            Err(_) if started_at.elapsed() < START_TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(100)).await
+            }
             result => {
                 return result.with_context(|| {
                     format!(
-                        "{what} is not serving requests \
+                        "{description} is not serving requests \
                      after {START_TIMEOUT:?}"
                     )
                 });

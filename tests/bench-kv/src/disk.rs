@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 /// How long the benchmark writes and fsyncs a file in order to measure the disk's raw fsync rate.
-const TRIAL: Duration = Duration::from_millis(500);
+const PROBE_DURATION: Duration = Duration::from_millis(500);
 /// The data that is appended before each fsync. It is about as long as a log entry with a 128-byte value.
 const WRITE: [u8; 256] = [0x5a; 256];
 
@@ -17,13 +17,13 @@ const WRITE: [u8; 256] = [0x5a; 256];
 pub fn raw_syncs_per_second(directory: &Path) -> Result<f64> {
     let path = directory.join("trial");
     let mut file = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
-    let (begun, mut syncs) = (Instant::now(), 0_u32);
-    while begun.elapsed() < TRIAL {
+    let (started_at, mut syncs) = (Instant::now(), 0_u32);
+    while started_at.elapsed() < PROBE_DURATION {
         file.write_all(&WRITE)?;
         file.sync_data()?;
         syncs += 1;
     }
-    let rate = f64::from(syncs) / begun.elapsed().as_secs_f64();
+    let rate = f64::from(syncs) / started_at.elapsed().as_secs_f64();
     fs::remove_file(&path)?;
     Ok(rate)
 }

@@ -77,9 +77,9 @@ async fn find_leader(addresses: &[SocketAddr]) -> Result<String> {
     for address in addresses.iter().map(SocketAddr::to_string) {
         let status =
             MaintenanceClient::new(connect(&address).await?).status(StatusRequest {}).await?.into_inner();
-        let own = status.header.context("etcd's status response has no header")?.member_id;
+        let member_id = status.header.context("etcd's status response has no header")?.member_id;
         ensure!(status.leader != 0, "the etcd member at {address} knows no leader");
-        if own == status.leader {
+        if member_id == status.leader {
             leader = Some(address);
         }
     }
@@ -109,13 +109,13 @@ impl Client for KvClient<Channel> {
     }
 
     async fn get(&mut self, key: Bytes) -> Result<usize> {
-        let answer = self.range(RangeRequest { key, ..RangeRequest::default() }).await?.into_inner();
-        Ok(answer.kvs.first().map_or(0, |pair| pair.value.len()))
+        let response = self.range(RangeRequest { key, ..RangeRequest::default() }).await?.into_inner();
+        Ok(response.kvs.first().map_or(0, |pair| pair.value.len()))
     }
 
     async fn put_all(&mut self, pairs: Vec<(Bytes, Bytes)>) -> Result<()> {
-        for some in pairs.chunks(OPERATIONS_MAX) {
-            self.txn(TxnRequest { compare: Vec::new(), success: some.iter().cloned().map(put).collect() })
+        for batch in pairs.chunks(OPERATIONS_MAX) {
+            self.txn(TxnRequest { compare: Vec::new(), success: batch.iter().cloned().map(put).collect() })
                 .await?;
         }
         Ok(())
@@ -129,8 +129,8 @@ impl Client for KvClient<Channel> {
         let [from, to] = &found[..] else {
             anyhow::bail!("the transfer benchmark cannot find one of its account keys {keys:?} in etcd")
         };
-        let (has, gets) = (balance(Some(&from.value))?, balance(Some(&to.value))?);
-        let moved = has.min(1);
+        let (from_balance, to_balance) = (balance(Some(&from.value))?, balance(Some(&to.value))?);
+        let amount = from_balance.min(1);
         let unchanged = |pair: &KeyValue| Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Mod.into(),
@@ -140,8 +140,8 @@ impl Client for KvClient<Channel> {
         let request = TxnRequest {
             compare: found.iter().map(unchanged).collect(),
             success: vec![
-                put((from.key.clone(), (has - moved).to_string().into())),
-                put((to.key.clone(), (gets + moved).to_string().into())),
+                put((from.key.clone(), (from_balance - amount).to_string().into())),
+                put((to.key.clone(), (to_balance + amount).to_string().into())),
             ],
         };
         Ok(self.txn(request).await?.into_inner().succeeded)
@@ -164,10 +164,10 @@ fn reads(keys: &[Bytes]) -> TxnRequest {
 }
 
 /// Returns the pairs that a transaction has read.
-fn found(answer: TxnResponse) -> Vec<KeyValue> {
-    let pairs = |answer: pb::ResponseOp| match answer.response {
+fn found(response: TxnResponse) -> Vec<KeyValue> {
+    let pairs = |response: pb::ResponseOp| match response.response {
         Some(Response::ResponseRange(range)) => range.kvs,
         _ => Vec::new(),
     };
-    answer.responses.into_iter().flat_map(pairs).collect()
+    response.responses.into_iter().flat_map(pairs).collect()
 }

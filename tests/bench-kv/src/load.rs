@@ -20,7 +20,7 @@ const KEYS: u64 = 10_000;
 /// The number of bank accounts between which `Transfer` transactions move money.
 const ACCOUNTS: u64 = 100_000;
 /// The number of bank accounts that one transaction creates while the benchmark's data is loaded.
-const ACCOUNTS_AT_ONCE: usize = 4096;
+const ACCOUNTS_PER_TXN: usize = 4096;
 /// The initial balance of each account.
 const BALANCE: &str = "1000";
 /// The number of accounts that one `Snapshot` transaction reads.
@@ -58,7 +58,7 @@ pub enum Operation {
 impl Operation {
     /// Returns whether the operation uses the bank accounts of the transaction benchmark, which must then be
     /// created first.
-    pub fn is_of_the_bank(self) -> bool {
+    pub fn uses_accounts(self) -> bool {
         !matches!(self, Operation::Put | Operation::Get)
     }
 }
@@ -96,7 +96,7 @@ pub struct Sample {
     /// The duration of the measurement.
     pub elapsed: Duration,
     /// The CPU time that the servers used during the measurement.
-    pub processor_time: Duration,
+    pub cpu_time: Duration,
     /// The CPU time of each server, by thread name.
     pub thread_times: Vec<BTreeMap<String, Duration>>,
     /// The number of bytes that the servers wrote during the measurement.
@@ -135,8 +135,8 @@ pub async fn fill(cluster: &impl Cluster) -> Result<()> {
             anyhow::Ok(())
         });
     }
-    while let Some(done) = tasks.join_next().await {
-        done??;
+    while let Some(result) = tasks.join_next().await {
+        result??;
     }
     Ok(())
 }
@@ -145,39 +145,40 @@ pub async fn fill(cluster: &impl Cluster) -> Result<()> {
 pub async fn open_accounts(cluster: &impl Cluster, name: fn(u64) -> Bytes) -> Result<()> {
     let mut clients = clients(cluster, 1).await?;
     let accounts: Vec<_> = (0..ACCOUNTS).map(|number| (name(number), BALANCE.into())).collect();
-    for some in accounts.chunks(ACCOUNTS_AT_ONCE) {
-        clients[0].put_all(some.to_vec()).await?;
+    for batch in accounts.chunks(ACCOUNTS_PER_TXN) {
+        clients[0].put_all(batch.to_vec()).await?;
     }
     Ok(())
 }
 
 /// Flags that tell the clients that the measurement has started, and that it has ended.
 struct Phases {
-    counting: AtomicBool,
-    over: AtomicBool,
+    is_measuring: AtomicBool,
+    is_finished: AtomicBool,
 }
 
 /// Runs one benchmark case and returns its measurements. Any failed request aborts the case, because the
 /// latencies of failed requests would be meaningless.
 pub async fn run(cluster: &impl Cluster, case: Case, length: Duration) -> Result<Sample> {
-    let phases = Arc::new(Phases { counting: AtomicBool::new(false), over: AtomicBool::new(false) });
+    let phases =
+        Arc::new(Phases { is_measuring: AtomicBool::new(false), is_finished: AtomicBool::new(false) });
     let mut tasks = JoinSet::new();
     for (i, client) in clients(cluster, case.clients).await?.into_iter().enumerate() {
-        tasks.spawn(work(client, case.operation, i as u64, phases.clone()));
+        tasks.spawn(run_client(client, case.operation, i as u64, phases.clone()));
     }
     tokio::time::sleep(WARM_UP).await;
     let before = totals(cluster)?;
-    let begun = Instant::now();
-    phases.counting.store(true, Ordering::Relaxed);
+    let started_at = Instant::now();
+    phases.is_measuring.store(true, Ordering::Relaxed);
     tokio::time::sleep(length).await;
-    phases.over.store(true, Ordering::Relaxed);
-    let elapsed = begun.elapsed();
+    phases.is_finished.store(true, Ordering::Relaxed);
+    let elapsed = started_at.elapsed();
     let after = totals(cluster)?;
     let (mut latencies, mut aborted) = (Vec::new(), 0);
-    while let Some(done) = tasks.join_next().await {
-        let (of_one, aborted_of_one) = done??;
-        latencies.extend(of_one);
-        aborted += aborted_of_one;
+    while let Some(result) = tasks.join_next().await {
+        let (client_latencies, client_aborts) = result??;
+        latencies.extend(client_latencies);
+        aborted += client_aborts;
     }
     ensure!(!latencies.is_empty(), "{case}: no request got a response within {length:?}");
     latencies.sort_unstable();
@@ -186,8 +187,13 @@ pub async fn run(cluster: &impl Cluster, case: Case, length: Duration) -> Result
         latencies,
         aborted,
         elapsed,
-        processor_time: after.processor_time - before.processor_time,
-        thread_times: after.thread_times.into_iter().zip(&before.thread_times).map(since).collect(),
+        cpu_time: after.cpu_time - before.cpu_time,
+        thread_times: after
+            .thread_times
+            .into_iter()
+            .zip(&before.thread_times)
+            .map(thread_time_deltas)
+            .collect(),
         written_bytes: after.written_bytes - before.written_bytes,
         flushes,
     })
@@ -195,22 +201,22 @@ pub async fn run(cluster: &impl Cluster, case: Case, length: Duration) -> Result
 
 /// Runs one client, which repeats `operation` until `phases` says that the measurement is over. Returns its
 /// latencies during the measurement, and its number of aborted transactions.
-async fn work(
+async fn run_client(
     mut client: impl Client,
     operation: Operation,
     seed: u64,
     phases: Arc<Phases>,
 ) -> Result<(Vec<Duration>, usize)> {
-    let (mut draws, mut latencies, mut aborted) = (Draws(seed), Vec::new(), 0);
+    let (mut rng, mut latencies, mut aborted) = (Rng(seed), Vec::new(), 0);
     loop {
-        let begun = Instant::now();
-        let is_done = operate(&mut client, operation, &mut draws).await?;
-        if phases.over.load(Ordering::Relaxed) {
+        let started_at = Instant::now();
+        let is_done = run_operation(&mut client, operation, &mut rng).await?;
+        if phases.is_finished.load(Ordering::Relaxed) {
             return Ok((latencies, aborted));
         }
-        if phases.counting.load(Ordering::Relaxed) {
+        if phases.is_measuring.load(Ordering::Relaxed) {
             if is_done {
-                latencies.push(begun.elapsed());
+                latencies.push(started_at.elapsed());
             } else {
                 aborted += 1;
             }
@@ -219,14 +225,14 @@ async fn work(
 }
 
 /// Runs one benchmark operation. Returns `false` if a conflict aborted its transaction.
-async fn operate(client: &mut impl Client, operation: Operation, draws: &mut Draws) -> Result<bool> {
+async fn run_operation(client: &mut impl Client, operation: Operation, rng: &mut Rng) -> Result<bool> {
     match operation {
         Operation::Put => {
-            let number = draws.below(KEYS);
-            client.put(key(number), value(draws.0)).await?;
+            let number = rng.below(KEYS);
+            client.put(key(number), value(rng.0)).await?;
         }
         Operation::Get => {
-            let length = client.get(key(draws.below(KEYS))).await?;
+            let length = client.get(key(rng.below(KEYS))).await?;
             ensure!(
                 length == VALUE_BYTES,
                 "read a value of {length} bytes, but {VALUE_BYTES} bytes were \
@@ -234,33 +240,33 @@ async fn operate(client: &mut impl Client, operation: Operation, draws: &mut Dra
             );
         }
         Operation::TxnPut => {
-            let number = draws.below(ACCOUNTS);
+            let number = rng.below(ACCOUNTS);
             client.put_all(vec![(account(number), BALANCE.into())]).await?;
         }
         Operation::Transfer => {
-            let from = draws.below(ACCOUNTS);
+            let from = rng.below(ACCOUNTS);
             // Choose an account other than `from`.
-            let to = (from + 1 + draws.below(ACCOUNTS - 1)) % ACCOUNTS;
+            let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;
             return client.transfer(account(from), account(to)).await;
         }
         Operation::CrossTransfer => {
-            let (from, to) = (account(draws.below(ACCOUNTS)), remote_account(draws.below(ACCOUNTS)));
+            let (from, to) = (account(rng.below(ACCOUNTS)), remote_account(rng.below(ACCOUNTS)));
             return client.transfer(from, to).await;
         }
         Operation::TxnGet | Operation::Snapshot => {
-            let wanted = if operation == Operation::TxnGet { 1 } else { SNAPSHOT_KEYS };
-            let keys = (0..wanted).map(|_| account(draws.below(ACCOUNTS))).collect();
+            let key_count = if operation == Operation::TxnGet { 1 } else { SNAPSHOT_KEYS };
+            let keys = (0..key_count).map(|_| account(rng.below(ACCOUNTS))).collect();
             let found = client.get_all(keys).await?;
-            ensure!(found == wanted, "found only {found} of {wanted} accounts");
+            ensure!(found == key_count, "found only {found} of {key_count} accounts");
         }
     }
     Ok(true)
 }
 
 /// A small pseudo-random number generator.
-struct Draws(u64);
+struct Rng(u64);
 
-impl Draws {
+impl Rng {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % limit
@@ -271,8 +277,8 @@ async fn clients<C: Cluster>(cluster: &C, count: usize) -> Result<Vec<C::Client>
     let mut clients = Vec::with_capacity(count);
     while clients.len() < count {
         let client = cluster.client().await?;
-        let sharing = CLIENTS_PER_CONNECTION.min(count - clients.len());
-        clients.extend(std::iter::repeat_n(client, sharing));
+        let group_size = CLIENTS_PER_CONNECTION.min(count - clients.len());
+        clients.extend(std::iter::repeat_n(client, group_size));
     }
     Ok(clients)
 }
@@ -300,7 +306,7 @@ fn value(seed: u64) -> Bytes {
 }
 
 struct Totals {
-    processor_time: Duration,
+    cpu_time: Duration,
     thread_times: Vec<BTreeMap<String, Duration>>,
     written_bytes: u64,
     flushes: Option<u64>,
@@ -310,13 +316,13 @@ fn totals(cluster: &impl Cluster) -> Result<Totals> {
     let pids = || cluster.pids().into_iter();
     let written = pids().map(usage::written_bytes).sum::<Result<u64>>()?;
     let flushes = disk::flushes(cluster.directory());
-    let processor_time = pids().map(usage::cpu_time).sum::<Result<Duration>>()?;
+    let cpu_time = pids().map(usage::cpu_time).sum::<Result<Duration>>()?;
     let thread_times = pids().map(usage::thread_times).collect::<Result<_>>()?;
-    Ok(Totals { processor_time, thread_times, written_bytes: written, flushes })
+    Ok(Totals { cpu_time, thread_times, written_bytes: written, flushes })
 }
 
 /// Returns the CPU time that a server used between the readings `before` and `after`, by thread name.
-fn since(
+fn thread_time_deltas(
     (mut after, before): (BTreeMap<String, Duration>, &BTreeMap<String, Duration>),
 ) -> BTreeMap<String, Duration> {
     for (name, time) in &mut after {

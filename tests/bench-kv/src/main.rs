@@ -148,7 +148,7 @@ async fn run(flags: &Flags) -> Result<()> {
             match system {
                 System::Ours | System::OursIndex => {
                     let config = if *system == System::Ours { "" } else { READ_INDEX };
-                    let cluster = ours::Ours::start(&flags.bin, directory.path(), config).await?;
+                    let cluster = ours::TinyKv::start(&flags.bin, directory.path(), config).await?;
                     measure(*system, &cluster, flags, &mut report).await?;
                 }
                 System::Etcd => {
@@ -169,7 +169,7 @@ async fn run(flags: &Flags) -> Result<()> {
 
 async fn measure(system: System, cluster: &impl Cluster, flags: &Flags, report: &mut Report) -> Result<()> {
     load::fill(cluster).await?;
-    if flags.operations.iter().any(|operation| operation.is_of_the_bank()) {
+    if flags.operations.iter().any(|operation| operation.uses_accounts()) {
         load::open_accounts(cluster, load::account).await?;
     }
     if flags.operations.contains(&Operation::CrossTransfer) {

@@ -17,7 +17,7 @@ const STORE: &str = "tinykv-server";
 const SCHEDULER: &str = "tinyscheduler-server";
 
 /// Three stores and their scheduler.
-pub struct Ours {
+pub struct TinyKv {
     cluster: LocalCluster,
     directory: PathBuf,
 }
@@ -35,10 +35,10 @@ pub fn check(programs: &Path) -> Result<()> {
     Ok(())
 }
 
-impl Ours {
+impl TinyKv {
     /// Starts the scheduler and the stores, and waits until the region has a leader. `config` is the text of
     /// the stores' configuration file.
-    pub async fn start(programs: &Path, directory: &Path, config: &str) -> Result<Ours> {
+    pub async fn start(programs: &Path, directory: &Path, config: &str) -> Result<TinyKv> {
         let scheduler = Scheduler::Program(programs.join(SCHEDULER));
         let programs = Programs { store: programs.join(STORE), scheduler };
         let file = directory.join("store.toml");
@@ -46,13 +46,13 @@ impl Ours {
         let flags = ["--loglevel", "warn", "--config", &file.display().to_string()];
         let cluster = LocalCluster::start(programs, directory, STORES, &flags)?;
         until_ready("the TinyKV cluster", async || client(&cluster.scheduler).await).await?;
-        Ok(Ours { cluster, directory: directory.to_owned() })
+        Ok(TinyKv { cluster, directory: directory.to_owned() })
     }
 }
 
-impl Drop for Ours {
+impl Drop for TinyKv {
     fn drop(&mut self) {
-        (0..STORES).for_each(|place| drop(self.cluster.stop_store(place)));
+        (0..STORES).for_each(|index| drop(self.cluster.stop_store(index)));
     }
 }
 
@@ -63,7 +63,7 @@ async fn client(scheduler: &str) -> Result<Client> {
     Ok(client)
 }
 
-impl Cluster for Ours {
+impl Cluster for TinyKv {
     type Client = Client;
 
     async fn client(&self) -> Result<Client> {
@@ -110,10 +110,10 @@ impl cluster::Client for Client {
     async fn transfer(&mut self, from: Bytes, to: Bytes) -> Result<bool> {
         let mut txn = self.begin().await?;
         let found = txn.get_all(&[from.clone(), to.clone()]).await?;
-        let (has, gets) = (balance(found[0].as_ref())?, balance(found[1].as_ref())?);
-        let moved = has.min(1);
-        txn.put(from, (has - moved).to_string());
-        txn.put(to, (gets + moved).to_string());
+        let (from_balance, to_balance) = (balance(found[0].as_ref())?, balance(found[1].as_ref())?);
+        let amount = from_balance.min(1);
+        txn.put(from, (from_balance - amount).to_string());
+        txn.put(to, (to_balance + amount).to_string());
         match txn.commit().await {
             Ok(_) => Ok(true),
             Err(TransactionError::Conflict(_)) => Ok(false),

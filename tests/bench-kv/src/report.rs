@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use crate::load::{Case, Operation, Sample};
 
 /// Threads that use less CPU time per operation than this, in microseconds, are not printed.
-const LEAST_MICROS: f64 = 0.1;
+const PRINTED_MICROS_MIN: f64 = 0.1;
 
 /// The databases and configurations whose performance this benchmark compares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -76,7 +76,7 @@ impl Report {
                 column(&Sample::ops_per_second),
                 column(&|sample| sample.latency_ms(0.5)),
                 column(&|sample| sample.latency_ms(0.99)),
-                column(&|sample| sample.per_op(sample.processor_time.as_secs_f64() * 1e6)),
+                column(&|sample| sample.per_op(sample.cpu_time.as_secs_f64() * 1e6)),
                 column(&|sample| sample.per_op(sample.written_bytes as f64)),
                 syncs.map_or("-".into(), |syncs| format!("{:.3}", median(syncs))),
                 column(&|sample| sample.per_op(sample.aborted as f64 * 100.0)),
@@ -90,7 +90,7 @@ impl Report {
         }
         for (case, _) in self.ratios(System::Ours) {
             let rates = |system| self.samples[&(case, system)].iter().map(Sample::ops_per_second);
-            let ratios = rates(System::Ours).zip(rates(System::Etcd)).map(|(ours, etcd)| ours / etcd);
+            let ratios = rates(System::Ours).zip(rates(System::Etcd)).map(|(tinykv, etcd)| tinykv / etcd);
             let (lowest, highest) = extremes(ratios);
             println!("spread {case} {lowest:.2} to {highest:.2}");
         }
@@ -110,7 +110,7 @@ impl Report {
                     |threads: &&BTreeMap<String, Duration>| threads.get(name).copied().unwrap_or_default();
                 let times: Vec<_> =
                     servers.iter().map(|threads| sample.per_op(time(threads).as_secs_f64() * 1e6)).collect();
-                if times.iter().any(|micros| *micros >= LEAST_MICROS) {
+                if times.iter().any(|micros| *micros >= PRINTED_MICROS_MIN) {
                     let columns: String = times.iter().map(|micros| format!(" {micros:9.1}")).collect();
                     println!("{:12} {:10} {name:16}{columns}", case.to_string(), system.name());
                 }
@@ -119,14 +119,14 @@ impl Report {
         println!();
     }
 
-    /// Returns the ratio of the throughput of `ours` to etcd's, for each case that both ran.
-    fn ratios(&self, ours: System) -> Vec<(Case, f64)> {
+    /// Returns the ratio of the throughput of `tinykv` to etcd's, for each case that both ran.
+    fn ratios(&self, tinykv: System) -> Vec<(Case, f64)> {
         let rate = |case, system| {
             let samples = self.samples.get(&(case, system))?;
             Some(median(samples.iter().map(Sample::ops_per_second).collect()))
         };
-        let cases = self.samples.keys().filter(|(_, system)| *system == ours).map(|(case, _)| *case);
-        cases.filter_map(|case| Some((case, rate(case, ours)? / rate(case, System::Etcd)?))).collect()
+        let cases = self.samples.keys().filter(|(_, system)| *system == tinykv).map(|(case, _)| *case);
+        cases.filter_map(|case| Some((case, rate(case, tinykv)? / rate(case, System::Etcd)?))).collect()
     }
 }
 

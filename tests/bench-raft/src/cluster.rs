@@ -29,7 +29,7 @@ pub trait Node: Sized {
 
     /// Handles one Raft `Ready`: persists its entries, adds its messages to `out`, passes its committed
     /// commands to `apply`, and tells the library that it is done. Returns whether there was any work.
-    fn work(&mut self, out: &mut Vec<Self::Message>, apply: &mut dyn FnMut(&[u8])) -> bool;
+    fn handle_ready(&mut self, out: &mut Vec<Self::Message>, apply: &mut dyn FnMut(&[u8])) -> bool;
 
     /// Compacts the log to its last `keep` entries.
     fn compact(&mut self, keep: u64);
@@ -77,7 +77,7 @@ impl<N: Node> Cluster<N> {
             let mut busy = false;
             for (node, applied) in self.nodes.iter_mut().zip(&mut self.applied) {
                 let bytes = &mut self.applied_bytes;
-                busy |= node.work(&mut self.out, &mut |command| {
+                busy |= node.handle_ready(&mut self.out, &mut |command| {
                     *applied += u64::from(!command.is_empty());
                     *bytes += command.len() as u64;
                 });

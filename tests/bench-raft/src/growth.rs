@@ -3,7 +3,7 @@
 use chart::{Bar, Chart};
 
 use crate::cluster::{Cluster, Node};
-use crate::measure::{Contender, ENTRY_BYTES, Job, median, processor_seconds, sample, with};
+use crate::measure::{Contender, ENTRY_BYTES, Job, cpu_seconds, median, sample, with};
 
 /// The number of entries proposed per batch while measuring the cost by log length, cluster size and follower
 /// lag.
@@ -38,14 +38,14 @@ pub struct Panel {
 /// Measures how each Raft library's time per log entry grows with log length, cluster size and follower lag.
 pub fn measure() -> Vec<Panel> {
     vec![
-        panel("Cost per entry, by log length", "entries in the log", &LENGTHS, |who, length| {
-            with(who, Longer { length })
+        panel("Cost per entry, by log length", "entries in the log", &LENGTHS, |contender, length| {
+            with(contender, LogLength { length })
         }),
-        panel("Cost per entry, by cluster size", "nodes", &SIZES, |who, size| {
-            1e9 / sample(who, size, BATCH, 20_000).entries_per_second()
+        panel("Cost per entry, by cluster size", "nodes", &SIZES, |contender, size| {
+            1e9 / sample(contender, size, BATCH, 20_000).entries_per_second()
         }),
-        panel("Catch-up cost per entry, by entries missed", "entries missed", &LAGS, |who, lag| {
-            with(who, Lag { lag })
+        panel("Catch-up cost per entry, by entries missed", "entries missed", &LAGS, |contender, lag| {
+            with(contender, Lag { lag })
         }),
     ]
 }
@@ -56,12 +56,13 @@ fn panel(
     values: &[u64],
     cost: impl Fn(Contender, u64) -> f64,
 ) -> Panel {
-    let mut lines: Vec<(Contender, Vec<f64>)> = Contender::ALL.map(|who| (who, Vec::new())).into();
+    let mut lines: Vec<(Contender, Vec<f64>)> =
+        Contender::ALL.map(|contender| (contender, Vec::new())).into();
     for &value in values {
         let mut samples = [const { Vec::new() }; 3];
         for _ in 0..ROUNDS {
-            for (who, samples) in Contender::ALL.into_iter().zip(&mut samples) {
-                samples.push(cost(who, value));
+            for (contender, samples) in Contender::ALL.into_iter().zip(&mut samples) {
+                samples.push(cost(contender, value));
             }
         }
         for ((_, line), samples) in lines.iter_mut().zip(&samples) {
@@ -82,8 +83,8 @@ pub fn print(panels: &[Panel]) {
         print!("  {:<22}", panel.axis);
         panel.names.iter().for_each(|name| print!("{name:>9}"));
         println!();
-        for (who, line) in &panel.lines {
-            print!("  {:<22}", who.name());
+        for (contender, line) in &panel.lines {
+            print!("  {:<22}", contender.name());
             line.iter().for_each(|ns| print!("{ns:>9.0}"));
             println!();
         }
@@ -95,11 +96,11 @@ pub fn print(panels: &[Panel]) {
 pub fn chart(panels: &[Panel]) -> Chart {
     let mut bars = Vec::new();
     for panel in panels {
-        for (who, line) in &panel.lines {
+        for (contender, line) in &panel.lines {
             bars.extend(panel.names.iter().zip(line).map(|(name, &value)| Bar {
                 panel: panel.title.into(),
                 group: name.clone(),
-                series: who.name().into(),
+                series: contender.name().into(),
                 value,
             }));
         }
@@ -109,11 +110,11 @@ pub fn chart(panels: &[Panel]) -> Chart {
 
 /// A benchmark that measures how the CPU time per newly appended entry depends on the length of the Raft log.
 /// `length` is the number of entries that the log holds beforehand.
-struct Longer {
+struct LogLength {
     length: u64,
 }
 
-impl Job for Longer {
+impl Job for LogLength {
     type Output = f64;
 
     fn run<N: Node>(&self, tuning: N::Tuning) -> f64 {
@@ -122,12 +123,12 @@ impl Job for Longer {
         for _ in 0..self.length.div_ceil(BATCH as u64) {
             cluster.commit(&command, BATCH);
         }
-        let more = 150;
-        let start = processor_seconds();
-        for _ in 0..more {
+        let batches = 150;
+        let start = cpu_seconds();
+        for _ in 0..batches {
             cluster.commit(&command, BATCH);
         }
-        (processor_seconds() - start) * 1e9 / (more * BATCH) as f64
+        (cpu_seconds() - start) * 1e9 / (batches * BATCH) as f64
     }
 }
 
@@ -150,8 +151,8 @@ impl Job for Lag {
         }
         cluster.cut_off(None);
         let missed = batches * BATCH as u64;
-        let start = processor_seconds();
+        let start = cpu_seconds();
         cluster.catch_up(BATCH as u64 + missed);
-        (processor_seconds() - start) * 1e9 / missed as f64
+        (cpu_seconds() - start) * 1e9 / missed as f64
     }
 }

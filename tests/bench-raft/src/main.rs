@@ -117,8 +117,9 @@ fn parse() -> Result<Options, String> {
 /// Returns TinyKV's median throughput divided by that of the faster raft-rs variant. `samples` holds the
 /// measurements of TinyKV, raft-rs, and raft-rs with `batch_append`, in this order.
 fn ratio(samples: &[Vec<Sample>; 3]) -> f64 {
-    let [ours, peer, batched] = samples.each_ref().map(|samples| median(samples, Sample::entries_per_second));
-    ours / peer.max(batched)
+    let [tinykv, peer, batched] =
+        samples.each_ref().map(|samples| median(samples, Sample::entries_per_second));
+    tinykv / peer.max(batched)
 }
 
 fn print_table(results: &[[Vec<Sample>; 3]; 3], options: &Options) {

@@ -4,17 +4,17 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::allocator;
 use crate::cluster::{Cluster, Node};
-use crate::ours::Ours;
+use crate::ours::TinyKvNode;
 use crate::peer::{Peer, Tuning};
 
 /// The size of a command, in bytes.
 pub const ENTRY_BYTES: usize = 128;
 
 /// The number of entries between two log compactions. It is a multiple of every batch size.
-const COMPACTED: usize = 4_096;
+const COMPACTION_INTERVAL: usize = 4_096;
 
 /// The number of entries that a compaction keeps in the log.
-const KEPT: u64 = 1_024;
+const RETAINED_ENTRIES: u64 = 1_024;
 
 /// The Raft libraries that are compared: TinyKV's, and raft-rs in two configurations.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,8 +84,8 @@ pub fn rounds(batch: usize, entries: usize, rounds: usize) -> [Vec<Sample>; 3] {
     let mut samples = [const { Vec::new() }; 3];
     for round in 0..rounds {
         for turn in 0..3 {
-            let who = (round + turn) % 3;
-            samples[who].push(sample(Contender::ALL[who], 3, batch, entries));
+            let index = (round + turn) % 3;
+            samples[index].push(sample(Contender::ALL[index], 3, batch, entries));
         }
     }
     samples
@@ -98,7 +98,7 @@ pub fn sample(contender: Contender, size: u64, batch: usize, entries: usize) -> 
 }
 
 /// Returns the CPU time of this thread, in seconds.
-pub fn processor_seconds() -> f64 {
+pub fn cpu_seconds() -> f64 {
     let now = clock_gettime(ClockId::ThreadCPUTime);
     now.tv_sec as f64 + now.tv_nsec as f64 / 1e9
 }
@@ -125,7 +125,7 @@ pub trait Job {
 /// Runs the measurement `job` on nodes of the Raft library `contender`.
 pub fn with<J: Job>(contender: Contender, job: J) -> J::Output {
     match contender {
-        Contender::Ours => job.run::<Ours>(()),
+        Contender::Ours => job.run::<TinyKvNode>(()),
         Contender::Peer => job.run::<Peer>(Tuning { batch_append: false }),
         Contender::PeerBatched => job.run::<Peer>(Tuning { batch_append: true }),
     }
@@ -143,14 +143,14 @@ impl Job for Sampling {
     fn run<N: Node>(&self, tuning: N::Tuning) -> Sample {
         let command = vec![7; ENTRY_BYTES];
         let mut cluster = Cluster::<N>::new(self.size, tuning);
-        let warm_up = COMPACTED.next_multiple_of(self.batch);
+        let warm_up = COMPACTION_INTERVAL.next_multiple_of(self.batch);
         run(&mut cluster, &command, self.batch, warm_up);
         let entries = self.entries.next_multiple_of(self.batch);
         let messages = cluster.messages;
         let calls = allocator::calls();
-        let start = processor_seconds();
+        let start = cpu_seconds();
         run(&mut cluster, &command, self.batch, entries);
-        let seconds = processor_seconds() - start;
+        let seconds = cpu_seconds() - start;
         let calls = allocator::calls() - calls;
         cluster.check((warm_up + entries) as u64);
         Sample {
@@ -165,11 +165,11 @@ impl Job for Sampling {
 /// Commits `entries` entries. Logs are compacted periodically, as in a store. Otherwise, most of the time
 /// would be spent in the kernel providing fresh memory.
 fn run<N: Node>(cluster: &mut Cluster<N>, command: &[u8], batch: usize, entries: usize) {
-    let between = COMPACTED / batch;
+    let batches_per_compaction = COMPACTION_INTERVAL / batch;
     for k in 1..=entries / batch {
         cluster.commit(command, batch);
-        if k % between == 0 {
-            cluster.compact(KEPT);
+        if k % batches_per_compaction == 0 {
+            cluster.compact(RETAINED_ENTRIES);
         }
     }
 }

@@ -6,17 +6,17 @@ use raft::{Config, MemStorage, RawNode, Storage as _};
 use crate::cluster::Node;
 
 /// A TinyKV Raft node.
-pub struct Ours {
+pub struct TinyKvNode {
     node: RawNode<MemStorage>,
 }
 
-impl Node for Ours {
+impl Node for TinyKvNode {
     type Message = Message;
     type Tuning = ();
 
-    fn new(id: u64, voters: &[u64], (): ()) -> Ours {
+    fn new(id: u64, voters: &[u64], (): ()) -> TinyKvNode {
         let config = Config { max_message_bytes: 1 << 20, max_inflight_messages: 256, ..Config::new(id) };
-        Ours {
+        TinyKvNode {
             node: RawNode::new(&config, MemStorage::new(voters)).expect("a new node starts without an error"),
         }
     }
@@ -41,7 +41,7 @@ impl Node for Ours {
         message.to
     }
 
-    fn work(&mut self, out: &mut Vec<Message>, apply: &mut dyn FnMut(&[u8])) -> bool {
+    fn handle_ready(&mut self, out: &mut Vec<Message>, apply: &mut dyn FnMut(&[u8])) -> bool {
         if !self.node.has_ready() {
             return false;
         }

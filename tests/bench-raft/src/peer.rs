@@ -58,7 +58,7 @@ impl Node for Peer {
         message.to
     }
 
-    fn work(&mut self, out: &mut Vec<Message>, apply: &mut dyn FnMut(&[u8])) -> bool {
+    fn handle_ready(&mut self, out: &mut Vec<Message>, apply: &mut dyn FnMut(&[u8])) -> bool {
         if !self.node.has_ready() {
             return false;
         }

@@ -17,8 +17,8 @@ fn key(page: u32, number: u32) -> String {
     format!("page-{page}-{number:05}")
 }
 
-fn fails_with<T>(result: tikv_client::Result<T>, word: &str) -> bool {
-    result.is_err_and(|error| format!("{error:?}").contains(word))
+fn fails_with<T>(result: tikv_client::Result<T>, expected: &str) -> bool {
+    result.is_err_and(|error| format!("{error:?}").contains(expected))
 }
 
 /// Tests the raw (non-transactional) API: requests that use a TTL must fail, and very large scans and batch
@@ -51,7 +51,7 @@ pub async fn raw(client: &RawClient) -> Result<()> {
 /// Tests the transactional API: async commit, one-phase commit, very large scans, and deleting a key range
 /// with `unsafe_destroy_range`.
 pub async fn txn(client: &TransactionClient) -> Result<()> {
-    offers(client).await?;
+    check_commit_modes(client).await?;
     for (count, bytes) in PAGES {
         for first in (0..count).step_by(20) {
             let mut txn = client.begin_optimistic().await?;
@@ -76,22 +76,22 @@ async fn count_keys(client: &TransactionClient, page: u32) -> Result<usize> {
 /// Tests transactions that ask for async commit, for one-phase commit (1PC), or for both. Those that ask for
 /// 1PC must commit, and their writes must be readable later. Those that ask only for async commit must fail,
 /// and must have no effect.
-async fn offers(client: &TransactionClient) -> Result<()> {
+async fn check_commit_modes(client: &TransactionClient) -> Result<()> {
     let mut outcomes = Vec::new();
     for (kind, options) in [
         ("optimistic", TransactionOptions::new_optimistic()),
         ("pessimistic", TransactionOptions::new_pessimistic()),
     ] {
         let options = options.drop_check(CheckLevel::None);
-        for (offer, options) in [
+        for (mode, options) in [
             ("async commit", options.clone().use_async_commit()),
             ("1PC", options.clone().try_one_pc()),
             ("async commit and 1PC", options.use_async_commit().try_one_pc()),
         ] {
-            let (key, mut txn) = (format!("{kind} {offer}"), client.begin_with_options(options).await?);
+            let (key, mut txn) = (format!("{kind} {mode}"), client.begin_with_options(options).await?);
             txn.put(key.clone(), "value").await?;
             let has_committed = txn.commit().await.is_ok();
-            check(&format!("{key}: commits only if 1PC is on"), has_committed, offer.ends_with("1PC"))?;
+            check(&format!("{key}: commits only if 1PC is on"), has_committed, mode.ends_with("1PC"))?;
             outcomes.push((key, has_committed));
         }
     }
@@ -99,8 +99,9 @@ async fn offers(client: &TransactionClient) -> Result<()> {
     let mut snapshot =
         client.snapshot(client.current_timestamp().await?, TransactionOptions::new_optimistic());
     for (key, has_committed) in outcomes {
-        let what = format!("{key} {}", if has_committed { "is durable" } else { "fails, and has no effect" });
-        check(&what, snapshot.get(key).await?.is_some(), has_committed)?;
+        let description =
+            format!("{key} {}", if has_committed { "is durable" } else { "fails, and has no effect" });
+        check(&description, snapshot.get(key).await?.is_some(), has_committed)?;
     }
     Ok(())
 }

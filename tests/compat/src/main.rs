@@ -21,16 +21,16 @@ use std::time::{Duration, Instant};
 
 use tikv_client::{ColumnFamily, Config, RawClient};
 
-use support::{AMID_KILLS, Result, change_regions, check, config, ctl};
+use support::{KILL_TEST_DURATION, Result, change_regions, check, config, ctl};
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let scheduler = std::env::var("TINYKV_SCHEDULER").map_err(|_| "TINYKV_SCHEDULER is not set")?;
     match std::env::args().nth(1).as_deref() {
         None => raw(scheduler).await?,
-        Some("raw-amid-kills") => raw_amid_kills(scheduler).await?,
+        Some("raw-amid-kills") => run_raw_during_kills(scheduler).await?,
         Some("txn") => txn::run(scheduler).await?,
-        Some("txn-amid-kills") => txn::run_amid_kills(scheduler).await?,
+        Some("txn-amid-kills") => txn::run_during_kills(scheduler).await?,
         Some("rejected") => rejected(scheduler).await?,
         Some(other) => {
             return Err(format!(
@@ -50,12 +50,12 @@ async fn raw(scheduler: String) -> Result<()> {
     batches(&client).await?;
     scans(&client).await?;
     families(&client).await?;
-    swaps(&client).await?;
+    check_compare_and_swap(&client).await?;
     ctl(&["region", "split", "--raw", "rust-batch-05", "rust-batch-25", "rust-m"])?;
     println!("  checking that batch requests and scans work when their keys span four regions");
     batches(&client).await?;
     scans(&client).await?;
-    amid_changes(&client).await?;
+    check_during_region_changes(&client).await?;
     limits::raw(&client).await
 }
 
@@ -65,56 +65,62 @@ async fn rejected(scheduler: String) -> Result<()> {
     let (ca, other) = (std::env::var("TINYKV_CACERT")?, std::env::var("OTHER_CERTS")?);
     let foreign =
         Config::default().with_security(ca, format!("{other}/client.pem"), format!("{other}/client-key.pem"));
-    for (what, config, is_accepted) in [
+    for (description, config, is_accepted) in [
         ("a certificate from the cluster's CA is accepted", config(), true),
         ("plain text is rejected", Config::default(), false),
         ("a certificate from another CA is rejected", foreign, false),
     ] {
-        check(what, RawClient::new_with_config(vec![scheduler.clone()], config).await.is_ok(), is_accepted)?;
+        check(
+            description,
+            RawClient::new_with_config(vec![scheduler.clone()], config).await.is_ok(),
+            is_accepted,
+        )?;
     }
     Ok(())
 }
 
 /// Writes distinct keys, retrying each put until it is acknowledged, and checks that all exist at the end.
-async fn raw_amid_kills(scheduler: String) -> Result<()> {
+async fn run_raw_during_kills(scheduler: String) -> Result<()> {
     let client = RawClient::new_with_config(vec![scheduler], config()).await?;
     ctl(&["region", "split", "--raw", "rust-3", "rust-6"])?;
-    let (began, mut keys) = (Instant::now(), Vec::new());
-    while began.elapsed() < AMID_KILLS {
+    let (started_at, mut keys) = (Instant::now(), Vec::new());
+    while started_at.elapsed() < KILL_TEST_DURATION {
         let key = format!("rust-{}-{}", keys.len() % 10, keys.len());
-        patiently(|| client.put(key.clone(), "v")).await?;
+        with_retries(|| client.put(key.clone(), "v")).await?;
         keys.push(key);
     }
     let mut found = 0;
-    for some in keys.chunks(1000) {
-        found += patiently(|| client.batch_get(some.to_vec())).await?.len();
+    for batch in keys.chunks(1000) {
+        found += with_retries(|| client.batch_get(batch.to_vec())).await?.len();
     }
     check(&format!("{} puts while stores are killed", keys.len()), found, keys.len())
 }
 
-/// Retries the request `ask` until it succeeds. Gives up after the duration `AMID_KILLS`, which is how long
+/// Retries `request` until it succeeds. Gives up after the duration `KILL_TEST_DURATION`, which is how long
 /// the test keeps working while stores are being killed. Retries are needed because `tikv-client` may give up
 /// before a new leader is elected.
-async fn patiently<T, F: Future<Output = tikv_client::Result<T>>>(ask: impl Fn() -> F) -> Result<T> {
-    let began = Instant::now();
+async fn with_retries<T, F: Future<Output = tikv_client::Result<T>>>(request: impl Fn() -> F) -> Result<T> {
+    let started_at = Instant::now();
     loop {
-        match ask().await {
-            Err(_) if began.elapsed() < AMID_KILLS => tokio::time::sleep(Duration::from_millis(100)).await,
-            answer => return Ok(answer?),
+        match request().await {
+            Err(_) if started_at.elapsed() < KILL_TEST_DURATION => {
+                tokio::time::sleep(Duration::from_millis(100)).await
+            }
+            result => return Ok(result?),
         }
     }
 }
 
-async fn amid_changes(client: &RawClient) -> Result<()> {
+async fn check_during_region_changes(client: &RawClient) -> Result<()> {
     let changes = tokio::task::spawn_blocking(|| change_regions("--raw", "rust-move-"));
-    let mut turns = 0;
-    while !changes.is_finished() || turns < 50 {
-        let (key, value) = (format!("rust-move-{}-{}", turns % 6, turns % 50), format!("v{turns}"));
+    let mut rounds = 0;
+    while !changes.is_finished() || rounds < 50 {
+        let (key, value) = (format!("rust-move-{}-{}", rounds % 6, rounds % 50), format!("v{rounds}"));
         client.put(key.clone(), value.clone()).await?;
         if client.get(key.clone()).await? != Some(value.clone().into_bytes()) {
             return Err(format!("a get of {key} did not return {value}, which was just written").into());
         }
-        turns += 1;
+        rounds += 1;
     }
     changes.await??;
     check("put and get during six splits and leader transfers", true, true)
@@ -155,8 +161,8 @@ async fn scans(client: &RawClient) -> Result<()> {
         .into_iter()
         .map(|pair| String::from_utf8_lossy(&Vec::from(pair.into_key())).into_owned())
         .collect();
-    let wanted: Vec<String> = (20..30).map(|n| format!("rust-batch-{n}")).collect();
-    check("scan", keys, wanted.clone())?;
+    let expected: Vec<String> = (20..30).map(|n| format!("rust-batch-{n}")).collect();
+    check("scan", keys, expected.clone())?;
     let found = client.scan_keys(range.clone(), 10).await?;
     check("scan_keys", found.len(), 10)?;
     let half = "rust-batch-25".to_owned().."rust-batch-30".to_owned();
@@ -165,7 +171,7 @@ async fn scans(client: &RawClient) -> Result<()> {
         .into_iter()
         .map(|pair| String::from_utf8_lossy(&Vec::from(pair.into_key())).into_owned())
         .collect();
-    check("scan_reverse", keys, wanted[5..].iter().rev().cloned().collect())
+    check("scan_reverse", keys, expected[5..].iter().rev().cloned().collect())
 }
 
 async fn families(client: &RawClient) -> Result<()> {
@@ -179,7 +185,7 @@ async fn families(client: &RawClient) -> Result<()> {
     Ok(())
 }
 
-async fn swaps(client: &RawClient) -> Result<()> {
+async fn check_compare_and_swap(client: &RawClient) -> Result<()> {
     let client = client.with_atomic_for_cas();
     let key = || "rust-cas".to_owned();
     let swap = client.compare_and_swap(key(), None, b"1".to_vec()).await?;

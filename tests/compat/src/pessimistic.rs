@@ -41,9 +41,9 @@ async fn insert(client: &TransactionClient) -> Result<()> {
 /// Tests that a deadlock across two regions is detected. Two transactions each lock one key, and then request
 /// the other's key. One must be aborted, and the other must commit.
 async fn deadlock(client: &TransactionClient) -> Result<()> {
-    let (mut one, mut other) = (begin(client).await?, begin(client).await?);
-    one.put("lock-a".to_owned(), "one").await?;
-    other.put("lock-z".to_owned(), "other").await?;
+    let (mut first_txn, mut second_txn) = (begin(client).await?, begin(client).await?);
+    first_txn.put("lock-a".to_owned(), "one").await?;
+    second_txn.put("lock-z".to_owned(), "other").await?;
     let finish = async |mut txn: Transaction, key: &str| match txn.put(key.to_owned(), "both").await {
         Ok(()) => txn.commit().await.map(|_| "committed"),
         Err(error) => {
@@ -51,12 +51,12 @@ async fn deadlock(client: &TransactionClient) -> Result<()> {
             txn.rollback().await.and(if is_deadlock { Ok("deadlock") } else { Err(error) })
         }
     };
-    let began = Instant::now();
-    let (first, second) = tokio::join!(finish(one, "lock-z"), finish(other, "lock-a"));
+    let started_at = Instant::now();
+    let (first, second) = tokio::join!(finish(first_txn, "lock-z"), finish(second_txn, "lock-a"));
     let mut outcomes = [first?, second?];
     outcomes.sort_unstable();
     check("a deadlock aborts one transaction, and the other commits", outcomes, ["committed", "deadlock"])?;
-    check("the deadlock ends before the locks expire", began.elapsed() < Duration::from_secs(15), true)
+    check("the deadlock ends before the locks expire", started_at.elapsed() < Duration::from_secs(15), true)
 }
 
 async fn counter(client: &TransactionClient) -> Result<()> {
@@ -81,6 +81,6 @@ async fn counter(client: &TransactionClient) -> Result<()> {
         });
     }
     tasks.join_all().await.into_iter().collect::<tikv_client::Result<()>>()?;
-    let count = begin(client).await?.get("lock-counter".to_owned()).await?.map(|ones| ones.len() as u64);
+    let count = begin(client).await?.get("lock-counter".to_owned()).await?.map(|value| value.len() as u64);
     check("concurrent increments of one counter all commit and count", count, Some(TASKS * INCREMENTS))
 }

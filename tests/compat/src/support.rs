@@ -9,7 +9,7 @@ use tikv_client::Config;
 pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// How long clients keep running while stores are killed.
-pub const AMID_KILLS: Duration = Duration::from_secs(20);
+pub const KILL_TEST_DURATION: Duration = Duration::from_secs(20);
 
 /// Returns the client's settings. It uses TLS if the environment variables `TINYKV_CACERT`, `TINYKV_CERT` and
 /// `TINYKV_KEY` are all set.
@@ -22,13 +22,13 @@ pub fn config() -> Config {
     }
 }
 
-/// Returns an error that shows `found`, unless it equals `wanted`.
-pub fn check<T: PartialEq + std::fmt::Debug>(what: &str, found: T, wanted: T) -> Result<()> {
-    if found == wanted {
-        println!("  {what}");
+/// Returns an error that shows `actual`, unless it equals `expected`.
+pub fn check<T: PartialEq + std::fmt::Debug>(description: &str, actual: T, expected: T) -> Result<()> {
+    if actual == expected {
+        println!("  {description}");
         return Ok(());
     }
-    Err(format!("{what}: expected {wanted:?}, but got {found:?}").into())
+    Err(format!("{description}: expected {expected:?}, but got {actual:?}").into())
 }
 
 /// Runs `tinykv-ctl`, and returns what it prints.
@@ -47,9 +47,9 @@ pub fn change_regions(kind: &str, prefix: &str) -> std::result::Result<(), Strin
     for n in 0..6 {
         let key = format!("{prefix}{n}");
         ctl(&["region", "split", kind, &key]).map_err(|error| error.to_string())?;
-        let shown = ctl(&["region", "show", kind, &key]).map_err(|error| error.to_string())?;
-        let region = shown.split_whitespace().nth(1).unwrap_or_default().to_owned();
-        let follower = shown.lines().skip(1).find(|line| !line.contains("leader")).unwrap_or_default();
+        let output = ctl(&["region", "show", kind, &key]).map_err(|error| error.to_string())?;
+        let region = output.split_whitespace().nth(1).unwrap_or_default().to_owned();
+        let follower = output.lines().skip(1).find(|line| !line.contains("leader")).unwrap_or_default();
         let store = follower.split_whitespace().last().unwrap_or_default();
         ctl(&["region", "transfer", &region, store]).map_err(|error| error.to_string())?;
     }

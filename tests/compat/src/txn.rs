@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use tikv_client::{Transaction, TransactionClient, TransactionOptions};
 
-use crate::support::{AMID_KILLS, Result, change_regions, check, config, ctl};
+use crate::support::{KILL_TEST_DURATION, Result, change_regions, check, config, ctl};
 
 /// The number of accounts. Each starts with a balance of 100.
 const ACCOUNTS: u64 = 20;
@@ -24,28 +24,28 @@ pub async fn run(scheduler: String) -> Result<()> {
     reads_and_writes(&client).await?;
     conflicts(&client).await?;
     sum(&client, "transfers across four regions").await?;
-    amid_changes(&client).await?;
+    check_during_region_changes(&client).await?;
     crate::pessimistic::run(&client).await?;
     crate::limits::txn(&client).await
 }
 
 /// Runs transactions that move money between accounts while the parent process kills stores.
-pub async fn run_amid_kills(scheduler: String) -> Result<()> {
+pub async fn run_during_kills(scheduler: String) -> Result<()> {
     let client = TransactionClient::new_with_config(vec![scheduler], config()).await?;
     open_accounts(&client).await?;
     ctl(&["region", "split", "--txn", "account-05", "account-10"])?;
-    let began = Instant::now();
-    let teller = async |mut turn: u64| {
-        while began.elapsed() < AMID_KILLS {
-            transfer_and_count(&client, turn).await?;
-            turn += 1;
+    let started_at = Instant::now();
+    let run_transfers = async |mut round: u64| {
+        while started_at.elapsed() < KILL_TEST_DURATION {
+            transfer_and_count(&client, round).await?;
+            round += 1;
         }
-        Result::Ok(turn)
+        Result::Ok(round)
     };
-    let turns = tokio::try_join!(teller(0), teller(1), teller(2))?;
+    let rounds = tokio::try_join!(run_transfers(0), run_transfers(1), run_transfers(2))?;
     println!(
         "  {} concurrent bank transfers ran while stores were killed, and the total balance stayed the same",
-        turns.0 + turns.1 + turns.2 - 3
+        rounds.0 + rounds.1 + rounds.2 - 3
     );
     Ok(())
 }
@@ -57,15 +57,15 @@ async fn begin(client: &TransactionClient) -> Result<Transaction> {
 async fn reads_and_writes(client: &TransactionClient) -> Result<()> {
     let before = client.current_timestamp().await?;
     let mut txn = begin(client).await?;
-    let long = vec![b'x'; 3000];
+    let long_value = vec![b'x'; 3000];
     for n in 0..30 {
-        txn.put(format!("txn-{n:02}"), long.clone()).await?;
+        txn.put(format!("txn-{n:02}"), long_value.clone()).await?;
     }
     txn.put("txn-zz".to_owned(), "end").await?;
     txn.commit().await?;
 
     let mut txn = begin(client).await?;
-    check("commit, get", txn.get("txn-07".to_owned()).await?, Some(long))?;
+    check("commit, get", txn.get("txn-07".to_owned()).await?, Some(long_value))?;
     let keys: Vec<String> = (0..40).map(|n| format!("txn-{n:02}")).collect();
     check("batch_get", txn.batch_get(keys).await?.count(), 30)?;
     let range = "txn-10".to_owned().."txn-20".to_owned();
@@ -76,8 +76,8 @@ async fn reads_and_writes(client: &TransactionClient) -> Result<()> {
     txn.commit().await?;
     let mut now = client.snapshot(client.current_timestamp().await?, TransactionOptions::new_optimistic());
     check("delete", now.get("txn-zz".to_owned()).await?, None)?;
-    let mut then = client.snapshot(before, TransactionOptions::new_optimistic());
-    let found = then.get("txn-07".to_owned()).await?.map(|value| value.len());
+    let mut old_snapshot = client.snapshot(before, TransactionOptions::new_optimistic());
+    let found = old_snapshot.get("txn-07".to_owned()).await?.map(|value| value.len());
     check("a read from an earlier snapshot", found, None)?;
 
     let mut txn = begin(client).await?;
@@ -89,18 +89,18 @@ async fn reads_and_writes(client: &TransactionClient) -> Result<()> {
 }
 
 async fn conflicts(client: &TransactionClient) -> Result<()> {
-    let (mut one, mut other) = (begin(client).await?, begin(client).await?);
-    one.put("txn-c".to_owned(), "one").await?;
-    other.put("txn-c".to_owned(), "other").await?;
-    one.commit().await?;
-    check("the second of two conflicting commits fails", other.commit().await.is_err(), true)?;
-    other.rollback().await?;
+    let (mut first_txn, mut second_txn) = (begin(client).await?, begin(client).await?);
+    first_txn.put("txn-c".to_owned(), "one").await?;
+    second_txn.put("txn-c".to_owned(), "other").await?;
+    first_txn.commit().await?;
+    check("the second of two conflicting commits fails", second_txn.commit().await.is_err(), true)?;
+    second_txn.rollback().await?;
     let mut txn = begin(client).await?;
-    let refused = match txn.insert("txn-c".to_owned(), "again").await {
+    let rejected = match txn.insert("txn-c".to_owned(), "again").await {
         Ok(()) => txn.commit().await.is_err(),
         Err(_) => true,
     };
-    check("inserting an existing key fails", refused, true)?;
+    check("inserting an existing key fails", rejected, true)?;
     txn.rollback().await?;
     let mut txn = begin(client).await?;
     txn.lock_keys(["txn-c".to_owned()]).await?;
@@ -132,46 +132,46 @@ async fn open_accounts(client: &TransactionClient) -> Result<()> {
 async fn transfer(client: &TransactionClient, from: u64, to: u64) -> Result<()> {
     let is_pessimistic = from.is_multiple_of(2);
     let mut txn = if is_pessimistic { client.begin_pessimistic().await? } else { begin(client).await? };
-    let moved = move_one(&mut txn, from, to, is_pessimistic).await;
-    if moved.is_err() {
+    let result = transfer_one_unit(&mut txn, from, to, is_pessimistic).await;
+    if result.is_err() {
         // Roll back, so that other transactions need not wait for these locks.
         let _ = txn.rollback().await;
     }
-    moved
+    result
 }
 
-async fn move_one(txn: &mut Transaction, from: u64, to: u64, is_pessimistic: bool) -> Result<()> {
+async fn transfer_one_unit(txn: &mut Transaction, from: u64, to: u64, is_pessimistic: bool) -> Result<()> {
     let mut read = async |number: u64| {
         let key = account(number);
         balance(if is_pessimistic { txn.get_for_update(key).await? } else { txn.get(key).await? })
     };
-    let (has, gets) = (read(from).await?, read(to).await?);
-    if has > 0 && from != to {
-        txn.put(account(from), (has - 1).to_string()).await?;
-        txn.put(account(to), (gets + 1).to_string()).await?;
+    let (from_balance, to_balance) = (read(from).await?, read(to).await?);
+    if from_balance > 0 && from != to {
+        txn.put(account(from), (from_balance - 1).to_string()).await?;
+        txn.put(account(to), (to_balance + 1).to_string()).await?;
     }
     txn.commit().await?;
     Ok(())
 }
 
-/// Retries `act` until it succeeds, at most `ATTEMPTS` times in total. Retries are needed because
+/// Retries `operation` until it succeeds, at most `ATTEMPTS` times in total. Retries are needed because
 /// `tikv-client` waits only 1.5 seconds for a lock to be released or for a region to elect a leader.
-async fn patiently<T, F: Future<Output = Result<T>>>(act: impl Fn() -> F) -> Result<T> {
+async fn with_retries<T, F: Future<Output = Result<T>>>(operation: impl Fn() -> F) -> Result<T> {
     let mut attempts = 1;
     loop {
-        match act().await {
+        match operation().await {
             Err(error) if attempts == ATTEMPTS => return Err(error),
             Err(_) => attempts += 1,
-            done => return done,
+            result => return result,
         }
     }
 }
 
-async fn sum(client: &TransactionClient, what: &str) -> Result<()> {
-    for turn in 0..30 {
-        patiently(|| transfer(client, turn % ACCOUNTS, turn * 7 % ACCOUNTS)).await?;
+async fn sum(client: &TransactionClient, description: &str) -> Result<()> {
+    for round in 0..30 {
+        with_retries(|| transfer(client, round % ACCOUNTS, round * 7 % ACCOUNTS)).await?;
     }
-    check(what, patiently(|| total(client)).await?, 100 * ACCOUNTS)
+    check(description, with_retries(|| total(client)).await?, 100 * ACCOUNTS)
 }
 
 async fn total(client: &TransactionClient) -> Result<u64> {
@@ -181,20 +181,20 @@ async fn total(client: &TransactionClient) -> Result<u64> {
     pairs?.map(|pair| balance(Some(pair.1))).sum()
 }
 
-async fn amid_changes(client: &TransactionClient) -> Result<()> {
+async fn check_during_region_changes(client: &TransactionClient) -> Result<()> {
     let changes = tokio::task::spawn_blocking(|| change_regions("--txn", "account-0"));
-    let mut turns = 0;
-    while !changes.is_finished() || turns < 50 {
-        transfer_and_count(client, turns).await?;
-        turns += 1;
+    let mut rounds = 0;
+    while !changes.is_finished() || rounds < 50 {
+        transfer_and_count(client, rounds).await?;
+        rounds += 1;
     }
     changes.await??;
     check("transfers during six splits and leader transfers", true, true)
 }
 
-async fn transfer_and_count(client: &TransactionClient, turn: u64) -> Result<()> {
-    patiently(|| transfer(client, turn % ACCOUNTS, (turn * 3 + 1) % ACCOUNTS)).await?;
-    let found = patiently(|| total(client)).await?;
+async fn transfer_and_count(client: &TransactionClient, round: u64) -> Result<()> {
+    with_retries(|| transfer(client, round % ACCOUNTS, (round * 3 + 1) % ACCOUNTS)).await?;
+    let found = with_retries(|| total(client)).await?;
     if found != 100 * ACCOUNTS {
         return Err(format!("the accounts hold {found} in total, but should hold {}", 100 * ACCOUNTS).into());
     }

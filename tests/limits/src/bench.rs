@@ -28,7 +28,7 @@ const ONE_REGION: &str = "[raftstore]\nregion_bytes_max = 0\n";
 /// The timeout for electing a leader, and for a store to catch up in an idle cluster.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval between checks while waiting for a leader to be elected or for stores to catch up.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The settings and services that every scenario receives.
 pub struct Bench {
@@ -48,20 +48,20 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// Returns the count `whole` multiplied by the `--scale` factor, but at least 1.
-    pub fn scaled_count(&self, whole: u64) -> u64 {
-        ((whole as f64 * self.scale) as u64).max(1)
+    /// Returns `full_count` multiplied by the `--scale` factor, but at least 1.
+    pub fn scaled_count(&self, full_count: u64) -> u64 {
+        ((full_count as f64 * self.scale) as u64).max(1)
     }
 
-    /// Returns the duration `whole` multiplied by the `--scale` factor, but at least `least`.
-    pub fn scaled_duration(&self, whole: Duration, least: Duration) -> Duration {
-        whole.mul_f64(self.scale).max(least)
+    /// Returns `full_duration` multiplied by the `--scale` factor, but at least `minimum`.
+    pub fn scaled_duration(&self, full_duration: Duration, minimum: Duration) -> Duration {
+        full_duration.mul_f64(self.scale).max(minimum)
     }
 
     /// Creates an empty temporary directory.
     pub fn create_temp_dir(&self) -> Result<TempDir> {
-        let made = tempfile::Builder::new().prefix("limits-").tempdir_in(&self.data_dir);
-        made.with_context(|| format!("cannot create a directory in {}", self.data_dir.display()))
+        let directory = tempfile::Builder::new().prefix("limits-").tempdir_in(&self.data_dir);
+        directory.with_context(|| format!("cannot create a directory in {}", self.data_dir.display()))
     }
 
     /// Starts a new cluster in a temporary directory. Automatic splits are off, so all keys that a scenario
@@ -114,20 +114,20 @@ impl Cluster {
         let keys: Vec<Bytes> = (1..count).map(boundary).collect();
         let mut regions = Regions::new(Pd::connect(&self.scheduler_address()).await?, TIMEOUT);
         regions.split(&keys).await?;
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
-            let all = regions.list().await?;
-            let led = |id: u64| {
-                all.iter().filter(|info| info.leader.is_some_and(|peer| peer.store_id == id)).count() as u64
+            let infos = regions.list().await?;
+            let leader_count = |id: u64| {
+                infos.iter().filter(|info| info.leader.is_some_and(|peer| peer.store_id == id)).count() as u64
             };
-            let even = count / STORES as u64..=count.div_ceil(STORES as u64);
-            if (1..=STORES as u64).all(|id| even.contains(&led(id))) {
+            let balanced_range = count / STORES as u64..=count.div_ceil(STORES as u64);
+            if (1..=STORES as u64).all(|id| balanced_range.contains(&leader_count(id))) {
                 return Ok(());
             }
-            if began.elapsed() > TIMEOUT {
+            if started_at.elapsed() > TIMEOUT {
                 bail!("the balancer has not spread the leaders within {TIMEOUT:?}");
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -136,9 +136,9 @@ impl Cluster {
         self.processes.add_store().map(drop)
     }
 
-    /// Returns the store with the zero-based index `place`.
-    pub fn store(&self, place: usize) -> &LocalStore {
-        &self.processes.stores()[place]
+    /// Returns the store at the zero-based `index`.
+    pub fn store(&self, index: usize) -> &LocalStore {
+        &self.processes.stores()[index]
     }
 
     /// Address of the scheduler.
@@ -146,43 +146,43 @@ impl Cluster {
         self.processes.scheduler.to_string()
     }
 
-    /// Returns the process id of the store with the zero-based index `place`.
-    pub fn pid(&self, place: usize) -> Result<u32> {
-        self.store(place).pid().with_context(|| format!("store {} is not running", place + 1))
+    /// Returns the process id of the store at the zero-based `index`.
+    pub fn pid(&self, index: usize) -> Result<u32> {
+        self.store(index).pid().with_context(|| format!("store {} is not running", index + 1))
     }
 
-    /// Returns the data directory of the store with the zero-based index `place`.
-    pub fn path(&self, place: usize) -> &Path {
-        &self.store(place).path
+    /// Returns the data directory of the store at the zero-based `index`.
+    pub fn path(&self, index: usize) -> &Path {
+        &self.store(index).path
     }
 
-    /// Kills the store with the zero-based index `place` with SIGKILL.
-    pub fn kill(&mut self, place: usize) -> Result<()> {
-        self.processes.kill_store(place)
+    /// Kills the store at the zero-based `index` with SIGKILL.
+    pub fn kill(&mut self, index: usize) -> Result<()> {
+        self.processes.kill_store(index)
     }
 
-    /// Stops the store with the zero-based index `place` with SIGTERM. Returns whether it exited
+    /// Stops the store at the zero-based `index` with SIGTERM. Returns whether it exited
     /// successfully, and how long that took.
-    pub fn stop(&mut self, place: usize) -> Result<(bool, Duration)> {
-        let asked = Instant::now();
-        let status = self.processes.stop_store(place)?;
-        Ok((status.success(), asked.elapsed()))
+    pub fn stop(&mut self, index: usize) -> Result<(bool, Duration)> {
+        let signalled_at = Instant::now();
+        let status = self.processes.stop_store(index)?;
+        Ok((status.success(), signalled_at.elapsed()))
     }
 
-    /// Restarts the store with the index `place`. Returns how long the store took until it served requests.
-    pub fn restart(&mut self, place: usize) -> Result<Duration> {
-        self.processes.start_store(place)
+    /// Restarts the store at `index`. Returns how long the store took until it served requests.
+    pub fn restart(&mut self, index: usize) -> Result<Duration> {
+        self.processes.start_store(index)
     }
 
     /// Describes the stores that have exited by themselves. Returns an empty string if none has.
     pub fn describe_exited_stores(&mut self) -> Result<String> {
-        let mut ended = Vec::new();
-        for place in 0..STORES {
-            if let Some(status) = self.processes.store_exit_status(place)? {
-                ended.push(format!("store {} exited with {status}", place + 1));
+        let mut exited = Vec::new();
+        for index in 0..STORES {
+            if let Some(status) = self.processes.store_exit_status(index)? {
+                exited.push(format!("store {} exited with {status}", index + 1));
             }
         }
-        Ok(ended.join(", "))
+        Ok(exited.join(", "))
     }
 
     /// Returns a new client of the cluster, which finds the current leader by itself.
@@ -193,16 +193,16 @@ impl Cluster {
     /// Returns the index of the store that leads the first region. The scheduler's information may be stale,
     /// so this waits until the store that it names responds and has the highest term of all stores.
     pub async fn leader(&self) -> Result<usize> {
-        let (began, mut pd) = (Instant::now(), Pd::connect(&self.scheduler_address()).await?);
-        while began.elapsed() < TIMEOUT {
+        let (started_at, mut pd) = (Instant::now(), Pd::connect(&self.scheduler_address()).await?);
+        while started_at.elapsed() < TIMEOUT {
             let info = pd.region_at(b"").await?;
-            let terms: Vec<_> = (0..STORES).map(|place| self.term_in(place, info.region.id).ok()).collect();
+            let terms: Vec<_> = (0..STORES).map(|index| self.term_in(index, info.region.id).ok()).collect();
             let is_current =
-                |place: &usize| terms[*place].is_some() && terms.iter().max() == Some(&terms[*place]);
-            if let Some(place) = info.leader.map(|leader| leader.store_id as usize - 1).filter(is_current) {
-                return Ok(place);
+                |index: &usize| terms[*index].is_some() && terms.iter().max() == Some(&terms[*index]);
+            if let Some(index) = info.leader.map(|leader| leader.store_id as usize - 1).filter(is_current) {
+                return Ok(index);
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         bail!("no leader was elected within {TIMEOUT:?}")
     }
@@ -213,14 +213,14 @@ impl Cluster {
         self.term_in(self.leader().await?, region_id)
     }
 
-    fn term_in(&self, place: usize, region_id: u64) -> Result<u64> {
-        self.store(place).metric_sum(&format!("tinykv_raft_term{{region=\"{region_id}\"}}"))
+    fn term_in(&self, index: usize, region_id: u64) -> Result<u64> {
+        self.store(index).metric_sum(&format!("tinykv_raft_term{{region=\"{region_id}\"}}"))
     }
 
-    /// Opens a connection to the store with the index `place`, for requests without retries.
-    pub async fn connect_directly(&self, place: usize) -> Result<DirectClient> {
+    /// Opens a connection to the store at `index`, for requests without retries.
+    pub async fn connect_directly(&self, index: usize) -> Result<DirectClient> {
         let region = Pd::connect(&self.scheduler_address()).await?.region_at(b"").await?.region;
-        DirectClient::connect(&self.store(place).addr.to_string(), &region, place as u64 + 1).await
+        DirectClient::connect(&self.store(index).addr.to_string(), &region, index as u64 + 1).await
     }
 
     /// Opens a connection to the store that leads the first region, for requests without retries.
@@ -232,25 +232,26 @@ impl Cluster {
     /// idle.
     pub async fn wait_until_caught_up(&self) -> Result<()> {
         self.progress.step("waiting until all stores have caught up");
-        let goal = self.store(self.leader().await?).applied_index_sum()?;
-        let began = Instant::now();
-        let is_behind =
-            |place: usize| self.store(place).applied_index_sum().map_or(true, |applied| applied < goal);
+        let target_index = self.store(self.leader().await?).applied_index_sum()?;
+        let started_at = Instant::now();
+        let is_behind = |index: usize| {
+            self.store(index).applied_index_sum().map_or(true, |applied| applied < target_index)
+        };
         while (0..STORES).any(is_behind) {
-            if began.elapsed() > TIMEOUT {
+            if started_at.elapsed() > TIMEOUT {
                 bail!(
-                    "a store has not applied log entry {goal}, the leader's applied index, within \
+                    "a store has not applied log entry {target_index}, the leader's applied index, within \
                      {TIMEOUT:?}"
                 );
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Starts measuring the memory growth of all stores.
     pub fn track_memory_growth(&self) -> Result<Vec<MemoryGrowth>> {
-        (0..STORES).map(|place| MemoryGrowth::start(self.pid(place)?)).collect()
+        (0..STORES).map(|index| MemoryGrowth::start(self.pid(index)?)).collect()
     }
 }
 
@@ -260,17 +261,17 @@ pub fn max_growth_mb(growth: &[MemoryGrowth]) -> Result<f64> {
     Ok(megabytes(bytes.into_iter().max().unwrap_or(0)))
 }
 
-/// Mounts a disk of `mib` MiB at `path`. If that fails, records the requirement `must` as skipped and returns
+/// Mounts a disk of `mib` MiB at `path`. If that fails, records `requirement` as skipped and returns
 /// `None`, except in CI, where the failure is an error.
-pub fn mount_or_skip(path: &Path, mib: u64, rows: &mut Rows, must: &str) -> Result<Option<SmallDisk>> {
+pub fn mount_or_skip(path: &Path, mib: u64, rows: &mut Rows, requirement: &str) -> Result<Option<SmallDisk>> {
     match SmallDisk::mount(path, mib) {
         Err(error) if launcher::is_ci() => Err(error),
-        mounted => Ok(mounted.map_err(|error| rows.skip(must, format!("{error:#}"))).ok()),
+        mounted => Ok(mounted.map_err(|error| rows.skip(requirement, format!("{error:#}"))).ok()),
     }
 }
 
-/// Sleeps for `time`, and shows the reason `why` and the duration in the progress display.
-pub async fn pause(progress: &Progress, why: &str, time: Duration) {
-    progress.step(format!("{why}, {} s", time.as_secs_f64().round()));
+/// Sleeps for `time`, and shows `reason` and the duration in the progress display.
+pub async fn pause(progress: &Progress, reason: &str, time: Duration) {
+    progress.step(format!("{reason}, {} s", time.as_secs_f64().round()));
     tokio::time::sleep(time).await;
 }

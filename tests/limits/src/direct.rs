@@ -18,7 +18,7 @@ use tonic::{Request, Status, Streaming};
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum response size. It is large, so that the store's limit is measured and not the client's.
-const ANSWER_BYTES_MAX: usize = 2 << 30;
+const RESPONSE_BYTES_MAX: usize = 2 << 30;
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +28,7 @@ pub enum Failure {
     Region(Box<errorpb::Error>),
     /// The store rejected the request with this error message, rather than with a region error.
     #[error("rejected: {0}")]
-    Refused(String),
+    Rejected(String),
     /// A gRPC error: a timeout, a broken connection, or a response that is too large.
     #[error("{:?}: {}", .0.code(), .0.message())]
     Status(#[from] Status),
@@ -63,7 +63,7 @@ impl DirectClient {
     pub async fn connect(address: &str, region: &metapb::Region, store_id: u64) -> Result<DirectClient> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
         let channel = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true).connect().await?;
-        let tikv = TikvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        let tikv = TikvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         let context = Context {
             region_id: region.id,
             region_epoch: region.region_epoch,
@@ -86,39 +86,39 @@ impl DirectClient {
     /// Sets `key`, and waits at most `timeout` for the response.
     pub async fn put(&mut self, key: Bytes, value: Bytes, timeout: Duration) -> Result<(), Failure> {
         let request = RawPutRequest { context: self.context(), key, value, ..Default::default() };
-        let answer = self.tikv.raw_put(with_timeout(request, timeout)).await?.into_inner();
-        to_result(answer.region_error, answer.error)
+        let response = self.tikv.raw_put(with_timeout(request, timeout)).await?.into_inner();
+        to_result(response.region_error, response.error)
     }
 
     /// The value of `key`; empty if there is none.
     pub async fn get(&mut self, key: Bytes, timeout: Duration) -> Result<Bytes, Failure> {
         let request = RawGetRequest { context: self.context(), key, ..Default::default() };
-        let answer = self.tikv.raw_get(with_timeout(request, timeout)).await?.into_inner();
-        to_result(answer.region_error, answer.error)?;
-        Ok(answer.value)
+        let response = self.tikv.raw_get(with_timeout(request, timeout)).await?.into_inner();
+        to_result(response.region_error, response.error)?;
+        Ok(response.value)
     }
 
     /// Sets many keys at once.
     pub async fn batch_put(&mut self, pairs: Vec<KvPair>, timeout: Duration) -> Result<(), Failure> {
         let request = RawBatchPutRequest { context: self.context(), pairs, ..Default::default() };
-        let answer = self.tikv.raw_batch_put(with_timeout(request, timeout)).await?.into_inner();
-        to_result(answer.region_error, answer.error)
+        let response = self.tikv.raw_batch_put(with_timeout(request, timeout)).await?.into_inner();
+        to_result(response.region_error, response.error)
     }
 
     /// Reads many keys in one request.
     pub async fn batch_get(&mut self, keys: Vec<Bytes>, timeout: Duration) -> Result<Vec<KvPair>, Failure> {
         let request = RawBatchGetRequest { context: self.context(), keys, ..Default::default() };
-        let answer = self.tikv.raw_batch_get(with_timeout(request, timeout)).await?.into_inner();
-        to_result(answer.region_error, String::new())?;
-        Ok(answer.pairs)
+        let response = self.tikv.raw_batch_get(with_timeout(request, timeout)).await?.into_inner();
+        to_result(response.region_error, String::new())?;
+        Ok(response.pairs)
     }
 
     /// Runs the raw scan `request`, and returns the key-value pairs that it finds.
     pub async fn scan(&mut self, request: RawScanRequest, timeout: Duration) -> Result<Vec<KvPair>, Failure> {
         let request = RawScanRequest { context: self.context(), ..request };
-        let answer = self.tikv.raw_scan(with_timeout(request, timeout)).await?.into_inner();
-        to_result(answer.region_error, String::new())?;
-        Ok(answer.kvs)
+        let response = self.tikv.raw_scan(with_timeout(request, timeout)).await?.into_inner();
+        to_result(response.region_error, String::new())?;
+        Ok(response.kvs)
     }
 
     /// Opens a `BatchCommands` stream, on which the official Go client sends its requests.
@@ -136,8 +136,8 @@ impl DirectClient {
             end_key: end,
             ..Default::default()
         };
-        let answer = self.tikv.raw_delete_range(with_timeout(request, timeout)).await?.into_inner();
-        to_result(answer.region_error, answer.error)
+        let response = self.tikv.raw_delete_range(with_timeout(request, timeout)).await?.into_inner();
+        to_result(response.region_error, response.error)
     }
 }
 
@@ -162,9 +162,9 @@ impl CommandStream {
         let batch = received.map_err(|_| Status::deadline_exceeded("the scan has timed out"))??;
         let response = batch.and_then(|mut batch| batch.responses.pop()).ok_or_else(closed)?;
         match (response.refusal, response.cmd) {
-            (Some(refusal), _) => Err(Status::new(refusal.code.into(), refusal.message).into()),
-            (None, Some(Answer::RawScan(answer))) => {
-                to_result(answer.region_error, String::new()).map(|()| answer.kvs)
+            (Some(rejection), _) => Err(Status::new(rejection.code.into(), rejection.message).into()),
+            (None, Some(Answer::RawScan(scan_response))) => {
+                to_result(scan_response.region_error, String::new()).map(|()| scan_response.kvs)
             }
             (None, _) => Err(Status::internal("the response to a scan has the wrong type").into()),
         }
@@ -181,6 +181,6 @@ fn to_result(region_error: Option<errorpb::Error>, error: String) -> Result<(), 
     match region_error {
         Some(error) => Err(Failure::Region(Box::new(error))),
         None if error.is_empty() => Ok(()),
-        None => Err(Failure::Refused(error)),
+        None => Err(Failure::Rejected(error)),
     }
 }

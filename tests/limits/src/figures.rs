@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_reach_to_both_ends() {
+    fn longest_gap_includes_both_ends_of_the_period() {
         let times = [ms(30), ms(10), ms(20), ms(99)];
         assert_eq!(longest_gap(&times, ms(0), ms(35)), ms(10));
         assert_eq!(longest_gap(&times, ms(0), ms(80)), ms(50));

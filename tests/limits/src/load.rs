@@ -23,11 +23,11 @@ const FILLERS: u64 = 4;
 /// The timeout of each write request that fills the cluster with a scenario's initial data.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the loading of initial data keeps retrying if the store rejects all writes.
-const GIVE_UP: Duration = Duration::from_secs(120);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Pause after a request that failed.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The number of keys per scan while counting keys.
-const COUNTED_AT_ONCE: u32 = 10_000;
+const COUNT_PAGE_KEYS: u32 = 10_000;
 
 /// Returns the key with this `number` under `prefix`.
 pub fn key(prefix: &str, number: u64) -> Bytes {
@@ -111,18 +111,20 @@ async fn fill_from(
             }
         });
     }
-    fillers.join_all().await.into_iter().try_fold(count, |least, written| Ok(least.min(written?)))
+    fillers.join_all().await.into_iter().try_fold(count, |minimum, written| Ok(minimum.min(written?)))
 }
 
 /// Writes `pairs`, retrying failures. The write is idempotent. Returns `false` if the store is not the
 /// leader.
 async fn put_with_retries(direct: &mut DirectClient, pairs: Vec<KvPair>) -> Result<bool> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         match direct.batch_put(pairs.clone(), TIMEOUT).await {
             Ok(()) => return Ok(true),
             Err(Failure::Region(error)) if error.not_leader.is_some() => return Ok(false),
-            Err(why) if began.elapsed() > GIVE_UP => bail!("cannot load the data into the store: {why}"),
+            Err(failure) if started_at.elapsed() > LOAD_TIMEOUT => {
+                bail!("cannot load the data into the store: {failure}")
+            }
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
     }
@@ -137,9 +139,9 @@ pub async fn is_empty(direct: &mut DirectClient, prefix: &str) -> Result<bool, F
 pub async fn count_keys(direct: &mut DirectClient, prefix: &str) -> Result<u64, Failure> {
     let (mut from, mut count) = (Bytes::from(prefix.to_owned()), 0);
     loop {
-        let found = direct.scan(keys_only_scan(from.clone(), prefix, COUNTED_AT_ONCE), TIMEOUT).await?;
-        let Some(last) = found.last() else { return Ok(count) };
-        count += found.len() as u64;
+        let page = direct.scan(keys_only_scan(from.clone(), prefix, COUNT_PAGE_KEYS), TIMEOUT).await?;
+        let Some(last) = page.last() else { return Ok(count) };
+        count += page.len() as u64;
         from = next_key(&last.key);
     }
 }
@@ -158,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_keys_below_a_prefix_lie_in_its_range() {
+    fn all_keys_with_a_prefix_lie_in_its_range() {
         for number in [0, 1, 999_999_999] {
             let key = key("range/", number);
             assert!(key.as_ref() > b"range/".as_slice() && key < prefix_end("range/"));
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn values_differ_and_have_their_length() {
+    fn generated_values_differ_and_have_the_requested_length() {
         assert_eq!(value(7, 1001).len(), 1001);
         assert_eq!(value(7, 100), value(7, 100));
         let values: std::collections::BTreeSet<_> = (0..100).map(|seed| value(seed, 16)).collect();

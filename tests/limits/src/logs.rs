@@ -14,7 +14,7 @@ pub struct Logs(TempDir);
 /// the cluster's processes and before their directory.
 pub struct SaveLogsOnDrop {
     from: PathBuf,
-    to: PathBuf,
+    destination: PathBuf,
 }
 
 impl Logs {
@@ -26,7 +26,7 @@ impl Logs {
     /// Returns a guard that collects the logs in `directory` when it is dropped.
     pub fn save_on_drop(&self, directory: &Path) -> SaveLogsOnDrop {
         let name = directory.file_name().unwrap_or_default();
-        SaveLogsOnDrop { from: directory.to_owned(), to: self.0.path().join(name) }
+        SaveLogsOnDrop { from: directory.to_owned(), destination: self.0.path().join(name) }
     }
 
     /// Keeps the logs permanently, and returns their directory.
@@ -37,13 +37,13 @@ impl Logs {
 
 impl SaveLogsOnDrop {
     fn copy(&self) -> Result<()> {
-        fs::create_dir_all(&self.to)?;
+        fs::create_dir_all(&self.destination)?;
         for entry in fs::read_dir(&self.from)? {
             let path = entry?.path();
             if let Some(name) =
                 path.file_name().filter(|_| path.extension().is_some_and(|kind| kind == "log"))
             {
-                fs::copy(&path, self.to.join(name))?;
+                fs::copy(&path, self.destination.join(name))?;
             }
         }
         Ok(())
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_outlive_their_cluster_and_go_unless_they_are_kept() {
+    fn logs_outlive_their_cluster_and_are_deleted_unless_kept() {
         let data = tempfile::tempdir().unwrap();
         for is_kept in [false, true] {
             let logs = Logs::begin(data.path(), "scan").unwrap();

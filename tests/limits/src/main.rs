@@ -130,7 +130,7 @@ async fn run(flags: Flags) -> Result<bool> {
         data.canonicalize().with_context(|| format!("cannot open the data directory {}", data.display()))?;
     let (programs, progress) = (Programs::beside_current_exe()?, Progress::new("starting", 0));
     let scenarios = if flags.only.is_empty() { Scenario::by_default() } else { flags.only };
-    let (mut rows, mut kept) = (Rows::default(), Vec::new());
+    let (mut rows, mut kept_logs) = (Rows::default(), Vec::new());
     for scenario in scenarios {
         rows.begin_scenario(&scenario.name());
         progress.step(scenario.name());
@@ -146,12 +146,12 @@ async fn run(flags: Flags) -> Result<bool> {
             rows.check("the scenario runs to completion", format!("{error:#}"), false);
         }
         if !rows.has_scenario_passed() {
-            kept.push(format!("the logs of {} are in {}", scenario.name(), bench.logs.keep().display()));
+            kept_logs.push(format!("the logs of {} are in {}", scenario.name(), bench.logs.keep().display()));
         }
     }
     progress.finish();
     println!("\n{rows}");
-    kept.iter().for_each(|place| println!("{place}"));
+    kept_logs.iter().for_each(|index| println!("{index}"));
     if flags.scale < 1.0 {
         println!(
             "\nThis run scaled data sizes and durations by {}, so it does not show that the limits hold at \

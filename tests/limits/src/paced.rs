@@ -40,7 +40,7 @@ pub const PROBE_PREFIX: &str = "probe/";
 pub const PROBE_KEYS: u64 = 1000;
 
 /// How long the fixed-rate clients may keep sending overdue requests after they are told to stop.
-const FINISH: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 const fn probe(is_put: bool) -> Pace {
     Pace {
@@ -83,10 +83,11 @@ impl OpenLoopClients {
                 clients.push((cluster.client(Options::default()).await?, *pace, number));
             }
         }
-        let (began, stop_micros) = (Instant::now(), Arc::new(AtomicU64::new(u64::MAX)));
-        let start = |(client, pace, number)| run_client(client, pace, number, began, stop_micros.clone());
+        let (started_at, stop_micros) = (Instant::now(), Arc::new(AtomicU64::new(u64::MAX)));
+        let start =
+            |(client, pace, number)| run_client(client, pace, number, started_at, stop_micros.clone());
         let clients = clients.into_iter().map(start).collect();
-        Ok(OpenLoopClients { started_at: began, stop_micros, clients })
+        Ok(OpenLoopClients { started_at, stop_micros, clients })
     }
 
     /// Returns the time since the clients started.
@@ -106,31 +107,31 @@ async fn run_client(
     mut client: Client,
     pace: Pace,
     number: u64,
-    began: Instant,
+    started_at: Instant,
     stop_micros: Arc<AtomicU64>,
 ) -> Vec<Sample> {
     let mut samples = Vec::new();
-    for turn in 0_u64.. {
-        let due = pace.interval * turn as u32;
-        if let Some(wait) = due.checked_sub(began.elapsed()) {
+    for iteration in 0_u64.. {
+        let due = pace.interval * iteration as u32;
+        if let Some(wait) = due.checked_sub(started_at.elapsed()) {
             tokio::time::sleep(wait).await;
         }
         let stop = Duration::from_micros(stop_micros.load(Ordering::SeqCst));
         if due >= stop {
             break;
         }
-        let is_too_late = began.elapsed().saturating_sub(stop) > FINISH;
+        let is_too_late = started_at.elapsed().saturating_sub(stop) > DRAIN_TIMEOUT;
         // A prime step visits all keys, and no two neighbours in a row.
-        let key = key(pace.prefix, (turn * pace.clients + number).wrapping_mul(7919) % pace.key_count);
+        let key = key(pace.prefix, (iteration * pace.clients + number).wrapping_mul(7919) % pace.key_count);
         let is_ok = if is_too_late {
             false
         } else if pace.is_put {
-            client.put("", &key, &value(turn, pace.value_bytes)).await.is_ok()
+            client.put("", &key, &value(iteration, pace.value_bytes)).await.is_ok()
         } else {
             client.get("", &key).await.is_ok()
         };
         let bytes = if pace.is_put { pace.value_bytes } else { 0 };
-        samples.push(Sample { scheduled_at: due, latency: began.elapsed() - due, is_ok, bytes });
+        samples.push(Sample { scheduled_at: due, latency: started_at.elapsed() - due, is_ok, bytes });
     }
     samples
 }
@@ -145,11 +146,11 @@ impl Samples {
         Samples(self.0.iter().copied().filter(|sample| (from..to).contains(&sample.scheduled_at)).collect())
     }
 
-    /// Records a check of the requirement `must`, which holds if no request failed. `what` names the
+    /// Records a check of `requirement`, which holds if no request failed. `description` names the
     /// requests in the measurement.
-    pub fn check_none_failed(&self, rows: &mut Rows, must: &str, what: &str) {
+    pub fn check_none_failed(&self, rows: &mut Rows, requirement: &str, description: &str) {
         let failed = self.0.iter().filter(|sample| !sample.is_ok).count();
-        rows.check(must, format!("{failed} of {} {what} failed", self.0.len()), failed == 0);
+        rows.check(requirement, format!("{failed} of {} {description} failed", self.0.len()), failed == 0);
     }
 
     /// Returns the 99th percentile of the latency in milliseconds, including failed requests.

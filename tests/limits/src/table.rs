@@ -19,9 +19,9 @@ pub struct Row {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The requirement holds.
-    Holds,
+    Passed,
     /// The requirement is violated.
-    Fails,
+    Failed,
     /// The check cannot run on this machine. The reason is shown in place of the measurement.
     Skipped,
 }
@@ -39,47 +39,55 @@ impl Rows {
         self.scenario = scenario.to_owned();
     }
 
-    /// Adds a row to the table of results. `must` states a requirement, `measured` is the observed value, and
-    /// `holds` says whether the requirement is met.
-    pub fn check(&mut self, must: impl Into<String>, measured: impl Into<String>, holds: bool) {
-        self.push(must.into(), measured.into(), if holds { Verdict::Holds } else { Verdict::Fails });
+    /// Adds a row to the table of results. `requirement` is its text, `measured` is the observed value, and
+    /// `passed` says whether the requirement is met.
+    pub fn check(&mut self, requirement: impl Into<String>, measured: impl Into<String>, passed: bool) {
+        self.push(
+            requirement.into(),
+            measured.into(),
+            if passed { Verdict::Passed } else { Verdict::Failed },
+        );
     }
 
-    /// Records a check of the requirement `must`. `against` describes the violations that were found, so the
+    /// Records a check of `requirement`. `violations` describes the violations that were found, so the
     /// check passes if it is empty.
-    pub fn check_no_violations(&mut self, must: impl Into<String>, against: &str) {
-        self.check(must, if against.is_empty() { "no violations" } else { against }, against.is_empty());
+    pub fn check_no_violations(&mut self, requirement: impl Into<String>, violations: &str) {
+        self.check(
+            requirement,
+            if violations.is_empty() { "no violations" } else { violations },
+            violations.is_empty(),
+        );
     }
 
     /// Records a check that `measured` is at most `limit`, both in `unit`.
-    pub fn check_at_most(&mut self, what: &str, limit: f64, measured: f64, unit: &str) {
-        let must = format!("{what}: at most {} {unit}", format_value(limit));
-        self.check(must, format!("{} {unit}", format_value(measured)), measured <= limit);
+    pub fn check_at_most(&mut self, description: &str, limit: f64, measured: f64, unit: &str) {
+        let requirement = format!("{description}: at most {} {unit}", format_value(limit));
+        self.check(requirement, format!("{} {unit}", format_value(measured)), measured <= limit);
     }
 
     /// Records a check that `measured` is at least `limit`, both in `unit`.
-    pub fn check_at_least(&mut self, what: &str, limit: f64, measured: f64, unit: &str) {
-        let must = format!("{what}: at least {} {unit}", format_value(limit));
-        self.check(must, format!("{} {unit}", format_value(measured)), measured >= limit);
+    pub fn check_at_least(&mut self, description: &str, limit: f64, measured: f64, unit: &str) {
+        let requirement = format!("{description}: at least {} {unit}", format_value(limit));
+        self.check(requirement, format!("{} {unit}", format_value(measured)), measured >= limit);
     }
 
     /// Records a check that cannot run on this machine.
-    pub fn skip(&mut self, must: impl Into<String>, reason: impl Into<String>) {
-        self.push(must.into(), reason.into(), Verdict::Skipped);
+    pub fn skip(&mut self, requirement: impl Into<String>, reason: impl Into<String>) {
+        self.push(requirement.into(), reason.into(), Verdict::Skipped);
     }
 
     /// Returns whether the run has passed: the result table has at least one row, and no row is a failure.
     pub fn all_passed(&self) -> bool {
-        !self.rows.is_empty() && self.rows.iter().all(|row| row.verdict != Verdict::Fails)
+        !self.rows.is_empty() && self.rows.iter().all(|row| row.verdict != Verdict::Failed)
     }
 
     /// Returns whether the scenario that is running now has had no failed check so far.
     pub fn has_scenario_passed(&self) -> bool {
-        self.rows.iter().all(|row| row.scenario != self.scenario || row.verdict != Verdict::Fails)
+        self.rows.iter().all(|row| row.scenario != self.scenario || row.verdict != Verdict::Failed)
     }
 
-    fn push(&mut self, must: String, measured: String, verdict: Verdict) {
-        let row = Row { scenario: self.scenario.clone(), requirement: must, measured, verdict };
+    fn push(&mut self, requirement: String, measured: String, verdict: Verdict) {
+        let row = Row { scenario: self.scenario.clone(), requirement, measured, verdict };
         println!("  {}: {} [{}]", row.requirement, row.measured, row.verdict);
         self.rows.push(row);
     }
@@ -94,8 +102,8 @@ fn format_value(value: f64) -> String {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Verdict::Holds => "yes",
-            Verdict::Fails => "NO",
+            Verdict::Passed => "yes",
+            Verdict::Failed => "NO",
             Verdict::Skipped => "SKIPPED",
         })
     }
@@ -113,14 +121,18 @@ impl fmt::Display for Rows {
         let lines: Vec<[String; 4]> = std::iter::once(head).chain(body).collect();
         let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
         let widths = [width(0), width(1), width(2)];
-        for [scenario, must, measured, ok] in &lines {
-            writeln!(f, "{scenario:0$}  {must:1$}  {measured:2$}  {ok}", widths[0], widths[1], widths[2])?;
+        for [scenario, requirement, measured, ok] in &lines {
+            writeln!(
+                f,
+                "{scenario:0$}  {requirement:1$}  {measured:2$}  {ok}",
+                widths[0], widths[1], widths[2]
+            )?;
         }
         let count = |verdict| self.rows.iter().filter(|row| row.verdict == verdict).count();
         write!(
             f,
             "\n{} of {} requirements are met, {} were skipped",
-            count(Verdict::Holds),
+            count(Verdict::Passed),
             self.rows.len(),
             count(Verdict::Skipped)
         )
@@ -138,21 +150,21 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_the_last_good_figures() {
-        for (limit, measured, holds) in [(64.0, 64.0, true), (64.0, 64.5, false), (0.5, 0.51, false)] {
+    fn limits_are_inclusive() {
+        for (limit, measured, passed) in [(64.0, 64.0, true), (64.0, 64.5, false), (0.5, 0.51, false)] {
             let mut rows = rows();
             rows.check_at_most("memory", limit, measured, "MB");
-            assert_eq!(rows.all_passed(), holds, "{measured} of at most {limit}");
+            assert_eq!(rows.all_passed(), passed, "{measured} of at most {limit}");
         }
-        for (limit, measured, holds) in [(5.0, 5.0, true), (5.0, 4.9, false)] {
+        for (limit, measured, passed) in [(5.0, 5.0, true), (5.0, 4.9, false)] {
             let mut rows = rows();
             rows.check_at_least("writes", limit, measured, "MB/s");
-            assert_eq!(rows.all_passed(), holds, "{measured} of at least {limit}");
+            assert_eq!(rows.all_passed(), passed, "{measured} of at least {limit}");
         }
     }
 
     #[test]
-    fn one_bad_row_is_enough_and_no_row_is_no_proof() {
+    fn table_fails_if_it_is_empty_or_any_row_fails() {
         assert!(!rows().all_passed());
         let mut rows = rows();
         rows.check("it serves", "yes", true);
@@ -170,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn not_a_number_is_not_within_a_limit() {
+    fn nan_is_not_within_any_limit() {
         let mut rows = rows();
         rows.check_at_most("memory", 64.0, f64::NAN, "MB");
         assert!(!rows.all_passed());
     }
 
     #[test]
-    fn the_table_has_straight_columns_and_the_first_line_of_errors() {
+    fn table_aligns_columns_and_shows_the_first_line_of_errors() {
         let mut rows = rows();
         rows.check_at_most("memory", 64.0, 3700.4, "MB");
         rows.check("it runs to its end", "store 1 ended:\nits log", false);

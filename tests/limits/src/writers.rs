@@ -46,11 +46,11 @@ impl Writers {
         for _ in 0..count {
             clients.push(cluster.client(options).await?);
         }
-        let (began, stop, account) = (Instant::now(), Arc::default(), Arc::default());
-        let mut running = Writers { started_at: began, stop, outcomes: account, writers: JoinSet::new() };
+        let (started_at, stop, outcomes) = (Instant::now(), Arc::default(), Arc::default());
+        let mut running = Writers { started_at, stop, outcomes, writers: JoinSet::new() };
         for (number, client) in clients.into_iter().enumerate() {
-            let (stop, account) = (running.stop.clone(), running.outcomes.clone());
-            running.writers.spawn(run_writer(client, number, bytes, began, stop, account));
+            let (stop, outcomes) = (running.stop.clone(), running.outcomes.clone());
+            running.writers.spawn(run_writer(client, number, bytes, started_at, stop, outcomes));
         }
         Ok(running)
     }
@@ -62,10 +62,10 @@ impl Writers {
 
     /// Returns the number of writes that were acknowledged so far, and the number that ended with an error.
     pub fn counts(&self) -> (usize, usize) {
-        let account = self.outcomes.lock().expect("writers do not panic");
+        let outcomes = self.outcomes.lock().expect("writers do not panic");
         (
-            account.ack_times.len(),
-            account.unknown_errors.len() + account.rejected_errors.len() + account.failed_errors.len(),
+            outcomes.ack_times.len(),
+            outcomes.unknown_errors.len() + outcomes.rejected_errors.len() + outcomes.failed_errors.len(),
         )
     }
 
@@ -81,31 +81,32 @@ async fn run_writer(
     mut client: Client,
     number: usize,
     bytes: usize,
-    began: Instant,
+    started_at: Instant,
     stop: Arc<AtomicBool>,
-    account: Arc<Mutex<WriteOutcomes>>,
+    outcomes: Arc<Mutex<WriteOutcomes>>,
 ) {
-    for turn in 0_u64.. {
+    for iteration in 0_u64.. {
         if stop.load(Ordering::SeqCst) {
             return;
         }
-        let (key, seed) = (Bytes::from(format!("writer/{number:03}/{turn:09}")), seed(number, turn));
+        let (key, seed) =
+            (Bytes::from(format!("writer/{number:03}/{iteration:09}")), seed(number, iteration));
         let outcome = client.put("", &key, &value(seed, bytes)).await;
-        let mut account = account.lock().expect("writers do not panic");
+        let mut outcomes = outcomes.lock().expect("writers do not panic");
         match outcome {
             Ok(()) => {
-                account.ack_times.push(began.elapsed());
-                account.last_acknowledged.insert(number, (key, seed));
+                outcomes.ack_times.push(started_at.elapsed());
+                outcomes.last_acknowledged.insert(number, (key, seed));
             }
-            Err(Error::Unknown(why)) => account.unknown_errors.push(why),
-            Err(Error::Refused(why)) => account.rejected_errors.push(why),
-            Err(error @ Error::Timeout { .. }) => account.failed_errors.push(error.to_string()),
+            Err(Error::Unknown(reason)) => outcomes.unknown_errors.push(reason),
+            Err(Error::Refused(reason)) => outcomes.rejected_errors.push(reason),
+            Err(error @ Error::Timeout { .. }) => outcomes.failed_errors.push(error.to_string()),
         }
     }
 }
 
-fn seed(number: usize, turn: u64) -> u64 {
-    (number as u64 + 1) << 32 | turn
+fn seed(number: usize, iteration: u64) -> u64 {
+    (number as u64 + 1) << 32 | iteration
 }
 
 impl WriteOutcomes {
@@ -127,13 +128,14 @@ impl WriteOutcomes {
 pub fn most_frequent(reasons: &[String]) -> Option<(String, usize)> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for reason in reasons {
-        let same: String = reason.chars().map(|c| if c.is_ascii_digit() { '#' } else { c }).collect();
-        *counts.entry(same).or_default() += 1;
+        let pattern: String = reason.chars().map(|c| if c.is_ascii_digit() { '#' } else { c }).collect();
+        *counts.entry(pattern).or_default() += 1;
     }
-    let (same, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-    let is_same =
-        |reason: &&String| reason.chars().map(|c| if c.is_ascii_digit() { '#' } else { c }).eq(same.chars());
-    Some((reasons.iter().find(is_same)?.clone(), count))
+    let (pattern, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+    let matches_pattern = |reason: &&String| {
+        reason.chars().map(|c| if c.is_ascii_digit() { '#' } else { c }).eq(pattern.chars())
+    };
+    Some((reasons.iter().find(matches_pattern)?.clone(), count))
 }
 
 #[cfg(test)]
@@ -141,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_that_differ_in_figures_are_one() {
+    fn errors_that_differ_only_in_numbers_are_grouped() {
         let reasons =
             ["store 1 is busy", "no leader", "store 22 is busy", "store 3 is busy"].map(str::to_owned);
         assert_eq!(most_frequent(&reasons), Some(("store 1 is busy".to_owned(), 2)));

@@ -71,7 +71,7 @@ impl Connection {
             security.connect(endpoint).await.map_err(|error| Failure::NoEffect(error.to_string()))?;
         let (commands, queue) = mpsc::unbounded_channel();
         let in_flight = InFlight::default();
-        let request_stream = RequestStream { queue, taken: Vec::new(), in_flight: in_flight.clone() };
+        let request_stream = RequestStream { queue, batch: Vec::new(), in_flight: in_flight.clone() };
         let mut client = TikvClient::new(channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
         let responses = tokio::time::timeout(keepalive.timeout, client.batch_commands(request_stream)).await;
         let responses =
@@ -102,8 +102,8 @@ impl Connection {
                 }
             }
         };
-        let in_time = tokio::time::timeout(timeout, response).await;
-        in_time.unwrap_or_else(|_| Err(Failure::Unknown("the request timed out".to_owned())))
+        let result = tokio::time::timeout(timeout, response).await;
+        result.unwrap_or_else(|_| Err(Failure::Unknown("the request timed out".to_owned())))
     }
 
     async fn send_unary(
@@ -131,8 +131,8 @@ impl Connection {
         self.commands.send(QueuedRequest { command, response }).map_err(|_| not_sent())?;
         let response = receiver.await.map_err(|_| not_sent())?;
         let response = response.map_err(|status| classify(&status, is_read))?;
-        if let Some(refusal) = response.refusal {
-            let status = Status::new(Code::from_i32(refusal.code), refusal.message);
+        if let Some(rejection) = response.refusal {
+            let status = Status::new(Code::from_i32(rejection.code), rejection.message);
             return Err(classify(&status, is_read));
         }
         Ok(Response::Batched(response.cmd))
@@ -143,7 +143,7 @@ impl Connection {
 /// the connection is ready to send.
 struct RequestStream {
     queue: mpsc::UnboundedReceiver<QueuedRequest>,
-    taken: Vec<QueuedRequest>,
+    batch: Vec<QueuedRequest>,
     in_flight: InFlight,
 }
 
@@ -152,14 +152,14 @@ impl Stream for RequestStream {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<BatchCommandsRequest>> {
         let this = self.get_mut();
-        let taken = ready!(this.queue.poll_recv_many(context, &mut this.taken, BATCH_REQUESTS_MAX));
+        let batch = ready!(this.queue.poll_recv_many(context, &mut this.batch, BATCH_REQUESTS_MAX));
         let mut in_flight = this.in_flight.lock();
-        if taken == 0 || in_flight.is_closed {
+        if batch == 0 || in_flight.is_closed {
             // The connection was dropped, or the response stream has ended.
             return Poll::Ready(None);
         }
         let mut message = BatchCommandsRequest::default();
-        for QueuedRequest { command, response } in this.taken.drain(..) {
+        for QueuedRequest { command, response } in this.batch.drain(..) {
             message.request_ids.push(in_flight.next_id);
             message.requests.push(Command { cmd: Some(command) });
             let id = in_flight.next_id;
@@ -206,10 +206,10 @@ impl InFlight {
         in_flight.is_closed = true;
         let senders = std::mem::take(&mut in_flight.senders);
         drop(in_flight);
-        let Some(why) = error else { return };
+        let Some(reason) = error else { return };
         for response in senders.into_values() {
             // Sending fails only if the caller has stopped waiting.
-            let _ = response.send(Err(Status::unavailable(&why)));
+            let _ = response.send(Err(Status::unavailable(&reason)));
         }
     }
 

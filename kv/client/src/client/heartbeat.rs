@@ -30,7 +30,7 @@ pub(super) struct Heartbeat {
     pub(super) primary: Bytes,
     pub(super) start_ts: u64,
     /// A time just before the transaction got `start_ts`.
-    pub(super) began: Instant,
+    pub(super) started_at: Instant,
     /// The time for which the lock outlives each heartbeat.
     pub(super) ttl: Duration,
 }
@@ -44,18 +44,19 @@ impl Heartbeat {
     /// Sends heartbeats until the future is dropped, the first one after `pause`.
     pub(super) async fn run(&self, router: &Router, mut pause: Duration) -> Infallible {
         let (mut pd, mut skipped) = (router.pd.clone(), Duration::ZERO);
-        while self.began.elapsed() < AGE_MAX {
+        while self.started_at.elapsed() < AGE_MAX {
             sleep(pause).await;
             // While the scheduler is down, the client's clock keeps the lock alive.
             if let Ok(Ok(now)) = timeout(self.interval() / 2, Box::pin(pd.timestamp())).await {
                 let age = Duration::from_millis(physical_ms(now.saturating_sub(self.start_ts)));
-                skipped = age.saturating_sub(self.began.elapsed());
+                skipped = age.saturating_sub(self.started_at.elapsed());
             }
             let request = TxnHeartBeatRequest {
                 primary_lock: self.primary.clone(),
                 start_version: self.start_ts,
                 // A lock's TTL counts from the start timestamp.
-                advise_lock_ttl: (self.began.elapsed() + skipped + self.ttl.min(AGE_MAX)).as_millis() as u64,
+                advise_lock_ttl: (self.started_at.elapsed() + skipped + self.ttl.min(AGE_MAX)).as_millis()
+                    as u64,
                 context: None,
             };
             // The response does not matter: a missing lock is either not written yet, or fails the commit.
@@ -73,10 +74,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heartbeats_come_three_times_per_ttl_and_at_least_once_a_second() {
+    fn heartbeats_are_sent_three_times_per_ttl_and_at_least_once_a_second() {
         for (ttl_ms, interval_ms) in [(300, 100), (3_000, 1_000), (600_000, 1_000)] {
-            let (began, ttl) = (Instant::now(), Duration::from_millis(ttl_ms));
-            let heartbeat = Heartbeat { primary: Bytes::new(), start_ts: 1, began, ttl };
+            let (started_at, ttl) = (Instant::now(), Duration::from_millis(ttl_ms));
+            let heartbeat = Heartbeat { primary: Bytes::new(), start_ts: 1, started_at, ttl };
             assert_eq!(heartbeat.interval(), Duration::from_millis(interval_ms));
         }
     }

@@ -108,11 +108,11 @@ impl Router {
             if needs_test && self.has_idle_connection((store_id, keepalive)) {
                 let _ = self.probe(key, route.clone(), keepalive).await;
             }
-            let to = (store_id, keepalive);
-            let shared = self.shared_connection(to);
+            let connection_key = (store_id, keepalive);
+            let shared = self.shared_connection(connection_key);
             let sent = tokio::select! {
                 biased;
-                sent = self.send_to_store(to, &shared, request, deadline) => sent,
+                sent = self.send_to_store(connection_key, &shared, request, deadline) => sent,
                 failure = self.until_leader_is_replaced(key, route, &shared, is_repeatable) => {
                     return Err(failure.of_store(store_id));
                 }
@@ -149,16 +149,16 @@ impl Router {
 
     /// Connects to a store ahead of the first request, if it can be reached.
     pub(super) async fn connect_early(&self, store_id: u64) {
-        let to = (store_id, self.keepalive);
-        let shared = self.shared_connection(to);
+        let connection_key = (store_id, self.keepalive);
+        let shared = self.shared_connection(connection_key);
         if shared.clone().await.is_err() {
-            self.discard_connection(to, &shared);
+            self.discard_connection(connection_key, &shared);
         }
     }
 
     async fn send_to_store(
         &self,
-        to @ (store_id, _): ConnectionKey,
+        connection_key @ (store_id, _): ConnectionKey,
         shared: &SharedConnection,
         request: Request,
         deadline: Instant,
@@ -173,25 +173,27 @@ impl Router {
             Err(failure) => Err(failure.clone()),
         };
         if connection.is_err() || !matches!(sent, Ok(_) | Err(Failure::Rejected(_))) {
-            self.discard_connection(to, shared);
+            self.discard_connection(connection_key, shared);
         }
         sent
     }
 
-    fn has_idle_connection(&self, to: ConnectionKey) -> bool {
+    fn has_idle_connection(&self, connection_key: ConnectionKey) -> bool {
         let is_idle = |shared: &SharedConnection| matches!(shared.peek(), Some(Ok(open)) if open.is_idle());
-        self.connections.with(|connections| connections.get(&to).is_some_and(is_idle))
+        self.connections.with(|connections| connections.get(&connection_key).is_some_and(is_idle))
     }
 
-    fn shared_connection(&self, to: ConnectionKey) -> SharedConnection {
-        self.connections.with(|connections| connections.entry(to).or_insert_with(|| self.connect(to)).clone())
+    fn shared_connection(&self, connection_key: ConnectionKey) -> SharedConnection {
+        self.connections.with(|connections| {
+            connections.entry(connection_key).or_insert_with(|| self.connect(connection_key)).clone()
+        })
     }
 
     /// Makes the next request to a store connect again, unless another request has already replaced `failed`.
-    fn discard_connection(&self, to: ConnectionKey, failed: &SharedConnection) {
+    fn discard_connection(&self, connection_key: ConnectionKey, failed: &SharedConnection) {
         self.connections.with(|connections| {
-            if connections.get(&to).is_some_and(|current| current.ptr_eq(failed)) {
-                connections.remove(&to);
+            if connections.get(&connection_key).is_some_and(|current| current.ptr_eq(failed)) {
+                connections.remove(&connection_key);
             }
         });
     }
@@ -220,8 +222,8 @@ impl Router {
         if let Some(peer) = leader {
             return Ok(Route { region, peer });
         }
-        let found = self.find_leader(key, &region, None).await;
-        found.map_err(|why| Failure::NoEffect(format!("region {} has no leader: {why}", region.id)))
+        let result = self.find_leader(key, &region, None).await;
+        result.map_err(|reason| Failure::NoEffect(format!("region {} has no leader: {reason}", region.id)))
     }
 
     /// Asks the scheduler for the region that holds `key`, and caches it.
@@ -233,7 +235,7 @@ impl Router {
         Box::pin(async move {
             let info = self.pd.before(deadline, self.pd.clone().region_at(key)).await;
             let info = info.map_err(|error| match error {
-                pd::Error::Refused(why) => Failure::Rejected(why),
+                pd::Error::Refused(reason) => Failure::Rejected(reason),
                 _ => Failure::NoEffect(error.to_string()),
             })?;
             lock(&self.regions).insert(info.region.clone(), info.leader);
@@ -265,33 +267,33 @@ impl Router {
         Failure::Unknown("the request got no response, and the region has a new leader".to_owned())
     }
 
-    /// Sends a read to the peers of the region that holds `key`, except on the store `tried`. The peers are
-    /// the newest that the scheduler knows, or else those of `known`. If one of them is the leader, caches
-    /// and returns its route. Otherwise returns why the last read failed.
+    /// Sends a read to the peers of the region that holds `key`, except on the store `tried_store`. The peers
+    /// are the newest that the scheduler knows, or else those of `cached`. If one of them is the leader,
+    /// caches and returns its route. Otherwise returns why the last read failed.
     fn find_leader<'a>(
         &'a self,
         key: &'a [u8],
-        known: &'a Region,
-        tried: Option<u64>,
+        cached: &'a Region,
+        tried_store: Option<u64>,
     ) -> BoxFuture<'a, Result<Route, String>> {
         Box::pin(async move {
             let newest = timeout(self.probe_interval, self.pd.clone().region_at(key)).await;
-            let region = newest.ok().and_then(Result::ok).map_or_else(|| known.clone(), |info| info.region);
-            let others = region.peers.iter().filter(|peer| Some(peer.store_id) != tried);
-            let mut probes: FuturesUnordered<_> = others
+            let region = newest.ok().and_then(Result::ok).map_or_else(|| cached.clone(), |info| info.region);
+            let other_peers = region.peers.iter().filter(|peer| Some(peer.store_id) != tried_store);
+            let mut probes: FuturesUnordered<_> = other_peers
                 .map(|peer| self.probe(key, Route { region: region.clone(), peer: *peer }, self.keepalive))
                 .collect();
-            let mut last = "it has no other peer".to_owned();
+            let mut last_error = "it has no other peer".to_owned();
             while let Some(probed) = probes.next().await {
                 match probed {
                     Ok(route) => {
                         lock(&self.regions).insert(route.region.clone(), Some(route.peer));
                         return Ok(route);
                     }
-                    Err(failure) => last = RpcError::from(failure).why,
+                    Err(failure) => last_error = RpcError::from(failure).why,
                 }
             }
-            Err(last)
+            Err(last_error)
         })
     }
 
@@ -301,9 +303,9 @@ impl Router {
         // Values in this column family are short.
         let cf = Cf::Lock.name().to_owned();
         let request = RawGetRequest { context: Some(route.context()), key: Bytes::copy_from_slice(key), cf };
-        let (to, deadline) = ((store_id, keepalive), Instant::now() + self.probe_interval);
-        let shared = self.shared_connection(to);
-        let read = self.send_to_store(to, &shared, Request::new(request), deadline);
+        let (connection_key, deadline) = ((store_id, keepalive), Instant::now() + self.probe_interval);
+        let shared = self.shared_connection(connection_key);
+        let read = self.send_to_store(connection_key, &shared, Request::new(request), deadline);
         let error = read.await?.decode::<RawGetRequest>()?.region_error;
         error.map_or(Ok(route), |error| Err(Failure::of_region_error(error, store_id)))
     }

@@ -9,29 +9,29 @@ use crate::cause::describe;
 
 /// How far a failed request is known to have got on its way to the store.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Reached {
+enum Delivery {
     /// No connection was established, so nothing was sent.
-    Nothing,
+    NotSent,
     /// The connection broke or timed out, so the request may or may not have arrived.
-    Wire,
+    Interrupted,
     /// The store received the request and returned this status.
-    Connection,
+    Responded,
 }
 
 /// Determines from a failed request's gRPC `status` how far the request got on its way to the store. A
 /// transport error has a source error, whereas a status that the store sent has none.
-fn how_far_request_got(status: &Status) -> Reached {
+fn delivery_of(status: &Status) -> Delivery {
     let mut cause = status.source();
     if cause.is_none() {
-        return Reached::Connection;
+        return Delivery::Responded;
     }
     while let Some(error) = cause {
         if error.is::<tonic::ConnectError>() {
-            return Reached::Nothing;
+            return Delivery::NotSent;
         }
         cause = error.source();
     }
-    Reached::Wire
+    Delivery::Interrupted
 }
 
 /// Classifies a failed request. Its outcome is unknown unless the error proves that it had no effect.
@@ -47,18 +47,18 @@ fn how_far_request_got(status: &Status) -> Reached {
 /// The code proves nothing after a broken connection, because tonic then makes it up from the HTTP/2 error.
 /// For example, a GOAWAY frame can become `ResourceExhausted`.
 pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
-    let why = describe(status);
-    match (how_far_request_got(status), status.code()) {
-        (Reached::Nothing, _) => Failure::NoEffect(why),
-        (Reached::Wire, _) => Failure::Unknown(why),
+    let reason = describe(status);
+    match (delivery_of(status), status.code()) {
+        (Delivery::NotSent, _) => Failure::NoEffect(reason),
+        (Delivery::Interrupted, _) => Failure::Unknown(reason),
         // tonic returns `OutOfRange` for an oversized message. For a write, that can only be the request,
         // because its response is short.
-        (Reached::Connection, Code::InvalidArgument | Code::Unimplemented | Code::OutOfRange) => {
-            Failure::Rejected(why)
+        (Delivery::Responded, Code::InvalidArgument | Code::Unimplemented | Code::OutOfRange) => {
+            Failure::Rejected(reason)
         }
-        (Reached::Connection, Code::ResourceExhausted) if is_read => Failure::NoEffect(why),
+        (Delivery::Responded, Code::ResourceExhausted) if is_read => Failure::NoEffect(reason),
         (
-            Reached::Connection,
+            Delivery::Responded,
             Code::Ok
             | Code::Cancelled
             | Code::Unknown
@@ -73,7 +73,7 @@ pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
             | Code::Unavailable
             | Code::DataLoss
             | Code::Unauthenticated,
-        ) => Failure::Unknown(why),
+        ) => Failure::Unknown(reason),
     }
 }
 
@@ -87,25 +87,26 @@ mod tests {
 
     const CODES: i32 = 17;
 
-    fn is_proven(failure: &Failure) -> bool {
+    fn had_no_effect(failure: &Failure) -> bool {
         matches!(failure, Failure::NoEffect(_) | Failure::Rejected(_))
     }
 
     #[test]
-    fn a_store_proves_by_three_codes_that_a_write_did_nothing() {
-        let proven = |is_read| {
+    fn only_three_status_codes_prove_that_a_write_had_no_effect() {
+        let no_effect_codes = |is_read| {
             let codes = (0..CODES).map(Code::from_i32);
-            let proven = codes.filter(|code| is_proven(&classify(&Status::new(*code, "told"), is_read)));
-            proven.collect::<Vec<_>>()
+            let no_effect_codes =
+                codes.filter(|code| had_no_effect(&classify(&Status::new(*code, "told"), is_read)));
+            no_effect_codes.collect::<Vec<_>>()
         };
-        assert_eq!(proven(false), [Code::InvalidArgument, Code::OutOfRange, Code::Unimplemented]);
-        let of_reads =
+        assert_eq!(no_effect_codes(false), [Code::InvalidArgument, Code::OutOfRange, Code::Unimplemented]);
+        let read_codes =
             [Code::InvalidArgument, Code::ResourceExhausted, Code::OutOfRange, Code::Unimplemented];
-        assert_eq!(proven(true), of_reads);
+        assert_eq!(no_effect_codes(true), read_codes);
     }
 
     #[test]
-    fn a_broken_connection_proves_nothing_whatever_its_code() {
+    fn broken_connection_has_an_unknown_outcome_for_every_status_code() {
         for code in (0..CODES).map(Code::from_i32) {
             let mut status = Status::new(code, "broken");
             status.set_source(std::sync::Arc::new(std::io::Error::other("the wire")));
@@ -114,12 +115,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_connection_nothing_was_sent() {
+    async fn failure_to_connect_is_classified_as_no_effect() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         drop(listener);
         let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
-        let refused = TikvClient::new(channel).raw_put(RawPutRequest::default()).await.unwrap_err();
-        assert!(matches!(classify(&refused, false), Failure::NoEffect(_)), "{refused:?}");
+        let status = TikvClient::new(channel).raw_put(RawPutRequest::default()).await.unwrap_err();
+        assert!(matches!(classify(&status, false), Failure::NoEffect(_)), "{status:?}");
     }
 }

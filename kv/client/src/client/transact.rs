@@ -45,12 +45,12 @@ impl Client {
     {
         let mut attempts = Attempts::new(self.options.timeout);
         loop {
-            let (owner, mut returned) = oneshot::channel();
+            let (owner, mut receiver) = oneshot::channel();
             let result = body(TransactionHandle(Some((self.begin().await?, owner)))).await;
-            let Ok(txn) = returned.try_recv() else {
-                let why =
+            let Ok(txn) = receiver.try_recv() else {
+                let reason =
                     "the closure has returned, but its transaction is still in use: drop the handle first";
-                return Err(TransactError::Aborted(result.err().unwrap_or_else(|| why.into())));
+                return Err(TransactError::Aborted(result.err().unwrap_or_else(|| reason.into())));
             };
             if let Some(value) = attempts.finish(txn, result).await? {
                 return Ok(value);
@@ -109,14 +109,14 @@ impl Drop for TransactionHandle {
 
 /// The retry state of one closure.
 struct Attempts {
-    began: Instant,
+    started_at: Instant,
     timeout: Duration,
     retries: u32,
 }
 
 impl Attempts {
     fn new(timeout: Duration) -> Attempts {
-        Attempts { began: Instant::now(), timeout, retries: 0 }
+        Attempts { started_at: Instant::now(), timeout, retries: 0 }
     }
 
     /// Commits or rolls back `txn`, in which the closure has returned `result`. Returns `None`, after a
@@ -140,7 +140,7 @@ impl Attempts {
                 }
             }
         };
-        if !matches!(error, TransactionError::Conflict(_)) || self.began.elapsed() >= self.timeout {
+        if !matches!(error, TransactionError::Conflict(_)) || self.started_at.elapsed() >= self.timeout {
             return Err(error.into());
         }
         // Jitter keeps transactions that have conflicted from retrying at the same time.

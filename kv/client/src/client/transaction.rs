@@ -27,12 +27,12 @@ impl Client {
     /// # Errors
     /// [`TransactionError::Timeout`] if the scheduler does not respond.
     pub async fn begin(&self) -> Result<Transaction> {
-        let (began, mut inner) = (Instant::now(), Inner::begin_owned(self.clone()).await?);
+        let (started_at, mut inner) = (Instant::now(), Inner::begin_owned(self.clone()).await?);
         inner.set_lock_ttl(LOCK_TTL.as_millis() as u64);
         Ok(Transaction {
             inner: Some(inner),
             client: self.clone(),
-            began,
+            started_at,
             lock_ttl: LOCK_TTL,
             heartbeats: None,
             committing: None,
@@ -45,11 +45,11 @@ impl Client {
     /// this loses nothing, but leaves that work to later readers.
     pub async fn wait_for_cleanup(&self) {
         // The permits go to a task, because this future would keep them while it is not polled.
-        let all = tokio::time::timeout(
+        let all_cleanups = tokio::time::timeout(
             self.options.timeout,
             self.cleanups.clone().acquire_many_owned(CLEANUPS_MAX),
         );
-        drop(tokio::spawn(async { drop(all.await) }).await);
+        drop(tokio::spawn(async { drop(all_cleanups.await) }).await);
     }
 
     fn cleanup_permit(&self) -> Option<OwnedSemaphorePermit> {
@@ -66,7 +66,7 @@ pub struct Transaction {
     /// The transaction's state. It is `None` only while the transaction ends.
     inner: Option<Inner>,
     client: Client,
-    began: Instant,
+    started_at: Instant,
     lock_ttl: Duration,
     /// The task that sends heartbeats from the first pessimistic lock on, and its runtime.
     heartbeats: Option<(AbortHandle, Handle)>,
@@ -121,12 +121,12 @@ impl Transaction {
     /// As [`Transaction::get`], and [`TransactionError::Conflict`] if waiting for the key would be a
     /// deadlock.
     pub async fn get_for_update(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        let found = self.inner().get_for_update(key.as_ref()).await;
-        self.conflict = found.clone().err().filter(|error| matches!(error, TransactionError::Conflict(_)));
-        if found.is_ok() && self.heartbeats.as_ref().is_none_or(|(task, _)| task.is_finished()) {
+        let result = self.inner().get_for_update(key.as_ref()).await;
+        self.conflict = result.clone().err().filter(|error| matches!(error, TransactionError::Conflict(_)));
+        if result.is_ok() && self.heartbeats.as_ref().is_none_or(|(task, _)| task.is_finished()) {
             self.spawn_heartbeats(Handle::current(), Heartbeat::interval);
         }
-        found
+        result
     }
 
     /// Sets `key` to `value`. The write is buffered until the commit.
@@ -199,7 +199,7 @@ impl Transaction {
     fn heartbeat(&mut self) -> Heartbeat {
         let (primary, start_ts) =
             (self.inner().primary_key().cloned().unwrap_or_default(), self.inner().start_ts());
-        Heartbeat { primary, start_ts, began: self.began, ttl: self.lock_ttl }
+        Heartbeat { primary, start_ts, started_at: self.started_at, ttl: self.lock_ttl }
     }
 
     fn spawn_heartbeats(&mut self, runtime: Handle, first_pause: fn(&Heartbeat) -> Duration) {

@@ -27,12 +27,12 @@ pub(super) const STANDALONE_STORE: &str =
     "this is a standalone store, and only raw requests work without a scheduler";
 pub(super) const CLUSTER_STORE: &str = "this is a store of a cluster: use the address of its scheduler";
 
-fn describe_unavailable(address: &str, why: &str) -> String {
-    if runtime::tls::is_tls_error(why) {
-        return format!("cannot connect to the scheduler at {address}: {why}");
+fn describe_unavailable(address: &str, reason: &str) -> String {
+    if runtime::tls::is_tls_error(reason) {
+        return format!("cannot connect to the scheduler at {address}: {reason}");
     }
-    if why.contains("is stalled") || [STANDALONE_STORE, CLUSTER_STORE].contains(&why) {
-        return format!("{address}: {why}");
+    if reason.contains("is stalled") || [STANDALONE_STORE, CLUSTER_STORE].contains(&reason) {
+        return format!("{address}: {reason}");
     }
-    format!("the scheduler at {address} does not respond ({why}): is it running?")
+    format!("the scheduler at {address} does not respond ({reason}): is it running?")
 }

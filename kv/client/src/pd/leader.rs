@@ -23,7 +23,7 @@ const NOT_LEADER: &str = "not leader";
 /// The last known scheduler leader and the connection to it. Clones share this state.
 #[derive(Clone)]
 pub(super) struct Leader {
-    known: Arc<Mutex<Members>>,
+    known_members: Arc<Mutex<Members>>,
     connection: Arc<PerRuntime<Option<Connection>>>,
     /// A channel that closes when the latest search for the leader ends.
     search: Arc<PerRuntime<Option<watch::Receiver<()>>>>,
@@ -58,9 +58,9 @@ impl Leader {
         }
         let address = addresses.first().cloned().unwrap_or_default();
         let (endpoint, needs_search) = (endpoint(&address, &security)?, addresses.len() > 1);
-        let known = Members { addresses, address: address.into(), endpoint, needs_search };
+        let known_members = Members { addresses, address: address.into(), endpoint, needs_search };
         Ok(Leader {
-            known: Arc::new(Mutex::new(known)),
+            known_members: Arc::new(Mutex::new(known_members)),
             connection: Arc::default(),
             search: Arc::default(),
             keepalive: Keepalive::SCHEDULER,
@@ -89,11 +89,12 @@ impl Leader {
             });
             let _closed = search.changed().await;
         }
-        let known = self.lock();
+        let known_members = self.lock();
         self.connection.with(|connection| {
-            connection.take_if(|(address, _)| *address != known.address);
-            let endpoint = || self.keepalive.configure(known.endpoint.clone()).keep_alive_while_idle(true);
-            let connect = || (known.address.clone(), self.security.connect_lazy(endpoint()));
+            connection.take_if(|(address, _)| *address != known_members.address);
+            let endpoint =
+                || self.keepalive.configure(known_members.endpoint.clone()).keep_alive_while_idle(true);
+            let connect = || (known_members.address.clone(), self.security.connect_lazy(endpoint()));
             connection.get_or_insert_with(connect).1.clone()
         })
     }
@@ -130,8 +131,9 @@ impl Leader {
     /// Records that a request to the scheduler failed with `status`, so that the next request first looks up
     /// which scheduler leads. If only one scheduler is known, only a "not leader" error has this effect.
     pub(super) fn on_failure(&self, status: &Status) {
-        let mut known = self.lock();
-        known.needs_search |= known.addresses.len() > 1 || status.message().starts_with(NOT_LEADER);
+        let mut known_members = self.lock();
+        known_members.needs_search |=
+            known_members.addresses.len() > 1 || status.message().starts_with(NOT_LEADER);
     }
 
     /// Updates the known addresses and the leader from a `GetMembers` response. Returns whether the response
@@ -142,28 +144,31 @@ impl Leader {
             Some(url.split_once("://").map_or(url.as_str(), |(_, address)| address).to_owned())
         };
         let Some(leader) = members.leader.as_ref().and_then(address) else { return false };
-        let mut known = self.lock();
+        let mut known_members = self.lock();
         // With a single scheduler, keep the configured address, which may differ from the one that it
         // advertises.
-        if known.addresses.len() == 1 && members.members.len() < 2 && *known.address != *leader {
+        if known_members.addresses.len() == 1
+            && members.members.len() < 2
+            && *known_members.address != *leader
+        {
             return true;
         }
         for other in members.members.iter().filter_map(address) {
-            if !known.addresses.contains(&other) {
-                known.addresses.push(other);
+            if !known_members.addresses.contains(&other) {
+                known_members.addresses.push(other);
             }
         }
-        if *known.address != *leader
+        if *known_members.address != *leader
             && let Ok(endpoint) = endpoint(&leader, &self.security)
         {
             log::info!("the scheduler at {leader} is the leader among the schedulers; switching to it");
-            (known.address, known.endpoint) = (leader.into(), endpoint);
+            (known_members.address, known_members.endpoint) = (leader.into(), endpoint);
         }
         true
     }
 
     fn lock(&self) -> MutexGuard<'_, Members> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known_members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

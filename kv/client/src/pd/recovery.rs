@@ -102,14 +102,14 @@ impl Pd {
     }
 
     /// Sets the cluster's key format, which says whether it serves raw requests, transactions or both, to
-    /// `wanted`. This takes effect only if the format is undecided or `overrides` is set. Returns the
+    /// `requested`. This takes effect only if the format is undecided or `overrides` is set. Returns the
     /// resulting format. A scheduler that predates key formats allows all requests, so the result is then
     /// [`KeyFormat::Mixed`].
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn claim_key_format(&mut self, wanted: KeyFormat, overrides: bool) -> Result<KeyFormat> {
-        let request = ClaimKeyFormatRequest { wanted: wanted.into(), overrides };
+    pub async fn claim_key_format(&mut self, requested: KeyFormat, overrides: bool) -> Result<KeyFormat> {
+        let request = ClaimKeyFormatRequest { wanted: requested.into(), overrides };
         match self.recovery().await.claim_key_format(request).await {
             Err(status) if status.code() == Code::Unimplemented && !overrides => Ok(KeyFormat::Mixed),
             response => self.response(response).map(|response| response.current()),

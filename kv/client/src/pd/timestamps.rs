@@ -132,14 +132,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_hears_of_the_end_can_ask_again_at_once() {
+    async fn retry_after_a_timestamp_stream_failure_opens_a_new_stream() {
         let timestamps = Timestamps::default();
         let (opens_new_stream, mut result) = mpsc::unbounded_channel();
-        let asker = Waker::from(Arc::new(RetryingWaker { timestamps: timestamps.clone(), opens_new_stream }));
+        let waker = Waker::from(Arc::new(RetryingWaker { timestamps: timestamps.clone(), opens_new_stream }));
         // Nothing listens on port 1.
-        let nobody = PdClient::new(Channel::from_static("http://127.0.0.1:1").connect_lazy());
-        let mut question = Box::pin(timestamps.next(nobody, RequestHeader::default()));
-        assert!(question.as_mut().poll(&mut Context::from_waker(&asker)).is_pending());
+        let unreachable_client = PdClient::new(Channel::from_static("http://127.0.0.1:1").connect_lazy());
+        let mut request = Box::pin(timestamps.next(unreachable_client, RequestHeader::default()));
+        assert!(request.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
         assert_eq!(result.recv().await, Some(true));
     }
 }

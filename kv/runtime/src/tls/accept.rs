@@ -47,7 +47,7 @@ impl Security {
                 let Some(credentials) = credentials else {
                     return Some(Accepted { stream: Box::new(connection), slot });
                 };
-                let handshake = handshake(&credentials, connection, |why| log.record(from, why));
+                let handshake = handshake(&credentials, connection, |reason| log.record(from, reason));
                 let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.ok().flatten()?;
                 Some(Accepted { stream, slot })
             }
@@ -122,7 +122,7 @@ async fn close(connection: &mut Connection) -> Option<()> {
 struct RejectionLog(Mutex<(Option<Instant>, u64)>);
 
 impl RejectionLog {
-    fn record(&self, from: SocketAddr, why: &str) {
+    fn record(&self, from: SocketAddr, reason: &str) {
         let (logged, skipped) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.is_some_and(|logged| logged.elapsed() < LOG_INTERVAL) {
             *skipped += 1;
@@ -130,10 +130,11 @@ impl RejectionLog {
         }
         *logged = Some(Instant::now());
         match std::mem::take(skipped) {
-            0 => log::warn!("rejected a connection from {from}: {why}"),
-            more => {
+            0 => log::warn!("rejected a connection from {from}: {reason}"),
+            count => {
                 log::warn!(
-                    "rejected a connection from {from} ({more} other rejections since the last log line): {why}"
+                    "rejected a connection from {from} ({count} other rejections since the last log line): \
+                     {reason}"
                 )
             }
         }

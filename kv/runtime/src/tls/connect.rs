@@ -90,7 +90,7 @@ async fn open(
     uri: Uri,
     limit: Duration,
 ) -> io::Result<TokioIo<VerifiedStream>> {
-    let timed_out = |what: &str| io::Error::new(io::ErrorKind::TimedOut, format!("{what} timed out"));
+    let timed_out = |step: &str| io::Error::new(io::ErrorKind::TimedOut, format!("{step} timed out"));
     let name = server_name(uri.host().unwrap_or_default()).map_err(io::Error::other)?;
     let host = name.to_str().into_owned();
     let socket = timeout(limit, TcpStream::connect((host, uri.port_u16().unwrap_or(443)))).await;

@@ -71,10 +71,10 @@ pub(super) struct Configs {
 pub(super) struct Credentials {
     files: Files,
     role: Role,
-    loaded: Mutex<Loaded>,
+    loaded: Mutex<LoadedCredentials>,
 }
 
-struct Loaded {
+struct LoadedCredentials {
     contents: Contents,
     configs: Configs,
     expiries: Vec<Expiry>,
@@ -96,7 +96,13 @@ impl Credentials {
     pub(super) fn load(files: Files, role: Role) -> Result<Arc<Credentials>> {
         let contents = files.read()?;
         let (configs, expiries) = files.parse(&contents, &role)?;
-        let loaded = Mutex::new(Loaded { contents, configs, expiries, checked: Instant::now(), error: None });
+        let loaded = Mutex::new(LoadedCredentials {
+            contents,
+            configs,
+            expiries,
+            checked: Instant::now(),
+            error: None,
+        });
         Ok(Arc::new(Credentials { files, role, loaded }))
     }
 
@@ -150,7 +156,7 @@ impl Credentials {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Loaded> {
+    fn lock(&self) -> MutexGuard<'_, LoadedCredentials> {
         self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -185,12 +191,12 @@ impl Files {
         })?;
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
         let servers = WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build()?;
-        let (own, issuers) = (&chain[0], &chain[1..]);
+        let (leaf, issuers) = (&chain[0], &chain[1..]);
         let verify = |time| {
-            clients.verify_client_cert(own, issuers, time)?;
+            clients.verify_client_cert(leaf, issuers, time)?;
             match role {
                 Role::Server(Some(name)) => {
-                    servers.verify_server_cert(own, issuers, name, &[], time).map(drop)
+                    servers.verify_server_cert(leaf, issuers, name, &[], time).map(drop)
                 }
                 _ => Ok(()),
             }
@@ -257,19 +263,21 @@ impl Files {
             _ => None,
         };
         let end_of_time = UnixTime::since_unix_epoch(END_OF_TIME);
-        let own = expired_at(chain, end_of_time);
-        let intermediate = std::iter::successors(own, |time| expired_at(chain, *time)).skip(1).last();
+        let chain_expiry = expired_at(chain, end_of_time);
+        let intermediate =
+            std::iter::successors(chain_expiry, |time| expired_at(chain, *time)).skip(1).last();
         // A renewed CA certificate has the key of the old one, and the file may hold both.
         let issuers =
             authorities.chunks(1).filter(|ca| matches!(verify(chain, ca, UnixTime::now()), Some(Ok(_))));
         let ca = issuers.filter_map(|ca| expired_at(ca, end_of_time)).max();
         let found = [
-            (CertificateKind::Own, &self.cert, chain, own),
+            (CertificateKind::Own, &self.cert, chain, chain_expiry),
             (CertificateKind::Intermediate, &self.cert, chain, intermediate),
             (CertificateKind::Ca, &self.ca, authorities, ca),
         ];
         let expiries = found.into_iter().filter_map(|(kind, path, file, time)| {
-            let certificate = file.chunks(1).find(|one| expired_at(one, end_of_time) == time)?;
+            let certificate =
+                file.chunks(1).find(|certificate| expired_at(certificate, end_of_time) == time)?;
             let not_before =
                 match verify(certificate, authorities, UnixTime::since_unix_epoch(Duration::ZERO))? {
                     Err(Error::InvalidCertificate(CertificateError::NotValidYetContext {
@@ -298,20 +306,20 @@ impl Files {
     }
 }
 
-fn read(path: &Path, what: &str) -> Result<Vec<u8>> {
+fn read(path: &Path, description: &str) -> Result<Vec<u8>> {
     let (mut bytes, name) = (Vec::new(), path.display());
     let length = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     let length = length.map_err(|error| {
-        anyhow!("cannot read the {what} {name}: {error}. Check the path and the file's permissions")
+        anyhow!("cannot read the {description} {name}: {error}. Check the path and the file's permissions")
     })?;
-    ensure!((length as u64) < FILE_BYTES_MAX, "{name} is too large for a {what}: check the path");
+    ensure!((length as u64) < FILE_BYTES_MAX, "{name} is too large for a {description}: check the path");
     Ok(bytes)
 }
 
 /// Returns the certificates in `pem`, the contents of `path`. There is at least one.
 fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
-    let found: Option<Vec<_>> = CertificateDer::pem_slice_iter(pem).map(Result::ok).collect();
-    found.filter(|found| !found.is_empty()).with_context(|| {
+    let certificates: Option<Vec<_>> = CertificateDer::pem_slice_iter(pem).map(Result::ok).collect();
+    certificates.filter(|certificates| !certificates.is_empty()).with_context(|| {
         format!(
             "{} has no valid certificate: use a PEM file with the line -----BEGIN CERTIFICATE-----",
             path.display()

@@ -76,7 +76,7 @@ impl Expiry {
 
     /// Returns the problem and its remedy, if the certificate has expired or expires soon.
     pub fn problem(&self) -> Option<String> {
-        let left = Duration::from_secs(self.not_after.saturating_sub(UnixTime::now().as_secs()));
+        let time_left = Duration::from_secs(self.not_after.saturating_sub(UnixTime::now().as_secs()));
         let subject = match self.kind {
             CertificateKind::Own => "The certificate",
             CertificateKind::Intermediate => "An intermediate CA certificate in",
@@ -85,7 +85,9 @@ impl Expiry {
         let state = match self.has_passed() {
             true if self.blocks_connections() => "has expired, so new connections fail".to_owned(),
             true => "has expired, so many clients reject new connections".to_owned(),
-            false if UnixTime::now().as_secs() > self.warning_time() => format!("expires in {}", age(left)),
+            false if UnixTime::now().as_secs() > self.warning_time() => {
+                format!("expires in {}", age(time_left))
+            }
             false => return None,
         };
         let path = self.path.escape_debug();

@@ -62,7 +62,7 @@ pub(super) fn describe_certificate_error(error: &Error) -> String {
 
 /// Describes a handshake that failed on the client's side.
 pub(super) fn describe_client_error(error: &io::Error) -> String {
-    let why = match cause(error) {
+    let reason = match cause(error) {
         Some(error @ Error::InvalidCertificate(_)) => {
             format!("the server's certificate {}", describe_certificate_error(error))
         }
@@ -82,7 +82,7 @@ pub(super) fn describe_client_error(error: &io::Error) -> String {
         }
         Some(error) => error.to_string(),
     };
-    format!("{PREFIX}{why}")
+    format!("{PREFIX}{reason}")
 }
 
 /// Describes a handshake that failed on the server's side.

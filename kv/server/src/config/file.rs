@@ -133,7 +133,7 @@ impl ConfigFile {
     pub fn parse(text: &str) -> Result<ConfigFile> {
         let text = text.trim_start_matches('\u{feff}');
         let document = DeTable::parse(text).map_err(|error| syntax_error(text, &error))?;
-        let mut reader = Reader { text, keys: Config::keys(), lines: String::new(), mistakes: Vec::new() };
+        let mut reader = Reader { text, keys: Config::keys(), lines: String::new(), errors: Vec::new() };
         reader.read_table("", document.get_ref());
         let mut config: ConfigFile = toml::from_str(&reader.lines)?;
         // A file that does not ask for lease reads stays valid if its election timeout is too short for them.
@@ -141,25 +141,26 @@ impl ConfigFile {
         if !names_read_mode && !config.raftstore.allows_lease() {
             config.raftstore.read_mode = ReadMode::Index;
         }
-        reader.mistakes.sort_by_key(|mistake| mistake.line);
+        reader.errors.sort_by_key(|config_error| config_error.line);
         let tick_ms = config.raftstore.raft_base_tick_ms;
-        let mistakes: Vec<String> = reader.mistakes.iter().map(|mistake| mistake.describe(tick_ms)).collect();
-        match &mistakes[..] {
+        let errors: Vec<String> =
+            reader.errors.iter().map(|config_error| config_error.describe(tick_ms)).collect();
+        match &errors[..] {
             [] => Ok(config),
-            [mistake] => bail!("{mistake}"),
-            _ => bail!("{} errors:\n  {}", mistakes.len(), mistakes.join("\n  ")),
+            [config_error] => bail!("{config_error}"),
+            _ => bail!("{} errors:\n  {}", errors.len(), errors.join("\n  ")),
         }
     }
 }
 
-struct Mistake {
+struct ConfigError {
     line: usize,
     message: String,
     /// The value in milliseconds, if the user wrote a duration for an option that expects a number of ticks.
     duration_ms: Option<u64>,
 }
 
-impl Mistake {
+impl ConfigError {
     fn describe(&self, tick_ms: u64) -> String {
         let ticks = self.duration_ms.filter(|_| tick_ms > 0).map(|ms| ms.div_ceil(tick_ms));
         let hint = ticks.map(|ticks| format!(": with raft_base_tick_ms = {tick_ms}, write {ticks}"));
@@ -173,7 +174,7 @@ struct Reader<'a> {
     /// The valid entries read so far, as lines of TOML in which values with units are converted to plain
     /// numbers.
     lines: String,
-    mistakes: Vec<Mistake>,
+    errors: Vec<ConfigError>,
 }
 
 impl Reader<'_> {
@@ -196,7 +197,7 @@ impl Reader<'_> {
                 (DeValue::Table(inner), _) => self.read_section(section, key, inner),
                 _ => self.unknown_key(section, key),
             };
-            self.mistakes.extend(outcome.err().map(|message| Mistake { line, message, duration_ms }));
+            self.errors.extend(outcome.err().map(|message| ConfigError { line, message, duration_ms }));
         }
     }
 
@@ -239,11 +240,11 @@ impl Reader<'_> {
         if section.is_empty() && self.keys.of(key).is_some() {
             return Err(format!("{key} must be a section: write [{key}] on a line of its own"));
         }
-        let place =
+        let location =
             if section.is_empty() { "outside a section".to_owned() } else { format!("in [{section}]") };
         let advice = self.keys.suggest_key(section, key);
         let advice = advice.as_deref().unwrap_or("`tinykv-server --print-config` lists the keys");
-        Err(format!("unknown key {key} {place}: {advice}"))
+        Err(format!("unknown key {key} {location}: {advice}"))
     }
 
     fn read_entry(&mut self, section: &str, key: &str, value: &Spanned<DeValue<'_>>) -> Result<(), String> {
@@ -265,9 +266,9 @@ impl Reader<'_> {
                     Ok(number)
                 })
             }
-            Err(why) => Err(why),
+            Err(reason) => Err(reason),
         };
-        self.lines += &line(&converted.map_err(|why| format!("{key} = {written}: {why}"))?);
+        self.lines += &line(&converted.map_err(|reason| format!("{key} = {written}: {reason}"))?);
         Ok(())
     }
 }
@@ -278,7 +279,8 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> anyhow::Error {
     let line = text[start.map_or(0, |newline| newline + 1)..].lines().next().unwrap_or_default();
     let (key, value) = line.split('#').next().unwrap_or_default().split_once('=').unwrap_or_default();
     let (key, value) = (key.trim(), value.trim());
-    let is_bare = !value.is_empty() && !value.contains(['"', '\'']) && value.parse::<toml::Value>().is_err();
+    let is_unquoted =
+        !value.is_empty() && !value.contains(['"', '\'']) && value.parse::<toml::Value>().is_err();
     let advice = match () {
         () if line.contains(['“', '”', '„', '‘', '’']) => {
             "replace the typographic quotes with \"".to_owned()
@@ -292,10 +294,10 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> anyhow::Error {
         () if value.starts_with('"') && value.contains('\\') => {
             "put a value with backslashes in single quotes".to_owned()
         }
-        () if ["true", "false"].contains(&value.to_lowercase().as_str()) && is_bare => {
+        () if ["true", "false"].contains(&value.to_lowercase().as_str()) && is_unquoted => {
             format!("write {key} = {}", value.to_lowercase())
         }
-        () if is_bare => format!("text and values with units need quotes: {key} = \"{value}\""),
+        () if is_unquoted => format!("text and values with units need quotes: {key} = \"{value}\""),
         () => return anyhow!("{}", error.to_string().trim_end()),
     };
     anyhow!("{error}{advice}")

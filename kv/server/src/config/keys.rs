@@ -45,13 +45,13 @@ impl Keys {
     /// Returns advice on a `key` that is unknown in `section`, if a known key is similar.
     pub(super) fn suggest_key(&self, section: &str, key: &str) -> Option<String> {
         let renamed = TIKV_NAMES.iter().find(|(tikv, _)| *tikv == key.replace('-', "_"));
-        let all = self.0.iter().flat_map(|(_, keys)| keys.iter().copied());
-        let meant = closest_name(renamed.map_or(key, |(_, ours)| ours), all)?;
-        let (home, _) = self.0.iter().find(|(_, keys)| keys.contains(&meant))?;
-        Some(match (meant == key, *home == section) {
-            (true, _) => format!("it belongs in [{home}]"),
-            (false, true) => format!("did you mean {meant}?"),
-            (false, false) => format!("did you mean {meant} in [{home}]?"),
+        let all_keys = self.0.iter().flat_map(|(_, keys)| keys.iter().copied());
+        let suggestion = closest_name(renamed.map_or(key, |(_, local_name)| local_name), all_keys)?;
+        let (suggested_section, _) = self.0.iter().find(|(_, keys)| keys.contains(&suggestion))?;
+        Some(match (suggestion == key, *suggested_section == section) {
+            (true, _) => format!("it belongs in [{suggested_section}]"),
+            (false, true) => format!("did you mean {suggestion}?"),
+            (false, false) => format!("did you mean {suggestion} in [{suggested_section}]?"),
         })
     }
 }
@@ -99,8 +99,11 @@ mod tests {
     #[test]
     fn every_tikv_name_maps_to_an_existing_key() {
         let keys = crate::config::Config::keys();
-        for (tikv, ours) in TIKV_NAMES {
-            assert!(keys.0.iter().any(|(_, keys)| keys.contains(&ours)), "{tikv}: there is no key {ours}");
+        for (tikv, local_name) in TIKV_NAMES {
+            assert!(
+                keys.0.iter().any(|(_, keys)| keys.contains(&local_name)),
+                "{tikv}: there is no key {local_name}"
+            );
         }
     }
 }

@@ -105,10 +105,10 @@ impl ConfigFile {
     pub fn warnings(&self) -> Vec<String> {
         let tick_ms = self.raftstore.raft_base_tick_ms;
         let warning = |key: &str| {
-            let (sensible, value) = (Config::sensible(key)?, self.numeric_option(key)?);
-            let warning = sensible.warning(key, value)?;
-            let ticks = value.checked_div(tick_ms).filter(|ticks| sensible.range.contains(ticks));
-            Some(match ticks.filter(|_| sensible.unit == Unit::Ticks) {
+            let (recommended, value) = (Config::sensible(key)?, self.numeric_option(key)?);
+            let warning = recommended.warning(key, value)?;
+            let ticks = value.checked_div(tick_ms).filter(|ticks| recommended.range.contains(ticks));
+            Some(match ticks.filter(|_| recommended.unit == Unit::Ticks) {
                 Some(ticks) => format!("{warning}; it counts ticks, and {value} ms are {ticks} ticks"),
                 None => warning,
             })

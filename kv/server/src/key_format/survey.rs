@@ -36,17 +36,17 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Whether a store or a cluster already holds raw data, transactional data or both. This is found by reading
 /// some records of the column families `lock` and `write`, and decides which kinds of requests are allowed.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Found {
+pub(super) struct Findings {
     raw: bool,
     transactional: bool,
 }
 
-impl Found {
-    /// Returns the key format (raw, transactional or mixed) that fits the sampled data, or `wanted` if no
+impl Findings {
+    /// Returns the key format (raw, transactional or mixed) that fits the sampled data, or `requested` if no
     /// data was found.
-    pub(super) fn format(self, wanted: KeyFormat) -> KeyFormat {
+    pub(super) fn format(self, requested: KeyFormat) -> KeyFormat {
         match (self.raw, self.transactional) {
-            (false, false) => wanted,
+            (false, false) => requested,
             (true, false) => KeyFormat::Raw,
             (false, true) => KeyFormat::Transactional,
             (true, true) => KeyFormat::Mixed,
@@ -62,26 +62,29 @@ impl Found {
 }
 
 /// Reads sample records from every region, and returns whether the cluster holds raw data, transactional data
-/// or both. `wanted` is the kind of the request that waits for the result.
+/// or both. `requested` is the kind of the request that waits for the result.
 ///
 /// If a transaction is waiting, an unavailable region is assumed to hold transactional data. This guess is
 /// safe, because allowing a transaction destroys no data.
 ///
 /// # Errors
-/// A raw request is waiting (`wanted` is [`KeyFormat::Raw`]), and a region is unavailable. No guess is safe
-/// then, because the request could overwrite transactional data in that region.
-pub(super) async fn cluster(pd: &Pd, wanted: KeyFormat) -> Result<Found> {
-    let mut found = Found::default();
-    if wanted == KeyFormat::Raw {
-        sample_all_regions(pd, &mut found).await?;
-    } else if !matches!(tokio::time::timeout(TIMEOUT, sample_all_regions(pd, &mut found)).await, Ok(Ok(()))) {
-        found.transactional = true;
+/// A raw request is waiting (`requested` is [`KeyFormat::Raw`]), and a region is unavailable. No guess is
+/// safe then, because the request could overwrite transactional data in that region.
+pub(super) async fn cluster(pd: &Pd, requested: KeyFormat) -> Result<Findings> {
+    let mut findings = Findings::default();
+    if requested == KeyFormat::Raw {
+        sample_all_regions(pd, &mut findings).await?;
+    } else if !matches!(
+        tokio::time::timeout(TIMEOUT, sample_all_regions(pd, &mut findings)).await,
+        Ok(Ok(()))
+    ) {
+        findings.transactional = true;
     }
-    Ok(found)
+    Ok(findings)
 }
 
-async fn sample_all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
-    let began = Instant::now();
+async fn sample_all_regions(pd: &Pd, findings: &mut Findings) -> Result<()> {
+    let started_at = Instant::now();
     // The ranges between the start keys cover all keys, even if the scheduler does not know every region yet.
     let regions = pd.clone().all_regions().await?;
     let mut bounds = vec![Bytes::new()];
@@ -98,18 +101,18 @@ async fn sample_all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
         let sample = sample.map_err(|error| {
             anyhow!("cannot read a region to find out whether it holds raw or transactional data: {error}")
         })?;
-        found.raw |= sample.raw;
-        found.transactional |= sample.transactional;
+        findings.raw |= sample.raw;
+        findings.transactional |= sample.transactional;
         // Transactions wait for the decision, and the remaining regions cannot make it go against them.
-        if found.transactional && began.elapsed() > TIMEOUT {
+        if findings.transactional && started_at.elapsed() > TIMEOUT {
             break;
         }
     }
     Ok(())
 }
 
-async fn sample_range(mut client: Client, start: Bytes, end: Bytes) -> Result<Found, client::Error> {
-    let mut found = Found::default();
+async fn sample_range(mut client: Client, start: Bytes, end: Bytes) -> Result<Findings, client::Error> {
+    let mut findings = Findings::default();
     for cf in FAMILIES {
         let mut limit = SAMPLE;
         let pairs = loop {
@@ -120,27 +123,27 @@ async fn sample_range(mut client: Client, start: Bytes, end: Bytes) -> Result<Fo
             }
         };
         for (key, value) in pairs {
-            found.add(cf, &key, value);
+            findings.add(cf, &key, value);
         }
     }
-    Ok(found)
+    Ok(findings)
 }
 
 /// Samples the data of a standalone store, and returns which kinds of data it found.
-pub(super) async fn standalone(storage: &dyn Storage) -> Result<Found> {
+pub(super) async fn standalone(storage: &dyn Storage) -> Result<Findings> {
     let (sender, reader) = oneshot::channel();
     storage.async_snapshot(&Context::default(), Box::new(move |reader| drop(sender.send(reader))));
     let reader = reader.await??;
     Ok(tokio::task::spawn_blocking(move || sample(&*reader)).await??)
 }
 
-fn sample(reader: &dyn Reader) -> storage::Result<Found> {
-    let mut found = Found::default();
+fn sample(reader: &dyn Reader) -> storage::Result<Findings> {
+    let mut findings = Findings::default();
     for cf in FAMILIES {
         for pair in reader.scan_cf(cf, b"", b"")?.take(SAMPLE as usize) {
             let (key, value) = pair?;
-            found.add(cf, &key, value);
+            findings.add(cf, &key, value);
         }
     }
-    Ok(found)
+    Ok(findings)
 }

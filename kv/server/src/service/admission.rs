@@ -39,7 +39,7 @@ impl Admission {
     pub(crate) fn of_cluster(formats: KeyFormats, pd: Pd, stopping: Stopping) -> Admission {
         let time = ClusterTime::new(pd);
         let admission = Admission { formats: formats.clone(), time: Some(time.clone()) };
-        let follow = async move {
+        let refresh_loop = async move {
             loop {
                 formats.refresh().await;
                 // The estimate remains usable while the scheduler is down.
@@ -50,7 +50,7 @@ impl Admission {
         tokio::spawn(async move {
             tokio::select! {
                 () = stopping.wait() => {}
-                () = follow => {}
+                () = refresh_loop => {}
             }
         });
         admission
@@ -91,8 +91,8 @@ impl Admission {
 
     async fn check_resolve(&self, request: &ResolveLockRequest) -> Result<(), Rejection> {
         let (start_ts, commit_ts) = (request.start_version, request.commit_version);
-        let others = request.txn_infos.iter().map(|info| info.txn.max(info.status));
-        self.check_timestamp(others.fold(start_ts, u64::max)).await?;
+        let txn_timestamps = request.txn_infos.iter().map(|info| info.txn.max(info.status));
+        self.check_timestamp(txn_timestamps.fold(start_ts, u64::max)).await?;
         let checked = self.check_timestamp(commit_ts).await;
         if let (Err(Rejection::Invalid(_)), Some(time), Some(key)) =
             (&checked, &self.time, request.keys.first())

@@ -116,8 +116,9 @@ impl ClusterTime {
         start_ts: u64,
         commit_ts: u64,
     ) -> Result<bool, Rejection> {
-        let unavailable =
-            |lost: RpcError| Rejection::Unavailable(format!("cannot check a commit timestamp: {}", lost.why));
+        let unavailable = |error: RpcError| {
+            Rejection::Unavailable(format!("cannot check a commit timestamp: {}", error.why))
+        };
         let mut client = Client::new(self.pd.clone(), Options::default());
         let scan =
             ScanLockRequest { max_version: start_ts, start_key: key.clone(), limit: 1, ..Default::default() };

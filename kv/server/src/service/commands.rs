@@ -154,9 +154,13 @@ async fn serve_one(
             Status::unimplemented("this kind of request is not supported on a BatchCommands stream").into()
         }
     };
-    let refusal =
+    let rejection =
         status.map(|status| Refusal { code: status.code().into(), message: status.message().to_owned() });
-    Completed { id, response: BatchedResponse { cmd, refusal }, guards: (reservation, in_flight_guard) }
+    Completed {
+        id,
+        response: BatchedResponse { cmd, refusal: rejection },
+        guards: (reservation, in_flight_guard),
+    }
 }
 
 /// The result of one request on a `BatchCommands` stream.

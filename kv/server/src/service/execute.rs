@@ -112,11 +112,11 @@ pub(super) async fn execute_batch_get<R: HasAccess + KeyCount + Clone, A: Metere
 /// to report.
 pub(super) fn status(error: &Error) -> Status {
     match error {
-        Error::Invalid(why) => Status::invalid_argument(why),
+        Error::Invalid(reason) => Status::invalid_argument(reason),
         // tonic uses the same code for a request that is too large.
-        Error::TooLarge(why) => Status::out_of_range(why),
-        Error::Engine(why) => {
-            Status::unavailable(format!("the store is stopping after a storage error: {why}"))
+        Error::TooLarge(reason) => Status::out_of_range(reason),
+        Error::Engine(reason) => {
+            Status::unavailable(format!("the store is stopping after a storage error: {reason}"))
         }
         Error::Region(error) => Status::unavailable(&error.message),
         Error::Undetermined(_) => Status::unavailable(error.to_string()),

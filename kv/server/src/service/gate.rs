@@ -126,7 +126,7 @@ where
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let slot = request.extensions().get::<Arc<ConnectionSlot>>().cloned();
-        let busy = slot.as_ref().map(ConnectionSlot::begin_request);
+        let request_guard = slot.as_ref().map(ConnectionSlot::begin_request);
         let is_stream = is_stream(&request);
         if is_command_stream(&request) {
             request
@@ -148,13 +148,13 @@ where
                     .await
                     .unwrap_or_else(|_| Ok(deadline_exceeded(timeout)))
             };
-            drop((busy, guard));
+            drop((request_guard, guard));
             response.map(|response| rpc::unsupported::explain(uri.path(), response))
         })
     }
 }
 
 fn deadline_exceeded(timeout: Duration) -> http::Response<Body> {
-    let why = format!("the request was not received and served within {} ms", timeout.as_millis());
-    Status::deadline_exceeded(why + ": a write may or may not take effect").into_http()
+    let message = format!("the request was not received and served within {} ms", timeout.as_millis());
+    Status::deadline_exceeded(message + ": a write may or may not take effect").into_http()
 }

@@ -83,13 +83,13 @@ impl Detector {
 /// A subscription that wakes one waiting request when the transaction `holder` releases a lock. All requests
 /// that wait for `holder` share one notification channel, which is removed when the last subscription is
 /// dropped.
-struct Watch<'a> {
+struct LockWatch<'a> {
     waits: &'a LockWaits,
     holder: u64,
     released: Option<watch::Receiver<()>>,
 }
 
-impl Watch<'_> {
+impl LockWatch<'_> {
     /// Waits for a notification that the watched transaction may have released a lock. Returns `true` if one
     /// arrives, and `false` if `deadline` passes first.
     async fn is_released_by(&mut self, deadline: Instant) -> bool {
@@ -98,7 +98,7 @@ impl Watch<'_> {
     }
 }
 
-impl Drop for Watch<'_> {
+impl Drop for LockWatch<'_> {
     fn drop(&mut self) {
         self.released = None;
         let mut holders = self.waits.holders.lock().unwrap_or_else(PoisonError::into_inner);
@@ -143,7 +143,7 @@ impl LockWaits {
                 0 => WAIT_MAX,
                 ms => WAIT_MAX.min(Duration::from_millis(u64::try_from(ms).unwrap_or(0))),
             };
-        let (mut watch, reservation): (Option<Watch<'_>>, _) = (None, self.memory.new_reservation());
+        let (mut watch, reservation): (Option<LockWatch<'_>>, _) = (None, self.memory.new_reservation());
         let keys_bytes = size_of_val(&request.mutations[..]) + request.encoded_len();
         let fits = || reservation.bytes() > 0 || reservation.grow(REQUEST_BYTES + keys_bytes as u64);
         loop {
@@ -206,15 +206,15 @@ impl LockWaits {
         *blocked.entry((waiter, holder)).or_insert_with(Instant::now)
     }
 
-    fn watch(&self, holder: u64) -> Watch<'_> {
+    fn watch(&self, holder: u64) -> LockWatch<'_> {
         let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
-        Watch { waits: self, holder, released: Some(holders.entry(holder).or_default().subscribe()) }
+        LockWatch { waits: self, holder, released: Some(holders.entry(holder).or_default().subscribe()) }
     }
 
     /// Makes the transaction `waiter` wait until the transaction that blocks it releases a lock, which
     /// `watch` signals, or until `deadline`. Returns `false` in both cases. Returns `true` as soon as the
     /// wait is found to be a deadlock.
-    async fn is_deadlock(&self, waiter: u64, watch: &mut Watch<'_>, deadline: Instant) -> bool {
+    async fn is_deadlock(&self, waiter: u64, watch: &mut LockWatch<'_>, deadline: Instant) -> bool {
         if watch.is_released_by(deadline.min(Instant::now() + REPORT_AFTER)).await {
             return false;
         }

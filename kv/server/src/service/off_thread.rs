@@ -130,15 +130,15 @@ impl Storage for LongReads {
         if !self.is_throttled {
             return self.storage.async_write(context, guard_term, modifies, callback);
         }
-        let (runtime, began) = (self.runtime.clone(), Instant::now());
-        let rest = move |result| {
-            let took = began.elapsed();
+        let (runtime, started_at) = (self.runtime.clone(), Instant::now());
+        let delayed_callback = move |result| {
+            let elapsed = started_at.elapsed();
             runtime.spawn(async move {
-                tokio::time::sleep(took).await;
+                tokio::time::sleep(elapsed).await;
                 callback(result);
             });
         };
-        self.storage.async_write(context, guard_term, modifies, Box::new(rest));
+        self.storage.async_write(context, guard_term, modifies, Box::new(delayed_callback));
     }
 }
 
@@ -154,9 +154,9 @@ mod tests {
     /// The duration of a simulated write.
     const WRITE: Duration = Duration::from_millis(30);
 
-    struct Slow;
+    struct SlowStorage;
 
-    impl Storage for Slow {
+    impl Storage for SlowStorage {
         fn writable_range(&self, _: &Context) -> Result<KeyRange> {
             Ok(KeyRange::default())
         }
@@ -172,12 +172,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_writes_again_and_again_leaves_others_half_of_the_time() {
+    async fn throttled_write_delays_its_callback_by_its_own_duration() {
         let (sender, written) = oneshot::channel();
-        let began = Instant::now();
+        let started_at = Instant::now();
         let callback = Box::new(move |result: Result<()>| sender.send(result).unwrap());
-        LongReads::new(Arc::new(Slow)).async_write(&Context::default(), 0, Vec::new(), callback);
+        LongReads::new(Arc::new(SlowStorage)).async_write(&Context::default(), 0, Vec::new(), callback);
         written.await.unwrap().unwrap();
-        assert!(began.elapsed() >= WRITE * 2);
+        assert!(started_at.elapsed() >= WRITE * 2);
     }
 }

@@ -93,14 +93,14 @@ async fn delete_in_all_regions(
         let end = match client.send(&key, request.clone()).await {
             Ok(response) if !response.error.is_empty() => return Ok(response.error),
             Ok(_) => client.region_end(&key).await,
-            Err(lost) => Err(lost),
+            Err(error) => Err(error),
         };
         match end {
             Ok(end) if end.is_empty() => break,
             Ok(end) => (request.start_key, attempts) = (first_key_from(&end).into(), 0),
             Err(_) if client.rest(attempts).await => attempts += 1,
-            Err(lost) => {
-                return Err(Status::unavailable(format!("the range is only partly deleted: {}", lost.why)));
+            Err(error) => {
+                return Err(Status::unavailable(format!("the range is only partly deleted: {}", error.why)));
             }
         }
     }

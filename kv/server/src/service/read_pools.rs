@@ -62,7 +62,7 @@ impl ReadPools {
             is_small_batch_get: false,
             permits,
         };
-        let long = requests.with_storage(Arc::new(LongReads::new(storage.clone())));
+        let long_reads = requests.with_storage(Arc::new(LongReads::new(storage.clone())));
         let unthrottled = Arc::new(OffThread::new(storage));
         let many_keys = requests.with_storage(Arc::new(LongReads::new(unthrottled).without_throttling()));
         ReadPools {
@@ -72,8 +72,8 @@ impl ReadPools {
                 ..pool(&requests.with_response_bytes_max(SMALL_RESPONSE_BYTES), None)
             },
             many_keys: pool(&many_keys, None),
-            scans: pool(&long, permits),
-            range_deletes: pool(&long, None),
+            scans: pool(&long_reads, permits),
+            range_deletes: pool(&long_reads, None),
         }
     }
 

@@ -58,7 +58,7 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for RequestMe
             // The stream's handler clears the charge after each message that it has read.
             request.extensions_mut().insert(reservation.clone());
         }
-        let counted = move |frame: Frame<Bytes>| {
+        let count_frame = move |frame: Frame<Bytes>| {
             let bytes = frame.data_ref().map_or(0, Bytes::len);
             if reservation.grow(bytes as u64) {
                 Ok(frame)
@@ -66,6 +66,6 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for RequestMe
                 Err(Status::resource_exhausted(BUDGET_EXHAUSTED))
             }
         };
-        self.inner.call(request.map(|body| map_frames(body, counted)))
+        self.inner.call(request.map(|body| map_frames(body, count_frame)))
     }
 }

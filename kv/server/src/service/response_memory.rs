@@ -39,16 +39,16 @@ where
 
     fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
         request.extensions_mut().insert(AcceptsChunks);
-        let answered = self.0.call(request);
+        let response_future = self.0.call(request);
         Box::pin(async move {
-            let mut response = answered.await?;
+            let mut response = response_future.await?;
             if let Some(chunked) = response.extensions_mut().remove::<ChunkedBody>() {
                 *response.body_mut() = chunked.take();
             }
             let reservation = response.extensions_mut().remove::<Arc<Reservation>>();
             let Some(reservation) = reservation else { return Ok(response) };
-            let held = move |bytes| with_reservations(bytes, reservation.clone());
-            Ok(response.map(|body| map_frames(body, move |frame| Ok(frame.map_data(&held)))))
+            let attach_reservation = move |bytes| with_reservations(bytes, reservation.clone());
+            Ok(response.map(|body| map_frames(body, move |frame| Ok(frame.map_data(&attach_reservation)))))
         })
     }
 }
@@ -87,9 +87,9 @@ mod tests {
 
     /// A fake HTTP service for these tests. For each response, it reserves memory in the `MemoryBudget` and
     /// attaches the reservation. The response's body consists of two data frames.
-    struct Answers(MemoryBudget);
+    struct ReservingService(MemoryBudget);
 
-    impl Service<http::Request<()>> for Answers {
+    impl Service<http::Request<()>> for ReservingService {
         type Response = http::Response<Body>;
         type Error = Infallible;
         type Future = Ready<Result<Self::Response, Infallible>>;
@@ -110,9 +110,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_counts_until_its_last_byte_is_gone() {
+    async fn response_memory_is_reserved_until_the_last_frame_is_dropped() {
         let budget = MemoryBudget::new(100);
-        let mut service = ResponseMemoryLayer(Answers(budget.clone()));
+        let mut service = ResponseMemoryLayer(ReservingService(budget.clone()));
         let (parts, mut body) = service.call(http::Request::new(())).await.unwrap().into_parts();
         // Drop the response's head, as the HTTP library does after writing it.
         drop(parts);

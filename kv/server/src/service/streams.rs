@@ -84,11 +84,11 @@ impl RaftStreams {
         let mut lease_problem = self.leases.problem_of(&stream);
         let withholds_leases = lease_problem.is_some();
         let mut deliver = |mut message: RaftMessage| {
-            if let Some(why) = lease_problem.take() {
+            if let Some(problem) = lease_problem.take() {
                 let sender = message.from_peer.unwrap_or_default().store_id;
                 log::warn!(
                     "heartbeat responses from store {sender} will not extend this store's leader leases, \
-                     because {why}"
+                     because {problem}"
                 );
             }
             if let Some(message) = message.message.as_mut().filter(|_| withholds_leases) {
@@ -113,7 +113,7 @@ impl RaftStreams {
     }
 
     fn deliver(&self, message: RaftMessage) -> Result<(), Status> {
-        let message = PeerMessage::parse(message, self.store_id).map_err(|refused| refusal(&refused))?;
+        let message = PeerMessage::parse(message, self.store_id).map_err(|error| refusal(&error))?;
         self.metrics.raft_received.add(1);
         if self.inbox.deliver(Box::new(message)).is_err() {
             self.metrics.raft_dropped.add(1);

@@ -139,19 +139,23 @@ macro_rules! define_service {
                 match command {
                     $($(Command::$variant(request) => match (service, *request) {
                         (Ok(service), request) => outcome(serve!(service, request, $method, $how).await, BatchedResponse::$variant),
-                        (Err(why), _) => rejection(Status::invalid_argument(why), BatchedResponse::$variant),
+                        (Err(reason), _) => {
+                            rejection(Status::invalid_argument(reason), BatchedResponse::$variant)
+                        }
                     },)?)*
                     Command::Prewrite(request) => match service {
                         Ok(service) => outcome(service.prewrite(*request).await, BatchedResponse::Prewrite),
-                        Err(why) => rejection(Status::invalid_argument(why), BatchedResponse::Prewrite),
+                        Err(reason) => rejection(Status::invalid_argument(reason), BatchedResponse::Prewrite),
                     },
                     Command::Import(_) => unsupported("KvImport", |error| BatchedResponse::Import(TextRejection { error })),
-                    Command::Gc(_) => unsupported("KvGC", |why| BatchedResponse::Gc(abort(why))),
+                    Command::Gc(_) => unsupported("KvGC", |reason| BatchedResponse::Gc(abort(reason))),
                     Command::Coprocessor(_) => unsupported("Coprocessor", |other_error| {
                         BatchedResponse::Coprocessor(CoprocessorRejection { other_error })
                     }),
                     Command::CheckSecondaryLocks(_) => {
-                        unsupported("KvCheckSecondaryLocks", |why| BatchedResponse::CheckSecondaryLocks(abort(why)))
+                        unsupported("KvCheckSecondaryLocks", |reason| {
+                            BatchedResponse::CheckSecondaryLocks(abort(reason))
+                        })
                     }
                     Command::RawCoprocessor(_) => {
                         unsupported("RawCoprocessor", |error| BatchedResponse::RawCoprocessor(TextRejection { error }))
@@ -187,7 +191,7 @@ impl Service {
         let Decoded { message, mut extra_fields, .. } = request.into_inner();
         let response = match self.for_request(extra_fields.remove(&0).unwrap_or_default()) {
             Ok(service) => serve(service, message).await,
-            Err(why) => A::of_invalid(why).map(Response::new).map_err(|error| status(&error)),
+            Err(reason) => A::of_invalid(reason).map(Response::new).map_err(|error| status(&error)),
         };
         match chunks {
             Some(chunks) => chunks.split(response?),
@@ -213,7 +217,7 @@ impl Service {
     /// Returns the service that executes a request with the fields `extra`, or the reason to reject it.
     fn for_request(&self, extra: ExtraFields) -> Result<Cow<'_, Service>, String> {
         match (extra.rejection, extra.lock_hints) {
-            (Some(why), _) => Err(why),
+            (Some(reason), _) => Err(reason),
             (None, None) => Ok(Cow::Borrowed(self)),
             (None, Some(hints)) => {
                 let hints = LockHints::new(hints.resolved_locks, hints.committed_locks);
@@ -246,8 +250,8 @@ impl Service {
     }
 
     async fn split(&self, request: Decoded<SplitRegionRequest>) -> Reply<SplitRegionResponse> {
-        if let Some(why) = request.extra_fields.into_values().find_map(|extra| extra.rejection) {
-            return Err(Status::invalid_argument(why));
+        if let Some(reason) = request.extra_fields.into_values().find_map(|extra| extra.rejection) {
+            return Err(Status::invalid_argument(reason));
         }
         let standalone = || Status::failed_precondition("a standalone store has no regions to split");
         let control = self.control.as_ref().ok_or_else(standalone)?;
@@ -272,6 +276,6 @@ fn unsupported(method: &str, wrap: impl FnOnce(String) -> BatchedResponse) -> Ou
     Outcome { response: Some(wrap(status.message().to_owned())), status: Some(status), reservation: None }
 }
 
-fn abort(why: String) -> KeyRejection {
-    KeyRejection { error: Some(KeyError { abort: why, ..KeyError::default() }) }
+fn abort(reason: String) -> KeyRejection {
+    KeyRejection { error: Some(KeyError { abort: reason, ..KeyError::default() }) }
 }

@@ -81,7 +81,7 @@ pub struct Board {
     peers: Mutex<BTreeMap<u64, PeerStatus>>,
     summary: Mutex<PeerSummary>,
     events: Mutex<VecDeque<Event>>,
-    others: Mutex<Vec<Store>>,
+    stores: Mutex<Vec<Store>>,
     /// The time at which the scheduler last responded to a store heartbeat.
     heartbeat_at: Mutex<Option<Instant>>,
     /// The regions in which this store's peer knows no leader, with the time since which it has known none.
@@ -90,7 +90,7 @@ pub struct Board {
     /// The ids of the regions that this store leads and whose status has changed since the store last
     /// reported them to the scheduler.
     changed_leaders: Mutex<BTreeSet<u64>>,
-    leads: Notify,
+    leader_changed: Notify,
     store_heartbeat: Notify,
     leader_changes: Counter,
     /// The number of transactions that this store has committed in one phase.
@@ -208,8 +208,9 @@ impl Board {
 
     /// Returns whether this store leads a region that has other peers.
     pub fn leads_replicated_region(&self) -> bool {
-        let leads = |peer: &PeerStatus| peer.raft.role == raft::Role::Leader && peer.region.peers.len() > 1;
-        lock(&self.peers).values().any(leads)
+        let is_leader =
+            |peer: &PeerStatus| peer.raft.role == raft::Role::Leader && peer.region.peers.len() > 1;
+        lock(&self.peers).values().any(is_leader)
     }
 
     /// Returns how many times a peer on this store has learned of a new leader.
@@ -219,12 +220,12 @@ impl Board {
 
     /// Returns the cluster's stores, as last fetched from the scheduler.
     pub fn stores(&self) -> Vec<Store> {
-        lock(&self.others).clone()
+        lock(&self.stores).clone()
     }
 
     /// Replaces the list of the cluster's stores, which is fetched after each store heartbeat.
     pub fn set_stores(&self, stores: Vec<Store>) {
-        *lock(&self.others) = stores;
+        *lock(&self.stores) = stores;
         *lock(&self.heartbeat_at) = Some(Instant::now());
     }
 
@@ -258,7 +259,7 @@ impl Board {
     /// since the last call, have become leader, or are leaders whose term, region, pending peers or down
     /// peers changed.
     pub async fn new_leaders(&self) -> Vec<PeerStatus> {
-        self.leads.notified().await;
+        self.leader_changed.notified().await;
         let (changed_leaders, peers) = (std::mem::take(&mut *lock(&self.changed_leaders)), lock(&self.peers));
         changed_leaders.iter().filter_map(|region_id| peers.get(region_id)).cloned().collect()
     }
@@ -276,9 +277,9 @@ impl Board {
     /// Reports a fatal error, which stops the store. Only the first reason is kept.
     pub fn fail(&self, reason: String) {
         log::error!("the store stops: {reason}");
-        self.fatal.send_if_modified(|known| {
-            let is_first = known.is_none();
-            known.get_or_insert(reason);
+        self.fatal.send_if_modified(|first_reason| {
+            let is_first = first_reason.is_none();
+            first_reason.get_or_insert(reason);
             is_first
         });
     }
@@ -297,8 +298,8 @@ impl Board {
     /// Waits for a fatal error, and returns its reason.
     pub async fn failed(&self) -> String {
         let mut fatal = self.fatal.subscribe();
-        let known = fatal.wait_for(Option::is_some).await;
-        known.map_or_else(|_| String::new(), |known| known.clone().unwrap_or_default())
+        let reason = fatal.wait_for(Option::is_some).await;
+        reason.map_or_else(|_| String::new(), |reason| reason.clone().unwrap_or_default())
     }
 }
 
@@ -327,13 +328,13 @@ impl Observer for Board {
         lock(&self.halted_peer_ids).insert(peer_id);
     }
 
-    fn on_replicas_compared(&self, region_id: u64, do_agree: bool) {
-        self.mismatches().record(region_id, do_agree);
+    fn on_replicas_compared(&self, region_id: u64, are_consistent: bool) {
+        self.mismatches().record(region_id, are_consistent);
     }
 
     fn on_peer(&self, status: PeerStatus) {
-        let leads = |status: &PeerStatus| status.raft.role == raft::Role::Leader;
-        let (is_leader, current) = (leads(&status), status.clone());
+        let has_leader_role = |status: &PeerStatus| status.raft.role == raft::Role::Leader;
+        let (is_leader, current) = (has_leader_role(&status), status.clone());
         let before = self.replace_peer(status.region.id, Some(status));
         let had_leader = before.as_ref().is_none_or(|before| before.raft.leader_id != raft::NONE);
         match (had_leader, current.raft.leader_id != raft::NONE) {
@@ -343,7 +344,7 @@ impl Observer for Board {
         }
         let has_changed = before.is_none_or(|before| {
             // If the term has changed, the scheduler may have seen another leader in between.
-            !leads(&before)
+            !has_leader_role(&before)
                 || before.raft.term != current.raft.term
                 || before.region != current.region
                 || before.pending != current.pending
@@ -351,7 +352,7 @@ impl Observer for Board {
         });
         if is_leader && has_changed {
             lock(&self.changed_leaders).insert(current.region.id);
-            self.leads.notify_one();
+            self.leader_changed.notify_one();
         }
     }
 }
@@ -363,12 +364,12 @@ fn describe(event: &StoreEvent) -> String {
         }
         StoreEvent::RoleChanged { region_id, peer_id, term, role, leader_id } => {
             let role = role_name(*role);
-            let follows = match leader_id {
+            let leader_suffix = match leader_id {
                 0 => String::new(),
                 leader if leader == peer_id => String::new(),
                 leader => format!(", led by peer {leader}"),
             };
-            format!("region {region_id}: peer {peer_id} is {role} in term {term}{follows}")
+            format!("region {region_id}: peer {peer_id} is {role} in term {term}{leader_suffix}")
         }
         StoreEvent::PeerDestroyed { region_id, peer_id } => {
             format!("region {region_id}: peer {peer_id} was destroyed on this store")
@@ -428,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn the_summary_follows_the_peers() {
+    fn peer_summary_is_updated_when_peers_change() {
         let board = Board::default();
         let report = |id: u64, peer_id: u64, applying_snapshot: bool| {
             let peer = proto::metapb::Peer::voter(peer_id, 1);
@@ -458,14 +459,14 @@ mod tests {
     }
 
     #[test]
-    fn a_log_compaction_is_not_recorded() {
+    fn log_compaction_is_not_recorded_as_an_event() {
         let board = Board::default();
         board.on_event(StoreEvent::LogCompacted { region_id: 2, index: 9 });
         assert!(board.events().is_empty());
     }
 
     #[test]
-    fn a_phase_is_recorded_once() {
+    fn repeated_store_phase_is_recorded_once() {
         let board = Board::default();
         board.set_phase("serving");
         board.set_phase("serving");
@@ -473,7 +474,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_failure_is_the_reason() {
+    async fn first_fatal_error_is_kept_as_the_failure_reason() {
         let board = Board::default();
         board.on_event(StoreEvent::Fatal { reason: "disk full".to_owned() });
         board.on_event(StoreEvent::Fatal { reason: "later".to_owned() });

@@ -52,8 +52,8 @@ fn add_regions(scrape: &mut Scrape, board: &Board) {
 }
 
 fn add_disk(scrape: &mut Scrape, disk: &Disk, board: &Board) {
-    if let Ok((all, free)) = capacity(&disk.path) {
-        scrape.gauge("tinykv_disk_bytes", "Size of the store's file system.", &[], all as f64);
+    if let Ok((total, free)) = capacity(&disk.path) {
+        scrape.gauge("tinykv_disk_bytes", "Size of the store's file system.", &[], total as f64);
         scrape.gauge("tinykv_disk_free_bytes", "Free space on the store's file system.", &[], free as f64);
     }
     let help = "The store is full below this free space: reserve_bytes, or more if its merges need more.";

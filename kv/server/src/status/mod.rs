@@ -98,7 +98,7 @@ pub async fn check_host(State(hosts): State<AllowedHosts>, request: Request, nex
     let host = request.headers().get(header::HOST).map(|host| host.to_str().unwrap_or("not.text"));
     match hosts.check(host.or(request.uri().host())) {
         Ok(()) => next.run(request).await,
-        Err(why) => (StatusCode::FORBIDDEN, why).into_response(),
+        Err(reason) => (StatusCode::FORBIDDEN, reason).into_response(),
     }
 }
 

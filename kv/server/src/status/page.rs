@@ -45,10 +45,10 @@ fn summary(status: &Status, phase: &str) -> Markup {
     if phase != SERVING {
         return page::summary(Severity::Warn, "This store is not serving", &[phase.to_owned()]);
     }
-    let (tones, problems): (Vec<Severity>, Vec<String>) = problems::find(status).into_iter().unzip();
-    match tones.into_iter().max() {
+    let (severities, problems): (Vec<Severity>, Vec<String>) = problems::find(status).into_iter().unzip();
+    match severities.into_iter().max() {
         None => page::summary(Severity::Good, "This store is serving, and sees no problem", &[]),
-        Some(tone) => page::summary(tone, "This store is running, but sees problems", &problems),
+        Some(severity) => page::summary(severity, "This store is running, but sees problems", &problems),
     }
 }
 
@@ -72,14 +72,15 @@ fn tiles(metrics: &Metrics, peers: &[PeerStatus]) -> Markup {
     ])
 }
 
-fn stores(stores: &[Store], own: u64) -> Markup {
+fn stores(stores: &[Store], local_store_id: u64) -> Markup {
     html! {
         @if !stores.is_empty() {
             nav {
                 "stores: "
                 @for store in stores {
                     @let name = format!("{} ({})", store.id, store.address);
-                    @if store.id == own { b { (name) } } @else { (page::link(&name, &store.status_address)) }
+                    @if store.id == local_store_id { b { (name) } }
+                    @else { (page::link(&name, &store.status_address)) }
                 }
             }
         }
@@ -124,12 +125,12 @@ fn region(peer: &PeerStatus) -> Markup {
 /// Draws a peer's Raft log, from index `first` to `last`, as a bar of three parts: the applied entries, those
 /// that are committed but not applied, and those that are not committed yet.
 fn log_bar(first: u64, applied: u64, commit: u64, last: u64) -> Markup {
-    let (length, before) = ((last + 1).saturating_sub(first), first.saturating_sub(1));
+    let (length, base_index) = ((last + 1).saturating_sub(first), first.saturating_sub(1));
     html! {
         div.log title="applied, committed, appended" {
-            (page::bar_part("applied", applied.saturating_sub(before), length))
-            (page::bar_part("committed", commit.saturating_sub(applied.max(before)), length))
-            (page::bar_part("appended", last.saturating_sub(commit.max(before)), length))
+            (page::bar_part("applied", applied.saturating_sub(base_index), length))
+            (page::bar_part("committed", commit.saturating_sub(applied.max(base_index)), length))
+            (page::bar_part("appended", last.saturating_sub(commit.max(base_index)), length))
         }
     }
 }

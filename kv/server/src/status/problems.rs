@@ -60,7 +60,8 @@ pub fn find(status: &Status) -> Vec<(Severity, String)> {
         Some(time) => {
             problems.push((Severity::Warn, format!("The scheduler has not responded for {}.", age(time))))
         }
-        None => problems.extend(silent_stores(&board.stores()).map(|problem| (Severity::Warn, problem))),
+        None => problems
+            .extend(stores_without_heartbeats(&board.stores()).map(|problem| (Severity::Warn, problem))),
     }
     problems
 }
@@ -69,13 +70,13 @@ pub fn find(status: &Status) -> Vec<(Severity, String)> {
 ///
 /// Heartbeat times come from the scheduler's clock, so the newest one stands in for the current time. It is
 /// always recent, because this store sends its own heartbeat just before it fetches `stores`.
-fn silent_stores(stores: &[Store]) -> impl Iterator<Item = String> + '_ {
+fn stores_without_heartbeats(stores: &[Store]) -> impl Iterator<Item = String> + '_ {
     let latest = stores.iter().map(|store| store.last_heartbeat).max().unwrap_or_default();
     stores.iter().filter_map(move |store| {
-        let silence = Duration::from_nanos(latest.abs_diff(store.last_heartbeat));
+        let heartbeat_age = Duration::from_nanos(latest.abs_diff(store.last_heartbeat));
         let (id, address) = (store.id, &store.address);
-        (silence >= HEARTBEAT_TIMEOUT).then(|| {
-            format!("Store {id} at {address} has sent the scheduler no heartbeat for {}.", age(silence))
+        (heartbeat_age >= HEARTBEAT_TIMEOUT).then(|| {
+            format!("Store {id} at {address} has sent the scheduler no heartbeat for {}.", age(heartbeat_age))
         })
     })
 }

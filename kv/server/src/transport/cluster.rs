@@ -44,8 +44,8 @@ impl ClusterGate {
     /// `FailedPrecondition`. Its metadata has this store's protocol version, so that a newer sender can fall
     /// back to that version.
     pub fn admit<S>(&self, request: Request<S>) -> Result<S, Status> {
-        let Err(why) = self.check(&request) else { return Ok(request.into_inner()) };
-        let mut rejection = Status::failed_precondition(why);
+        let Err(reason) = self.check(&request) else { return Ok(request.into_inner()) };
+        let mut rejection = Status::failed_precondition(reason);
         rejection.metadata_mut().insert(PROTOCOL, PROTOCOL_VERSION.into());
         self.log_rejection(sender_of(&request), &rejection);
         Err(rejection)
@@ -62,13 +62,13 @@ impl ClusterGate {
                  upgrade this store"
             ));
         }
-        let own = self.cluster_id;
-        let whose = match value(CLUSTER_ID) {
-            Some(claimed) if claimed == own.to_string() => return Ok(()),
+        let local_id = self.cluster_id;
+        let sender_cluster = match value(CLUSTER_ID) {
+            Some(claimed) if claimed == local_id.to_string() => return Ok(()),
             Some(claimed) => format!("cluster {claimed:.20}"),
             None => format!("no cluster: {UPGRADE_THE_SENDER}"),
         };
-        Err(format!("this store belongs to cluster {own}, and the stream to {whose}"))
+        Err(format!("this store belongs to cluster {local_id}, and the stream to {sender_cluster}"))
     }
 
     /// Logs why a stream was rejected, unless it has been logged for this connection.
@@ -90,8 +90,8 @@ impl ClusterGate {
 
 /// Returns the address from which a stream comes.
 pub(crate) fn sender_of<S>(request: &Request<S>) -> Option<SocketAddr> {
-    let seat = request.extensions().get::<Arc<ConnectionSlot>>();
-    seat.map_or_else(|| request.remote_addr(), |seat| seat.ends.remote_addr)
+    let slot = request.extensions().get::<Arc<ConnectionSlot>>();
+    slot.map_or_else(|| request.remote_addr(), |slot| slot.ends.remote_addr)
 }
 
 #[cfg(test)]
@@ -101,16 +101,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_of_the_own_cluster_is_taken_and_no_other() {
+    fn only_streams_with_the_local_cluster_id_are_admitted() {
         let gate = ClusterGate::new(7);
         assert_eq!(gate.admit(stream_of(7, "messages")).unwrap(), "messages");
-        let refused = gate.admit(stream_of(8, "messages")).unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
-        assert_eq!(refused.message(), "this store belongs to cluster 7, and the stream to cluster 8");
-        let refused = gate.admit(Request::new("messages")).unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
+        let status = gate.admit(stream_of(8, "messages")).unwrap_err();
+        assert_eq!(status.code(), tonic::Code::FailedPrecondition);
+        assert_eq!(status.message(), "this store belongs to cluster 7, and the stream to cluster 8");
+        let status = gate.admit(Request::new("messages")).unwrap_err();
+        assert_eq!(status.code(), tonic::Code::FailedPrecondition);
         assert!(
-            refused.message().starts_with("this store belongs to cluster 7, and the stream to no cluster")
+            status.message().starts_with("this store belongs to cluster 7, and the stream to no cluster")
         );
         for claimed in ["", "07", "+7", "7 ", "seven", "18446744073709551616"] {
             let mut request = Request::new("messages");
@@ -141,15 +141,15 @@ mod tests {
     }
 
     #[test]
-    fn the_log_tells_of_a_connection_once() {
+    fn rejection_is_logged_once_per_connection() {
         let gate = ClusterGate::new(7);
         let port = |port: u16| Some(SocketAddr::from(([127, 0, 0, 1], port)));
         assert!(gate.is_first_rejection(port(1)));
         assert!(!gate.is_first_rejection(port(1)));
         assert!(gate.is_first_rejection(port(2)));
         assert!(!gate.is_first_rejection(port(1)));
-        for other in 0..2 * LOGGED_SENDERS_MAX {
-            gate.is_first_rejection(port(other as u16));
+        for sender_port in 0..2 * LOGGED_SENDERS_MAX {
+            gate.is_first_rejection(port(sender_port as u16));
             assert!(gate.logged_senders.lock().unwrap().len() <= LOGGED_SENDERS_MAX);
         }
     }

@@ -32,12 +32,12 @@ type DisconnectReason = String;
 pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver) {
     let mut wait = RECONNECT_MIN;
     while let Some(first) = queue.recv().await {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let target = connect(&shared.resolver, store_id).await;
         let broken = match target {
             Ok(channel) => {
-                let (back, broken) = stream(&shared, store_id, channel, first, queue).await;
-                queue = back;
+                let (returned_queue, broken) = stream(&shared, store_id, channel, first, queue).await;
+                queue = returned_queue;
                 if queue.is_closed() {
                     return;
                 }
@@ -50,7 +50,7 @@ pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver)
         };
         // Reset the backoff only after a long-lived connection. Otherwise, a store that accepts connections
         // and then rejects the stream would be retried constantly.
-        if began.elapsed() > shared.config.reconnect_max {
+        if started_at.elapsed() > shared.config.reconnect_max {
             wait = RECONNECT_MIN;
         }
         shared.failures.on_connection_failed(store_id, &broken);
@@ -63,7 +63,7 @@ pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver)
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(shared.config.reconnect_max);
         // Drop the messages that were queued during the backoff, because they are stale.
-        queue.take_all().iter().for_each(|old| shared.on_message_dropped(old));
+        queue.take_all().iter().for_each(|message| shared.on_message_dropped(message));
     }
 }
 
@@ -95,17 +95,17 @@ async fn stream(
     if let Some(delay_ms) = shared.vote_delay_ms.get() {
         messages.metadata_mut().insert(rpc::streams::VOTE_DELAY_MS, (*delay_ms).into());
     }
-    let sending = client.raft(messages);
-    tokio::pin!(sending);
-    let ended = match tokio::time::timeout(shared.config.reconnect_max, &mut sending).await {
-        Ok(ended) => ended,
+    let call = client.raft(messages);
+    tokio::pin!(call);
+    let result = match tokio::time::timeout(shared.config.reconnect_max, &mut call).await {
+        Ok(result) => result,
         // The stream has stayed open for a while, so the other store has accepted it.
         Err(_) => {
             shared.failures.on_store_reachable(store_id);
-            sending.await
+            call.await
         }
     };
-    let broken = disconnect_reason(ended);
+    let broken = disconnect_reason(result);
     let queue = lock(&source).queue.take();
     (queue.expect("the message queue is still there, because no other task takes it"), broken)
 }
@@ -139,8 +139,8 @@ fn lock(source: &Mutex<Source>) -> MutexGuard<'_, Source> {
     source.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn disconnect_reason<T>(ended: Result<T, tonic::Status>) -> DisconnectReason {
-    ended
+fn disconnect_reason<T>(result: Result<T, tonic::Status>) -> DisconnectReason {
+    result
         .err()
         .map_or_else(|| "the other store closed the stream".to_owned(), |status| status.message().to_owned())
 }

@@ -94,7 +94,7 @@ impl FirstReleaseGate {
         let verified = verified.unwrap_or_else(|_| {
             Err("the sender did not respond in time to the message that verifies its cluster".to_owned())
         });
-        let store_id = verified.map_err(|why| unverified_sender_status(&why))?;
+        let store_id = verified.map_err(|reason| unverified_sender_status(&reason))?;
         log::info!(
             "store {store_id} uses the old protocol version 1: upgrade that store before you upgrade \
              the scheduler"
@@ -207,8 +207,8 @@ fn closed() -> Status {
     Status::failed_precondition(cluster::UPGRADE_THE_SENDER)
 }
 
-fn unverified_sender_status(why: &str) -> Status {
+fn unverified_sender_status(reason: &str) -> Status {
     Status::failed_precondition(format!(
-        "the stream has no cluster id, and its sender cannot be verified as a store of this cluster: {why}"
+        "the stream has no cluster id, and its sender cannot be verified as a store of this cluster: {reason}"
     ))
 }

@@ -18,10 +18,10 @@ pub trait RaftInbox: Send + Sync {
 
 /// Returns the gRPC status for a rejected Raft message: `FailedPrecondition` if it is addressed to another
 /// store, and `InvalidArgument` if it is malformed.
-pub fn refusal(refused: &InvalidPeerMessage) -> Status {
-    let why = refused.to_string();
-    match refused {
-        InvalidPeerMessage::OtherStore { .. } => Status::failed_precondition(why),
-        InvalidPeerMessage::Incomplete(_) => Status::invalid_argument(why),
+pub fn refusal(error: &InvalidPeerMessage) -> Status {
+    let reason = error.to_string();
+    match error {
+        InvalidPeerMessage::OtherStore { .. } => Status::failed_precondition(reason),
+        InvalidPeerMessage::Incomplete(_) => Status::invalid_argument(reason),
     }
 }

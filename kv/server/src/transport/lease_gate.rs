@@ -96,11 +96,11 @@ mod tests {
     #[test]
     fn leases_depend_only_on_stores_that_announce_a_long_enough_vote_delay() {
         let gate = LeaseGate::new(&RaftStoreConfig::default());
-        for enough in ["900", "5000"] {
-            assert_eq!(gate.problem_of(&stream(Some(enough))), None);
+        for long_delay in ["900", "5000"] {
+            assert_eq!(gate.problem_of(&stream(Some(long_delay))), None);
         }
-        for doubtful in [Some("899"), Some("soon"), None] {
-            assert!(gate.problem_of(&stream(doubtful)).is_some(), "{doubtful:?}");
+        for insufficient_delay in [Some("899"), Some("soon"), None] {
+            assert!(gate.problem_of(&stream(insufficient_delay)).is_some(), "{insufficient_delay:?}");
         }
         let index = RaftStoreConfig { read_mode: ReadMode::Index, ..RaftStoreConfig::default() };
         assert_eq!(LeaseGate::new(&index).problem_of(&stream(None)), None);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_to_probes_stay_as_they_are() {
+    fn withholding_a_lease_leaves_probe_responses_unchanged() {
         let msg_type = MessageType::MsgHeartbeatResponse.into();
         let mut response = Message { msg_type, context: probe_context(7, 1), ..Message::default() };
         withhold_lease(&mut response);

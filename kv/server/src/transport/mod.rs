@@ -53,7 +53,7 @@ use crate::metrics::Metrics;
 use crate::periodic::Periodic;
 use crate::resolver::Resolver;
 use reach::FailureTracker;
-use shared::{Attached, Lane, Shared, store_of};
+use shared::{AttachedStore, Lane, Shared, store_of};
 
 /// The gRPC transport to all other stores.
 pub struct ServerTransport {
@@ -143,7 +143,7 @@ impl ServerTransport {
     /// Sets the inbox that receives failure reports, and the source of snapshot files. The raftstore starts
     /// after its transport, and failures before this call are not reported to it.
     pub fn attach(&self, inbox: Arc<dyn RaftInbox>, snapshots: SnapManager) {
-        let is_first = self.shared.store.set(Attached { inbox, snapshots }).is_ok();
+        let is_first = self.shared.store.set(AttachedStore { inbox, snapshots }).is_ok();
         assert!(is_first, "a transport can be attached to only one store");
     }
 
@@ -170,7 +170,7 @@ impl Transport for ServerTransport {
         }
         match self.queue_to(store_of(&message), Lane::of(&message)).send(message) {
             Ok(()) => metrics.raft_sent.add(1),
-            Err(lost) => self.shared.on_message_dropped(&lost),
+            Err(dropped) => self.shared.on_message_dropped(&dropped),
         }
     }
 }
@@ -185,5 +185,5 @@ fn is_snapshot(message: &RaftMessage) -> bool {
 pub fn check_message(message: &RaftMessage, store_id: u64) -> Result<(), tonic::Status> {
     kv::raftstore::peer_message::PeerMessage::parse(message.clone(), store_id)
         .map(drop)
-        .map_err(|refused| refusal(&refused))
+        .map_err(|error| refusal(&error))
 }

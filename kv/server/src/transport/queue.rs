@@ -45,8 +45,8 @@ impl Sender {
     /// Enqueues a message. Returns it as the error if the queue is full or the receiver was dropped.
     pub(super) fn send(&self, message: RaftMessage) -> Result<(), Box<RaftMessage>> {
         let bytes = bytes_of(&message);
-        let before = self.waiting.fetch_add(bytes, Ordering::SeqCst);
-        if before > 0 && before + bytes > self.bytes_max {
+        let queued_bytes = self.waiting.fetch_add(bytes, Ordering::SeqCst);
+        if queued_bytes > 0 && queued_bytes + bytes > self.bytes_max {
             self.waiting.fetch_sub(bytes, Ordering::SeqCst);
             return Err(Box::new(message));
         }
@@ -69,12 +69,12 @@ impl Receiver {
 
     /// Removes and returns all queued messages.
     pub(super) fn take_all(&mut self) -> Vec<RaftMessage> {
-        let mut all = Vec::new();
+        let mut messages = Vec::new();
         while let Ok(message) = self.queue.try_recv() {
             self.on_dequeued(&message);
-            all.push(message);
+            messages.push(message);
         }
-        all
+        messages
     }
 
     /// Returns whether all senders have been dropped.
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_bounded_in_bytes() {
+    fn message_queue_is_bounded_in_bytes() {
         let (sender, mut receiver) = channel(10_000);
         // An empty queue accepts an oversized message, which could otherwise never be sent.
         sender.send(message(20_000)).unwrap();

@@ -31,33 +31,34 @@ struct Failures {
 
 impl FailureTracker {
     /// Records that a connection to a store broke or could not be opened, and logs that at a limited rate.
-    pub(super) fn on_connection_failed(&self, store_id: u64, why: &str) {
-        let mut known = self.lock();
-        let failure_log = known.stores.entry(store_id).or_default();
-        let what = format!("store {store_id} cannot be reached");
-        if let Some(told) = failure_log.on_failure(Instant::now(), &what, why) {
-            log::warn!("{told}");
+    pub(super) fn on_connection_failed(&self, store_id: u64, reason: &str) {
+        let mut failures = self.lock();
+        let failure_log = failures.stores.entry(store_id).or_default();
+        let description = format!("store {store_id} cannot be reached");
+        if let Some(line) = failure_log.on_failure(Instant::now(), &description, reason) {
+            log::warn!("{line}");
         }
     }
 
     /// Records that a store accepts messages, and logs the recovery if it was unreachable.
     pub(super) fn on_store_reachable(&self, store_id: u64) {
-        let over = self
+        let outage = self
             .lock()
             .stores
             .get_mut(&store_id)
             .and_then(|failure_log| failure_log.on_success(Instant::now()));
-        if let Some(time) = over {
+        if let Some(time) = outage {
             log::info!("store {store_id} is reachable again after an outage of {time}");
         }
     }
 
     /// Returns whether to report `peer` as unreachable now, which is allowed once per `REPORT_EVERY`.
     pub(super) fn should_report_unreachable(&self, peer: PeerKey, now: Instant) -> bool {
-        let mut known = self.lock();
-        let is_due = known.reported.get(&peer).is_none_or(|last| now.duration_since(*last) >= REPORT_EVERY);
+        let mut failures = self.lock();
+        let is_due =
+            failures.reported.get(&peer).is_none_or(|last| now.duration_since(*last) >= REPORT_EVERY);
         if is_due {
-            known.reported.insert(peer, now);
+            failures.reported.insert(peer, now);
         }
         is_due
     }
@@ -65,8 +66,8 @@ impl FailureTracker {
     /// Records a failed snapshot for `peer`. Returns the backoff before reporting it to Raft, which then
     /// retries.
     pub(super) fn on_snapshot_failed(&self, peer: PeerKey) -> Duration {
-        let mut known = self.lock();
-        let failures = known.failed_snapshots.entry(peer).or_default();
+        let mut tracked = self.lock();
+        let failures = tracked.failed_snapshots.entry(peer).or_default();
         *failures = failures.saturating_add(1);
         SNAPSHOT_PAUSE_MIN.saturating_mul(1 << (*failures - 1).min(16)).min(SNAPSHOT_PAUSE_MAX)
     }
@@ -86,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failed_snapshots_come_ever_more_slowly() {
+    fn failed_snapshots_back_off_exponentially() {
         let failures = FailureTracker::default();
         let waits: Vec<u64> =
             (0..8).map(|_| failures.on_snapshot_failed((1, 2)).as_millis() as u64).collect();
@@ -97,12 +98,12 @@ mod tests {
     }
 
     #[test]
-    fn a_storm_of_losses_is_reported_once() {
+    fn unreachable_reports_are_rate_limited_per_peer() {
         let failures = FailureTracker::default();
-        let began = Instant::now();
-        assert!(failures.should_report_unreachable((1, 2), began));
-        assert!(failures.should_report_unreachable((1, 3), began));
-        let times = (1..=1000).map(|millis| began + Duration::from_millis(millis));
+        let start = Instant::now();
+        assert!(failures.should_report_unreachable((1, 2), start));
+        assert!(failures.should_report_unreachable((1, 3), start));
+        let times = (1..=1000).map(|millis| start + Duration::from_millis(millis));
         assert_eq!(times.filter(|now| failures.should_report_unreachable((1, 2), *now)).count(), 10);
     }
 }

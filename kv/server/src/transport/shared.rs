@@ -64,7 +64,7 @@ pub(super) struct Shared {
     pub(super) resolver: Resolver,
     pub(super) metrics: Arc<Metrics>,
     pub(super) failures: FailureTracker,
-    pub(super) store: OnceLock<Attached>,
+    pub(super) store: OnceLock<AttachedStore>,
     /// The time in milliseconds for which this store's peers grant no vote after a message from a leader.
     /// Outgoing Raft streams announce this [vote delay](super::lease_gate).
     pub(super) vote_delay_ms: OnceLock<u64>,
@@ -73,21 +73,21 @@ pub(super) struct Shared {
 
 /// The transport's handles to the local raftstore: the inbox for Raft messages and delivery reports, and the
 /// manager of snapshot files.
-pub(super) struct Attached {
+pub(super) struct AttachedStore {
     pub(super) inbox: Arc<dyn RaftInbox>,
     pub(super) snapshots: SnapManager,
 }
 
 impl Shared {
-    /// Counts the Raft message `lost` as dropped in the metrics.
+    /// Counts `message` as dropped in the metrics.
     ///
     /// If the message is an append, also tells Raft that the receiver is unreachable. Otherwise the leader
     /// would assume that the appended entries are still in flight. Other messages need no report, because
     /// Raft resends them by itself.
-    pub(super) fn on_message_dropped(&self, lost: &RaftMessage) {
+    pub(super) fn on_message_dropped(&self, message: &RaftMessage) {
         self.metrics.raft_dropped.add(1);
-        let peer = (lost.region_id, peer_of(lost));
-        if Lane::of(lost) == Lane::Bulk
+        let peer = (message.region_id, peer_of(message));
+        if Lane::of(message) == Lane::Bulk
             && self.failures.should_report_unreachable(peer, Instant::now())
             && let Some(store) = self.store.get()
         {

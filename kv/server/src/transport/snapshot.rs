@@ -42,9 +42,9 @@ pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
             shared.metrics.snapshots_sent.add(1);
             SnapshotStatus::Finish
         }
-        Err(why) => {
+        Err(reason) => {
             log::warn!(
-                "cannot send a snapshot of region {} to store {}: {why}",
+                "cannot send a snapshot of region {} to store {}: {reason}",
                 message.region_id,
                 store_of(&message)
             );
@@ -68,23 +68,26 @@ async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> 
         .inspect_err(|_| shared.resolver.mark_stale(store_id))?;
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let first = SnapshotChunk { message: Some(message.clone()), data: Bytes::new() };
-    let reading = tokio::task::spawn_blocking({
+    let reader_task = tokio::task::spawn_blocking({
         let (chunk_bytes, metrics) = (shared.config.chunk_bytes, shared.metrics.clone());
-        let take = move |chunk| match Handle::current().block_on(chunks.send_timeout(chunk, ACCEPT_TIMEOUT)) {
-            Ok(()) => Ok(true),
-            Err(SendTimeoutError::Closed(_)) => Ok(false),
-            Err(SendTimeoutError::Timeout(_)) => Err(timeout_error()),
-        };
-        move || read_chunks(file, first, chunk_bytes, &take, &metrics)
+        let send_chunk =
+            move |chunk| match Handle::current().block_on(chunks.send_timeout(chunk, ACCEPT_TIMEOUT)) {
+                Ok(()) => Ok(true),
+                Err(SendTimeoutError::Closed(_)) => Ok(false),
+                Err(SendTimeoutError::Timeout(_)) => Err(timeout_error()),
+            };
+        move || read_chunks(file, first, chunk_bytes, &send_chunk, &metrics)
     });
     let mut client = TikvClient::new(channel).max_encoding_message_size(shared.config.message_bytes_max);
     let chunks = rpc::streams::stream_of(shared.cluster_id, ReceiverStream::new(receiver));
     let sent = client.snapshot(chunks);
-    tokio::pin!(sent, reading);
+    tokio::pin!(sent, reader_task);
     let (sent, read) = tokio::select! {
         // If the receiver aborts, the stream is dropped, which also stops the reader.
-        sent = &mut sent => (sent, reading.await),
-        read = &mut reading => (tokio::time::timeout(ACCEPT_TIMEOUT, sent).await.map_err(|_| timeout_error())?, read),
+        sent = &mut sent => (sent, reader_task.await),
+        read = &mut reader_task => {
+            (tokio::time::timeout(ACCEPT_TIMEOUT, sent).await.map_err(|_| timeout_error())?, read)
+        }
     };
     let read = read.map_err(|error| error.to_string())?;
     sent.map_err(|status| status.message().to_owned())?;
@@ -95,22 +98,23 @@ fn timeout_error() -> String {
     format!("the other store has not responded for {} s", ACCEPT_TIMEOUT.as_secs())
 }
 
-/// Feeds a snapshot to the callback `take`, which sends it chunk by chunk. `take` first receives the header
-/// chunk `first`. It then receives the contents of `file`, in chunks of at most `chunk_bytes` bytes.
+/// Feeds a snapshot to the callback `send_chunk`, which sends it chunk by chunk. `send_chunk` first receives
+/// the header chunk `first`. It then receives the contents of `file`, in chunks of at most `chunk_bytes`
+/// bytes.
 ///
-/// `take` returns `false` if the gRPC stream to the receiving store has closed. Reading then stops without an
-/// error, because the caller learns the reason from the result of that gRPC call.
+/// `send_chunk` returns `false` if the gRPC stream to the receiving store has closed. Reading then stops
+/// without an error, because the caller learns the reason from the result of that gRPC call.
 fn read_chunks(
     mut file: SnapSender,
     first: SnapshotChunk,
     chunk_bytes: usize,
-    take: &dyn Fn(SnapshotChunk) -> Result<bool, String>,
+    send_chunk: &dyn Fn(SnapshotChunk) -> Result<bool, String>,
     metrics: &Metrics,
 ) -> Result<(), String> {
     let mut next = Some(first);
     while let Some(chunk) = next {
         metrics.snapshot_bytes_sent.add(chunk.data.len() as u64);
-        if !take(chunk)? {
+        if !send_chunk(chunk)? {
             return Ok(());
         }
         let data = file.next_chunk(chunk_bytes).map_err(|error| error.to_string())?;
@@ -148,7 +152,7 @@ pub(crate) async fn receive_if(
     let message = first.and_then(|chunk| chunk.message);
     let message = message
         .ok_or_else(|| Status::invalid_argument("a snapshot stream must begin with its Raft message"))?;
-    let message = PeerMessage::parse(message, store_id).map_err(|refused| refusal(&refused))?;
+    let message = PeerMessage::parse(message, store_id).map_err(|invalid| refusal(&invalid))?;
     admit(message.from.store_id)?;
     let snapshot = message.snapshot().ok_or_else(|| {
         Status::invalid_argument("the Raft message that begins a snapshot stream must contain a snapshot")
@@ -165,10 +169,10 @@ pub(crate) async fn receive_if(
 /// Waits for the next chunk of a snapshot. The wait has a timeout, because only a limited number of snapshot
 /// transfers may run at once, and a stalled one would block another.
 async fn next(chunks: &mut Streaming<SnapshotChunk>) -> Result<Option<SnapshotChunk>, Status> {
-    let silent = |_| {
+    let timed_out = |_| {
         Status::deadline_exceeded(format!("received no snapshot chunk for {} s", CHUNK_TIMEOUT.as_secs()))
     };
-    tokio::time::timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(silent)?
+    tokio::time::timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(timed_out)?
 }
 
 fn snapshot_of(message: &RaftMessage) -> Option<&Snapshot> {
@@ -177,13 +181,13 @@ fn snapshot_of(message: &RaftMessage) -> Option<&Snapshot> {
 
 fn error_to_status(error: &kv::snap::Error) -> Status {
     use kv::snap::Error;
-    let why = error.to_string();
+    let reason = error.to_string();
     match error {
         Error::TooMany(_) | Error::Full { .. } | Error::NoSpace { .. } | Error::InUse(_) => {
-            Status::resource_exhausted(why)
+            Status::resource_exhausted(reason)
         }
-        Error::Malformed(_) => Status::invalid_argument(why),
-        Error::Corrupt { .. } => Status::data_loss(why),
-        _ => Status::internal(why),
+        Error::Malformed(_) => Status::invalid_argument(reason),
+        Error::Corrupt { .. } => Status::data_loss(reason),
+        _ => Status::internal(reason),
     }
 }

@@ -21,7 +21,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tools::bank::Bank;
 
-use crate::support::Draws;
+use crate::support::Rng;
 use crate::support::wait::{poll, until};
 
 const MANIFEST: &str = "backup.manifest";
@@ -36,7 +36,7 @@ fn manifest(directory: &Path) -> Option<Value> {
 /// Waits until the backup in `directory` has written at least `count` chunks of data. Returns the backup's
 /// manifest, the JSON record that describes its contents.
 async fn wait_for_chunks(directory: &Path, count: u64) -> Value {
-    poll("chunks", async || manifest(directory).filter(|found| found["chunks"].as_u64() >= Some(count))).await
+    poll("chunks", async || manifest(directory).filter(|json| json["chunks"].as_u64() >= Some(count))).await
 }
 
 fn chunk(directory: &Path, number: u64) -> PathBuf {
@@ -66,11 +66,11 @@ fn key_counts(summary: &Value) -> (u64, u64) {
 const BANK: Bank = Bank { accounts: 2000, balance: 100 };
 
 async fn transfer(mut client: Client, seed: u64, transfers: Arc<AtomicU64>, is_done: Arc<AtomicBool>) {
-    let mut draws = Draws(seed);
+    let mut rng = Rng(seed);
     while !is_done.load(Ordering::SeqCst) {
-        let accounts = (draws.below(BANK.accounts), draws.below(BANK.accounts));
-        let moved = Bank::transfer(&mut client, accounts, 1 + draws.below(50), None).await;
-        transfers.fetch_add(u64::from(moved.is_ok()), Ordering::SeqCst);
+        let accounts = (rng.below(BANK.accounts), rng.below(BANK.accounts));
+        let result = Bank::transfer(&mut client, accounts, 1 + rng.below(50), None).await;
+        transfers.fetch_add(u64::from(result.is_ok()), Ordering::SeqCst);
     }
 }
 
@@ -85,8 +85,8 @@ async fn a_backup_during_transfers_splits_gc_and_failures_restores_the_exact_sum
         |seed| tokio::spawn(transfer(source.client.clone(), seed, transfers.clone(), is_done.clone()));
     let clients = [1, 2, 3].map(start);
     let more_transfers = async || {
-        let goal = transfers.load(Ordering::SeqCst) + 30;
-        until("more transfers succeed", async || transfers.load(Ordering::SeqCst) >= goal).await;
+        let target_count = transfers.load(Ordering::SeqCst) + 30;
+        until("more transfers succeed", async || transfers.load(Ordering::SeqCst) >= target_count).await;
     };
     more_transfers().await;
 
@@ -122,7 +122,7 @@ async fn a_backup_during_transfers_splits_gc_and_failures_restores_the_exact_sum
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_snapshot_has_committed_transactions_whole_and_no_others() {
+async fn backup_contains_exactly_the_committed_transactions() {
     let mut source = Cluster::start(1, "").await;
     source.split(&encode_key(b"m")).await;
     // The versions of one key span several pages of a scan.
@@ -183,9 +183,9 @@ async fn a_killed_backup_resumes_with_its_snapshot() {
     source.put_raw("default", &raw).await;
     let parent = tempfile::tempdir().unwrap();
     let dir = &parent.path().join("new/backup");
-    let slow = ["--chunk-bytes", "10000", "--rate-limit", "30000"];
+    let slow_flags = ["--chunk-bytes", "10000", "--rate-limit", "30000"];
 
-    let backup = source.ctl("backup", dir, &slow);
+    let backup = source.ctl("backup", dir, &slow_flags);
     wait_for_chunks(dir, 2).await;
     backup.signal(Signal::STOP);
     source.ctl("backup", dir, &[]).fails_with("in use by another tinykv-ctl");
@@ -195,17 +195,17 @@ async fn a_killed_backup_resumes_with_its_snapshot() {
     target.ctl("restore", dir, &[]).fails_with("is unfinished");
     target.ctl("backup", dir, &[]).fails_with("the scheduler belongs to cluster");
     source.commit(&pairs("txn", 1100, 5)).await;
-    let first = fs::read(chunk(dir, 0)).unwrap();
-    fs::write(chunk(dir, 0), &first[1..]).unwrap();
+    let first_chunk = fs::read(chunk(dir, 0)).unwrap();
+    fs::write(chunk(dir, 0), &first_chunk[1..]).unwrap();
     source.ctl("backup", dir, &[]).fails_with("damaged");
-    fs::write(chunk(dir, 0), &first).unwrap();
+    fs::write(chunk(dir, 0), &first_chunk).unwrap();
     // A kill can leave these two files incomplete.
     fs::write(chunk(dir, interrupted["chunks"].as_u64().unwrap()), "torn").unwrap();
     fs::write(dir.join("backup.manifest.tmp"), "torn").unwrap();
 
     // The second kill comes amid the raw data.
     let backup = source.ctl("backup", dir, &["--chunk-bytes", "10000", "--rate-limit", "100000"]);
-    poll("raw data", async || manifest(dir).filter(|found| found["raw_keys"] != 0)).await;
+    poll("raw data", async || manifest(dir).filter(|json| json["raw_keys"] != 0)).await;
     drop(backup);
     let (summary, stderr) = source.ctl("backup", dir, &[]).succeeds();
     assert!(stderr.contains("resuming"), "{stderr}");
@@ -218,7 +218,7 @@ async fn a_killed_backup_resumes_with_its_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_hold_is_renewed_while_the_backup_runs_and_a_late_resume_is_rejected() {
+async fn backup_renews_its_safe_point_hold_and_rejects_a_late_resume() {
     // Only this test moves the safe point, so a late renewal does no harm.
     let mut source = Cluster::start(1, "version_life_ms = 0").await;
     Bank { accounts: 10, balance: 1 }.create_accounts(&mut source.client).await.unwrap();
@@ -254,7 +254,8 @@ async fn a_killed_restore_resumes_from_a_read_only_directory_despite_failures() 
 
     let mut target = Cluster::start(3, "").await;
     let restore = target.ctl("restore", dir.path(), &["--rate-limit", "10000"]);
-    poll("chunks", async || target.marker().await.filter(|found| found["chunks"].as_u64() >= Some(2))).await;
+    poll("chunks", async || target.marker().await.filter(|marker| marker["chunks"].as_u64() >= Some(2)))
+        .await;
     drop(restore);
     target.abandon_lock(&txn[900].0, "of a killed restore".into()).await;
     target.ctl("restore", &fixture(), &[]).fails_with("unfinished restore of another backup");
@@ -262,11 +263,11 @@ async fn a_killed_restore_resumes_from_a_read_only_directory_despite_failures() 
 
     let killed = target.marker().await.unwrap();
     let replaced = target.ctl("restore", dir.path(), &["--rate-limit", "10000"]);
-    poll("a resume", async || target.marker().await.filter(|found| found["run"] != killed["run"])).await;
+    poll("a resume", async || target.marker().await.filter(|marker| marker["run"] != killed["run"])).await;
     replaced.signal(Signal::STOP);
     let stopped = target.marker().await.unwrap();
     let restore = target.ctl("restore", dir.path(), &["--rate-limit", "50000"]);
-    poll("a takeover", async || target.marker().await.filter(|found| found["run"] != stopped["run"])).await;
+    poll("a takeover", async || target.marker().await.filter(|marker| marker["run"] != stopped["run"])).await;
     restore.signal(Signal::STOP);
     replaced.signal(Signal::CONT);
     replaced.fails_with("has taken over");
@@ -286,9 +287,9 @@ async fn a_killed_restore_resumes_from_a_read_only_directory_despite_failures() 
 async fn every_kind_of_damage_is_rejected_before_anything_is_written() {
     let (mut source, mut target) = (Cluster::start(1, "").await, Cluster::start(1, "").await);
     source.put_raw("default", &pairs("raw", 3, 100)).await;
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (dir, other) = (dir.path(), other.path());
-    for dir in [dir, other] {
+    let (dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, other_dir) = (dir.path(), other_dir.path());
+    for dir in [dir, other_dir] {
         assert_eq!(source.ctl("backup", dir, &["--chunk-bytes", "1"]).succeeds().0["chunks"], 3);
     }
     let rejected = |path: &Path, contents: Option<&[u8]>, message: &str| {
@@ -310,7 +311,7 @@ async fn every_kind_of_damage_is_rejected_before_anything_is_written() {
             flipped[at] ^= 1;
             rejected(&path, Some(&flipped), "damaged");
         }
-        rejected(&path, Some(&fs::read(other.join(path.file_name().unwrap())).unwrap()), "damaged");
+        rejected(&path, Some(&fs::read(other_dir.join(path.file_name().unwrap())).unwrap()), "damaged");
     }
     let (second, third) = (fs::read(chunk(dir, 1)).unwrap(), fs::read(chunk(dir, 2)).unwrap());
     fs::write(chunk(dir, 1), third).unwrap();
@@ -327,7 +328,7 @@ async fn every_kind_of_damage_is_rejected_before_anything_is_written() {
 
 /// Returns raw pairs that are edge cases: an empty value, a key of the maximum length, and keys that look
 /// like those of transactions.
-fn odd_pairs() -> Pairs {
+fn unusual_pairs() -> Pairs {
     let keys = [vec![0], encode_key(b"odd"), encode_version(b"odd", 5), vec![u8::MAX; KEY_BYTES_MAX]];
     keys.into_iter().enumerate().map(|(n, key)| (key.into(), vec![b'x'; n].into())).collect()
 }
@@ -337,7 +338,7 @@ async fn raw_data_of_all_column_families_is_restored_verbatim() {
     let (mut source, mut target) = (Cluster::start(1, "").await, Cluster::start(1, "").await);
     source.client.pd().claim_key_format(KeyFormat::Raw, false).await.unwrap();
     for cf in FAMILIES {
-        source.put_raw(cf, &[pairs(cf, 150, 10), odd_pairs()].concat()).await;
+        source.put_raw(cf, &[pairs(cf, 150, 10), unusual_pairs()].concat()).await;
     }
     // In a raw cluster, even a valid write record is raw data.
     source.put_raw("write", &[(encode_version(b"record", 2).into(), "P\x01v\x01x".into())]).await;
@@ -360,7 +361,7 @@ async fn a_cluster_that_mixes_raw_data_and_transactions_loses_neither() {
     source.commit(&[pairs("a", 200, 400), pairs("z", 200, 10)].concat()).await;
     source.commit(&txn).await;
     for cf in FAMILIES {
-        source.put_raw(cf, &odd_pairs()).await;
+        source.put_raw(cf, &unusual_pairs()).await;
     }
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(key_counts(&source.ctl("backup", dir.path(), &[]).succeeds().0), (400, 3 * 4));
@@ -368,7 +369,7 @@ async fn a_cluster_that_mixes_raw_data_and_transactions_loses_neither() {
     let (keys, values): (Vec<_>, Vec<_>) = txn.into_iter().map(|(key, value)| (key, Some(value))).unzip();
     assert!(Transaction::begin(&mut target.client).await.unwrap().get_all(&keys).await.unwrap() == values);
     for cf in FAMILIES {
-        for (key, value) in odd_pairs() {
+        for (key, value) in unusual_pairs() {
             assert_eq!(target.client.get(cf, &key).await.unwrap(), Some(value));
         }
     }
@@ -421,8 +422,8 @@ async fn a_backup_of_format_1_is_restored() {
 
     assert_eq!(key_counts(&target.ctl("restore", &fixture(), &[]).succeeds().0), (2, 3));
     let mut txn = Transaction::begin(&mut target.client).await.unwrap();
-    let found = txn.get_all(&["alice".into(), "bob".into()]).await.unwrap();
-    assert_eq!(found, [Some("70".into()), Some("30".into())]);
+    let values = txn.get_all(&["alice".into(), "bob".into()]).await.unwrap();
+    assert_eq!(values, [Some("70".into()), Some("30".into())]);
     for cf in FAMILIES {
         assert_eq!(target.client.get(cf, b"raw").await.unwrap(), Some(format!("in {cf}").into()));
     }

@@ -20,7 +20,7 @@ const CODES: u32 = 14;
 
 /// How the connection ends.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum End {
+enum Disconnect {
     /// The socket is closed without any frame.
     Close,
     /// RST_STREAM with this code.
@@ -42,7 +42,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 ///
 /// The client first opens a `BatchCommands` stream, over which it sends most requests. This function replies
 /// to that stream with valid response headers, so that the client can use it.
-async fn serve(mut socket: TcpStream, end: End, effects: &AtomicUsize) -> std::io::Result<()> {
+async fn serve(mut socket: TcpStream, end: Disconnect, effects: &AtomicUsize) -> std::io::Result<()> {
     const DATA: u8 = 0;
     const HEADERS: u8 = 1;
     const RST_STREAM: u8 = 3;
@@ -71,14 +71,15 @@ async fn serve(mut socket: TcpStream, end: End, effects: &AtomicUsize) -> std::i
         }
     };
     effects.fetch_add(1, Ordering::SeqCst);
-    let go_away =
-        |last: u32, code: u32| frame(GOAWAY, 0, 0, &[last.to_be_bytes(), code.to_be_bytes()].concat());
+    let go_away = |last_stream_id: u32, code: u32| {
+        frame(GOAWAY, 0, 0, &[last_stream_id.to_be_bytes(), code.to_be_bytes()].concat())
+    };
     socket
         .write_all(&match end {
-            End::Close => Vec::new(),
-            End::Reset(code) => frame(RST_STREAM, 0, stream, &code.to_be_bytes()),
-            End::GoAway(code) => go_away(stream, code),
-            End::GoAwayFromAll(code) => go_away(0, code),
+            Disconnect::Close => Vec::new(),
+            Disconnect::Reset(code) => frame(RST_STREAM, 0, stream, &code.to_be_bytes()),
+            Disconnect::GoAway(code) => go_away(stream, code),
+            Disconnect::GoAwayFromAll(code) => go_away(0, code),
         })
         .await?;
     socket.shutdown().await?;
@@ -101,38 +102,40 @@ async fn register(scheduler: &str, address: String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_ends_after_a_write_leaves_its_outcome_unknown() {
+async fn connection_loss_after_a_write_reports_an_unknown_outcome() {
     let dir = tempfile::tempdir().unwrap();
     let scheduler = scheduler::start(support::scheduler_options(dir.path(), 1)).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     register(&scheduler.addr.to_string(), listener.local_addr().unwrap().to_string()).await;
 
     let effects = Arc::new(AtomicUsize::new(0));
-    let (next, end) = watch::channel(End::Close);
-    let counted = effects.clone();
+    let (set_disconnect, end) = watch::channel(Disconnect::Close);
+    let effect_count = effects.clone();
     tokio::spawn(async move {
         loop {
             let (socket, _) = listener.accept().await.unwrap();
-            let (end, counted) = (*end.borrow(), counted.clone());
+            let (end, effect_count) = (*end.borrow(), effect_count.clone());
             // An error means that the client disconnected first.
-            tokio::spawn(async move { serve(socket, end, &counted).await });
+            tokio::spawn(async move { serve(socket, end, &effect_count).await });
         }
     });
     // A long timeout ensures that the reported error is the closed connection, even on a slow machine.
     let options = Options { repeat_unknown: false, ..crate::support::wait::client_options() };
-    let codes = (0..CODES).flat_map(|code| [End::Reset(code), End::GoAway(code), End::GoAwayFromAll(code)]);
-    for (number, end) in [End::Close].into_iter().chain(codes).enumerate() {
-        next.send_replace(end);
+    let codes = (0..CODES).flat_map(|code| {
+        [Disconnect::Reset(code), Disconnect::GoAway(code), Disconnect::GoAwayFromAll(code)]
+    });
+    for (number, end) in [Disconnect::Close].into_iter().chain(codes).enumerate() {
+        set_disconnect.send_replace(end);
         let mut client = Client::connect(&scheduler.addr.to_string(), options).await.unwrap();
-        let told = client.put("", b"k", b"v").await;
+        let result = client.put("", b"k", b"v").await;
         assert_eq!(effects.load(Ordering::SeqCst), number + 1, "{end:?}");
-        assert!(matches!(told, Err(Error::Unknown(_))), "{end:?}: {told:?}");
+        assert!(matches!(result, Err(Error::Unknown(_))), "{end:?}: {result:?}");
         // A compare-and-swap is never retried, whatever the options say: the retry would see the first
         // attempt's effect.
         let options = Options { repeat_unknown: true, ..options };
         let mut client = Client::connect(&scheduler.addr.to_string(), options).await.unwrap();
-        let told = client.compare_and_swap("", b"k", None, b"v").await;
-        assert!(matches!(told, Err(Error::Unknown(_))), "{end:?}: {told:?}");
+        let result = client.compare_and_swap("", b"k", None, b"v").await;
+        assert!(matches!(result, Err(Error::Unknown(_))), "{end:?}: {result:?}");
         effects.fetch_sub(1, Ordering::SeqCst);
     }
     scheduler.stop().await.unwrap();

@@ -108,11 +108,12 @@ async fn run_cases(fault: &str, scheduler: &str, start_fault: impl FnOnce()) -> 
     // A NAT forgets only a connection that is idle.
     tokio::time::sleep(Duration::from_millis(200)).await;
     let run = async |case: &mut Case| {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let error = case.run().await.err()?;
         // A slow machine stretches an upload, and a ping waits behind it. Only this operation cannot be repeated.
-        let may_be_ping =
-            fault == SLOW_LINK && matches!(case.operation, CompareAndSwap) && began.elapsed() > PING_TIMEOUT;
+        let may_be_ping = fault == SLOW_LINK
+            && matches!(case.operation, CompareAndSwap)
+            && started_at.elapsed() > PING_TIMEOUT;
         let is_unknown = matches!(error.downcast_ref(), Some(client::Error::Unknown(_)));
         (is_timed || !(may_be_ping && is_unknown)).then(|| format!("{}: {error}", case.name))
     };
@@ -123,7 +124,7 @@ async fn run_cases(fault: &str, scheduler: &str, start_fault: impl FnOnce()) -> 
 async fn every_operation_survives_every_fault() {
     let mut failures = Vec::new();
     // The last column says whether the connections to the store and to the scheduler die.
-    for (fault, bytes_per_second, dies) in [
+    for (fault, bytes_per_second, is_killed) in [
         (SLOW_LINK, Some(SLOW_BYTES_PER_SECOND), [false, false]),
         ("dead connection to the store", None, [true, false]),
         ("dead connections to both servers", None, [true, true]),
@@ -131,9 +132,10 @@ async fn every_operation_survives_every_fault() {
         let store = Proxy::start(bytes_per_second).await;
         let cluster = Cluster::start_with(1, |config| store.configure(config)).await;
         let scheduler = Proxy::start_for(cluster.scheduler_addr(), None).await;
-        let dying = [&store, &scheduler].into_iter().zip(dies).filter(|(_, dies)| *dies);
-        failures
-            .extend(run_cases(fault, &scheduler.addr, || dying.for_each(|(proxy, _)| proxy.silence())).await);
+        let targets = [&store, &scheduler].into_iter().zip(is_killed).filter(|(_, is_killed)| *is_killed);
+        failures.extend(
+            run_cases(fault, &scheduler.addr, || targets.for_each(|(proxy, _)| proxy.silence())).await,
+        );
         tokio::join!(store.close(), scheduler.close());
         cluster.stop().await;
     }

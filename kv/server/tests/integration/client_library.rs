@@ -26,7 +26,7 @@ async fn count_locks(client: &mut Client) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_example_runs() {
+async fn transfer_example_runs() {
     let (cluster, client) = three_regions().await;
     transfer::run(&cluster.scheduler_addr()).await.unwrap();
     assert_eq!(client.begin().await.unwrap().get("bob").await.unwrap().unwrap(), "80");
@@ -34,7 +34,7 @@ async fn the_example_runs() {
 }
 
 #[test]
-fn the_book_shows_the_example() {
+fn book_quotes_the_transfer_example() {
     let (_, program) = include_str!("../../../client/examples/transfer.rs").split_once("\n\n").unwrap();
     assert!(include_str!("../../../../docs/src/clients.md").contains(program), "update docs/src/clients.md");
 }

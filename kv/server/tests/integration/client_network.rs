@@ -84,13 +84,13 @@ fn a_connection_that_was_closed_between_two_calls_of_block_on_causes_no_unknown_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_names_its_cause() {
+async fn client_errors_include_their_cause() {
     let mut cluster = Cluster::start(1).await;
-    let mut patient = cluster.client().await;
-    let mut owner = patient.begin().await.unwrap();
+    let mut default_client = cluster.client().await;
+    let mut owner = default_client.begin().await.unwrap();
     owner.get_for_update("k").await.unwrap();
     let mut client =
-        Client::new(patient.pd().clone(), Options { timeout: Duration::ZERO, ..Options::default() });
+        Client::new(default_client.pd().clone(), Options { timeout: Duration::ZERO, ..Options::default() });
     let mut blocked = poll("a transaction begins", async || client.begin().await.ok()).await;
     // The writer gets its route and its connection while the scheduler runs.
     until("a read succeeds", async || blocked.get("k").await.is_ok()).await;

@@ -60,11 +60,12 @@ async fn no_request_stores_a_future_timestamp() {
     for ts in [now + at_ms(HOUR_MS), u64::MAX - 1] {
         let request = CommitRequest { context, start_version: now, keys: vec![KEY], commit_version: ts };
         assert_rejected(store.kv_commit(request).await, "in the future");
-        let all =
+        let whole_region =
             ResolveLockRequest { context, start_version: now, commit_version: ts, ..Default::default() };
-        let by_key = ResolveLockRequest { keys: vec![KEY], ..all.clone() };
+        let by_key = ResolveLockRequest { keys: vec![KEY], ..whole_region.clone() };
         let txn_infos = vec![TxnInfo { txn: now, status: ts }];
-        for resolve in [all, by_key, ResolveLockRequest { context, txn_infos, ..Default::default() }] {
+        for resolve in [whole_region, by_key, ResolveLockRequest { context, txn_infos, ..Default::default() }]
+        {
             assert_rejected(store.kv_resolve_lock(resolve).await, "in the future");
         }
     }
@@ -100,7 +101,7 @@ async fn no_request_stores_an_excessive_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_numbers_of_official_clients_are_accepted() {
+async fn timestamps_and_ttls_of_official_clients_are_accepted() {
     let cluster = Cluster::start(1).await;
     let (mut store, context) = cluster.direct(&KEY).await;
     // A transaction that has run for five hours, and asks for one more.
@@ -153,7 +154,7 @@ async fn a_transaction_commits_while_the_scheduler_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn numbers_from_before_an_upgrade_do_not_block_garbage_collection() {
+async fn extreme_timestamps_and_ttls_from_before_an_upgrade_do_not_block_gc() {
     let mut cluster = Cluster::start(1).await;
     cluster.set_key_format(KeyFormat::Mixed).await;
     let mut client = cluster.client().await;

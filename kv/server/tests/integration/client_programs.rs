@@ -61,7 +61,7 @@ async fn the_job_queue_completes_a_job() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
     let (cluster, mut client) = three_regions().await;
-    let (mut owner, mut rival) = (client.begin().await.unwrap(), client.begin().await.unwrap());
+    let (mut owner, mut contender) = (client.begin().await.unwrap(), client.begin().await.unwrap());
     owner.set_lock_ttl(TTL_MS);
     owner.get_for_update("job").await.unwrap();
     let first_ttl_ms = lock_on(&mut client, "job").await.unwrap().lock_ttl;
@@ -69,11 +69,11 @@ async fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
     // The rival comes only when a late heartbeat can do no harm.
     owner.set_lock_ttl(FOREVER_MS);
     wait_for_ttl(&mut client, "job", FOREVER_MS).await;
-    let taken = timeout(Duration::from_millis(TTL_MS), rival.get_for_update("job")).await;
-    assert!(taken.is_err(), "the rival has taken the lock");
+    let lock_result = timeout(Duration::from_millis(TTL_MS), contender.get_for_update("job")).await;
+    assert!(lock_result.is_err(), "the rival has taken the lock");
     owner.put("job", "done");
     owner.commit().await.unwrap();
-    assert_eq!(rival.get_for_update("job").await.unwrap().unwrap(), "done");
+    assert_eq!(contender.get_for_update("job").await.unwrap().unwrap(), "done");
     cluster.stop().await;
 }
 
@@ -125,12 +125,14 @@ async fn waiting_requests_share_one_connection_also_after_a_restart() {
     let mut cluster = Cluster::start_with(1, behind_proxy).await;
     let client = cluster.client().await;
     for _ in 0..2 {
-        let (mut clients, before, began) = (vec![client.clone(); 40], proxy.accepted(), Instant::now());
+        let (mut clients, accepted_before, started_at) =
+            (vec![client.clone(); 40], proxy.accepted(), Instant::now());
         assert!(
             join_all(clients.iter_mut().map(|client| client.get("", b"k"))).await.iter().all(Result::is_ok)
         );
         // On a slow machine, attempts to connect may time out, but each takes at least half a second.
-        let (opened, timeouts_max) = (proxy.accepted() - before, began.elapsed().as_millis() as usize / 500);
+        let (opened, timeouts_max) =
+            (proxy.accepted() - accepted_before, started_at.elapsed().as_millis() as usize / 500);
         assert!((1..=2 + timeouts_max).contains(&opened), "{opened} connections");
         cluster.stop_store(0).await;
         cluster.start_store_with(0, behind_proxy).await;
@@ -154,13 +156,13 @@ async fn a_conflict_is_retried_in_whatever_error_the_closure_wraps_it() {
         locked.await.unwrap();
         runs
     };
-    let (one, other) = tokio::join!(lock_both("a", "z"), lock_both("z", "a"));
-    assert!(one + other > 2, "there was no deadlock");
+    let (forward, backward) = tokio::join!(lock_both("a", "z"), lock_both("z", "a"));
+    assert!(forward + backward > 2, "there was no deadlock");
     cluster.stop().await;
 }
 
 #[test]
-fn a_client_works_on_any_runtime_while_its_first_one_is_idle_or_gone() {
+fn client_works_on_another_runtime_while_its_first_is_idle_or_dropped() {
     let servers = Runtime::new().unwrap();
     let (cluster, _) = servers.block_on(three_regions());
     let [first, second, third] =
@@ -183,13 +185,13 @@ fn a_client_works_on_any_runtime_while_its_first_one_is_idle_or_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handle_that_outlives_its_closure_commits_nothing() {
+async fn transaction_handle_that_outlives_its_closure_commits_nothing() {
     let (cluster, client) = three_regions().await;
-    let kept = client.in_transaction(|mut txn| async move {
+    let leaked = client.in_transaction(|mut txn| async move {
         txn.put("a", "value");
         Ok(txn)
     });
-    assert!(matches!(kept.await, Err(TransactError::Aborted(_))));
+    assert!(matches!(leaked.await, Err(TransactError::Aborted(_))));
     assert_eq!(client.begin().await.unwrap().get("a").await.unwrap(), None);
     cluster.stop().await;
 }
@@ -205,7 +207,7 @@ async fn poll_until_wait<T>(mut waits: u8, mut future: Pin<&mut impl Future<Outp
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_search_for_the_leading_scheduler_does_not_need_its_first_caller() {
+async fn scheduler_leader_search_continues_while_its_first_caller_is_suspended() {
     let mut cluster = Cluster::start(1).await;
     let mut pd = Pd::connect(&format!("{},{}", cluster.scheduler_addr(), free_address())).await.unwrap();
     cluster.stop_scheduler().await;

@@ -17,7 +17,7 @@ use tools::inspect::inspect;
 use crate::support::cluster::Cluster;
 use crate::support::raw_codec::{send_bytes, stream_of};
 use crate::support::wait::{TIMEOUT, poll, until};
-use crate::support::{Draws, assert_contains, channel};
+use crate::support::{Rng, assert_contains, channel};
 
 fn put(context: &Context, key: &str) -> RawPutRequest {
     let (key, context) = (key.to_owned().into(), Some(*context));
@@ -26,13 +26,16 @@ fn put(context: &Context, key: &str) -> RawPutRequest {
 
 /// Waits for a leader, and returns the index of its store.
 async fn leader(cluster: &Cluster) -> usize {
-    let leads = |store: &Running| store.board.peers().iter().any(|peer| peer.raft.role == raft::Role::Leader);
-    poll("a store leads", async || cluster.stores.iter().position(|store| store.as_ref().is_some_and(leads)))
-        .await
+    let is_leader =
+        |store: &Running| store.board.peers().iter().any(|peer| peer.raft.role == raft::Role::Leader);
+    poll("a store leads", async || {
+        cluster.stores.iter().position(|store| store.as_ref().is_some_and(is_leader))
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_stores_elect_and_serve() {
+async fn three_stores_elect_a_leader_and_serve_requests() {
     let cluster = Cluster::start(3).await;
     let mut client = cluster.client().await;
     client.put("", b"k", b"v").await.unwrap();
@@ -49,15 +52,15 @@ async fn three_stores_elect_and_serve() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_comes_back_whole_and_a_store_may_move() {
+async fn cluster_keeps_its_data_when_all_stores_restart_on_new_ports() {
     let mut cluster = Cluster::start(3).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
-    for place in 0..3 {
-        cluster.stop_store(place).await;
+    for index in 0..3 {
+        cluster.stop_store(index).await;
     }
     // Each store restarts on a new port, which the others must discover.
-    for place in 0..3 {
-        cluster.start_store(place).await;
+    for index in 0..3 {
+        cluster.start_store(index).await;
     }
     let mut client = cluster.client().await;
     assert_eq!(client.get("", b"k").await.unwrap().as_deref(), Some(&b"v"[..]));
@@ -66,7 +69,7 @@ async fn a_cluster_comes_back_whole_and_a_store_may_move() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_scheduler_may_be_away_for_those_who_know_their_way() {
+async fn client_with_cached_routes_works_while_the_scheduler_is_down() {
     let mut cluster = Cluster::start(3).await;
     let mut client = cluster.client().await;
     client.put("", b"k", b"1").await.unwrap();
@@ -74,13 +77,13 @@ async fn the_scheduler_may_be_away_for_those_who_know_their_way() {
     client.put("", b"k", b"2").await.unwrap();
     cluster.start_scheduler(3).await;
     // The restarted scheduler knows no leader until it receives a heartbeat.
-    let mut newcomer = cluster.client().await;
-    assert_eq!(newcomer.get("", b"k").await.unwrap().as_deref(), Some(&b"2"[..]));
+    let mut new_client = cluster.client().await;
+    assert_eq!(new_client.get("", b"k").await.unwrap().as_deref(), Some(&b"2"[..]));
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_minority_may_be_away_and_a_straggler_gets_a_snapshot() {
+async fn majority_serves_writes_and_a_lagging_follower_gets_a_snapshot() {
     let mut cluster = Cluster::start_with(3, |config| {
         config.raftstore.raft_log_gc_ticks = 2;
         config.raftstore.raft_log_gc_count_limit = 20;
@@ -88,8 +91,8 @@ async fn a_minority_may_be_away_and_a_straggler_gets_a_snapshot() {
     })
     .await;
     let mut client = cluster.client().await;
-    let away = (leader(&cluster).await + 1) % 3;
-    cluster.stop_store(away).await;
+    let lagging = (leader(&cluster).await + 1) % 3;
+    cluster.stop_store(lagging).await;
     for n in 0..200 {
         client.put("", format!("k{n:03}").as_bytes(), &[b'v'; 1000]).await.unwrap();
     }
@@ -98,52 +101,52 @@ async fn a_minority_may_be_away_and_a_straggler_gets_a_snapshot() {
         cluster.stores[leader].as_ref().unwrap().board.peers()[0].raft.first_index > 100
     })
     .await;
-    cluster.start_store(away).await;
+    cluster.start_store(lagging).await;
     until("the straggler installs a snapshot", async || {
-        let events = cluster.stores[away].as_ref().unwrap().board.events();
+        let events = cluster.stores[lagging].as_ref().unwrap().board.events();
         events.iter().any(|event| event.text.contains("snapshot installed"))
     })
     .await;
     // With another store stopped, the quorum needs the store that has caught up.
-    let other = 3 - away - leader;
+    let other = 3 - lagging - leader;
     cluster.stop_store(other).await;
     client.put("", b"last", b"1").await.unwrap();
     assert_eq!(client.scan("", b"k", b"l", 1000).await.unwrap().len(), 200);
     let applied =
-        |place: usize| cluster.stores[place].as_ref().unwrap().board.peers()[0].apply_state.applied_index;
-    let committed = |place: usize| cluster.stores[place].as_ref().unwrap().board.peers()[0].raft.commit;
+        |index: usize| cluster.stores[index].as_ref().unwrap().board.peers()[0].apply_state.applied_index;
+    let committed = |index: usize| cluster.stores[index].as_ref().unwrap().board.peers()[0].raft.commit;
     until("the straggler applies the last write", async || {
-        applied(away) >= committed(leader).max(committed(away))
+        applied(lagging) >= committed(leader).max(committed(lagging))
     })
     .await;
-    cluster.stop_store(away).await;
-    let told = inspect(&cluster.path(away), 10).unwrap();
-    assert!(told.contains("default 201 keys") && told.contains("put default \"last\""), "{told}");
+    cluster.stop_store(lagging).await;
+    let report = inspect(&cluster.path(lagging), 10).unwrap();
+    assert!(report.contains("default 201 keys") && report.contains("put default \"last\""), "{report}");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn region_errors_are_told_as_kvproto_has_them() {
+async fn region_errors_are_returned_in_kvproto_format() {
     // The leader of a single store cannot change.
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
-    let (mut client, right) = cluster.connect(0).await;
-    let told = async |client: &mut TikvClient<Channel>, context: Context| {
+    let (mut client, valid) = cluster.connect(0).await;
+    let region_error = async |client: &mut TikvClient<Channel>, context: Context| {
         client.raw_put(put(&context, "k")).await.unwrap().into_inner().region_error.unwrap()
     };
-    let newer = Context { region_epoch: Some(RegionEpoch { conf_ver: 9, version: 9 }), ..right };
-    let older = Context { region_epoch: Some(RegionEpoch { conf_ver: 0, version: 0 }), ..right };
+    let newer = Context { region_epoch: Some(RegionEpoch { conf_ver: 9, version: 9 }), ..valid };
+    let older = Context { region_epoch: Some(RegionEpoch { conf_ver: 0, version: 0 }), ..valid };
     for context in [newer, older] {
-        let error = told(&mut client, context).await;
-        assert_eq!(error.epoch_not_match.unwrap().current_regions[0].id, right.region_id);
+        let error = region_error(&mut client, context).await;
+        assert_eq!(error.epoch_not_match.unwrap().current_regions[0].id, valid.region_id);
     }
-    let error = told(&mut client, Context { region_id: 99, ..right }).await;
+    let error = region_error(&mut client, Context { region_id: 99, ..valid }).await;
     assert_eq!(error.region_not_found.unwrap().region_id, 99);
-    let elsewhere = Peer { store_id: 99, ..right.peer.unwrap() };
-    let error = told(&mut client, Context { peer: Some(elsewhere), ..right }).await;
+    let wrong_peer = Peer { store_id: 99, ..valid.peer.unwrap() };
+    let error = region_error(&mut client, Context { peer: Some(wrong_peer), ..valid }).await;
     assert_eq!(error.store_not_match.unwrap().request_store_id, 99);
-    assert!(told(&mut client, Context::default()).await.region_not_found.is_some());
-    client.raw_put(put(&right, "k")).await.unwrap();
+    assert!(region_error(&mut client, Context::default()).await.region_not_found.is_some());
+    client.raw_put(put(&valid, "k")).await.unwrap();
     cluster.stop().await;
 }
 
@@ -165,7 +168,7 @@ async fn a_follower_rejects_a_write_and_names_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_fits_no_entry_is_refused() {
+async fn command_too_large_for_a_raft_entry_is_rejected() {
     let cluster = Cluster::start_with(1, |config| config.raftstore.raft_entry_bytes_max = 4096).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     let (mut client, context) = cluster.connect(0).await;
@@ -191,11 +194,11 @@ fn message(store_id: u64) -> RaftMessage {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_of_another_cluster_are_refused_before_their_first_message() {
+async fn streams_of_another_cluster_are_rejected_before_their_first_message() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     let (mut client, context) = cluster.connect(0).await;
-    let (own, ours) = (context.peer.unwrap().store_id, cluster_id(&cluster));
+    let (store_id, local_cluster_id) = (context.peer.unwrap().store_id, cluster_id(&cluster));
     let append = || RaftMessage {
         region_id: context.region_id,
         to_peer: context.peer,
@@ -206,26 +209,26 @@ async fn streams_of_another_cluster_are_refused_before_their_first_message() {
             term: 1_000_000,
             ..eraftpb::Message::default()
         }),
-        ..message(own)
+        ..message(store_id)
     };
     let messages = || tokio_stream::once(append());
     let chunks = || tokio_stream::once(SnapshotChunk { message: Some(append()), data: bytes::Bytes::new() });
-    let refused = [
-        client.raft(stream_of(ours + 1, messages())).await.unwrap_err(),
+    let rejections = [
+        client.raft(stream_of(local_cluster_id + 1, messages())).await.unwrap_err(),
         client.raft(messages()).await.unwrap_err(),
-        client.snapshot(stream_of(ours + 1, chunks())).await.unwrap_err(),
+        client.snapshot(stream_of(local_cluster_id + 1, chunks())).await.unwrap_err(),
         client.snapshot(chunks()).await.unwrap_err(),
     ];
-    for status in refused {
+    for status in rejections {
         assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
-        let expected = format!("this store belongs to cluster {ours}, and the stream to ");
+        let expected = format!("this store belongs to cluster {local_cluster_id}, and the stream to ");
         assert!(status.message().starts_with(&expected), "{status}");
     }
     client.raw_put(put(&context, "k")).await.unwrap();
     let term = cluster.stores[0].as_ref().unwrap().board.peers()[0].raft.term;
     assert!(term < 1_000_000, "no message of a stranger has reached Raft");
     // The same messages with this cluster's id do reach Raft.
-    client.raft(stream_of(ours, messages())).await.unwrap();
+    client.raft(stream_of(local_cluster_id, messages())).await.unwrap();
     until("the message is heard", async || {
         cluster.stores[0].as_ref().unwrap().board.peers()[0].raft.term >= 1_000_000
     })
@@ -234,30 +237,33 @@ async fn streams_of_another_cluster_are_refused_before_their_first_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn senseless_raft_messages_end_the_stream_and_nothing_else() {
+async fn malformed_raft_messages_close_only_their_stream() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     let (mut client, context) = cluster.connect(0).await;
-    let (own, ours) = (context.peer.unwrap().store_id, cluster_id(&cluster));
-    let senseless = [
+    let (store_id, local_cluster_id) = (context.peer.unwrap().store_id, cluster_id(&cluster));
+    let malformed = [
         RaftMessage::default(),
-        RaftMessage { region_epoch: None, ..message(own) },
-        RaftMessage { message: None, ..message(own) },
-        RaftMessage { from_peer: None, ..message(own) },
-        RaftMessage { region_id: 0, ..message(own) },
+        RaftMessage { region_epoch: None, ..message(store_id) },
+        RaftMessage { message: None, ..message(store_id) },
+        RaftMessage { from_peer: None, ..message(store_id) },
+        RaftMessage { region_id: 0, ..message(store_id) },
     ];
-    for message in senseless {
-        let refused = client.raft(stream_of(ours, tokio_stream::once(message))).await.unwrap_err();
-        assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+    for message in malformed {
+        let status = client.raft(stream_of(local_cluster_id, tokio_stream::once(message))).await.unwrap_err();
+        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
     }
-    let refused = client.raft(stream_of(ours, tokio_stream::once(message(own + 1)))).await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition);
+    let status = client
+        .raft(stream_of(local_cluster_id, tokio_stream::once(message(store_id + 1))))
+        .await
+        .unwrap_err();
+    assert_eq!(status.code(), Code::FailedPrecondition);
     assert_eq!(
-        refused.message(),
-        format!("the Raft message is addressed to store {}, but this is store {own}", own + 1)
+        status.message(),
+        format!("the Raft message is addressed to store {}, but this is store {store_id}", store_id + 1)
     );
     // An unknown region, a future term and extreme numbers: the store only has to survive them.
-    let ends = eraftpb::Message {
+    let extreme = eraftpb::Message {
         term: u64::MAX,
         index: u64::MAX,
         commit: u64::MAX,
@@ -266,31 +272,31 @@ async fn senseless_raft_messages_end_the_stream_and_nothing_else() {
         to: 2,
         ..eraftpb::Message::default()
     };
-    let strangers = (0..20).map(move |kind| RaftMessage {
+    let unknown_region_messages = (0..20).map(move |kind| RaftMessage {
         region_id: 98,
-        message: Some(eraftpb::Message { msg_type: kind, ..ends.clone() }),
-        ..message(own)
+        message: Some(eraftpb::Message { msg_type: kind, ..extreme.clone() }),
+        ..message(store_id)
     });
-    let strangers = tokio_stream::iter(strangers.collect::<Vec<_>>());
-    client.raft(stream_of(ours, strangers)).await.unwrap();
+    let unknown_region_messages = tokio_stream::iter(unknown_region_messages.collect::<Vec<_>>());
+    client.raft(stream_of(local_cluster_id, unknown_region_messages)).await.unwrap();
     client.raw_put(put(&context, "k")).await.unwrap();
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_on_the_streams_ends_them_and_nothing_else() {
+async fn random_bytes_close_only_their_stream() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     let (mut client, context) = cluster.connect(0).await;
     let addr = cluster.stores[0].as_ref().unwrap().addr;
-    let mut draws = Draws(5);
+    let mut rng = Rng(5);
     for path in ["/tikvpb.Tikv/Raft", "/tikvpb.Tikv/Snapshot", "/tikvpb.Tikv/Nothing"] {
         for length in [1, 10, 1000, 100_000] {
             let channel = channel(addr).await;
-            let garbage: Vec<u8> = (0..length).map(|_| draws.below(256) as u8).collect();
+            let garbage: Vec<u8> = (0..length).map(|_| rng.below(256) as u8).collect();
             // Any error code is acceptable, as long as garbage is not accepted as a message.
-            let refused = send_bytes(channel, path, garbage.into(), cluster_id(&cluster)).await;
-            assert_ne!(refused.code(), Code::FailedPrecondition, "{refused}");
+            let status = send_bytes(channel, path, garbage.into(), cluster_id(&cluster)).await;
+            assert_ne!(status.code(), Code::FailedPrecondition, "{status}");
         }
     }
     client.raw_put(put(&context, "k")).await.unwrap();
@@ -298,28 +304,31 @@ async fn garbage_on_the_streams_ends_them_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_snapshots_are_refused_and_leave_nothing() {
+async fn damaged_snapshots_are_rejected_and_leave_no_files() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     let (mut client, context) = cluster.connect(0).await;
-    let own = context.peer.unwrap().store_id;
+    let store_id = context.peer.unwrap().store_id;
     let garbage = bytes::Bytes::from_static(b"\xff\xfe garbage \x00");
     let with_garbage = eraftpb::Message {
         msg_type: eraftpb::MessageType::MsgSnapshot as i32,
         snapshot: Some(eraftpb::Snapshot { data: garbage.clone(), ..eraftpb::Snapshot::default() }),
         ..eraftpb::Message::default()
     };
-    let first = |message| SnapshotChunk { message: Some(message), data: bytes::Bytes::new() };
+    let first_chunk = |message| SnapshotChunk { message: Some(message), data: bytes::Bytes::new() };
     let streams = [
         vec![],
         vec![SnapshotChunk { message: None, data: garbage.clone() }],
-        vec![first(message(own))],
-        vec![first(RaftMessage { message: Some(with_garbage), ..message(own) }), SnapshotChunk::default()],
+        vec![first_chunk(message(store_id))],
+        vec![
+            first_chunk(RaftMessage { message: Some(with_garbage), ..message(store_id) }),
+            SnapshotChunk::default(),
+        ],
     ];
     for chunks in streams {
-        let refused =
+        let status =
             client.snapshot(stream_of(cluster_id(&cluster), tokio_stream::iter(chunks))).await.unwrap_err();
-        assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
     }
     assert_eq!(std::fs::read_dir(cluster.path(0).join("snap")).unwrap().count(), 0);
     client.raw_put(put(&context, "k")).await.unwrap();
@@ -327,7 +336,7 @@ async fn damaged_snapshots_are_refused_and_leave_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_is_nearly_full_takes_no_writes_and_serves_reads() {
+async fn store_with_a_nearly_full_disk_rejects_writes_and_serves_reads() {
     let mut cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     cluster.stop_store(0).await;
@@ -342,14 +351,14 @@ async fn a_disk_that_is_nearly_full_takes_no_writes_and_serves_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_of_another_cluster_is_refused() {
+async fn store_of_another_cluster_is_rejected() {
     let mut cluster = Cluster::start(1).await;
     let other = Cluster::start(1).await;
     cluster.stop_store(0).await;
     let mut config = cluster.config(0);
     config.server.scheduler = other.scheduler_addr();
-    let refused = format!("{:#}", server::server::start(config).await.err().unwrap());
-    assert!(refused.contains("belongs to cluster") && refused.contains("--scheduler"), "{refused}");
+    let error = format!("{:#}", server::server::start(config).await.err().unwrap());
+    assert!(error.contains("belongs to cluster") && error.contains("--scheduler"), "{error}");
     cluster.start_store(0).await;
     cluster.stop().await;
     other.stop().await;
@@ -365,13 +374,13 @@ async fn a_damaged_log_entry_keeps_the_store_from_starting_and_is_named() {
     let region_id = cluster.stores[0].as_ref().unwrap().board.peers()[0].region.id;
     cluster.stop_store(0).await;
     let index = damage_last_entry(&cluster.path(0).join("raft"), region_id);
-    let refused = format!("{:#}", server::server::start(cluster.config(0)).await.err().unwrap());
-    assert_contains(&refused, &["corrupt", &format!("region {region_id}"), &index.to_string()]);
-    assert_contains(&refused, &["keep its directory", "start a new store", "tinykv-ctl inspect"]);
+    let error = format!("{:#}", server::server::start(cluster.config(0)).await.err().unwrap());
+    assert_contains(&error, &["corrupt", &format!("region {region_id}"), &index.to_string()]);
+    assert_contains(&error, &["keep its directory", "start a new store", "tinykv-ctl inspect"]);
     inspect(&cluster.path(0), u64::MAX).unwrap();
-    let told = inspect(&cluster.path(0), 3).unwrap();
-    assert!(told.contains("BROKEN") && told.contains(&index.to_string()), "{told}");
-    assert!(told.contains("keep this directory"), "{told}");
+    let report = inspect(&cluster.path(0), 3).unwrap();
+    assert!(report.contains("BROKEN") && report.contains(&index.to_string()), "{report}");
+    assert!(report.contains("keep this directory"), "{report}");
     cluster.stop().await;
 }
 
@@ -391,18 +400,20 @@ fn damage_last_entry(path: &std::path::Path, region_id: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_is_full_stops_the_store_and_loses_nothing() {
+async fn full_disk_stops_the_store_without_data_loss() {
     let mut cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"first", b"v").await.unwrap();
     cluster.stop_store(0).await;
-    let (path, aside) = (cluster.path(0), cluster.path(1));
-    std::fs::rename(&path, &aside).unwrap();
+    let (path, backup_path) = (cluster.path(0), cluster.path(1));
+    std::fs::rename(&path, &backup_path).unwrap();
     let Ok(disk) = SmallDisk::mount(&path, 24).map_err(|error| launcher::skip(format!("{error:#}"))) else {
         return cluster.stop().await;
     };
     // Journals are sparse files, and only fit if they stay sparse.
     let mut copy = std::process::Command::new("cp");
-    assert!(copy.args(["-a", "--sparse=always"]).arg(aside.join(".")).arg(path).status().unwrap().success());
+    assert!(
+        copy.args(["-a", "--sparse=always"]).arg(backup_path.join(".")).arg(path).status().unwrap().success()
+    );
     cluster.start_store(0).await;
     let (mut client, mut stopped) = (cluster.client().await, cluster.stores[0].take().unwrap());
     let mut acknowledged = 0;
@@ -417,8 +428,8 @@ async fn a_disk_that_is_full_stops_the_store_and_loses_nothing() {
         failure = tokio::time::timeout(TIMEOUT, stopped.failed()) => failure.expect("the store does not stop"),
         never = fill => never,
     };
-    let why = format!("{:#}", failure.unwrap_err());
-    assert!(why.contains("the store cannot continue"), "{why}");
+    let message = format!("{:#}", failure.unwrap_err());
+    assert!(message.contains("the store cannot continue"), "{message}");
     drop((stopped, client));
     disk.resize(512).unwrap();
     until("the connection ends, and with it the last use of the directory", async || {

@@ -71,14 +71,14 @@ fn every_numeric_option_warns_outside_its_range() {
     assert_eq!(Config::default().warnings(), [""; 0]);
     // Any seed is as good as another.
     for (section, key, _) in numeric_options().into_iter().filter(|(_, key, _)| key != "seed") {
-        let sensible = Config::sensible(&key).unwrap_or_else(|| panic!("add {key} to config/ranges.rs"));
+        let recommended = Config::sensible(&key).unwrap_or_else(|| panic!("add {key} to config/ranges.rs"));
         let warnings = |value: u64| parse(&section, &key, &value.to_string()).unwrap().warnings();
-        let (low, high) = sensible.range.clone().into_inner();
+        let (low, high) = recommended.range.clone().into_inner();
         assert_eq!([warnings(low), warnings(high)].concat(), [""; 0]);
         for value in [low - 1, high + 1] {
             assert_contains(
                 &warnings(value).concat(),
-                &[&key, &sensible.unit.format(value), &sensible.describe()],
+                &[&key, &recommended.unit.format(value), &recommended.describe()],
             );
         }
     }
@@ -90,10 +90,13 @@ fn every_numeric_option_warns_outside_its_range() {
 }
 
 #[test]
-fn unknown_names_get_a_suggestion() {
+fn unknown_option_names_get_a_suggestion() {
     for (section, key, _) in numeric_options() {
-        let other = if section == "server" { "raftstore" } else { "server" };
-        assert_contains(&parse(other, &key, "1").unwrap_err(), &[&format!("it belongs in [{section}]")]);
+        let other_section = if section == "server" { "raftstore" } else { "server" };
+        assert_contains(
+            &parse(other_section, &key, "1").unwrap_err(),
+            &[&format!("it belongs in [{section}]")],
+        );
         for wrong in [key.replace('_', "-").to_uppercase(), key[1..].to_owned()] {
             assert_contains(&parse(&section, &wrong, "1").unwrap_err(), &[&format!("did you mean {key}?")]);
         }
@@ -119,18 +122,18 @@ fn unknown_names_get_a_suggestion() {
 }
 
 #[test]
-fn certificates_are_read_in_both_spellings_and_never_ignored() {
-    let ours = "[security]\nca_path = 'a'\ncert_path = 'b'\nkey_path = 'c'\n";
-    let (_, security) = ConfigFile::parse(ours).unwrap().into_parts();
+fn certificate_options_are_read_in_both_spellings_and_never_ignored() {
+    let native_spelling = "[security]\nca_path = 'a'\ncert_path = 'b'\nkey_path = 'c'\n";
+    let (_, security) = ConfigFile::parse(native_spelling).unwrap().into_parts();
     assert_eq!([&security.ca_path, &security.cert_path, &security.key_path], ["a", "b", "c"].map(Path::new));
-    assert_eq!(ConfigFile::parse(&ours.replace('_', "-")).unwrap().into_parts().1, security);
-    assert_contains(&Config::parse(ours).unwrap_err().to_string(), &["use ConfigFile"]);
+    assert_eq!(ConfigFile::parse(&native_spelling.replace('_', "-")).unwrap().into_parts().1, security);
+    assert_contains(&Config::parse(native_spelling).unwrap_err().to_string(), &["use ConfigFile"]);
     let restricted = ConfigFile::parse("[security]\ncert-allowed-cn = ['a']").unwrap_err();
     assert_contains(&restricted.to_string(), &["unknown key cert-allowed-cn"]);
 }
 
 #[test]
-fn files_from_other_editors_are_read() {
+fn config_files_in_other_text_encodings_are_read() {
     let text = "\u{feff}raftstore = { snap_keep_ms = '1h' }\r\n[server]\r\npath = \"données\"\r\n";
     let utf16 = |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -177,10 +180,10 @@ fn every_numeric_flag_of_the_scheduler_takes_a_duration() {
         let options = |value| format!("{:?}", parse(flag, value).unwrap().options());
         assert_eq!(options("2m"), options("120"));
         assert_ne!(options("2m"), options("121"));
-        for (wrong, why) in
+        for (wrong, reason) in
             [("5500ms", "whole number"), ("1MiB", "a size"), ("-5", "negative"), ("1s", "least 5s")]
         {
-            assert_contains(&parse(flag, wrong).err().unwrap().to_string(), &[flag, wrong, why]);
+            assert_contains(&parse(flag, wrong).err().unwrap().to_string(), &[flag, wrong, reason]);
         }
     }
     assert_contains(&parse("--replace-after", "30").unwrap().warnings().concat(), &["did you mean \"30m\"?"]);
@@ -190,13 +193,13 @@ fn every_numeric_flag_of_the_scheduler_takes_a_duration() {
 #[test]
 fn every_run_time_option_takes_its_unit_and_has_a_range() {
     for tunable in TUNABLES.iter().filter(|tunable| !tunable.is_switch()) {
-        let sensible = tools::tuning::recommended_range(tunable.name).expect(tunable.name);
-        assert_eq!(sensible.warning(tunable.name, sensible.default), None);
-        assert!(tunable.range.0 <= *sensible.range.start() && *sensible.range.end() <= tunable.range.1);
+        let recommended = tools::tuning::recommended_range(tunable.name).expect(tunable.name);
+        assert_eq!(recommended.warning(tunable.name, recommended.default), None);
+        assert!(tunable.range.0 <= *recommended.range.start() && *recommended.range.end() <= tunable.range.1);
         let duration = tools::tuning::parse(tunable.name, "10m").ok();
         assert_eq!(duration, tunable.name.ends_with("-ms").then_some(Some(600_000)));
         let error = tools::tuning::parse(tunable.name, "1MiB").unwrap_err().to_string();
-        assert_contains(&error, &[tunable.name, "1MiB", sensible.unit.describe_syntax()]);
+        assert_contains(&error, &[tunable.name, "1MiB", recommended.unit.describe_syntax()]);
     }
 }
 
@@ -215,9 +218,9 @@ fn documented_fields(source: &str, name: &str) -> Vec<(String, String)> {
 
 const HEADER: &str = "| option | default | sensible range | meaning |\n|---|---|---|---|\n";
 
-fn row(name: &str, default: &str, range: &str, meaning: &str) -> String {
-    assert!(meaning.split(' ').count() >= 4, "{name} lacks a description");
-    format!("| `{name}` | {default} | {range} | {}. |\n", meaning.trim_end_matches('.'))
+fn row(name: &str, default: &str, range: &str, description: &str) -> String {
+    assert!(description.split(' ').count() >= 4, "{name} lacks a description");
+    format!("| `{name}` | {default} | {range} | {}. |\n", description.trim_end_matches('.'))
 }
 
 fn store_table((section, name, source): (&str, &str, &str)) -> String {
@@ -227,7 +230,7 @@ fn store_table((section, name, source): (&str, &str, &str)) -> String {
     fields.extend(documented_fields(include_str!("../../src/config/extra.rs"), "ExtraServerConfig"));
     fields.retain(|(key, _)| defaults.contains_key(key));
     assert_eq!(fields.len(), defaults.len(), "[{section}] has a key that is not a field of {name}");
-    let rows = fields.iter().map(|(key, meaning)| {
+    let rows = fields.iter().map(|(key, description)| {
         let default = match (&defaults[key], Unit::of_option(key)) {
             (Value::Number(ticks), Unit::Ticks) if ticks.as_u64() > Some(0) => {
                 let ms = ticks.as_u64().unwrap() * Config::default().raftstore.raft_base_tick_ms;
@@ -239,7 +242,12 @@ fn store_table((section, name, source): (&str, &str, &str)) -> String {
             (value, _) if value.is_null() || value == "" => "none".to_owned(),
             (value, _) => format!("`{value}`"),
         };
-        row(key, &default, &Config::sensible(key).map(|range| range.describe()).unwrap_or_default(), meaning)
+        row(
+            key,
+            &default,
+            &Config::sensible(key).map(|range| range.describe()).unwrap_or_default(),
+            description,
+        )
     });
     HEADER.to_owned() + &rows.collect::<String>()
 }
@@ -252,10 +260,10 @@ fn flags_table() -> String {
     let command = CommandLine::command();
     let rows = command.get_arguments().map(|arg| {
         let name = format!("--{}", arg.get_long().unwrap());
-        let meaning = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let description = arg.get_help().map(ToString::to_string).unwrap_or_default();
         // Code spans keep the book from turning two hyphens into a dash.
         let quote = |word: &str| if word.starts_with("--") { format!("`{word}`") } else { word.to_owned() };
-        let meaning = meaning.split(' ').map(quote).collect::<Vec<_>>().join(" ");
+        let description = description.split(' ').map(quote).collect::<Vec<_>>().join(" ");
         if let Some(flag) = DURATIONS.iter().find(|flag| flag.name == name) {
             let range = flag.sensible.describe()
                 + &accepted(Unit::Seconds, *flag.accepted.start(), *flag.accepted.end());
@@ -263,12 +271,12 @@ fn flags_table() -> String {
                 &name,
                 &format!("`{}`", Unit::Seconds.format(flag.sensible.default)),
                 &range,
-                &meaning,
+                &description,
             );
         }
         let absent = if arg.get_action().takes_values() { "none" } else { "off" };
         let default = arg.get_default_values().first().map(|value| format!("`{}`", value.display()));
-        row(&name, default.as_deref().unwrap_or(absent), "", &meaning)
+        row(&name, default.as_deref().unwrap_or(absent), "", &description)
     });
     HEADER.to_owned() + &rows.collect::<String>()
 }
@@ -301,13 +309,13 @@ fn the_reference_page_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src/configuration.md");
     let page = fs::read_to_string(&path).unwrap();
     let store = SECTIONS.map(|section| (section.0, store_table(section)));
-    let others = [("flags", flags_table()), ("tunables", tunables_table()), ("limits", limits_table())];
+    let other_tables = [("flags", flags_table()), ("tunables", tunables_table()), ("limits", limits_table())];
     assert_eq!(
         serde_json::to_value(ConfigFile::default()).unwrap().as_object().unwrap().len(),
         SECTIONS.len()
     );
     let mut expected = page.clone();
-    for (name, table) in store.into_iter().chain(others) {
+    for (name, table) in store.into_iter().chain(other_tables) {
         let marker = format!("<!-- options: {name} -->\n");
         let start = expected.find(&marker).expect(&marker) + marker.len();
         let end = start + expected[start..].find("<!-- end -->").unwrap();

@@ -17,7 +17,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::support;
-use crate::support::raw_codec::{never_end, stall};
+use crate::support::raw_codec::{send_without_closing, stall};
 use crate::support::wait::TIMEOUT;
 use crate::support::wait::until;
 use crate::support::{ANY_PORT, channel, standalone};
@@ -25,8 +25,10 @@ use crate::support::{ANY_PORT, channel, standalone};
 /// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(|_| panic!("it never happens that {what}"))
+async fn expect_in_time<T>(description: &str, step: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, step)
+        .await
+        .unwrap_or_else(|_| panic!("it never happens that {description}"))
 }
 
 async fn client(addr: &str) -> TikvClient<Channel> {
@@ -38,7 +40,7 @@ fn put(key: &str, bytes: usize) -> RawPutRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_take_no_descriptor_that_is_needed() {
+async fn idle_connections_do_not_exhaust_file_descriptors() {
     let dir = tempfile::tempdir().unwrap();
     // Lower both the soft and the hard limit, so that the store cannot raise its limit.
     let mut command = Command::new("sh");
@@ -60,42 +62,42 @@ async fn idle_connections_take_no_descriptor_that_is_needed() {
     }
     // An active client is still served, and its writes make the engine open files.
     for number in 0..14 {
-        let mut client = in_time("a connection is accepted", client(&addr)).await;
+        let mut client = expect_in_time("a connection is accepted", client(&addr)).await;
         let write = client.raw_put(put(&format!("k{number}"), 7 << 20));
-        let written = in_time("a write is answered", write).await.unwrap().into_inner();
+        let written = expect_in_time("a write is answered", write).await.unwrap().into_inner();
         assert_eq!(written, RawPutResponse::default());
         let read = RawGetRequest { key: format!("k{number}").into(), ..RawGetRequest::default() };
-        let found = in_time("a read is answered", client.raw_get(read)).await.unwrap().into_inner();
-        assert_eq!(found.value.len(), 7 << 20);
+        let response = expect_in_time("a read is answered", client.raw_get(read)).await.unwrap().into_inner();
+        assert_eq!(response.value.len(), 7 << 20);
     }
     server.check_running().unwrap();
     drop((alive, silent));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn those_who_fall_silent_are_let_go() {
+async fn unresponsive_clients_are_disconnected() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = standalone(dir.path());
     config.server.request_timeout_ms = 100;
     let running = server::server::start(config).await.unwrap();
     let (addr, status_addr) = (running.addr, running.status_addr.unwrap());
     // Three clients: one sends nothing, one vanishes after the preface, and one stalls in mid-request.
-    let ends = async |words: &[u8]| {
+    let send_until_closed = async |bytes: &[u8]| {
         let mut socket = TcpStream::connect(addr).await.unwrap();
-        socket.write_all(words).await.unwrap();
+        socket.write_all(bytes).await.unwrap();
         // A read error also means that the server has closed the connection.
         drop(socket.read_to_end(&mut Vec::new()).await);
     };
     let channel = channel(&addr).await;
     let stalled = async {
-        let refused = stall(channel, "/tikvpb.Tikv/RawPut").await;
-        assert_eq!(refused.code(), Code::DeadlineExceeded, "{refused}");
+        let status = stall(channel, "/tikvpb.Tikv/RawPut").await;
+        assert_eq!(status.code(), Code::DeadlineExceeded, "{status}");
     };
     tokio::join!(
-        in_time("a silent connection ends", ends(b"")),
-        in_time("half a greeting ends", ends(&HTTP2_PREFACE[..10])),
-        in_time("a connection that answers no ping ends", ends(HTTP2_PREFACE)),
-        in_time("half a request ends", stalled),
+        expect_in_time("a silent connection ends", send_until_closed(b"")),
+        expect_in_time("half a greeting ends", send_until_closed(&HTTP2_PREFACE[..10])),
+        expect_in_time("a connection that answers no ping ends", send_until_closed(HTTP2_PREFACE)),
+        expect_in_time("half a request ends", stalled),
     );
     // The status page allows few connections, and evicts idle ones for new clients.
     let idle: Vec<_> = (0..100).map(|_| TcpStream::connect(status_addr)).collect();
@@ -103,48 +105,50 @@ async fn those_who_fall_silent_are_let_go() {
     for socket in idle {
         open.push(socket.await.unwrap());
     }
-    assert_eq!(in_time("the page is served", support::http(status_addr, "/healthz")).await.0, 200);
+    assert_eq!(expect_in_time("the page is served", support::http(status_addr, "/healthz")).await.0, 200);
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_come_and_never_end_take_so_much_memory_together() {
+async fn unfinished_requests_share_one_memory_limit() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = standalone(dir.path());
     config.server.requests_bytes_max = 40 << 20;
     let running = server::server::start(config).await.unwrap();
     let addr = running.addr.to_string();
-    let long = Bytes::from(put("k", 9 << 20).encode_to_vec());
-    let (told, mut refused) = tokio::sync::mpsc::unbounded_channel();
+    let large_request = Bytes::from(put("k", 9 << 20).encode_to_vec());
+    let (sender, mut rejections) = tokio::sync::mpsc::unbounded_channel();
     let mut clients = tokio::task::JoinSet::new();
     for _ in 0..10 {
-        let (told, long) = (told.clone(), long.clone());
+        let (sender, large_request) = (sender.clone(), large_request.clone());
         let channel = channel(&addr).await;
-        clients.spawn(async move { told.send(never_end(channel, "/tikvpb.Tikv/RawPut", long).await) });
+        clients.spawn(async move {
+            sender.send(send_without_closing(channel, "/tikvpb.Tikv/RawPut", large_request).await)
+        });
     }
     // Four of these requests fit into the memory limit, and hold their memory until they time out.
     for _ in 0..6 {
-        let refused = in_time("one is refused", refused.recv()).await.unwrap();
-        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+        let status = expect_in_time("one is refused", rejections.recv()).await.unwrap();
+        assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
     }
-    let mut other = client(&addr).await;
-    in_time("others are served", other.raw_put(put("k", 1 << 20))).await.unwrap();
+    let mut other_client = client(&addr).await;
+    expect_in_time("others are served", other_client.raw_put(put("k", 1 << 20))).await.unwrap();
     clients.shutdown().await;
-    until("there is room again", async || other.raw_put(put("k", 20 << 20)).await.is_ok()).await;
+    until("there is room again", async || other_client.raw_put(put("k", 20 << 20)).await.is_ok()).await;
     running.stop().await.unwrap();
 }
 
 /// A storage whose scans block until the test releases them.
 #[derive(Clone, Default)]
-struct Slow(Arc<(Mutex<Progress>, Condvar)>);
+struct BlockingStorage(Arc<(Mutex<Progress>, Condvar)>);
 
 #[derive(Default)]
 struct Progress {
     scanning: usize,
-    may_end: bool,
+    is_released: bool,
 }
 
-impl Storage for Slow {
+impl Storage for BlockingStorage {
     fn writable_range(&self, _: &Context) -> Result<KeyRange> {
         Ok(KeyRange::default())
     }
@@ -158,7 +162,7 @@ impl Storage for Slow {
     }
 }
 
-impl Reader for Slow {
+impl Reader for BlockingStorage {
     fn get_cf(&self, _: Cf, _: &[u8]) -> Result<Option<Bytes>> {
         Ok(None)
     }
@@ -166,7 +170,7 @@ impl Reader for Slow {
     fn scan_cf(&self, _: Cf, _: &[u8], _: &[u8]) -> Result<Iter<'_>> {
         let mut progress = self.0.0.lock().unwrap();
         progress.scanning += 1;
-        while !progress.may_end {
+        while !progress.is_released {
             progress = self.0.1.wait(progress).unwrap();
         }
         Ok(Box::new(std::iter::empty()))
@@ -180,13 +184,14 @@ impl Reader for Slow {
 /// Tests that a server with only two worker threads still serves a new connection while the maximum number of
 /// scans are blocked.
 #[tokio::test(flavor = "multi_thread")]
-async fn scans_leave_the_threads_that_carry_connections_free() {
+async fn scans_do_not_block_the_network_threads() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let slow = Slow::default();
-    let storage = slow.clone();
+    let blocking_storage = BlockingStorage::default();
+    let storage = blocking_storage.clone();
     let addr = runtime.spawn(async move {
         let read_pools = support::read_pools(Arc::new(storage));
-        let service = Service::new(read_pools, None, None, Arc::default(), TIMEOUT, support::no_streams());
+        let service =
+            Service::new(read_pools, None, None, Arc::default(), TIMEOUT, support::unused_command_streams());
         support::serve(service).await.to_string()
     });
     let addr = addr.await.unwrap();
@@ -199,14 +204,14 @@ async fn scans_leave_the_threads_that_carry_connections_free() {
             })
         })
         .collect();
-    until("all scans read at once", async || slow.0.0.lock().unwrap().scanning >= 8).await;
+    until("all scans read at once", async || blocking_storage.0.0.lock().unwrap().scanning >= 8).await;
     // The connection of another store would be served like this one.
-    let mut other = in_time("a connection is served", client(&addr)).await;
-    in_time("a request is answered", other.raw_put(put("k", 1))).await.unwrap();
-    slow.0.0.lock().unwrap().may_end = true;
-    slow.0.1.notify_all();
+    let mut other_client = expect_in_time("a connection is served", client(&addr)).await;
+    expect_in_time("a request is answered", other_client.raw_put(put("k", 1))).await.unwrap();
+    blocking_storage.0.0.lock().unwrap().is_released = true;
+    blocking_storage.0.1.notify_all();
     for scan in scans {
-        in_time("a scan ends", scan).await.unwrap();
+        expect_in_time("a scan ends", scan).await.unwrap();
     }
     runtime.shutdown_background();
 }

@@ -16,11 +16,11 @@ const HALTED: &str = "is halted, because its data failed a consistency check";
 /// `raftstore` is the text of the `[raftstore]` section of their configuration.
 async fn start(raftstore: &str) -> Processes {
     let processes = Processes::start(raftstore).await;
-    let applied = |place: usize| processes.cluster.stores()[place].applied_index_sum().unwrap_or(0);
+    let applied = |index: usize| processes.cluster.stores()[index].applied_index_sum().unwrap_or(0);
     let committed =
         processes.cluster.stores().iter().filter_map(|store| store.metric_sum("tinykv_raft_commit").ok());
     let committed = committed.max().unwrap();
-    processes.until("all stores have the data", |_| (0..3).all(|place| applied(place) >= committed));
+    processes.until("all stores have the data", |_| (0..3).all(|index| applied(index) >= committed));
     processes
 }
 
@@ -49,11 +49,13 @@ async fn a_corrupt_leader_halts_and_is_replaced() {
     processes.restart(1);
     processes.ctl("put other 1").unwrap();
     processes.ctl(&format!("region transfer {region} 1")).unwrap();
-    processes.until("the tie is reported", |all| (1..=2).any(|id| all.log(id).contains("no majority")));
+    processes.until("the tie is reported", |processes| {
+        (1..=2).any(|id| processes.log(id).contains("no majority"))
+    });
     assert!((1..=3).all(|id| !processes.log(id).contains(HALTED)));
 
     processes.restart(3);
-    processes.until("store 1 halts", |all| all.log(1).contains(HALTED));
+    processes.until("store 1 halts", |processes| processes.log(1).contains(HALTED));
     processes.kill(1);
     assert!(processes.ctl("inspect store1").unwrap().contains("halted"), "the mark was reported too early");
     processes.restart(1);
@@ -89,7 +91,7 @@ async fn wrongly_marked_replicas_are_brought_back_and_outvote_the_corrupt_one() 
     }
     assert_eq!(processes.ctl("get key").unwrap(), "right\n");
     processes.restart(1);
-    processes.until("store 1 halts", |all| all.log(1).contains(HALTED));
+    processes.until("store 1 halts", |processes| processes.log(1).contains(HALTED));
     assert!(processes.ctl("get stray").unwrap_err().contains("there is no key"));
     assert!((2..=3).all(|id| !processes.log(id).contains(HALTED)));
 }

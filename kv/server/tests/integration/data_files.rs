@@ -63,16 +63,16 @@ impl Server {
         Ok(())
     }
 
-    /// Checks that the server fails with all of `words`, and does not call its data corrupt.
-    fn expect_rejection(&mut self, prefix: &str, words: &[&str]) {
-        let output = self.start(prefix).expect_err(words[0]);
-        assert_contains(&output, words);
+    /// Checks that the server fails with all of `expected`, and does not call its data corrupt.
+    fn expect_rejection(&mut self, prefix: &str, expected: &[&str]) {
+        let output = self.start(prefix).expect_err(expected[0]);
+        assert_contains(&output, expected);
         assert!(!output.contains("corrupt"), "{output}");
     }
 }
 
 #[test]
-fn a_foreign_file_is_named_and_kept() {
+fn foreign_file_in_the_data_directory_is_reported_and_kept() {
     for mut server in [Server::store(), Server::scheduler()] {
         for (create, name) in [
             ("touch", "keyspaces/1/tables/.gitkeep"),
@@ -104,7 +104,7 @@ fn a_stray_creation_marker_deletes_nothing() {
 }
 
 #[test]
-fn an_unmounted_disk_is_not_taken_for_a_new_or_corrupt_one() {
+fn unmounted_disk_is_not_mistaken_for_a_new_or_corrupt_one() {
     for (mut server, links, mount_points) in [
         (
             Server::store(),
@@ -124,7 +124,7 @@ fn an_unmounted_disk_is_not_taken_for_a_new_or_corrupt_one() {
 }
 
 #[test]
-fn an_inaccessible_file_is_named() {
+fn inaccessible_data_file_is_named_in_the_error() {
     // Without these capabilities, modes apply to root too.
     let as_user = match rustix::process::getuid().is_root() {
         true => "HOW='exec setpriv --bounding-set=-dac_override,-dac_read_search'",
@@ -136,10 +136,10 @@ fn an_inaccessible_file_is_named() {
             server.expect_rejection(as_user, &[&format!("{}/{name}", server.db), "Permission denied"]);
             server.run(&format!("chmod 700 $db/{name}"));
         }
-        let top = server.db.trim_end_matches("/kv/data/db");
-        server.run(&format!("chmod 0 {top}"));
-        server.expect_rejection(as_user, &[&format!("correct the owner or the mode of {top}")]);
-        server.run(&format!("chmod 700 {top}"));
+        let data_dir = server.db.trim_end_matches("/kv/data/db");
+        server.run(&format!("chmod 0 {data_dir}"));
+        server.expect_rejection(as_user, &[&format!("correct the owner or the mode of {data_dir}")]);
+        server.run(&format!("chmod 700 {data_dir}"));
         server.start(as_user).unwrap();
     }
 }

@@ -21,7 +21,7 @@ fn is_restarted(site: &mut Site, command: &str, reason: &str) -> bool {
 }
 
 #[test]
-fn the_units_restart_only_errors_that_time_may_cure() {
+fn systemd_units_restart_only_after_transient_errors() {
     let mut site = Site::start(1, "");
     site.ctl("put a 1");
     for (command, reason) in [
@@ -65,7 +65,7 @@ fn the_units_restart_only_errors_that_time_may_cure() {
 }
 
 #[test]
-fn the_guide_installs_the_programs_where_the_units_expect_them() {
+fn guide_installs_the_programs_where_the_systemd_units_expect_them() {
     let read =
         |path: &str| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path));
     let guide = read("docs/src/deploying.md").unwrap();

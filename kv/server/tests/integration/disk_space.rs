@@ -22,7 +22,7 @@ const KEYS: usize = 10;
 const VALUE_BYTES: usize = 1 << 20;
 const DATA_BYTES: u64 = (KEYS * VALUE_BYTES) as u64;
 
-fn hurry(config: &mut Config) {
+fn speed_up_compaction(config: &mut Config) {
     config.raftstore.compaction_check_ms = 200;
     config.server.version_life_ms = 0;
     (config.raftstore.raft_log_gc_ticks, config.raftstore.raft_log_idle_ticks) = (2, 4);
@@ -34,7 +34,7 @@ async fn fill(client: &mut Client) {
     }
 }
 
-async fn until_small(path: &Path) {
+async fn wait_until_shrunk(path: &Path) {
     until("the directory is small", async || used(path) < DATA_BYTES / 4).await;
 }
 
@@ -55,8 +55,8 @@ async fn deletions_free_both_databases_across_a_restart() {
     }
     cluster.stop_store(0).await;
     assert!(used(&cluster.path(0)) > 2 * DATA_BYTES);
-    cluster.start_store_with(0, hurry).await;
-    until_small(&cluster.path(0)).await;
+    cluster.start_store_with(0, speed_up_compaction).await;
+    wait_until_shrunk(&cluster.path(0)).await;
     let mut client = cluster.client().await;
     assert_eq!(client.get("", b"k0").await.unwrap().unwrap().len(), VALUE_BYTES);
     assert_eq!(client.get("", b"k1").await.unwrap(), None);
@@ -64,8 +64,8 @@ async fn deletions_free_both_databases_across_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn collected_versions_free_their_space() {
-    let mut cluster = Cluster::start_with(1, hurry).await;
+async fn garbage_collection_frees_the_space_of_old_versions() {
+    let mut cluster = Cluster::start_with(1, speed_up_compaction).await;
     let mut client = cluster.client().await;
     for _ in 0..KEYS {
         commit(&mut client, "key", &vec![7; VALUE_BYTES]).await.unwrap();
@@ -76,36 +76,36 @@ async fn collected_versions_free_their_space() {
     // Garbage collection starts only now, so that it cannot overtake a slow transaction.
     cluster.stop_store(0).await;
     let with_gc = |config: &mut Config| {
-        hurry(config);
+        speed_up_compaction(config);
         config.server.version_life_ms = 1000;
     };
     cluster.start_store_with(0, with_gc).await;
-    until_small(&cluster.path(0)).await;
+    wait_until_shrunk(&cluster.path(0)).await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_replica_frees_its_space() {
     let cluster = Cluster::start_with(2, |config| {
-        hurry(config);
+        speed_up_compaction(config);
         // Only the store that loses its replica needs to compact.
         config.raftstore.compaction_check_ms = if config.server.path.ends_with("store1") { 200 } else { 0 };
     })
     .await;
     let mut client = cluster.client().await;
     fill(&mut client).await;
-    let id_of = |place: usize| cluster.stores[place].as_ref().unwrap().board.identity().store.id;
+    let id_of = |index: usize| cluster.stores[index].as_ref().unwrap().board.identity().store.id;
     let region_id = client.pd().region_at(b"").await.unwrap().region.id;
     let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
     regions.transfer_leader(region_id, id_of(0)).await.unwrap();
     until("the replica is removed", async || regions.remove_peer(region_id, id_of(1)).await.is_ok()).await;
-    until_small(&cluster.path(1)).await;
+    wait_until_shrunk(&cluster.path(1)).await;
     let error = ctl(&["--scheduler", &cluster.scheduler_addr(), "compact", "99"]).unwrap_err();
     assert!(error.contains("no store 99"), "{error}");
-    let printed = ctl(&["--scheduler", &cluster.scheduler_addr(), "compact", &id_of(1).to_string()]).unwrap();
+    let output = ctl(&["--scheduler", &cluster.scheduler_addr(), "compact", &id_of(1).to_string()]).unwrap();
     assert!(
-        printed.starts_with(&format!("store {} at ", id_of(1))) && printed.lines().count() == 1,
-        "{printed}"
+        output.starts_with(&format!("store {} at ", id_of(1))) && output.lines().count() == 1,
+        "{output}"
     );
     cluster.stop().await;
 }
@@ -138,10 +138,10 @@ async fn a_standalone_store_below_its_reserve_deletes_and_compacts_on_request() 
         assert_eq!(tikv.raw_delete(delete).await.unwrap().into_inner().region_error, None);
     }
     assert!(used(dir.path()) > DATA_BYTES);
-    let printed = ctl(&["--json", "compact", "--addr", &store.addr.to_string()]).unwrap();
-    let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
-    assert!(printed["bytes_before"].as_u64().unwrap() > DATA_BYTES, "{printed}");
-    until_small(dir.path()).await;
+    let output = ctl(&["--json", "compact", "--addr", &store.addr.to_string()]).unwrap();
+    let output: serde_json::Value = serde_json::from_str(&output).unwrap();
+    assert!(output["bytes_before"].as_u64().unwrap() > DATA_BYTES, "{output}");
+    wait_until_shrunk(dir.path()).await;
     drop(tikv);
     store.stop().await.unwrap();
 }

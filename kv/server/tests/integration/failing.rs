@@ -32,11 +32,11 @@ fn keyspaces(path: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns an empty directory in `/proc` or `/sys`, in which not even root can create a file.
-fn barren() -> Option<&'static Path> {
+fn unwritable_directory() -> Option<&'static Path> {
     let candidates = ["/proc/driver", "/proc/fs/nfsd", "/sys/fs/pstore", "/sys/kernel/software_nodes"];
     let is_empty = |path: &&Path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
-    let is_barren = |path: &&Path| is_empty(path) && fs::File::create(path.join("tinykv-test")).is_err();
-    candidates.into_iter().map(Path::new).filter(is_empty).find(is_barren)
+    let is_unwritable = |path: &&Path| is_empty(path) && fs::File::create(path.join("tinykv-test")).is_err();
+    candidates.into_iter().map(Path::new).filter(is_empty).find(is_unwritable)
 }
 
 /// Creates a database at `path` that is set up to fail in a background flush, once the test opens it.
@@ -44,8 +44,8 @@ fn barren() -> Option<&'static Path> {
 /// The database has unflushed writes in its write-ahead logs, as after a crash, so opening it starts a flush.
 /// That flush cannot create its files, because the table directories are links to an unwritable directory.
 /// Returns `None` if this system has no unwritable directory.
-fn unwritten_memory(path: &Path) -> Option<()> {
-    let barren = barren()?;
+fn create_unflushable_database(path: &Path) -> Option<()> {
+    let unwritable_directory = unwritable_directory()?;
     let engine = FjallEngine::open(path, &Cf::ALL).unwrap();
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, "k".to_owned(), vec![7; 1000]);
@@ -53,20 +53,20 @@ fn unwritten_memory(path: &Path) -> Option<()> {
     engine.sync().unwrap();
     drop(engine);
     let journals = path.join("data/db");
-    for next in 1..6 {
+    for journal_id in 1..6 {
         // fjall treats every journal but the last as a full memtable.
-        fs::copy(journals.join("0.jnl"), journals.join(format!("{next}.jnl"))).unwrap();
+        fs::copy(journals.join("0.jnl"), journals.join(format!("{journal_id}.jnl"))).unwrap();
     }
     for keyspace in keyspaces(path) {
         let tables = keyspace.join("tables");
         fs::remove_dir(&tables).unwrap();
-        symlink(barren, &tables).unwrap();
+        symlink(unwritable_directory, &tables).unwrap();
     }
     Some(())
 }
 
 #[test]
-fn a_database_that_fails_at_the_start_ends_a_store_that_serves_nobody() {
+fn database_failure_during_startup_makes_the_store_exit() {
     // The second store waits for a scheduler that does not exist, so only the failure can end it. Each store
     // needs its own directory, because a start marks the directory as standalone or not.
     for flags in [&["--standalone"][..], &["--scheduler", "127.0.0.1:1"]] {
@@ -79,7 +79,7 @@ fn a_database_that_fails_at_the_start_ends_a_store_that_serves_nobody() {
             bootstrap_store(&Engines { raft: open("raft", &[Cf::Raft]), kv: open("kv", &Cf::ALL) }, 1, 1)
                 .unwrap();
         }
-        if unwritten_memory(&path.join("kv")).is_none() {
+        if create_unflushable_database(&path.join("kv")).is_none() {
             return launcher::skip("this system has no empty directory in which root cannot create a file");
         }
         expect_database_failure(spawn_store(&path, flags));
@@ -87,7 +87,7 @@ fn a_database_that_fails_at_the_start_ends_a_store_that_serves_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_fails_in_the_background_ends_a_store_that_is_idle() {
+async fn background_database_failure_makes_an_idle_store_exit() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     let mut store = spawn_store(&path, &["--standalone"]);
@@ -135,7 +135,7 @@ fn a_server_that_loses_its_files_exits() {
 }
 
 #[test]
-fn a_start_that_waits_for_its_disk_hears_signals() {
+fn startup_blocked_on_the_disk_exits_on_a_signal() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     drop(FjallEngine::open(path.join("kv"), &Cf::ALL).unwrap());
@@ -156,7 +156,7 @@ fn an_idle_store_notices_a_hung_disk_and_still_exits_on_sigterm() {
     let mut site = Site::new();
     let disk = match Preload::disk(&site.path("disk")) {
         Ok(disk) => disk,
-        Err(why) => return launcher::skip(why),
+        Err(reason) => return launcher::skip(reason),
     };
     let flags = "--standalone --path data --addr 127.0.0.1:0 --status-addr ''";
     site.spawn("store", &format!("{} tinykv-server {flags}", disk.variables()));
@@ -178,11 +178,11 @@ fn open_for_writing(pipe: &Path) -> Option<fs::File> {
 
 /// The disk needs 24 s for the snapshot, and a store is stalled after 15 s without progress.
 #[test]
-fn a_large_snapshot_on_a_slow_disk_is_no_stall() {
+fn large_snapshot_on_a_slow_disk_is_not_reported_as_a_stall() {
     let mut site = Site::start(1, "--manual");
     let disk = match Preload::disk(&site.path("disk")) {
         Ok(disk) => disk,
-        Err(why) => return launcher::skip(why),
+        Err(reason) => return launcher::skip(reason),
     };
     for key in 0..6 {
         let put = format!("head -c 4000000 /dev/zero | tr '\\0' v | tinykv-ctl put {key}");

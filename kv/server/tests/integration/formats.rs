@@ -30,11 +30,11 @@ fn open(format: u32) {
 }
 
 #[test]
-fn format_1_opens() {
+fn data_of_format_1_opens() {
     open(1);
 }
 
 #[test]
-fn format_2_opens() {
+fn data_of_format_2_opens() {
     open(2);
 }

@@ -27,9 +27,9 @@ struct Snapshot {
     committed_locks: Vec<u64>,
 }
 
-fn nested(number: u32, inner: Vec<u8>) -> Vec<u8> {
+fn encode_nested(tag: u32, inner: Vec<u8>) -> Vec<u8> {
     let mut encoded = Vec::new();
-    encoded_bytes::encode(number, &inner, &mut encoded);
+    encoded_bytes::encode(tag, &inner, &mut encoded);
     encoded
 }
 
@@ -43,11 +43,11 @@ impl Snapshot {
         let mut context = Vec::new();
         uint64::encode_packed(13, &self.resolved_locks, &mut context);
         uint64::encode_packed(22, &self.committed_locks, &mut context);
-        let request = [nested(1, context), request.encode_to_vec()].concat();
+        let request = [encode_nested(1, context), request.encode_to_vec()].concat();
         if !self.is_batched {
             return C::Answer::decode(call(self.store.clone(), C::PATH, request).await.unwrap()).unwrap();
         }
-        let mut batch = nested(1, nested(C::FIELDS.command, request));
+        let mut batch = encode_nested(1, encode_nested(C::FIELDS.command, request));
         uint64::encode(2, &1, &mut batch);
         let response = call(self.store.clone(), "/tikvpb.Tikv/BatchCommands", batch).await.unwrap();
         let response = BatchCommandsResponse::decode(response).unwrap().responses.remove(0).cmd.unwrap();
@@ -139,7 +139,7 @@ async fn resolve(store: &Channel, lock: &LockInfo) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_get_at_the_maximum_timestamp_passes_the_lock_of_a_second_transaction() {
+async fn get_at_the_maximum_timestamp_bypasses_the_lock_of_a_second_transaction() {
     for is_batched in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let running = server::server::start(support::standalone(dir.path())).await.unwrap();
@@ -152,17 +152,17 @@ async fn a_get_at_the_maximum_timestamp_passes_the_lock_of_a_second_transaction(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reads_pass_the_locks_of_finished_transactions() {
+async fn reads_bypass_the_locks_of_finished_transactions() {
     let dir = tempfile::tempdir().unwrap();
     let running = server::server::start(support::standalone(dir.path())).await.unwrap();
-    let (store, long) = (channel(running.addr).await, "long".repeat(100));
+    let (store, long_value) = (channel(running.addr).await, "long".repeat(100));
     // Columns: key, its old value, start timestamp, new value, whether that is committed, and the visible
     // value.
     let cases = [
         ("a", Some("old"), 20, None, true, None),
         ("b", Some("old"), 21, Some("new"), true, Some("new")),
         ("c", None, 22, Some("new"), false, None),
-        ("d", None, 23, Some(&long[..]), true, Some(&long[..])),
+        ("d", None, 23, Some(&long_value[..]), true, Some(&long_value[..])),
         ("e", Some("old"), 24, None, false, Some("old")),
         ("f", Some("old"), READ_TS - 1, Some("too late"), true, Some("old")),
         ("g", None, READ_TS - 2, Some("too late"), true, None),

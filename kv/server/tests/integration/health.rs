@@ -26,17 +26,21 @@ fn ctl(scheduler: &str, args: &str) -> (i32, String) {
 /// Repeats a command until it exits with `status` and prints all of `texts`. Returns its output.
 fn wait_for(scheduler: &str, args: &str, status: i32, texts: &[&str]) -> String {
     let attempt = || match ctl(scheduler, args) {
-        (found, output) if found == status && texts.iter().all(|text| output.contains(text)) => Ok(output),
+        (actual_status, output)
+            if actual_status == status && texts.iter().all(|text| output.contains(text)) =>
+        {
+            Ok(output)
+        }
         other => Err(other),
     };
     let outcome = block_in_place(|| launcher::retry(TIMEOUT, Duration::from_millis(200), attempt));
-    outcome.unwrap_or_else(|(found, output)| {
-        panic!("`{args}` lacks {texts:?}, or exits with {found}:\n{output}")
+    outcome.unwrap_or_else(|(actual_status, output)| {
+        panic!("`{args}` lacks {texts:?}, or exits with {actual_status}:\n{output}")
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_and_the_pages_follow_an_outage() {
+async fn status_command_and_status_pages_report_an_outage() {
     let mut cluster = Cluster::start(3).await;
     let scheduler = cluster.scheduler_addr();
     assert_eq!(ctl(&scheduler, "region split --txn melon").0, 0);
@@ -72,8 +76,8 @@ async fn the_commands_of_pd_ctl_work_and_ids_are_not_mistaken_for_keys() {
     let cluster = Cluster::start(1).await;
     let scheduler = cluster.scheduler_addr();
     assert_eq!(ctl(&scheduler, "region split --raw m").0, 0);
-    let right: Value = serde_json::from_str(&ctl(&scheduler, "region key x --json").1).unwrap();
-    let id = &right["region"];
+    let right_region: Value = serde_json::from_str(&ctl(&scheduler, "region key x --json").1).unwrap();
+    let id = &right_region["region"];
     for (args, status, text) in [
         (format!("region show --id {id}"), 0, r#""m" .. """#.to_owned()),
         (format!("region --id {id}"), 0, r#""m" .. """#.to_owned()),
@@ -95,8 +99,11 @@ async fn the_commands_of_pd_ctl_work_and_ids_are_not_mistaken_for_keys() {
         ("operator show", 0, ""),
         ("member", 0, "leader"),
     ] {
-        let (found, output) = ctl(&scheduler, args);
-        assert!(found == status && output.contains(text), "`{args}` exits with {found}: {output}");
+        let (actual_status, output) = ctl(&scheduler, args);
+        assert!(
+            actual_status == status && output.contains(text),
+            "`{args}` exits with {actual_status}: {output}"
+        );
     }
     cluster.stop().await;
 }
@@ -145,7 +152,7 @@ async fn locks_are_listed_and_only_force_rolls_back_a_live_transaction() {
     let committed = prewrite(&mut client, &["a", "w"], LONG_MS).await;
     assert!(commit(&mut client, "a", committed).await);
     prewrite(&mut client, &["b", "x"], 0).await;
-    let kept = prewrite(&mut client, &["c", "y"], LONG_MS).await;
+    let live_txn = prewrite(&mut client, &["c", "y"], LONG_MS).await;
     let forced = prewrite(&mut client, &["d", "z"], LONG_MS).await;
     let list = |args: &str| {
         let locks = ctl(&scheduler, &format!("locks list --json{args}")).1;
@@ -163,7 +170,7 @@ async fn locks_are_listed_and_only_force_rolls_back_a_live_transaction() {
     assert_eq!(ctl(&scheduler, "locks resolve --force").0, 2, "--force needs a transaction");
     assert_eq!(ctl(&scheduler, &format!("locks resolve --force --start-ts {forced}")).0, 0);
     assert_eq!(list(""), "c live, y live");
-    assert!(commit(&mut client, "c", kept).await && !commit(&mut client, "d", forced).await);
+    assert!(commit(&mut client, "c", live_txn).await && !commit(&mut client, "d", forced).await);
     let mut reader = kv::client::Transaction::begin(&mut client).await.unwrap();
     let keys = reader.scan(b"", b"", 10).await.unwrap().into_iter().map(|(key, _)| key);
     assert_eq!(keys.collect::<Vec<_>>(), ["a", "c", "w", "y"]);

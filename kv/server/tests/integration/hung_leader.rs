@@ -43,8 +43,12 @@ impl Replica {
     ) {
         match self {
             Replica::Hung(callbacks) => callbacks.lock().unwrap().push(Box::new(callback)),
-            Replica::Follower(left, storage) => {
-                if left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_err()
+            Replica::Follower(requests_left, storage) => {
+                if requests_left
+                    .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |requests_left| {
+                        requests_left.checked_sub(1)
+                    })
+                    .is_err()
                 {
                     return as_leader(storage, callback);
                 }
@@ -74,9 +78,10 @@ impl Storage for Replica {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_finds_the_next_leader_with_any_attempt_timeout() {
-    let hung = [Duration::from_millis(300), Options::default().attempt_timeout, HOUR]
+    let hung_cases = [Duration::from_millis(300), Options::default().attempt_timeout, HOUR]
         .map(|attempt_timeout| (Replica::Hung(Mutex::default()), attempt_timeout));
-    for (old_leader, attempt_timeout) in hung.into_iter().chain([(Replica::follower(usize::MAX), HOUR)]) {
+    for (old_leader, attempt_timeout) in hung_cases.into_iter().chain([(Replica::follower(usize::MAX), HOUR)])
+    {
         let dir = tempfile::tempdir().unwrap();
         let scheduler = scheduler::start(support::scheduler_options(dir.path(), 3)).await.unwrap();
         let mut pd = Pd::connect(&scheduler.addr.to_string()).await.unwrap();

@@ -23,7 +23,7 @@ use crate::support::wait::{TIMEOUT, until};
 
 /// A value that is too long to be inlined in a transaction's write record, so that it is stored in the column
 /// family `default`.
-const LONG: &[u8] = &[b'x'; 1000];
+const LONG_VALUE: &[u8] = &[b'x'; 1000];
 
 #[track_caller]
 fn assert_rejected(outcome: impl Debug, format: &str) {
@@ -88,14 +88,14 @@ async fn a_raw_split_rejects_transactions_until_the_administrator_overrides_the_
 async fn a_transaction_rejects_every_raw_write_that_would_damage_it() {
     let cluster = Cluster::start(1).await;
     let mut client = cluster.client().await;
-    commit(&mut client, "a", LONG).await.unwrap();
+    commit(&mut client, "a", LONG_VALUE).await.unwrap();
     let value_key = client.scan("", b"", b"", 1).await.unwrap().remove(0).0;
     let (mut store, context) = cluster.direct(b"a").await;
     let lock_key = Bytes::from(encode_key(b"a"));
     for (cf, key) in [("", &value_key), ("write", &value_key), ("lock", &lock_key), ("lock", &"k".into())] {
         assert_rejected(client.put(cf, key, b"raw").await, "transactional");
         assert_rejected(client.delete(cf, key).await, "transactional");
-        assert_rejected(client.compare_and_swap(cf, key, Some(LONG), b"raw").await, "transactional");
+        assert_rejected(client.compare_and_swap(cf, key, Some(LONG_VALUE), b"raw").await, "transactional");
         let keys = vec!["harmless".into(), key.clone()];
         let pairs = keys.iter().cloned().map(|key| KvPair { key, ..Default::default() }).collect();
         let put = RawBatchPutRequest { context, pairs, cf: cf.to_owned() };
@@ -109,7 +109,7 @@ async fn a_transaction_rejects_every_raw_write_that_would_damage_it() {
     client.put("", b"hello", b"world").await.unwrap();
     assert_eq!(delete_all(&cluster, "").await, RawDeleteRangeResponse::default());
     assert_eq!(client.get("", b"hello").await.unwrap(), None);
-    assert_eq!(read(&mut client, "a").await.unwrap(), LONG);
+    assert_eq!(read(&mut client, "a").await.unwrap(), LONG_VALUE);
     cluster.stop().await;
 }
 
@@ -124,13 +124,14 @@ async fn a_transaction_rejects_splits_at_raw_keys() {
         assert_rejected(outcome, "transactional");
     }
     let Context { region_id, region_epoch, peer, .. } = cluster.direct(b"a").await.1.unwrap();
-    let cut = SplitRequest {
+    let request = SplitRequest {
         split_key: "m".into(),
         new_region_id: 900,
         new_peer_ids: vec![901],
         right_derive: true,
     };
-    let admin = AdminRequest { cmd_type: AdminCmdType::Split.into(), split: Some(cut), ..Default::default() };
+    let admin =
+        AdminRequest { cmd_type: AdminCmdType::Split.into(), split: Some(request), ..Default::default() };
     let header = RaftRequestHeader { region_id, region_epoch, peer, ..Default::default() };
     let command = RaftCmdRequest { header: Some(header), admin_request: Some(admin), ..Default::default() };
     let address = format!("http://{}", cluster.stores[0].as_ref().unwrap().addr);
@@ -142,7 +143,7 @@ async fn a_transaction_rejects_splits_at_raw_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn harmless_and_invalid_requests_decide_nothing() {
+async fn neutral_and_invalid_requests_leave_the_key_format_undecided() {
     let cluster = Cluster::start(1).await;
     let mut client = cluster.client().await;
     client.put("", b"hello", b"world").await.unwrap();
@@ -158,7 +159,7 @@ async fn harmless_and_invalid_requests_decide_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_deciding_request_needs_the_scheduler() {
+async fn only_the_request_that_decides_the_key_format_needs_the_scheduler() {
     let mut cluster = Cluster::start(1).await;
     let (mut store, context) = cluster.direct(b"a").await;
     let mut put = async |cf: &str| {
@@ -176,7 +177,7 @@ async fn only_the_deciding_request_needs_the_scheduler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_concurrent_first_requests_exactly_one_wins() {
+async fn exactly_one_of_two_concurrent_requests_decides_the_key_format() {
     let cluster = Cluster::start(3).await;
     let (mut raw, mut transactional) = (cluster.client().await, cluster.client().await);
     split(&mut raw, &encode_key(b"m")).await.unwrap();
@@ -194,7 +195,7 @@ async fn automatic_splits_of_raw_data_keep_transactions_possible() {
     let cluster = Cluster::start_with(1, small_regions).await;
     let mut client = cluster.client().await;
     for n in 0..30 {
-        client.put("", format!("k{n:02}").as_bytes(), LONG).await.unwrap();
+        client.put("", format!("k{n:02}").as_bytes(), LONG_VALUE).await.unwrap();
     }
     until("the data is split", async || boundaries(&mut client).await.len() >= 2).await;
     for boundary in boundaries(&mut client).await {
@@ -210,16 +211,16 @@ async fn raw_keys_with_a_long_common_prefix_are_still_split() {
     let cluster = Cluster::start_with(1, small_regions).await;
     let mut client = cluster.client().await;
     for n in 0..16 {
-        client.put("", format!("user:profile:{n:02}").as_bytes(), LONG).await.unwrap();
+        client.put("", format!("user:profile:{n:02}").as_bytes(), LONG_VALUE).await.unwrap();
     }
-    let divides = |key: &Bytes| key.starts_with(b"user:profile:");
-    until("the data is split", async || boundaries(&mut client).await.iter().any(divides)).await;
+    let is_inside_prefix = |key: &Bytes| key.starts_with(b"user:profile:");
+    until("the data is split", async || boundaries(&mut client).await.iter().any(is_inside_prefix)).await;
     assert_rejected(commit(&mut client, "a", b"1").await, "raw");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_raw_cluster_owns_the_keys_that_look_transactional() {
+async fn raw_cluster_treats_keys_that_look_transactional_as_raw_data() {
     let cluster = Cluster::start_with(1, |config| config.server.version_life_ms = 100).await;
     let mut client = cluster.client().await;
     let (key, garbage) = (encode_version(b"a", 5), Write::rollback(5).encode());
@@ -243,7 +244,7 @@ async fn transactional_data_from_before_an_upgrade_is_protected() {
     let mut cluster = Cluster::start(1).await;
     let mut client = cluster.client().await;
     split(&mut client, &encode_key(b"m")).await.unwrap();
-    commit(&mut client, "z", LONG).await.unwrap();
+    commit(&mut client, "z", LONG_VALUE).await.unwrap();
     // The raw steps go to the first region, which is empty.
     let mut client = cluster.upgrade().await;
     assert_rejected(split(&mut client, b"c").await, "transactional");
@@ -257,7 +258,7 @@ async fn transactional_data_from_before_an_upgrade_is_protected() {
         store.raw_delete_range(request).await.unwrap().into_inner(),
         RawDeleteRangeResponse::default()
     );
-    assert_eq!(read(&mut client, "z").await.unwrap(), LONG);
+    assert_eq!(read(&mut client, "z").await.unwrap(), LONG_VALUE);
     cluster.stop().await;
 }
 
@@ -312,7 +313,7 @@ async fn heal(families: &[&str]) -> (Cluster, Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_raw_boundaries_and_transactions_heals() {
+async fn cluster_with_raw_region_boundaries_and_transactions_recovers() {
     let (cluster, mut client) = heal(&["default"]).await;
     assert_rejected(split(&mut client, &encode_version(b"z", 7)).await, "transactional");
     assert_rejected(client.delete("lock", &encode_key(b"z")).await, "transactional");
@@ -320,7 +321,7 @@ async fn a_cluster_with_raw_boundaries_and_transactions_heals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_raw_keys_among_the_records_of_transactions_heals() {
+async fn cluster_with_raw_keys_among_transaction_records_recovers() {
     let (cluster, _) = heal(&["default", "lock", "write"]).await;
     assert_eq!(cluster.key_format().await, KeyFormat::Mixed);
     cluster.stop().await;

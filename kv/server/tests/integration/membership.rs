@@ -2,17 +2,17 @@
 
 use crate::support::processes::Processes;
 
-fn assert_rejected(processes: &Processes, command: &str, dead: usize) {
+fn assert_rejected(processes: &Processes, command: &str, dead_store: usize) {
     let error = processes.ctl(command).expect_err("the change was accepted");
     assert!(error.contains("without a live quorum"), "{error}");
-    assert!(error.contains(&format!("store {dead} does not respond")), "{error}");
+    assert!(error.contains(&format!("store {dead_store} does not respond")), "{error}");
     processes.ctl("put key again").unwrap();
 }
 
 /// Retries the `tinykv-ctl` command `command` until it succeeds. One attempt is not enough, because on a
 /// loaded machine a live store may respond too late.
 fn assert_accepted(processes: &Processes, command: &str) {
-    processes.until(command, |all| all.ctl(command).is_ok());
+    processes.until(command, |processes| processes.ctl(command).is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]

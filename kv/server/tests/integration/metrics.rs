@@ -34,11 +34,12 @@ fn describe(program: &str, text: &str) -> Vec<String> {
         let lists = metric.lines().filter_map(|line| line.split_once('{')?.1.split_once('}'));
         for (name, value) in lists.flat_map(|(list, _)| list.split(',')).flat_map(|pair| pair.split_once('='))
         {
-            let varies = ["region", "store", "version"].contains(&name);
-            labels.entry(name).or_default().insert(if varies { "*" } else { value.trim_matches('"') });
+            let is_variable = ["region", "store", "version"].contains(&name);
+            labels.entry(name).or_default().insert(if is_variable { "*" } else { value.trim_matches('"') });
         }
-        let labels =
-            labels.into_iter().map(|(name, all)| format!(" {name}={}", Vec::from_iter(all).join(",")));
+        let labels = labels
+            .into_iter()
+            .map(|(name, label_values)| format!(" {name}={}", Vec::from_iter(label_values).join(",")));
         format!("{program} {}{}", metric.lines().next().unwrap(), String::from_iter(labels))
     };
     text.split("# TYPE ").skip(1).map(describe_one).collect()
@@ -46,13 +47,13 @@ fn describe(program: &str, text: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(target_os = "linux"), ignore = "two metrics of the process need /proc")]
-async fn the_metrics_are_those_of_the_list() {
-    let found =
+async fn exported_metrics_match_the_golden_list() {
+    let exported =
         BTreeSet::from_iter(scrape().await.iter().flat_map(|(program, text)| describe(program, text)));
     let listed = include_str!("../golden/metrics.txt").lines().map(str::to_owned).collect::<BTreeSet<_>>();
-    let (lost, new) = (Vec::from_iter(&listed - &found), Vec::from_iter(&found - &listed));
-    assert!(lost.is_empty(), "released metrics must not change: {lost:#?}\nfound instead: {new:#?}");
-    assert!(new.is_empty(), "add these metrics to golden/metrics.txt: {new:#?}");
+    let (missing, added) = (Vec::from_iter(&listed - &exported), Vec::from_iter(&exported - &listed));
+    assert!(missing.is_empty(), "released metrics must not change: {missing:#?}\nfound instead: {added:#?}");
+    assert!(added.is_empty(), "add these metrics to golden/metrics.txt: {added:#?}");
 }
 
 /// Returns a table row for each metric in `text`, in the order of their names.

@@ -68,9 +68,9 @@ fn command(program: impl AsRef<Path>, dir: &Path, args: &[&str]) -> Command {
     command
 }
 
-fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let found = launcher::retry(launcher::TIMEOUT, Duration::from_millis(50), || attempt().ok_or(()));
-    found.unwrap_or_else(|()| panic!("timed out waiting for {what:?}"))
+fn until<T>(description: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let result = launcher::retry(launcher::TIMEOUT, Duration::from_millis(50), || attempt().ok_or(()));
+    result.unwrap_or_else(|()| panic!("timed out waiting for {description:?}"))
 }
 
 fn ctl(summary: &Value, args: &[&str]) -> String {
@@ -83,7 +83,7 @@ fn ctl(summary: &Value, args: &[&str]) -> String {
 }
 
 /// Returns the value of `field` for the scheduler and for every store, from a playground's JSON summary.
-fn of_all(summary: &Value, field: &str) -> Vec<Value> {
+fn field_of_each_server(summary: &Value, field: &str) -> Vec<Value> {
     let servers = std::iter::once(&summary["scheduler"]).chain(summary["stores"].as_array().unwrap());
     servers.map(|server| server[field].clone()).collect()
 }
@@ -94,7 +94,7 @@ fn kill(server: &Value) {
 
 /// Returns whether the process `pid` is running. A zombie counts as not running, because a container may have
 /// no init process that reaps orphans.
-fn runs(pid: &Value) -> bool {
+fn is_running(pid: &Value) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
     let exists = rustix::process::test_kill_process(Pid::from_raw(pid.as_i64().unwrap() as i32).unwrap());
     exists.is_ok() && !stat.is_ok_and(|stat| stat.contains(") Z "))
@@ -108,10 +108,10 @@ fn assert_rejected(command: Command, expected: &[&str]) {
 }
 
 #[test]
-fn data_and_addresses_survive_every_way_of_stopping() {
+fn playground_keeps_data_and_addresses_across_every_kind_of_shutdown() {
     let dir = tempdir().unwrap();
     let (playground, first) = Playground::start(dir.path(), &[]);
-    assert_eq!(of_all(&first, "id")[1..], [1, 2, 3]);
+    assert_eq!(field_of_each_server(&first, "id")[1..], [1, 2, 3]);
     ctl(&first, &["put", "hello", "world"]);
     assert_rejected(
         command(CTL, dir.path(), &[]),
@@ -121,21 +121,24 @@ fn data_and_addresses_survive_every_way_of_stopping() {
     // The playground's reservation of its ports has ended, so other tests could take them. This socket renews
     // it, as `launcher::free_addresses` does: the scheduler has the first port of the block.
     let _reservation = UdpSocket::bind(first["scheduler"]["address"].as_str().unwrap()).unwrap();
-    assert!(!of_all(&first, "pid").iter().any(runs));
+    assert!(!field_of_each_server(&first, "pid").iter().any(is_running));
     assert_rejected(command(CTL, dir.path(), &["--stores", "2"]), &["has 3 stores", "--stores 2"]);
 
     let (playground, second) = Playground::start(dir.path(), &[]);
-    assert_eq!(of_all(&second, "address"), of_all(&first, "address"));
-    assert_eq!(of_all(&second, "status_address"), of_all(&first, "status_address"));
+    assert_eq!(field_of_each_server(&second, "address"), field_of_each_server(&first, "address"));
+    assert_eq!(
+        field_of_each_server(&second, "status_address"),
+        field_of_each_server(&first, "status_address")
+    );
     assert_eq!(ctl(&second, &["get", "hello"]), "world\n");
     // Dropping sends SIGKILL. The next start has to wait until the servers have noticed.
     drop(playground);
 
     let (playground, third) = Playground::start(dir.path(), &["--stores", "4"]);
     until("the servers of the killed playground exit", || {
-        (!of_all(&second, "pid").iter().any(runs)).then_some(())
+        (!field_of_each_server(&second, "pid").iter().any(is_running)).then_some(())
     });
-    assert_eq!(of_all(&third, "address")[..4], of_all(&first, "address"));
+    assert_eq!(field_of_each_server(&third, "address")[..4], field_of_each_server(&first, "address"));
     assert_eq!(ctl(&third, &["stores", "--json"]).lines().count(), 4);
     assert_eq!(ctl(&third, &["get", "hello"]), "world\n");
     playground.stop(Signal::TERM);
@@ -158,7 +161,7 @@ fn a_server_that_exits_is_reported_with_its_log() {
     kill(&summary["scheduler"]);
     assert_eq!(playground.exit_code(), Some(2));
     assert!(playground.stderr().contains("cannot run without the scheduler"), "{}", playground.stderr());
-    assert!(!of_all(&summary, "pid").iter().any(runs));
+    assert!(!field_of_each_server(&summary, "pid").iter().any(is_running));
 }
 
 #[test]
@@ -191,8 +194,8 @@ fn an_installed_ctl_finds_the_servers_on_the_path_and_prints_commands_that_work(
 fn unusable_ports_directories_and_configurations_are_rejected() {
     let dir = tempdir().unwrap();
     let data = dir.path().join("data");
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = taken.local_addr().unwrap().port().to_string();
+    let occupied = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = occupied.local_addr().unwrap().port().to_string();
     assert_rejected(command(CTL, &data, &["--store-port", &port]), &[&port, "is in use", "--store-port"]);
     assert_rejected(command(CTL, &data, &["--scheduler", &format!("127.0.0.1:{port}")]), &["use --port"]);
     let config = dir.path().join("store.toml");

@@ -26,17 +26,17 @@ use crate::support::channel;
 use crate::support::cluster::Cluster;
 use crate::support::raw_codec::call;
 
-/// Encodes a protobuf message that sets only the field with the tag `number`, to the integer 2.
-fn set(number: u32) -> Vec<u8> {
+/// Encodes a protobuf message that sets only the field `tag`, to the integer 2.
+fn encode_field(tag: u32) -> Vec<u8> {
     let mut encoded = Vec::new();
-    uint64::encode(number, &2, &mut encoded);
+    uint64::encode(tag, &2, &mut encoded);
     encoded
 }
 
-/// Encodes a message whose only field is `number`, which holds the bytes `inner`.
-fn nested(number: u32, inner: Vec<u8>) -> Vec<u8> {
+/// Encodes a message whose only field is `tag`, which holds the bytes `inner`.
+fn encode_nested(tag: u32, inner: Vec<u8>) -> Vec<u8> {
     let mut encoded = Vec::new();
-    encoded_bytes::encode(number, &inner, &mut encoded);
+    encoded_bytes::encode(tag, &inner, &mut encoded);
     encoded
 }
 
@@ -54,11 +54,11 @@ fn path_of(message: &str) -> String {
     format!("/tikvpb.Tikv/{name}")
 }
 
-/// Sends the encoded `request` in a `BatchCommands` message. `number` is the protobuf field number that
+/// Sends the encoded `request` in a `BatchCommands` message. `tag` is the protobuf field number that
 /// selects the type of command. Returns the response as an official TiKV client would decode it, formatted as
 /// text.
-async fn in_batch(store: Channel, number: u32, request: Vec<u8>) -> String {
-    let batch = [nested(1, nested(number, request)), set(2)].concat();
+async fn in_batch(store: Channel, tag: u32, request: Vec<u8>) -> String {
+    let batch = [encode_nested(1, encode_nested(tag, request)), encode_field(2)].concat();
     let response = call(store, "/tikvpb.Tikv/BatchCommands", batch).await.unwrap();
     format!("{:?}", BatchCommandsResponse::decode(response).unwrap().responses[0].cmd)
 }
@@ -68,7 +68,7 @@ fn rejected(fields: &Fields) -> impl Iterator<Item = (u32, String)> {
         .fields
         .iter()
         .filter(|field| matches!(field.2, Treatment::Rejected(_) | Treatment::RejectedAboveOne(_)));
-    rejected.map(|(number, name, _)| (*number, format!("{}.{name}", fields.message)))
+    rejected.map(|(tag, name, _)| (*tag, format!("{}.{name}", fields.message)))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,29 +77,31 @@ async fn every_unsupported_field_is_rejected_by_name_in_a_call_and_in_a_batch() 
     let running = server::server::start(support::standalone(dir.path())).await.unwrap();
     let store = channel(running.addr).await;
     for fields in REQUESTS {
-        let own = rejected(fields).map(|(number, name)| (set(number), name));
-        let of_context = rejected(&CONTEXT).map(|(number, name)| (nested(1, set(number)), name));
-        let newer =
-            fields.message.starts_with("Raw").then(|| (set(99), format!("field 99 of {}", fields.message)));
-        for (request, name) in own.chain(of_context).chain(newer) {
-            let told = format!("{:?}", call(store.clone(), &path_of(fields.message), request.clone()).await);
-            assert!(told.contains(&name), "{}, {name}: {told}", fields.message);
+        let request_cases = rejected(fields).map(|(tag, name)| (encode_field(tag), name));
+        let context_cases = rejected(&CONTEXT).map(|(tag, name)| (encode_nested(1, encode_field(tag)), name));
+        let newer = fields
+            .message
+            .starts_with("Raw")
+            .then(|| (encode_field(99), format!("field 99 of {}", fields.message)));
+        for (request, name) in request_cases.chain(context_cases).chain(newer) {
+            let error = format!("{:?}", call(store.clone(), &path_of(fields.message), request.clone()).await);
+            assert!(error.contains(&name), "{}, {name}: {error}", fields.message);
             if fields.command != 0 {
-                let told = in_batch(store.clone(), fields.command, request).await;
-                assert!(told.contains(&name), "{}, {name}, in a batch: {told}", fields.message);
+                let error = in_batch(store.clone(), fields.command, request).await;
+                assert!(error.contains(&name), "{}, {name}, in a batch: {error}", fields.message);
             }
         }
     }
     // Clients send a TTL of 0 for each key that has none.
     let pairs = vec![KvPair { key: "k".into(), ..KvPair::default() }];
-    let put =
-        [RawBatchPutRequest { pairs, ..Default::default() }.encode_to_vec(), nested(6, vec![0])].concat();
+    let put = [RawBatchPutRequest { pairs, ..Default::default() }.encode_to_vec(), encode_nested(6, vec![0])]
+        .concat();
     assert_eq!(call(store, "/tikvpb.Tikv/RawBatchPut", put).await.unwrap(), "");
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_served_is_named() {
+async fn unsupported_rpcs_are_rejected_with_the_feature_name() {
     let cluster = Cluster::start(1).await;
     let store = channel(cluster.stores[0].as_ref().unwrap().addr).await;
     let scheduler = channel(cluster.scheduler_addr()).await;
@@ -126,8 +128,9 @@ async fn what_is_not_served_is_named() {
             term: 0,
         });
         cluster.client().await.get("", b"wait for a leader").await.unwrap();
-        let told = in_batch(store.clone(), command, nested(1, context.unwrap().encode_to_vec())).await;
-        assert!(told.contains(feature), "{told}");
+        let error =
+            in_batch(store.clone(), command, encode_nested(1, context.unwrap().encode_to_vec())).await;
+        assert!(error.contains(feature), "{error}");
     }
     cluster.stop().await;
 }
@@ -149,8 +152,8 @@ async fn a_request_may_be_compressed_and_a_response_may_fill_the_budget() {
     let status =
         store.clone().raw_scan(RawScanRequest { limit: 25, ..Default::default() }).await.unwrap_err();
     assert!(status.message().contains("answers_bytes_max, or ask for 23 or fewer"), "{status}");
-    let found = store.clone().raw_scan(RawScanRequest { limit: 23, ..Default::default() }).await.unwrap();
-    assert!(found.get_ref().kvs.len() == 23 && found.get_ref().kvs[0].value == vec![1; 1 << 20]);
+    let response = store.clone().raw_scan(RawScanRequest { limit: 23, ..Default::default() }).await.unwrap();
+    assert!(response.get_ref().kvs.len() == 23 && response.get_ref().kvs[0].value == vec![1; 1 << 20]);
     running.stop().await.unwrap();
 }
 
@@ -199,12 +202,12 @@ fn the_reference_page_is_current() {
         for (_, name, treatment) in *fields {
             match treatment {
                 Treatment::Served => {}
-                Treatment::Ignored(why) => writeln!(expected, "| `{name}` | Ignored. {why} |").unwrap(),
-                Treatment::RejectedAboveOne(why) => {
-                    writeln!(expected, "| `{name}` | **Rejected** above 1: {why}. |").unwrap()
+                Treatment::Ignored(reason) => writeln!(expected, "| `{name}` | Ignored. {reason} |").unwrap(),
+                Treatment::RejectedAboveOne(reason) => {
+                    writeln!(expected, "| `{name}` | **Rejected** above 1: {reason}. |").unwrap()
                 }
-                Treatment::Rejected(why) => {
-                    writeln!(expected, "| `{name}` | **Rejected:** {why}. |").unwrap()
+                Treatment::Rejected(reason) => {
+                    writeln!(expected, "| `{name}` | **Rejected:** {reason}. |").unwrap()
                 }
             }
         }

@@ -9,24 +9,25 @@ use crate::support::site::Site;
 use crate::support::{assert_contains, channel};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restarted_scheduler_guesses_a_leader_only_for_other_clients() {
+async fn restarted_scheduler_guesses_a_leader_only_for_third_party_clients() {
     let mut cluster = Cluster::start(1).await;
     cluster.stop_store(0).await;
     cluster.stop_scheduler().await;
     cluster.start_scheduler(1).await;
     let mut pd = Pd::connect(&cluster.scheduler_addr()).await.unwrap();
-    let known = pd.region_at(b"k").await.unwrap();
-    assert_eq!([known.leader, pd.region(known.region.id).await.unwrap().leader], [None, None]);
+    let info = pd.region_at(b"k").await.unwrap();
+    assert_eq!([info.leader, pd.region(info.region.id).await.unwrap().leader], [None, None]);
 
     let header = Some(RequestHeader { cluster_id: pd.cluster_id() });
-    let mut other = PdClient::new(channel(cluster.scheduler_addr()).await);
-    let response = other.get_region(GetRegionRequest { header, region_key: "k".into() }).await.unwrap();
-    assert_eq!(response.into_inner().leader, Some(known.region.peers[0]));
+    let mut plain_client = PdClient::new(channel(cluster.scheduler_addr()).await);
+    let response =
+        plain_client.get_region(GetRegionRequest { header, region_key: "k".into() }).await.unwrap();
+    assert_eq!(response.into_inner().leader, Some(info.region.peers[0]));
     cluster.stop().await;
 }
 
 #[test]
-fn two_stores_swap_addresses_by_way_of_a_third() {
+fn two_stores_swap_addresses_via_an_unused_address() {
     let mut site = Site::start(3, "--store-dead-after 5");
     site.ctl("put a 1");
     let [first, second, unused] = [20161, 20162, 20164].map(|port| site.address(port).to_owned());

@@ -11,7 +11,7 @@ fn a_restored_scheduler_repeats_no_id_and_keeps_later_decisions() {
     site.run("cp -R data/scheduler copy").unwrap();
     site.start_scheduler("--manual");
     site.ctl("config moves-max 9");
-    site.spread_decisions();
+    site.sync_scheduler_state_to_store();
     site.ctl("region split --raw f");
     site.kill("scheduler");
     site.run("rm -r data/scheduler; mv copy data/scheduler").unwrap();
@@ -20,7 +20,7 @@ fn a_restored_scheduler_repeats_no_id_and_keeps_later_decisions() {
     site.expect_letters("1");
     let regions = site.json("region list").unwrap();
     let ids: std::collections::BTreeSet<u64> =
-        regions.iter().map(|it| it["region"].as_u64().unwrap()).collect();
+        regions.iter().map(|region| region["region"].as_u64().unwrap()).collect();
     assert_eq!(ids.len(), 3, "{regions:?}");
     assert_eq!(site.json("config moves-max").unwrap()[0]["value"], 9);
     assert!(site.log("scheduler").contains("the scheduler's state is outdated"));
@@ -108,7 +108,7 @@ fn a_leader_stops_a_store_whose_copy_the_scheduler_cannot_recognise() {
 }
 
 #[test]
-fn a_directory_serves_one_purpose() {
+fn data_directory_of_another_kind_of_server_is_rejected() {
     let mut site = Site::start(1, "");
     site.ctl("put x 1");
     site.kill("store1");

@@ -72,8 +72,8 @@ async fn a_write_that_waits_for_its_connection_follows_a_new_leader() {
     // The client caches the leader, but does not connect to it.
     kv::client::Link::region_end(&mut client, b"k").await.unwrap();
     let address = client.pd().store(leader.store_id).await.unwrap().address;
-    let place = cluster.stores.iter().flatten().position(|store| store.addr.to_string() == address);
-    cluster.stop_store(place.unwrap()).await;
+    let index = cluster.stores.iter().flatten().position(|store| store.addr.to_string() == address);
+    cluster.stop_store(index.unwrap()).await;
     let _never_responds = TcpListener::bind(address).await.unwrap();
     assert_eq!(client.compare_and_swap("", b"k", None, b"v").await.unwrap(), (true, None));
     cluster.stop().await;

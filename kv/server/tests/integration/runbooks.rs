@@ -9,7 +9,7 @@ use crate::support::http;
 use crate::support::site::{Site, until};
 
 /// Starts a cluster of three stores, with 26 keys in three regions.
-fn filled() -> Site {
+fn start_filled_cluster() -> Site {
     let site = Site::start(3, "");
     site.put_letters("1");
     site.ctl("region split --raw h q");
@@ -67,7 +67,7 @@ fn expect_store_3_replaced(site: &Site) {
 
 #[test]
 fn a_lost_store_is_replaced() {
-    let mut site = filled();
+    let mut site = start_filled_cluster();
     site.kill("store3");
     site.run("rm -r data/store3").unwrap();
     site.follow("recover-store.md", "Replace the store");
@@ -77,7 +77,7 @@ fn a_lost_store_is_replaced() {
 
 #[test]
 fn a_store_with_a_new_disk_rejoins_at_its_old_address() {
-    let mut site = filled();
+    let mut site = start_filled_cluster();
     site.kill("store3");
     site.run("rm -r data/store3").unwrap();
     site.follow("recover-store.md", "Replace the disk");
@@ -90,9 +90,9 @@ fn a_store_with_a_new_disk_rejoins_at_its_old_address() {
 
 #[test]
 fn a_lost_scheduler_is_rebuilt() {
-    let mut site = filled();
+    let mut site = start_filled_cluster();
     site.ctl("config balance-leader off");
-    site.spread_decisions();
+    site.sync_scheduler_state_to_store();
     site.ctl("region split --raw c");
     let before = allocate(&site);
     site.kill("scheduler");
@@ -126,7 +126,7 @@ fn a_lost_scheduler_is_rebuilt() {
 
 #[test]
 fn a_scheduler_and_a_store_that_both_started_empty_are_recovered() {
-    let mut site = filled();
+    let mut site = start_filled_cluster();
     ["store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
     site.run("rm -r data/scheduler data/store3").unwrap();
     site.start_scheduler("");
@@ -144,11 +144,11 @@ fn a_scheduler_and_a_store_that_both_started_empty_are_recovered() {
 }
 
 #[test]
-fn the_state_moves_into_etcd_and_back() {
+fn scheduler_state_migrates_to_etcd_and_back() {
     if !Etcd::is_installed_or_skip() {
         return;
     }
-    let mut site = filled();
+    let mut site = start_filled_cluster();
     let etcd = Etcd::start(&site.path("")).unwrap();
     site.set_address(2479, etcd.url.trim_start_matches("http://"));
     let before = allocate(&site);
@@ -161,8 +161,8 @@ fn the_state_moves_into_etcd_and_back() {
 }
 
 #[test]
-fn a_lost_majority_is_recovered_and_cannot_come_back() {
-    let mut site = filled();
+fn lost_majority_is_recovered_and_its_stores_cannot_rejoin() {
+    let mut site = start_filled_cluster();
     // Store 1 is needed for these writes, so it has them all.
     site.kill("store3");
     site.put_letters("2");
@@ -192,7 +192,7 @@ fn a_lost_majority_is_recovered_and_cannot_come_back() {
 }
 
 #[test]
-fn a_plan_says_how_stale_the_survivor_is_and_shows_keys_as_written() {
+fn recovery_plan_shows_the_survivors_staleness_and_user_keys() {
     for is_stale in [false, true] {
         let mut site = Site::start(3, "--manual");
         site.ctl("region split --txn m");
@@ -216,7 +216,7 @@ fn a_plan_says_how_stale_the_survivor_is_and_shows_keys_as_written() {
 
 #[test]
 fn a_rebuild_continues_without_a_store_that_is_confirmed_missing() {
-    let mut site = filled();
+    let mut site = start_filled_cluster();
     site.kill("store3");
     site.kill("scheduler");
     site.run("rm -r data/scheduler").unwrap();
@@ -235,14 +235,14 @@ fn a_rebuild_continues_without_a_store_that_is_confirmed_missing() {
 /// The stores 2 and 3 are lost together with the scheduler, and hold higher revisions and epochs than the
 /// survivor. During a later rebuild, they report first, and form a majority of their own list of stores.
 #[test]
-fn lost_stores_cannot_come_back_during_a_rebuild() {
+fn lost_stores_cannot_rejoin_during_a_scheduler_rebuild() {
     let mut site = Site::start(3, "");
     site.put_letters("1");
     site.kill("store1");
     let rebuild = format!("--rebuild {}", cluster_id(&site));
     (1..=20).for_each(|moves| _ = site.ctl(&format!("config moves-max {moves}")));
     site.ctl("region split --raw h q");
-    site.spread_decisions();
+    site.sync_scheduler_state_to_store();
     ["store2", "store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
     site.run("rm -r data/scheduler").unwrap();
     site.spawn_store(1);
@@ -254,8 +254,8 @@ fn lost_stores_cannot_come_back_during_a_rebuild() {
 
     site.kill("scheduler");
     site.run("rm -r data/scheduler").unwrap();
-    let real = ["store1", "store4", "store5"];
-    real.into_iter().for_each(|name| site.signal(name, Signal::STOP));
+    let current_stores = ["store1", "store4", "store5"];
+    current_stores.into_iter().for_each(|name| site.signal(name, Signal::STOP));
     (2..=3).for_each(|n| site.spawn_store(n));
     site.start_scheduler(&rebuild);
     for restarts in [false, true] {
@@ -270,7 +270,7 @@ fn lost_stores_cannot_come_back_during_a_rebuild() {
         assert!(read.is_err(), "{read:?}");
         expect_problem(&site, "waits for the stores [1]", "tinykv_scheduler_rebuilding 1");
     }
-    real.into_iter().for_each(|name| site.signal(name, Signal::CONT));
+    current_stores.into_iter().for_each(|name| site.signal(name, Signal::CONT));
     for name in ["store2", "store3"] {
         assert!(!site.wait_for_exit(name).0.success());
     }
@@ -338,11 +338,11 @@ fn a_range_without_any_replica_starts_empty_while_the_scheduler_is_lost_too() {
     let second = site.json("stores").unwrap()[1]["store"].clone();
     site.put_letters("1");
     site.ctl("region split --raw c");
-    let moved = site.json("region show c").unwrap()[0]["region"].clone();
-    site.ctl(&format!("region add-peer {moved} {second} --learner"));
-    site.ctl(&format!("region add-peer {moved} {second}"));
-    site.ctl(&format!("region transfer {moved} {second}"));
-    site.ctl(&format!("region remove-peer {moved} 1"));
+    let moved_region = site.json("region show c").unwrap()[0]["region"].clone();
+    site.ctl(&format!("region add-peer {moved_region} {second} --learner"));
+    site.ctl(&format!("region add-peer {moved_region} {second}"));
+    site.ctl(&format!("region transfer {moved_region} {second}"));
+    site.ctl(&format!("region remove-peer {moved_region} 1"));
     site.expect_log("store1", "it was removed from the region");
     site.kill("store2");
     site.kill("scheduler");
@@ -357,7 +357,7 @@ fn a_range_without_any_replica_starts_empty_while_the_scheduler_is_lost_too() {
 
 #[test]
 fn a_lost_cluster_is_restored_from_a_backup() {
-    let mut site = filled();
+    let mut site = start_filled_cluster();
     site.follow("backup.md", "Back up");
     site.follow("backup.md", "Verify");
     ["store1", "store2", "store3", "scheduler"].into_iter().for_each(|name| site.kill(name));

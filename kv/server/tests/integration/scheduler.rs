@@ -18,7 +18,7 @@ use crate::support::{ANY_PORT, assert_contains};
 const NEVER: Duration = Duration::from_secs(24 * 3600);
 
 /// Turns off periodic heartbeats, so that only events trigger them.
-fn without_intervals(config: &mut Config) {
+fn disable_periodic_heartbeats(config: &mut Config) {
     config.raftstore.store_heartbeat_ticks = u32::MAX / 1000;
     config.raftstore.region_heartbeat_ticks = u32::MAX / 1000;
 }
@@ -40,8 +40,8 @@ async fn known_leader(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_scheduler_hears_of_leaders_and_stores_without_waiting_for_an_interval() {
-    let mut cluster = Cluster::start_with(3, without_intervals).await;
+async fn restarted_scheduler_gets_heartbeats_immediately() {
+    let mut cluster = Cluster::start_with(3, disable_periodic_heartbeats).await;
     known_leader(&cluster).await;
     for _ in 0..3 {
         restart_scheduler(&mut cluster, 3, Duration::ZERO).await;
@@ -53,22 +53,23 @@ async fn a_new_scheduler_hears_of_leaders_and_stores_without_waiting_for_an_inte
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_is_told_without_waiting_for_an_interval() {
-    let mut cluster = Cluster::start_with(3, without_intervals).await;
-    let before = known_leader(&cluster).await;
-    let place = cluster
+async fn new_leader_is_reported_to_the_scheduler_immediately() {
+    let mut cluster = Cluster::start_with(3, disable_periodic_heartbeats).await;
+    let old_leader = known_leader(&cluster).await;
+    let index = cluster
         .stores
         .iter()
-        .position(|store| store.as_ref().unwrap().board.identity().store.id == before)
+        .position(|store| store.as_ref().unwrap().board.identity().store.id == old_leader)
         .unwrap();
-    cluster.stop_store(place).await;
-    until("the scheduler hears of the next leader", async || known_leader(&cluster).await != before).await;
+    cluster.stop_store(index).await;
+    until("the scheduler hears of the next leader", async || known_leader(&cluster).await != old_leader)
+        .await;
     cluster.stop().await;
 }
 
 /// Starts a cluster of one store, stops the store, copies its directory, and restarts it. Returns the
 /// cluster, and a configuration that runs a store on the copy.
-async fn copied() -> (Cluster, Config) {
+async fn start_cluster_and_copy_store() -> (Cluster, Config) {
     let mut cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     cluster.stop_store(0).await;
@@ -81,37 +82,37 @@ async fn copied() -> (Cluster, Config) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_a_store_that_lives_ends_and_says_why() {
-    let (mut cluster, config) = copied().await;
+async fn copy_of_a_running_store_fails_to_start_with_an_explanation() {
+    let (mut cluster, config) = start_cluster_and_copy_store().await;
     restart_scheduler(&mut cluster, 1, NEVER).await;
     let original = cluster.stores[0].as_ref().unwrap().addr.to_string();
-    let refused = format!("{:#}", server::server::start(config).await.err().unwrap());
-    assert_contains(&refused, &[&original, "cannot run at", "copy", "remove it"]);
+    let error = format!("{:#}", server::server::start(config).await.err().unwrap());
+    assert_contains(&error, &[&original, "cannot run at", "copy", "remove it"]);
     let mut client = cluster.client().await;
     assert_eq!(client.get("", b"k").await.unwrap().as_deref(), Some(&b"v"[..]));
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_was_taken_for_dead_ends_when_another_has_its_place() {
-    let (mut cluster, config) = copied().await;
+async fn store_exits_when_its_id_is_registered_at_another_address() {
+    let (mut cluster, config) = start_cluster_and_copy_store().await;
     // The scheduler waits for no store here, so another process can register under the original's id.
     let mut pd = client::pd::Pd::connect(&config.server.scheduler).await.unwrap();
     let store = cluster.stores[0].as_ref().unwrap().board.identity().store;
-    let elsewhere = "127.0.0.1:1".to_owned();
-    pd.put_store(proto::metapb::Store { address: elsewhere.clone(), ..store }).await.unwrap();
+    let other_address = "127.0.0.1:1".to_owned();
+    pd.put_store(proto::metapb::Store { address: other_address.clone(), ..store }).await.unwrap();
     let mut original = cluster.stores[0].take().unwrap();
-    let why = format!("{:#}", original.failed().await.unwrap_err());
-    assert_contains(&why, &[&elsewhere, &original.addr.to_string(), "is now registered at"]);
-    assert_contains(&why, &["If the other process keeps running, leave this one stopped"]);
+    let error = format!("{:#}", original.failed().await.unwrap_err());
+    assert_contains(&error, &[&other_address, &original.addr.to_string(), "is now registered at"]);
+    assert_contains(&error, &["If the other process keeps running, leave this one stopped"]);
     // The copy was made before the original's last start.
-    let why = format!("{:#}", server::server::start(config).await.err().unwrap());
-    assert!(why.contains("is an old copy"), "{why}");
+    let error = format!("{:#}", server::server::start(config).await.err().unwrap());
+    assert!(error.contains("is an old copy"), "{error}");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_has_stopped_comes_back_where_it_was_at_once() {
+async fn stopped_store_restarts_at_its_old_address_immediately() {
     let mut cluster = Cluster::start(1).await;
     restart_scheduler(&mut cluster, 1, NEVER).await;
     let mut config = cluster.config(0);
@@ -137,7 +138,7 @@ async fn candidate(etcd: &Etcd) -> Running {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stores_and_clients_follow_the_scheduler_that_leads() {
+async fn stores_and_clients_follow_a_scheduler_failover() {
     if !Etcd::is_installed_or_skip() {
         return;
     }
@@ -158,8 +159,8 @@ async fn stores_and_clients_follow_the_scheduler_that_leads() {
     let mut last = client.pd().timestamp().await.unwrap();
     while schedulers.len() > 1 {
         let leader = client.pd().leader();
-        let place = schedulers.iter().position(|one| one.addr.to_string() == leader).unwrap();
-        schedulers.remove(place).stop().await.unwrap();
+        let index = schedulers.iter().position(|scheduler| scheduler.addr.to_string() == leader).unwrap();
+        schedulers.remove(index).stop().await.unwrap();
         until("the next scheduler hears of the region's leader", async || {
             client.pd().region_at(b"").await.is_ok_and(|info| info.leader.is_some())
         })

@@ -28,8 +28,8 @@ fn the_first_error_of_a_script_rolls_back_and_fails() {
     ] {
         assert_contains(&site.run_with_input("tinykv-ctl txn", script).expect_err(script), &[error]);
     }
-    let left = site.run_with_input("tinykv-ctl txn", "begin\nscan\nrollback\n").unwrap();
-    assert!(!left.contains('\t'), "{left}");
+    let remaining = site.run_with_input("tinykv-ctl txn", "begin\nscan\nrollback\n").unwrap();
+    assert!(!remaining.contains('\t'), "{remaining}");
 
     let conflict = r"{
         echo begin; until grep -qs started log; do sleep 0.05; done
@@ -51,8 +51,10 @@ fn a_script_that_loses_no_write_succeeds() {
         "# It's a comment.\nbegin # So's this.\nput #a #fff # A colour.\ncommit\n  #\nbegin\nget #a\n";
     assert_contains(&site.run_with_input("tinykv-ctl txn", script).unwrap(), &["> #fff\n"]);
     site.ctl("status");
-    let others = [r"txn <<<$'begin\nget a'", "--completions bash", "get absent 2>&1 || [ $? = 1 ]"];
-    for command in ["status", "--json status", "scan", "compact", "locks resolve"].iter().chain(&others) {
+    let other_commands = [r"txn <<<$'begin\nget a'", "--completions bash", "get absent 2>&1 || [ $? = 1 ]"];
+    for command in
+        ["status", "--json status", "scan", "compact", "locks resolve"].iter().chain(&other_commands)
+    {
         let closed_output = format!(
             "set -o pipefail; rm -f closed
             {{ until [ -e closed ]; do sleep 0.05; done; tinykv-ctl {command}; }} | {{ exec <&-; touch closed; }}"
@@ -82,7 +84,7 @@ fn the_raw_commands_work_on_a_standalone_store() {
 }
 
 #[test]
-fn text_is_stored_as_it_is_quoted() {
+fn quoted_script_text_is_stored_verbatim() {
     let mut site = start();
     let lines = [r#"put a "Ada \"L\"\x21""#, r"put b 'C:\temp\new'", r#"put c {"it's":1}"#, "put 'd e' ''"];
     let script = format!("\u{feff}begin\r\n{}\r\ncommit", lines.join("\r\n"));
@@ -95,7 +97,7 @@ fn text_is_stored_as_it_is_quoted() {
 }
 
 #[test]
-fn output_that_is_incomplete_is_reported() {
+fn incomplete_output_is_reported() {
     let mut site = start();
     site.ctl("put second 2");
     assert_contains(&site.ctl("scan --limit 1 2>&1 >/dev/null"), &["raise --limit"]);

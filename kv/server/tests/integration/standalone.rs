@@ -29,24 +29,24 @@ fn get(key: &str) -> RawGetRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_is_there_after_a_restart() {
+async fn acknowledged_writes_survive_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for round in 0..3 {
         let running = server::server::start(standalone(dir.path())).await.unwrap();
         let mut client = connect(&running).await;
-        for earlier in 0..round {
-            let found = client.raw_get(get(&format!("k{earlier}"))).await.unwrap().into_inner();
-            assert_eq!(found.value, format!("v{earlier}"));
+        for earlier_round in 0..round {
+            let response = client.raw_get(get(&format!("k{earlier_round}"))).await.unwrap().into_inner();
+            assert_eq!(response.value, format!("v{earlier_round}"));
         }
-        let answer = client.raw_put(put(&format!("k{round}"), &format!("v{round}"))).await.unwrap();
-        assert_eq!(answer.into_inner(), RawPutResponse::default());
+        let response = client.raw_put(put(&format!("k{round}"), &format!("v{round}"))).await.unwrap();
+        assert_eq!(response.into_inner(), RawPutResponse::default());
         drop(client);
         running.stop().await.unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn column_families_scans_and_swaps() {
+async fn raw_api_supports_column_families_scans_and_compare_and_swap() {
     let dir = tempfile::tempdir().unwrap();
     let running = server::server::start(standalone(dir.path())).await.unwrap();
     let mut client = connect(&running).await;
@@ -54,9 +54,9 @@ async fn column_families_scans_and_swaps() {
         client.raw_put(RawPutRequest { cf: cf.to_owned(), ..put("k", value) }).await.unwrap();
     }
     for (cf, value) in [("default", "d"), ("lock", "l"), ("write", "w")] {
-        let found =
+        let response =
             client.raw_get(RawGetRequest { cf: cf.to_owned(), ..get("k") }).await.unwrap().into_inner();
-        assert_eq!((found.value, found.not_found), (value.to_owned().into(), false));
+        assert_eq!((response.value, response.not_found), (value.to_owned().into(), false));
     }
     assert!(client.raw_get(get("none")).await.unwrap().into_inner().not_found);
     for key in ["a", "b", "c", "d"] {
@@ -64,10 +64,10 @@ async fn column_families_scans_and_swaps() {
     }
     let scan =
         RawScanRequest { start_key: "b".into(), end_key: "d".into(), limit: 10, ..RawScanRequest::default() };
-    let keys = |answer: RawScanResponse| answer.kvs.into_iter().map(|pair| pair.key).collect::<Vec<_>>();
+    let keys = |response: RawScanResponse| response.kvs.into_iter().map(|pair| pair.key).collect::<Vec<_>>();
     assert_eq!(keys(client.raw_scan(scan.clone()).await.unwrap().into_inner()), ["b", "c"]);
-    let back = RawScanRequest { start_key: "d".into(), end_key: "b".into(), reverse: true, ..scan };
-    assert_eq!(keys(client.raw_scan(back).await.unwrap().into_inner()), ["c", "b"]);
+    let reverse_scan = RawScanRequest { start_key: "d".into(), end_key: "b".into(), reverse: true, ..scan };
+    assert_eq!(keys(client.raw_scan(reverse_scan).await.unwrap().into_inner()), ["c", "b"]);
     let swap = RawCasRequest {
         key: "a".into(),
         previous_value: "a".into(),
@@ -75,30 +75,30 @@ async fn column_families_scans_and_swaps() {
         ..RawCasRequest::default()
     };
     assert!(client.raw_compare_and_swap(swap.clone()).await.unwrap().into_inner().succeed);
-    let again = client.raw_compare_and_swap(swap).await.unwrap().into_inner();
-    assert_eq!((again.succeed, again.previous_value), (false, "A".into()));
+    let second_swap = client.raw_compare_and_swap(swap).await.unwrap().into_inner();
+    assert_eq!((second_swap.succeed, second_swap.previous_value), (false, "A".into()));
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_requests_are_answered_and_change_nothing() {
+async fn invalid_requests_return_errors_and_change_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let running = server::server::start(standalone(dir.path())).await.unwrap();
     let mut client = connect(&running).await;
-    let told = client.raw_put(put("", "v")).await.unwrap().into_inner().error;
-    assert_eq!(told, "the key is empty");
-    let told = client.raw_put(put(&"k".repeat(65_536), "v")).await.unwrap().into_inner().error;
-    assert!(told.contains("65536 bytes"), "{told}");
+    let error = client.raw_put(put("", "v")).await.unwrap().into_inner().error;
+    assert_eq!(error, "the key is empty");
+    let error = client.raw_put(put(&"k".repeat(65_536), "v")).await.unwrap().into_inner().error;
+    assert!(error.contains("65536 bytes"), "{error}");
     let unknown = RawPutRequest { cf: "raft".to_owned(), ..put("k", "v") };
-    let told = client.raw_put(unknown).await.unwrap().into_inner().error;
-    assert!(told.contains("choose default, lock or write"), "{told}");
-    let told = client.raw_put(RawPutRequest { ttl: 5, ..put("k", "v") }).await.unwrap().into_inner().error;
-    assert!(told.contains("time to live"), "{told}");
+    let error = client.raw_put(unknown).await.unwrap().into_inner().error;
+    assert!(error.contains("choose default, lock or write"), "{error}");
+    let error = client.raw_put(RawPutRequest { ttl: 5, ..put("k", "v") }).await.unwrap().into_inner().error;
+    assert!(error.contains("time to live"), "{error}");
     for limit in [0, 10_241, u32::MAX] {
-        let refused =
+        let status =
             client.raw_scan(RawScanRequest { limit, ..RawScanRequest::default() }).await.unwrap_err();
-        assert_eq!(refused.code(), Code::InvalidArgument);
-        assert!(refused.message().contains("between 1 and 10240"), "{}", refused.message());
+        assert_eq!(status.code(), Code::InvalidArgument);
+        assert!(status.message().contains("between 1 and 10240"), "{}", status.message());
     }
     let scan = RawScanRequest { limit: 10, ..RawScanRequest::default() };
     assert_eq!(client.raw_scan(scan).await.unwrap().into_inner().kvs, []);
@@ -106,17 +106,17 @@ async fn wrong_requests_are_answered_and_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_here_says_so() {
+async fn standalone_store_rejects_raft_streams() {
     let dir = tempfile::tempdir().unwrap();
     let running = server::server::start(standalone(dir.path())).await.unwrap();
     let mut client = connect(&running).await;
-    let refused = client.raft(tokio_stream::once(RaftMessage::default())).await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition);
+    let status = client.raft(tokio_stream::once(RaftMessage::default())).await.unwrap_err();
+    assert_eq!(status.code(), Code::FailedPrecondition);
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_long_requests_are_refused_before_they_are_read() {
+async fn oversized_requests_are_rejected_before_they_are_read() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = standalone(dir.path());
     config.raftstore.raft_entry_bytes_max = 1 << 10;
@@ -126,17 +126,17 @@ async fn too_long_requests_are_refused_before_they_are_read() {
     let running = server::server::start(config).await.unwrap();
     let mut client = connect(&running).await;
     client.raw_put(put("fits", &"v".repeat(100_000))).await.unwrap();
-    let refused = client.raw_put(put("k", &"v".repeat(200_000))).await.unwrap_err();
-    assert_eq!(refused.code(), Code::OutOfRange, "{}", refused.message());
+    let status = client.raw_put(put("k", &"v".repeat(200_000))).await.unwrap_err();
+    assert_eq!(status.code(), Code::OutOfRange, "{}", status.message());
     assert!(client.raw_get(get("k")).await.unwrap().into_inner().not_found);
     running.stop().await.unwrap();
 }
 
 /// A storage that never responds, like a region that has lost its quorum.
 #[derive(Default)]
-struct Silent(Mutex<Vec<Callback<Box<dyn Reader>>>>);
+struct UnresponsiveStorage(Mutex<Vec<Callback<Box<dyn Reader>>>>);
 
-impl Storage for Silent {
+impl Storage for UnresponsiveStorage {
     fn async_snapshot(&self, _: &Context, callback: Callback<Box<dyn Reader>>) {
         self.0.lock().unwrap().push(callback);
     }
@@ -150,27 +150,28 @@ impl Storage for Silent {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_without_an_answer_are_given_up() {
-    let read_pools = support::read_pools(Arc::new(Silent::default()));
+async fn requests_fail_when_the_storage_never_responds() {
+    let read_pools = support::read_pools(Arc::new(UnresponsiveStorage::default()));
     let metrics = Arc::new(Metrics::default());
     let timeout = Duration::from_millis(200);
-    let service = Service::new(read_pools, None, None, metrics.clone(), timeout, support::no_streams());
+    let service =
+        Service::new(read_pools, None, None, metrics.clone(), timeout, support::unused_command_streams());
     let mut client = TikvClient::new(channel(support::serve(service).await).await);
-    let refused = client.raw_get(get("k")).await.unwrap_err();
-    assert_eq!(refused.code(), Code::DeadlineExceeded);
+    let status = client.raw_get(get("k")).await.unwrap_err();
+    assert_eq!(status.code(), Code::DeadlineExceeded);
     assert_eq!(metrics.of("RawGet").errors.get(), 1);
-    let refused = client.raw_put(put("k", "v")).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unavailable);
-    assert!(refused.message().contains("may or may not"), "{}", refused.message());
+    let status = client.raw_put(put("k", "v")).await.unwrap_err();
+    assert_eq!(status.code(), Code::Unavailable);
+    assert!(status.message().contains("may or may not"), "{}", status.message());
     // The client's deadline is shorter than the server's timeout.
     let mut request = Request::new(get("k"));
     request.set_timeout(Duration::from_millis(20));
-    let refused = client.raw_get(request).await.unwrap_err();
-    assert!(matches!(refused.code(), Code::Cancelled | Code::DeadlineExceeded), "{refused}");
+    let status = client.raw_get(request).await.unwrap_err();
+    assert!(matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded), "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_on_the_port_harms_nobody() {
+async fn store_keeps_serving_after_random_bytes_on_its_port() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let dir = tempfile::tempdir().unwrap();
     let running = server::server::start(standalone(dir.path())).await.unwrap();
@@ -188,14 +189,14 @@ async fn garbage_on_the_port_harms_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_pages_tell_what_happened() {
+async fn status_pages_report_served_requests() {
     let dir = tempfile::tempdir().unwrap();
     let running = server::server::start(standalone(dir.path())).await.unwrap();
     connect(&running).await.raw_put(put("k", "v")).await.unwrap();
     let addr = running.status_addr.unwrap();
     let (status, body) = http(addr, "/metrics").await;
     assert_eq!(status, 200);
-    for what in [
+    for expected in [
         "tinykv_request_seconds_count{rpc=\"RawPut\"} 1",
         "tinykv_database_write_seconds_count{database=\"kv\"} 1",
         "tinykv_serving 1",
@@ -204,7 +205,7 @@ async fn the_status_pages_tell_what_happened() {
         "tinykv_build_info{version=",
         "process_start_time_seconds ",
     ] {
-        assert!(body.lines().any(|line| line.starts_with(what)), "{what} is not in\n{body}");
+        assert!(body.lines().any(|line| line.starts_with(expected)), "{expected} is not in\n{body}");
     }
     assert_eq!(http(addr, "/healthz").await, (200, "serving\n".to_owned()));
     let (status, body) = http(addr, "/").await;
@@ -215,15 +216,15 @@ async fn the_status_pages_tell_what_happened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_or_an_address_in_use_is_refused_with_what_to_do() {
+async fn directory_or_address_in_use_is_rejected_with_advice() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let running = server::server::start(standalone(dir.path())).await.unwrap();
-    let refused = format!("{:#}", server::server::start(standalone(dir.path())).await.err().unwrap());
-    assert!(refused.contains("in use by another process"), "{refused}");
+    let error = format!("{:#}", server::server::start(standalone(dir.path())).await.err().unwrap());
+    assert!(error.contains("in use by another process"), "{error}");
     let mut config = standalone(other.path());
     config.server.addr = running.addr.to_string();
-    let refused = format!("{:#}", server::server::start(config).await.err().unwrap());
-    assert!(refused.contains("choose another addr"), "{refused}");
+    let error = format!("{:#}", server::server::start(config).await.err().unwrap());
+    assert!(error.contains("choose another addr"), "{error}");
     running.stop().await.unwrap();
 }
 
@@ -248,13 +249,13 @@ async fn a_deadlock_is_detected_without_a_scheduler() {
     assert_eq!(lock(client.clone(), 10, "a").await, []);
     assert_eq!(lock(client.clone(), 20, "b").await, []);
     // A transaction retries after each wait that times out. After a deadlock, it releases its own lock.
-    let cross = async |start_ts, own: &'static str, wanted| loop {
-        let error = lock(client.clone(), start_ts, wanted).await.pop()?;
+    let lock_second_key = async |start_ts, held_key: &'static str, requested_key| loop {
+        let error = lock(client.clone(), start_ts, requested_key).await.pop()?;
         if let Some(deadlock) = error.deadlock {
             let release = PessimisticRollbackRequest {
                 start_version: start_ts,
                 for_update_ts: start_ts,
-                keys: vec![own.into()],
+                keys: vec![held_key.into()],
                 ..PessimisticRollbackRequest::default()
             };
             assert_eq!(client.clone().kv_pessimistic_rollback(release).await.unwrap().get_ref().errors, []);
@@ -262,10 +263,10 @@ async fn a_deadlock_is_detected_without_a_scheduler() {
         }
         assert!(error.locked.is_some(), "{error:?}");
     };
-    let both = async { tokio::join!(cross(10, "a", "b"), cross(20, "b", "a")) };
+    let both = async { tokio::join!(lock_second_key(10, "a", "b"), lock_second_key(20, "b", "a")) };
     let outcomes = tokio::time::timeout(TIMEOUT, both).await.expect("the deadlock is not detected");
-    let one_fails = [(Some((20, "b".into())), None), (None, Some((10, "a".into())))];
-    assert!(one_fails.contains(&outcomes), "{outcomes:?}");
+    let allowed_outcomes = [(Some((20, "b".into())), None), (None, Some((10, "a".into())))];
+    assert!(allowed_outcomes.contains(&outcomes), "{outcomes:?}");
     drop(client);
     running.stop().await.unwrap();
 }

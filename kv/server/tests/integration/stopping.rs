@@ -27,21 +27,21 @@ struct Shared {
     done: AtomicBool,
     written: AtomicU64,
     /// The time at which a write was last acknowledged, in microseconds since the test began.
-    last: AtomicU64,
-    longest: AtomicU64,
+    last_ack_micros: AtomicU64,
+    longest_gap: AtomicU64,
 }
 
 /// Writes to this client's own keys until the test ends. Returns the number of writes.
-async fn write(id: u64, scheduler: String, shared: Arc<Shared>, began: Instant) -> u64 {
+async fn write(id: u64, scheduler: String, shared: Arc<Shared>, started_at: Instant) -> u64 {
     let mut client = client(&scheduler).await;
     let mut number = 0;
     while !shared.done.load(Ordering::SeqCst) {
         // Any error fails the test, because a graceful shutdown must leave no outcome unknown.
         client.put("", format!("w{id:02}").as_bytes(), number.to_string().as_bytes()).await.unwrap();
         number += 1;
-        let now = began.elapsed().as_micros() as u64;
-        let last = shared.last.fetch_max(now, Ordering::SeqCst);
-        shared.longest.fetch_max(now.saturating_sub(last), Ordering::SeqCst);
+        let now = started_at.elapsed().as_micros() as u64;
+        let last_ack_micros = shared.last_ack_micros.fetch_max(now, Ordering::SeqCst);
+        shared.longest_gap.fetch_max(now.saturating_sub(last_ack_micros), Ordering::SeqCst);
         shared.written.fetch_add(1, Ordering::SeqCst);
     }
     number
@@ -53,9 +53,9 @@ async fn client(scheduler: &str) -> Client {
     Client::connect(scheduler, options).await.unwrap()
 }
 
-async fn progress(shared: &Shared) {
-    let goal = shared.written.load(Ordering::SeqCst) + PROGRESS;
-    until("more writes are acknowledged", async || shared.written.load(Ordering::SeqCst) >= goal).await;
+async fn wait_for_progress(shared: &Shared) {
+    let target = shared.written.load(Ordering::SeqCst) + PROGRESS;
+    until("more writes are acknowledged", async || shared.written.load(Ordering::SeqCst) >= target).await;
 }
 
 /// Returns the index of the leader's store, according to the scheduler.
@@ -66,28 +66,28 @@ async fn leader(client: &mut Client, cluster: &LocalCluster) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_told_to_stop_leaves_no_write_in_doubt() {
+async fn graceful_leader_shutdown_leaves_no_write_outcome_unknown() {
     let stops = variable("STOPS", 8);
     let dir = tempfile::tempdir().unwrap();
     let scheduler = scheduler::start(support::scheduler_options(dir.path(), 3)).await.unwrap();
     let mut cluster = support::start_stores(scheduler.addr, dir.path(), 3, &[]);
-    let (shared, began) = (Arc::new(Shared::default()), Instant::now());
+    let (shared, started_at) = (Arc::new(Shared::default()), Instant::now());
     let address = scheduler.addr.to_string();
     let writers: Vec<_> =
-        (0..WRITERS).map(|id| tokio::spawn(write(id, address.clone(), shared.clone(), began))).collect();
+        (0..WRITERS).map(|id| tokio::spawn(write(id, address.clone(), shared.clone(), started_at))).collect();
     let mut observer = client(&address).await;
     for stop in 0..stops {
-        progress(&shared).await;
+        wait_for_progress(&shared).await;
         let leader = leader(&mut observer, &cluster).await;
-        shared.longest.store(0, Ordering::SeqCst);
-        let told = Instant::now();
+        shared.longest_gap.store(0, Ordering::SeqCst);
+        let signalled_at = Instant::now();
         let status = tokio::task::block_in_place(|| cluster.stop_store(leader)).unwrap();
-        let took = told.elapsed();
+        let stop_time = signalled_at.elapsed();
         assert!(status.success(), "{status}");
-        progress(&shared).await;
-        let longest = Duration::from_micros(shared.longest.load(Ordering::SeqCst));
+        wait_for_progress(&shared).await;
+        let longest_gap = Duration::from_micros(shared.longest_gap.load(Ordering::SeqCst));
         println!(
-            "stop {stop}: store {} ended after {took:?}, at most {longest:?} without an answer",
+            "stop {stop}: store {} ended after {stop_time:?}, at most {longest_gap:?} without an answer",
             leader + 1
         );
         tokio::task::block_in_place(|| cluster.start_store(leader)).unwrap();
@@ -95,8 +95,12 @@ async fn a_leader_that_is_told_to_stop_leaves_no_write_in_doubt() {
     shared.done.store(true, Ordering::SeqCst);
     for (id, writer) in writers.into_iter().enumerate() {
         let count: u64 = writer.await.unwrap();
-        let found = observer.get("", format!("w{id:02}").as_bytes()).await.unwrap();
-        assert_eq!(found, count.checked_sub(1).map(|last| last.to_string().into()), "writer {id}");
+        let value = observer.get("", format!("w{id:02}").as_bytes()).await.unwrap();
+        assert_eq!(
+            value,
+            count.checked_sub(1).map(|last_ack_micros| last_ack_micros.to_string().into()),
+            "writer {id}"
+        );
     }
     scheduler.stop().await.unwrap();
 }

@@ -53,8 +53,11 @@ async fn a_batch_get_sees_all_of_a_batch_put_or_none_of_it() {
         let pairs = client.raw_batch_get(request).await.unwrap().into_inner().pairs;
         let round_of = |key| pairs.iter().find(|pair| pair.key == key).map(|pair| pair.value[0]);
         let rounds: Vec<Option<u8>> = keys.iter().cloned().map(round_of).collect();
-        for ends in rounds.chunks(2) {
-            assert_eq!(ends[0], ends[1], "the first and the last key of a batch are from different rounds");
+        for first_and_last in rounds.chunks(2) {
+            assert_eq!(
+                first_and_last[0], first_and_last[1],
+                "the first and the last key of a batch are from different rounds"
+            );
         }
         if is_last_read {
             break rounds;

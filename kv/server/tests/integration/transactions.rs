@@ -12,7 +12,7 @@ use tools::bank::Bank;
 use tools::regions::Regions;
 
 use crate::support;
-use crate::support::Draws;
+use crate::support::Rng;
 use crate::support::cluster::Cluster;
 use crate::support::one_store::{commit, read};
 use crate::support::wait::{TIMEOUT, until};
@@ -20,33 +20,36 @@ use crate::support::wait::{TIMEOUT, until};
 const BANK: Bank = Bank { accounts: 40, balance: 100 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_is_seen_whole_or_not_at_all() {
+async fn transaction_becomes_visible_atomically() {
     let cluster = Cluster::start(1).await;
-    let (mut one, mut other) = (cluster.client().await, cluster.client().await);
-    let mut early = Transaction::begin(&mut other).await.unwrap();
-    let mut txn = Transaction::begin(&mut one).await.unwrap();
-    let long = vec![b'x'; 5000];
+    let (mut first_client, mut second_client) = (cluster.client().await, cluster.client().await);
+    let mut early_txn = Transaction::begin(&mut second_client).await.unwrap();
+    let mut txn = Transaction::begin(&mut first_client).await.unwrap();
+    let long_value = vec![b'x'; 5000];
     txn.put("a", "1");
-    txn.put("b", long.clone());
+    txn.put("b", long_value.clone());
     assert_eq!(txn.get(b"a").await.unwrap(), Some("1".into()), "it sees its own writes");
-    assert_eq!(early.get(b"a").await.unwrap(), None, "nobody else does");
-    txn.commit().await.unwrap().commit_secondaries(&mut one).await;
-    assert_eq!(early.get(b"b").await.unwrap(), None, "nor do those who began before");
-    early.put("a", "2");
-    assert!(matches!(early.commit().await, Err(Error::Conflict(_))), "the first to commit wins");
+    assert_eq!(early_txn.get(b"a").await.unwrap(), None, "nobody else does");
+    txn.commit().await.unwrap().commit_secondaries(&mut first_client).await;
+    assert_eq!(early_txn.get(b"b").await.unwrap(), None, "nor do those who began before");
+    early_txn.put("a", "2");
+    assert!(matches!(early_txn.commit().await, Err(Error::Conflict(_))), "the first to commit wins");
 
-    let mut late = Transaction::begin(&mut other).await.unwrap();
-    assert_eq!(late.get(b"b").await.unwrap(), Some(long.into()));
-    late.delete("a");
-    late.put("c", "3");
-    let keys = late.scan(b"", b"", 10).await.unwrap().into_iter().map(|(key, _)| key);
+    let mut late_txn = Transaction::begin(&mut second_client).await.unwrap();
+    assert_eq!(late_txn.get(b"b").await.unwrap(), Some(long_value.into()));
+    late_txn.delete("a");
+    late_txn.put("c", "3");
+    let keys = late_txn.scan(b"", b"", 10).await.unwrap().into_iter().map(|(key, _)| key);
     assert_eq!(keys.collect::<Vec<_>>(), ["b", "c"]);
-    late.commit().await.unwrap();
+    late_txn.commit().await.unwrap();
 
-    let mut huge = Transaction::begin(&mut one).await.unwrap();
-    huge.put("d", vec![7; 9 << 20]);
-    let told = huge.commit().await;
-    assert!(matches!(told, Err(Error::Refused(_))), "no entry holds it, however often it is tried: {told:?}");
+    let mut huge_txn = Transaction::begin(&mut first_client).await.unwrap();
+    huge_txn.put("d", vec![7; 9 << 20]);
+    let result = huge_txn.commit().await;
+    assert!(
+        matches!(result, Err(Error::Refused(_))),
+        "no entry holds it, however often it is tried: {result:?}"
+    );
     cluster.stop().await;
 }
 
@@ -89,22 +92,22 @@ async fn only_a_transaction_inside_one_region_commits_in_one_phase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn money_is_neither_made_nor_lost() {
+async fn concurrent_bank_transfers_preserve_the_total_balance() {
     let mut cluster = Cluster::start(3).await;
     let mut client = cluster.client().await;
     BANK.create_accounts(&mut client).await.unwrap();
     let stop = Arc::new(AtomicBool::new(false));
-    let mut tellers = Vec::new();
-    for teller in 0..4 {
+    let mut transfer_tasks = Vec::new();
+    for seed in 0..4 {
         let (mut client, stop) = (cluster.client().await, stop.clone());
-        tellers.push(tokio::spawn(async move {
-            let (mut draws, mut moved) = (Draws(teller), 0);
+        transfer_tasks.push(tokio::spawn(async move {
+            let (mut rng, mut transfers) = (Rng(seed), 0);
             while !stop.load(Ordering::Relaxed) {
-                let (from, to) = (draws.below(BANK.accounts), draws.below(BANK.accounts));
+                let (from, to) = (rng.below(BANK.accounts), rng.below(BANK.accounts));
                 // A failed transfer may still have committed. Either way, the total is the same.
-                moved += Bank::transfer(&mut client, (from, to), draws.below(50), None).await.unwrap_or(0);
+                transfers += Bank::transfer(&mut client, (from, to), rng.below(50), None).await.unwrap_or(0);
             }
-            moved
+            transfers
         }));
     }
     let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
@@ -113,15 +116,15 @@ async fn money_is_neither_made_nor_lost() {
         regions.split(&[encode_key(&Bank::key(account)).into()]).await.unwrap();
     }
     check(&mut client).await;
-    for place in 0..3 {
-        cluster.stop_store(place).await;
+    for index in 0..3 {
+        cluster.stop_store(index).await;
         check(&mut client).await;
-        cluster.start_store(place).await;
+        cluster.start_store(index).await;
         check(&mut client).await;
     }
     stop.store(true, Ordering::Relaxed);
-    for teller in tellers {
-        assert!(teller.await.unwrap() > 0, "nobody has moved any money");
+    for task in transfer_tasks {
+        assert!(task.await.unwrap() > 0, "nobody has moved any money");
     }
     check(&mut client).await;
     cluster.stop().await;
@@ -134,12 +137,12 @@ async fn check(client: &mut Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_versions_go_and_old_transactions_are_told() {
+async fn gc_removes_old_versions_and_rejects_old_transactions() {
     let mut cluster = Cluster::start(1).await;
-    let (mut client, mut other) = (cluster.client().await, cluster.client().await);
+    let (mut client, mut other_client) = (cluster.client().await, cluster.client().await);
     let mut regions = Regions::new(client.pd().clone(), TIMEOUT);
     regions.split(&[encode_key(b"b").into()]).await.unwrap();
-    let mut early = Transaction::begin(&mut other).await.unwrap();
+    let mut early_txn = Transaction::begin(&mut other_client).await.unwrap();
     for round in 0..20 {
         let mut txn = Transaction::begin(&mut client).await.unwrap();
         txn.put("a", format!("{round}"));
@@ -149,9 +152,9 @@ async fn old_versions_go_and_old_transactions_are_told() {
     }
     // This transaction commits only its primary key, as if its client had crashed. Garbage collection must
     // first resolve the remaining locks, so that none of its writes is lost.
-    let mut left = Transaction::begin(&mut client).await.unwrap();
-    ["a", "b", "c"].into_iter().for_each(|key| left.put(key, "last"));
-    left.commit().await.unwrap();
+    let mut abandoned = Transaction::begin(&mut client).await.unwrap();
+    ["a", "b", "c"].into_iter().for_each(|key| abandoned.put(key, "last"));
+    abandoned.commit().await.unwrap();
 
     cluster.stop_store(0).await;
     let is_collected = async |client: &mut Client| {
@@ -160,11 +163,11 @@ async fn old_versions_go_and_old_transactions_are_told() {
     };
     let mut client = cluster.collect_garbage(is_collected).await;
     // A store that has just started may not know the safe point yet.
-    let is_too_old = |error| matches!(error, Error::Refused(why) if why.contains("too old"));
-    until("the old transaction is rejected", async || early.get(b"a").await.is_err_and(is_too_old)).await;
-    let mut late = Transaction::begin(&mut client).await.unwrap();
+    let is_too_old = |error| matches!(error, Error::Refused(reason) if reason.contains("too old"));
+    until("the old transaction is rejected", async || early_txn.get(b"a").await.is_err_and(is_too_old)).await;
+    let mut late_txn = Transaction::begin(&mut client).await.unwrap();
     for key in [b"a", b"b", b"c"] {
-        assert_eq!(late.get(key).await.unwrap(), Some("last".into()));
+        assert_eq!(late_txn.get(key).await.unwrap(), Some("last".into()));
     }
     cluster.stop().await;
 }
@@ -194,15 +197,15 @@ async fn pessimistic_increments_wait_for_each_other_and_never_conflict() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires() {
     let cluster = Cluster::start(3).await;
-    let (mut one, mut other) = (cluster.client().await, cluster.client().await);
-    let mut regions = Regions::new(one.pd().clone(), TIMEOUT);
+    let (mut first_client, mut second_client) = (cluster.client().await, cluster.client().await);
+    let mut regions = Regions::new(first_client.pd().clone(), TIMEOUT);
     regions.split(&[encode_key(b"m").into()]).await.unwrap();
     for (key, peer) in [(b"a", 0), (b"z", 1)] {
         let region = regions.at(&encode_key(key)).await.unwrap().region;
         regions.transfer_leader(region.id, region.peers[peer].store_id).await.unwrap();
     }
     let both_locked = tokio::sync::Barrier::new(2);
-    let cross = async |client: &mut Client, first: &'static str, second: &'static str| {
+    let lock_both = async |client: &mut Client, first: &'static str, second: &'static str| {
         let mut txn = Transaction::begin(client).await.unwrap();
         txn.set_lock_ttl(600_000);
         txn.get_for_update(first.as_bytes()).await.unwrap();
@@ -215,7 +218,7 @@ async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires
         txn.commit().await.map_or_else(|error| error.to_string(), |_| "committed".to_owned())
     };
     let mut outcomes: [String; 2] =
-        tokio::join!(cross(&mut one, "a", "z"), cross(&mut other, "z", "a")).into();
+        tokio::join!(lock_both(&mut first_client, "a", "z"), lock_both(&mut second_client, "z", "a")).into();
     outcomes.sort();
     assert!(outcomes[0] == "committed" && outcomes[1].contains("deadlock"), "{outcomes:?}");
     cluster.stop().await;
@@ -226,25 +229,29 @@ async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadlock_with_a_commit_is_detected_before_any_lock_expires() {
     let cluster = Cluster::start(1).await;
-    let mut one = cluster.client().await;
-    let (mut other, both_locked) = (one.clone(), tokio::sync::Barrier::new(2));
-    let cross = async |client: &mut Client, own: &'static str, foreign: &'static str, locks_both: bool| {
-        let mut txn = Transaction::begin(client).await?;
-        txn.set_lock_ttl(600_000);
-        txn.get_for_update(own.as_bytes()).await?;
-        both_locked.wait().await;
-        if locks_both && let Err(error) = txn.get_for_update(foreign.as_bytes()).await {
-            txn.rollback().await;
-            return Err(error);
-        }
-        txn.put(foreign, own);
-        txn.commit().await.map(drop)
-    };
+    let mut first_client = cluster.client().await;
+    let (mut second_client, both_locked) = (first_client.clone(), tokio::sync::Barrier::new(2));
+    let lock_both =
+        async |client: &mut Client, first_key: &'static str, second_key: &'static str, locks_both: bool| {
+            let mut txn = Transaction::begin(client).await?;
+            txn.set_lock_ttl(600_000);
+            txn.get_for_update(first_key.as_bytes()).await?;
+            both_locked.wait().await;
+            if locks_both && let Err(error) = txn.get_for_update(second_key.as_bytes()).await {
+                txn.rollback().await;
+                return Err(error);
+            }
+            txn.put(second_key, first_key);
+            txn.commit().await.map(drop)
+        };
     for locks_both in [false, true] {
-        let outcomes: [_; 2] =
-            tokio::join!(cross(&mut one, "a", "z", false), cross(&mut other, "z", "a", locks_both)).into();
+        let outcomes: [_; 2] = tokio::join!(
+            lock_both(&mut first_client, "a", "z", false),
+            lock_both(&mut second_client, "z", "a", locks_both)
+        )
+        .into();
         let is_victim =
-            |outcome: &_| matches!(outcome, Err(Error::Conflict(why)) if why.contains("deadlock"));
+            |outcome: &_| matches!(outcome, Err(Error::Conflict(reason)) if reason.contains("deadlock"));
         // If both commit, the older one may give up by itself before the detector is asked.
         assert!(outcomes.iter().any(is_victim) || !locks_both, "{outcomes:?}");
         let has_ended = |outcome: &Result<(), Error>| matches!(outcome, Ok(()) | Err(Error::Conflict(_)));
@@ -270,14 +277,14 @@ async fn an_expired_pessimistic_lock_is_removed_with_a_short_attempt_timeout() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_covers_the_keys_that_were_only_locked() {
     let cluster = Cluster::start(1).await;
-    let (mut client, mut other) = (cluster.client().await, cluster.client().await);
+    let (mut client, mut other_client) = (cluster.client().await, cluster.client().await);
     let mut txn = Transaction::begin(&mut client).await.unwrap();
     txn.set_lock_ttl(600_000);
     txn.get_for_update(b"written").await.unwrap();
     txn.get_for_update(b"only locked").await.unwrap();
     txn.put("written", "first");
-    txn.commit().await.unwrap().commit_secondaries(&mut other).await;
-    assert_eq!(other.scan("lock", b"", b"", 10).await.unwrap(), [], "the commit releases all locks");
+    txn.commit().await.unwrap().commit_secondaries(&mut other_client).await;
+    assert_eq!(other_client.scan("lock", b"", b"", 10).await.unwrap(), [], "the commit releases all locks");
 
     // This time, the lock on the key that is only read is removed, as if it had expired.
     let mut txn = Transaction::begin(&mut client).await.unwrap();
@@ -291,10 +298,13 @@ async fn a_commit_covers_the_keys_that_were_only_locked() {
         keys: vec!["only locked".into()],
         ..Default::default()
     };
-    assert_eq!(other.send(&encode_key(b"only locked"), release).await.unwrap().errors, []);
-    commit(&mut other, "only locked", b"changed").await.unwrap();
+    assert_eq!(other_client.send(&encode_key(b"only locked"), release).await.unwrap().errors, []);
+    commit(&mut other_client, "only locked", b"changed").await.unwrap();
     let outcome = txn.commit().await;
-    assert!(matches!(&outcome, Err(Error::Conflict(why)) if why.contains("lost its lock")), "{outcome:?}");
-    assert_eq!(read(&mut other, "written").await.unwrap(), b"first");
+    assert!(
+        matches!(&outcome, Err(Error::Conflict(reason)) if reason.contains("lost its lock")),
+        "{outcome:?}"
+    );
+    assert_eq!(read(&mut other_client, "written").await.unwrap(), b"first");
     cluster.stop().await;
 }

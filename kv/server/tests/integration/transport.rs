@@ -41,7 +41,7 @@ use crate::support::wait::until;
 const MIB: usize = 1 << 20;
 
 /// The id of a region whose mailbox is always full.
-const FULL: u64 = 99;
+const FULL_REGION_ID: u64 = 99;
 
 /// A mock raftstore. Delivering an append blocks the caller until the test sets `is_open`.
 #[derive(Default)]
@@ -49,12 +49,12 @@ struct Inbox {
     is_open: Mutex<bool>,
     opened: Condvar,
     /// The number of received messages of each type.
-    came: Mutex<BTreeMap<i32, usize>>,
+    received: Mutex<BTreeMap<i32, usize>>,
     /// The peer that sent the most recent Raft message that this test inbox has received.
     last_sender: Mutex<Option<Peer>>,
-    /// The number of messages that were rejected because they were for [`FULL`], the region whose mailbox is
-    /// always full.
-    refused: AtomicUsize,
+    /// The number of messages that were rejected because they were for [`FULL_REGION_ID`], the region whose
+    /// mailbox is always full.
+    rejected: AtomicUsize,
     unreachable: AtomicUsize,
     snapshots: Mutex<Vec<SnapshotStatus>>,
 }
@@ -65,20 +65,20 @@ impl Inbox {
         self.opened.notify_all();
     }
 
-    fn came(&self, kind: MessageType) -> usize {
-        self.came.lock().unwrap().get(&(kind as i32)).copied().unwrap_or_default()
+    fn received(&self, kind: MessageType) -> usize {
+        self.received.lock().unwrap().get(&(kind as i32)).copied().unwrap_or_default()
     }
 }
 
 impl RaftInbox for Inbox {
     fn deliver(&self, message: Box<PeerMessage>) -> Result<(), Box<PeerMessage>> {
-        if message.region_id == FULL {
-            self.refused.fetch_add(1, Ordering::SeqCst);
+        if message.region_id == FULL_REGION_ID {
+            self.rejected.fetch_add(1, Ordering::SeqCst);
             return Err(message);
         }
         let PeerContent::Raft(Message { msg_type: kind, .. }) = message.content else { return Ok(()) };
         *self.last_sender.lock().unwrap() = Some(message.from);
-        *self.came.lock().unwrap().entry(kind).or_default() += 1;
+        *self.received.lock().unwrap().entry(kind).or_default() += 1;
         if kind == MessageType::MsgAppend as i32 {
             tokio::task::block_in_place(|| {
                 let is_open = self.is_open.lock().unwrap();
@@ -149,7 +149,8 @@ fn snap_manager() -> SnapManager {
 /// release, which has no such check.
 fn serve(listener: tokio::net::TcpListener, streams: RaftStreams, cluster_id: Option<u64>) {
     let (read_pools, streams) = (support::read_pools(Arc::new(NoStorage)), Some(Arc::new(streams)));
-    let service = Service::new(read_pools, streams, None, Arc::default(), TIMEOUT, support::no_streams());
+    let service =
+        Service::new(read_pools, streams, None, Arc::default(), TIMEOUT, support::unused_command_streams());
     let service = TikvServer::new(service).max_decoding_message_size(usize::MAX);
     let service = InterceptedService::new(service, move |mut request: tonic::Request<()>| {
         cluster_id.map(|id| request.metadata_mut().insert("tinykv-cluster-id", id.into()));
@@ -232,41 +233,42 @@ impl Pair {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heartbeats_and_votes_overtake_entries() {
+async fn heartbeats_and_votes_are_not_queued_behind_appends() {
     let pair = Pair::start(|_| {}).await;
     for _ in 0..16 {
         pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
     }
-    until("an append comes", async || pair.receiver.came(MessageType::MsgAppend) > 0).await;
+    until("an append comes", async || pair.receiver.received(MessageType::MsgAppend) > 0).await;
     let urgent = [MessageType::MsgHeartbeat, MessageType::MsgRequestVote, MessageType::MsgTimeoutNow];
     for kind in urgent {
         pair.transport.send(pair.message(kind, 0));
     }
     for kind in urgent {
-        until("what is urgent comes first", async || pair.receiver.came(kind) == 1).await;
+        until("what is urgent comes first", async || pair.receiver.received(kind) == 1).await;
     }
-    assert_eq!(pair.receiver.came(MessageType::MsgAppend), 1);
+    assert_eq!(pair.receiver.received(MessageType::MsgAppend), 1);
     pair.receiver.open();
-    until("the rest comes", async || pair.receiver.came(MessageType::MsgAppend) == 16).await;
+    until("the rest comes", async || pair.receiver.received(MessageType::MsgAppend) == 16).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entries_that_wait_are_bounded_in_bytes_and_their_loss_is_no_storm() {
+async fn queued_appends_are_bounded_in_bytes_and_drop_reports_are_rate_limited() {
     let pair = Pair::start(|config| config.raft_queue_bytes_max = 4 * MIB).await;
     pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
-    until("an append comes", async || pair.receiver.came(MessageType::MsgAppend) > 0).await;
-    let began = Instant::now();
+    until("an append comes", async || pair.receiver.received(MessageType::MsgAppend) > 0).await;
+    let started_at = Instant::now();
     for _ in 0..1000 {
         pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
     }
-    let (took, taken) = (began.elapsed(), pair.metrics.raft_sent.get());
+    let (elapsed, accepted) = (started_at.elapsed(), pair.metrics.raft_sent.get());
     // The bound covers the queue, and the buffers of HTTP/2 and the kernel.
-    assert!(taken < 64, "{taken} MiB wait");
-    assert_eq!(pair.metrics.raft_dropped.get(), 1001 - taken);
-    let told = pair.sender.unreachable.load(Ordering::SeqCst) as u128;
-    assert!(told >= 1 && told <= 1 + took.as_millis() / 100, "{told} reports in {took:?}");
+    assert!(accepted < 64, "{accepted} MiB wait");
+    assert_eq!(pair.metrics.raft_dropped.get(), 1001 - accepted);
+    let reports = pair.sender.unreachable.load(Ordering::SeqCst) as u128;
+    assert!(reports >= 1 && reports <= 1 + elapsed.as_millis() / 100, "{reports} reports in {elapsed:?}");
     pair.receiver.open();
-    until("what was taken comes", async || pair.receiver.came(MessageType::MsgAppend) as u64 == taken).await;
+    until("what was taken comes", async || pair.receiver.received(MessageType::MsgAppend) as u64 == accepted)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -280,43 +282,44 @@ async fn a_snapshot_for_a_store_without_address_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_that_is_busy_says_so_before_the_file_comes() {
-    const PIECES: usize = 256;
+async fn busy_receiver_rejects_a_snapshot_before_its_file_is_sent() {
+    const CHUNKS: usize = 256;
     let pair = Pair::start(|_| {}).await;
     let mut client = TikvClient::connect(format!("http://{}", pair.addr)).await.unwrap();
-    let first = |message| SnapshotChunk { message: Some(message), data: Bytes::new() };
+    let first_chunk = |message| SnapshotChunk { message: Some(message), data: Bytes::new() };
     // One snapshot takes the only slot, and stalls in mid-transfer.
-    let busy = tokio_stream::iter([first(pair.snapshot(7))]).chain(tokio_stream::pending());
-    let mut other = client.clone();
-    let holding = tokio::spawn(async move { other.snapshot(stream_of(pair.cluster_id, busy)).await });
+    let stalled_stream = tokio_stream::iter([first_chunk(pair.snapshot(7))]).chain(tokio_stream::pending());
+    let mut other_client = client.clone();
+    let stalled_task =
+        tokio::spawn(async move { other_client.snapshot(stream_of(pair.cluster_id, stalled_stream)).await });
     until("the place is taken", async || pair.receiving.stats().receiving == 1).await;
     let sent = Arc::new(AtomicUsize::new(0));
-    let counted = sent.clone();
-    let pieces = (0..PIECES).map(move |_| {
-        counted.fetch_add(1, Ordering::SeqCst);
+    let sent_counter = sent.clone();
+    let chunks = (0..CHUNKS).map(move |_| {
+        sent_counter.fetch_add(1, Ordering::SeqCst);
         SnapshotChunk { message: None, data: vec![7; MIB].into() }
     });
-    let file = tokio_stream::iter([first(pair.snapshot(8))]).chain(tokio_stream::iter(pieces));
-    let refused = client.snapshot(stream_of(pair.cluster_id, file)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+    let file = tokio_stream::iter([first_chunk(pair.snapshot(8))]).chain(tokio_stream::iter(chunks));
+    let rejected = client.snapshot(stream_of(pair.cluster_id, file)).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
     let sent = sent.load(Ordering::SeqCst);
-    assert!(sent < PIECES / 4, "{sent} of {PIECES} MiB were sent in vain");
-    holding.abort();
+    assert!(sent < CHUNKS / 4, "{sent} of {CHUNKS} MiB were sent in vain");
+    stalled_task.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stores_find_each_other_again_while_the_scheduler_is_away() {
+async fn stores_reconnect_while_the_scheduler_is_down() {
     let mut pair = Pair::start(|_| {}).await;
     pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
-    until("a heartbeat comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    until("a heartbeat comes", async || pair.receiver.received(MessageType::MsgHeartbeat) == 1).await;
     pair.scheduler.take().unwrap().stop().await.unwrap();
     // A malformed message makes the receiver close the stream, as its shutdown would.
-    let senseless = RaftMessage { region_epoch: None, ..pair.message(MessageType::MsgHeartbeat, 0) };
-    pair.transport.send(senseless);
+    let malformed = RaftMessage { region_epoch: None, ..pair.message(MessageType::MsgHeartbeat, 0) };
+    pair.transport.send(malformed);
     until("the connection breaks", async || pair.metrics.raft_breaks.get() > 0).await;
     until("heartbeats come again", async || {
         pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
-        pair.receiver.came(MessageType::MsgHeartbeat) > 1
+        pair.receiver.received(MessageType::MsgHeartbeat) > 1
     })
     .await;
 }
@@ -324,21 +327,22 @@ async fn stores_find_each_other_again_while_the_scheduler_is_away() {
 /// Tests that messages for a region with a full mailbox are dropped, and do not block the stream that all
 /// regions share.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_region_without_room_loses_its_messages_and_holds_up_no_other() {
+async fn full_region_mailbox_drops_messages_without_blocking_other_regions() {
     let pair = Pair::start(|_| {}).await;
     for _ in 0..100 {
-        pair.transport.send(RaftMessage { region_id: FULL, ..pair.message(MessageType::MsgHeartbeat, 0) });
+        pair.transport
+            .send(RaftMessage { region_id: FULL_REGION_ID, ..pair.message(MessageType::MsgHeartbeat, 0) });
     }
     pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
-    until("the other region's comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
-    assert_eq!(pair.receiver.refused.load(Ordering::SeqCst), 100, "each is offered once");
+    until("the other region's comes", async || pair.receiver.received(MessageType::MsgHeartbeat) == 1).await;
+    assert_eq!(pair.receiver.rejected.load(Ordering::SeqCst), 100, "each is offered once");
 }
 
 /// A Raft stream without metadata, as a store of the first release sends it.
 struct OldStream {
     from: Peer,
     messages: tokio::sync::mpsc::UnboundedSender<RaftMessage>,
-    ended: tokio::task::JoinHandle<Status>,
+    stream_task: tokio::task::JoinHandle<Status>,
 }
 
 impl Pair {
@@ -363,9 +367,9 @@ impl Pair {
     async fn old_stream(&self, from: Peer) -> OldStream {
         let mut client = TikvClient::connect(format!("http://{}", self.addr)).await.unwrap();
         let (messages, stream) = tokio::sync::mpsc::unbounded_channel();
-        let ended =
+        let stream_task =
             tokio::spawn(async move { client.raft(UnboundedReceiverStream::new(stream)).await.unwrap_err() });
-        let stream = OldStream { from, messages, ended };
+        let stream = OldStream { from, messages, stream_task };
         stream.send(self.message(MessageType::MsgRequestVote, 0));
         stream
     }
@@ -389,7 +393,7 @@ impl OldStream {
     }
 
     async fn expect_rejection(self, reason: &str) {
-        let status = tokio::time::timeout(TIMEOUT, self.ended).await.unwrap().unwrap();
+        let status = tokio::time::timeout(TIMEOUT, self.stream_task).await.unwrap().unwrap();
         assert!(status.code() == Code::FailedPrecondition && status.message().contains(reason), "{status}");
     }
 }
@@ -399,16 +403,16 @@ async fn a_store_of_the_first_release_is_accepted_until_the_scheduler_is_upgrade
     let mut pair = Pair::start(|_| {}).await;
     let (from, inbox) = pair.add_store(true).await;
     let stream = pair.old_stream(from).await;
-    until("the challenge comes", async || inbox.came(MessageType::MsgAppend) == 1).await;
+    until("the challenge comes", async || inbox.received(MessageType::MsgAppend) == 1).await;
     assert_eq!(pair.old_snapshot(from).await, Code::FailedPrecondition);
     let challenger = *inbox.last_sender.lock().unwrap();
     for _ in 0..2 {
         stream.send(RaftMessage { to_peer: challenger, ..pair.message(MessageType::MsgAppendResponse, 0) });
     }
     stream.send(pair.message(MessageType::MsgHeartbeat, 0));
-    until("a heartbeat comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    until("a heartbeat comes", async || pair.receiver.received(MessageType::MsgHeartbeat) == 1).await;
     assert_eq!(
-        pair.receiver.came.lock().unwrap().len(),
+        pair.receiver.received.lock().unwrap().len(),
         1,
         "only messages after the challenge are delivered"
     );
@@ -424,14 +428,14 @@ async fn a_store_of_the_first_release_is_accepted_until_the_scheduler_is_upgrade
 async fn a_first_release_store_of_another_cluster_is_rejected() {
     let mut pair = Pair::start(|_| {}).await;
     // The challenge goes to this cluster's store with that id, so the foreign store cannot respond to it.
-    let (old, _) = pair.add_store(true).await;
-    let stream = pair.old_stream(old).await;
+    let (old_store, _) = pair.add_store(true).await;
+    let stream = pair.old_stream(old_store).await;
     stream.send(pair.message(MessageType::MsgAppendResponse, 0));
     stream.expect_rejection("did not respond").await;
     let (upgraded, inbox) = pair.add_store(false).await;
     pair.old_stream(upgraded).await.expect_rejection("does not accept protocol version 1").await;
-    assert!(inbox.came.lock().unwrap().is_empty(), "no challenge reaches a newer raftstore");
+    assert!(inbox.received.lock().unwrap().is_empty(), "no challenge reaches a newer raftstore");
     pair.old_stream(Peer::voter(11, 999)).await.expect_rejection("cannot resolve the store's address").await;
-    assert_eq!(pair.old_snapshot(old).await, Code::FailedPrecondition);
-    assert!(pair.receiver.came.lock().unwrap().is_empty());
+    assert_eq!(pair.old_snapshot(old_store).await, Code::FailedPrecondition);
+    assert!(pair.receiver.received.lock().unwrap().is_empty());
 }

@@ -162,12 +162,12 @@ impl Backoff {
         Backoff { timeout, first_failure: None, pause: BACKOFF_MIN }
     }
 
-    /// Pauses before the next attempt, or fails with `why` if the time is up.
-    pub async fn wait(&mut self, why: impl Display) -> Result<()> {
+    /// Pauses before the next attempt, or fails with `reason` if the time is up.
+    pub async fn wait(&mut self, reason: impl Display) -> Result<()> {
         if self.first_failure.get_or_insert_with(Instant::now).elapsed() > self.timeout {
             let seconds = self.timeout.as_secs();
             bail!(
-                "no progress for {seconds} s: {why}. Run the same command again to resume; --timeout sets \
+                "no progress for {seconds} s: {reason}. Run the same command again to resume; --timeout sets \
                  how long it retries"
             );
         }

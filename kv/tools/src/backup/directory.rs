@@ -55,7 +55,7 @@ impl Directory {
                  choose a new directory"
             );
         }
-        let is_own_chunk = |file: &str| {
+        let is_backup_chunk = |file: &str| {
             let number = file.split('.').next().and_then(|number| number.parse().ok());
             let counted = number.zip(manifest.as_ref());
             counted.is_some_and(|(number, manifest)| number <= manifest.chunks && file == chunk_name(number))
@@ -67,7 +67,7 @@ impl Directory {
             }
             let file = file.to_string_lossy();
             ensure!(
-                file == MANIFEST || file == NEW_MANIFEST || is_own_chunk(&file),
+                file == MANIFEST || file == NEW_MANIFEST || is_backup_chunk(&file),
                 "{name} contains {file:?}, which is not part of an unfinished backup: \
                  choose an empty directory"
             );
@@ -112,8 +112,8 @@ impl Directory {
             Err(error) if error.kind() == ErrorKind::NotFound => Err(anyhow!("the file is missing")),
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
         };
-        decoded.map_err(|why| {
-            anyhow!("the backup is damaged at {}, because {why}: {DAMAGE_ADVICE}", path.display())
+        decoded.map_err(|reason| {
+            anyhow!("the backup is damaged at {}, because {reason}: {DAMAGE_ADVICE}", path.display())
         })
     }
 

@@ -263,19 +263,19 @@ impl Export {
     /// Moves the unresolved keys that are stored before `end`, or all of them, to `keys`.
     fn take_unresolved(&mut self, end: Option<&Bytes>, keys: &mut Vec<(Bytes, Bytes)>) {
         while let Some(key) = self.unresolved.first().cloned() {
-            let stored = Bytes::from(encode_key(&key));
-            if end.is_some_and(|end| stored >= *end) {
+            let stored_key = Bytes::from(encode_key(&key));
+            if end.is_some_and(|end| stored_key >= *end) {
                 return;
             }
             self.unresolved.remove(&key);
-            self.add_once(key, stored, keys);
+            self.add_once(key, stored_key, keys);
         }
     }
 
     /// Adds the user key `key` to the keys to read, unless one of its newer versions has done so.
-    fn add_once(&self, key: Bytes, stored: Bytes, keys: &mut Vec<(Bytes, Bytes)>) {
+    fn add_once(&self, key: Bytes, stored_key: Bytes, keys: &mut Vec<(Bytes, Bytes)>) {
         if keys.last().map_or(&self.position.last_txn_key[..], |(previous, _)| previous) != key {
-            keys.push((key, stored));
+            keys.push((key, stored_key));
         }
     }
 
@@ -289,20 +289,20 @@ impl Export {
             BatchGetRequest { keys, version, ..Default::default() }
         };
         let mut blocked = BTreeSet::new();
-        while let Some((key, stored)) = keys.first() {
+        while let Some((key, stored_key)) = keys.first() {
             if blocked.contains(key) {
                 let value = locked::read(&mut self.cluster, key, version, &mut self.position.omitted).await?;
-                self.push_txn(key, value, stored)?;
+                self.push_txn(key, value, stored_key)?;
                 keys = &keys[1..];
                 continue;
             }
-            let wanted =
+            let requested =
                 keys.iter().take(self.read_page_size.0).take_while(|(key, _)| !blocked.contains(key));
-            let wanted = &keys[..wanted.count()];
+            let requested = &keys[..requested.count()];
             let (count, response) =
-                self.cluster.send_prefix(wanted, |(key, _)| encode_key(key), request).await?;
-            let of_pairs = response.pairs.iter().filter_map(|pair| pair.error.as_deref().cloned());
-            let errors: Vec<KeyError> = response.error.into_iter().chain(of_pairs).collect();
+                self.cluster.send_prefix(requested, |(key, _)| encode_key(key), request).await?;
+            let pair_errors = response.pairs.iter().filter_map(|pair| pair.error.as_deref().cloned());
+            let errors: Vec<KeyError> = response.error.into_iter().chain(pair_errors).collect();
             if let Some(error) = errors.iter().find(|error| error.locked.is_none()) {
                 return Err(Rejected(format!("{}{}", error.abort, error.retryable)).into());
             }
@@ -316,8 +316,8 @@ impl Export {
             self.cluster.throttle(self.read_page_size.adapt(count, &response.pairs)).await;
             // The response keeps the order of the request, and omits keys without a value.
             let mut pairs = response.pairs.into_iter().peekable();
-            for (key, stored) in &keys[..count] {
-                self.push_txn(key, pairs.next_if(|pair| pair.key == key).map(|pair| pair.value), stored)?;
+            for (key, stored_key) in &keys[..count] {
+                self.push_txn(key, pairs.next_if(|pair| pair.key == key).map(|pair| pair.value), stored_key)?;
             }
             ensure!(
                 pairs.next().is_none(),
@@ -330,11 +330,11 @@ impl Export {
     }
 
     /// Records that the user key `key` has been read, and buffers its value if it has one.
-    fn push_txn(&mut self, key: &Bytes, value: Option<Bytes>, stored: &[u8]) -> Result<()> {
+    fn push_txn(&mut self, key: &Bytes, value: Option<Bytes>, stored_key: &[u8]) -> Result<()> {
         self.position.last_txn_key = key.to_vec();
         let Some(value) = value else { return Ok(()) };
         self.manifest.txn_keys += 1;
-        self.push(&Record { kind: Kind::Txn, key: key.clone(), value }, stored)
+        self.push(&Record { kind: Kind::Txn, key: key.clone(), value }, stored_key)
     }
 
     fn push_raw(&mut self, cf: Cf, pairs: &[KvPair]) -> Result<()> {
@@ -347,11 +347,11 @@ impl Export {
         Ok(())
     }
 
-    /// Buffers `record` for the next chunk file, and records `stored`, its key as stored in the cluster, as
-    /// the position from which to resume. Writes the chunk to disk if it is full.
-    fn push(&mut self, record: &Record, stored: &[u8]) -> Result<()> {
+    /// Buffers `record` for the next chunk file, and records `stored_key`, its key as stored in the cluster,
+    /// as the position from which to resume. Writes the chunk to disk if it is full.
+    fn push(&mut self, record: &Record, stored_key: &[u8]) -> Result<()> {
         record.encode(&mut self.chunk)?;
-        stored.clone_into(&mut self.position.last_key);
+        stored_key.clone_into(&mut self.position.last_key);
         if self.chunk.len() >= self.chunk_bytes { self.checkpoint() } else { Ok(()) }
     }
 
@@ -370,8 +370,8 @@ impl Export {
     }
 
     fn update_progress(&self, progress: &Progress) {
-        let started = self.region_starts.partition_point(|start| *start <= self.position.last_key);
-        let steps = self.position.pass as u64 * self.regions() + started.saturating_sub(1) as u64;
+        let regions_started = self.region_starts.partition_point(|start| *start <= self.position.last_key);
+        let steps = self.position.pass as u64 * self.regions() + regions_started.saturating_sub(1) as u64;
         let keys = self.manifest.txn_keys + self.manifest.raw_keys;
         progress.update(
             steps,

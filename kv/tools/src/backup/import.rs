@@ -52,18 +52,18 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
     // The verification can take long. The first check reports a wrong cluster early; the second one counts.
     check_target(&mut cluster, manifest).await?;
     directory.verify(manifest).await?;
-    let found = check_target(&mut cluster, manifest).await?;
+    let existing_marker = check_target(&mut cluster, manifest).await?;
     settings::restore_key_format(&mut cluster, manifest).await?;
     let mut marker = Marker {
         cluster_id: manifest.cluster_id,
         snapshot_ts: manifest.snapshot_ts,
-        chunks: found.as_ref().map_or(0, |(marker, _)| marker.chunks),
+        chunks: existing_marker.as_ref().map_or(0, |(marker, _)| marker.chunks),
         run: cluster.call_scheduler(async |pd| pd.timestamp().await).await?,
     };
-    if found.is_some() {
+    if existing_marker.is_some() {
         note(&format!("resuming the restore after {} of {} chunks", marker.chunks, manifest.chunks));
     }
-    let mut stored = replace_marker(&mut cluster, found.map(|(_, stored)| stored), marker).await?;
+    let mut stored = replace_marker(&mut cluster, existing_marker.map(|(_, stored)| stored), marker).await?;
     let mut workers = vec![cluster.clone(); WORKERS];
     let progress = Progress::new("restoring", manifest.chunks);
     while marker.chunks < manifest.chunks {
@@ -136,12 +136,14 @@ async fn replace_marker(cluster: &mut Cluster, expected: Option<Bytes>, marker: 
     loop {
         match cluster.client.compare_and_swap(Cf::Default.name(), key, expected.as_deref(), &value).await {
             // An earlier attempt with an unknown outcome may have succeeded.
-            Ok((is_swapped, found)) if is_swapped || found.as_ref() == Some(&value) => return Ok(value),
+            Ok((is_swapped, previous)) if is_swapped || previous.as_ref() == Some(&value) => {
+                return Ok(value);
+            }
             Ok(_) => bail!(
                 "another `tinykv-ctl restore` has taken over the restore into this cluster: let that one \
                  finish"
             ),
-            Err(client::Error::Refused(why)) => return Err(Rejected(why).into()),
+            Err(client::Error::Refused(reason)) => return Err(Rejected(reason).into()),
             Err(error) => backoff.wait(error).await?,
         }
     }
@@ -186,10 +188,10 @@ async fn write_batch(cluster: &mut Cluster, mut remaining: &[Record]) -> Result<
             Kind::Raw(cf) => put_raw_prefix(cluster, cf, remaining).await,
         };
         let count = written.map_err(|error| match error.downcast::<Rejected>() {
-            Ok(Rejected(why)) => anyhow::anyhow!(
-                "the cluster rejects the key {} with its value of {} bytes ({why}). Give the stores limits \
-                 at least as high as in the original cluster, such as raft_entry_bytes_max, then run the \
-                 same command again",
+            Ok(Rejected(reason)) => anyhow::anyhow!(
+                "the cluster rejects the key {} with its value of {} bytes ({reason}). Give the stores \
+                 limits at least as high as in the original cluster, such as raft_entry_bytes_max, then \
+                 run the same command again",
                 first.key.escape_ascii(),
                 first.value.len()
             ),
@@ -237,7 +239,7 @@ async fn commit_txn_prefix(cluster: &mut Cluster, mut records: &[Record]) -> Res
             Err(kv::client::Error::Refused(_)) if records.len() > 1 => {
                 records = &records[..records.len() / 2]
             }
-            Err(kv::client::Error::Refused(why)) => return Err(Rejected(why).into()),
+            Err(kv::client::Error::Refused(reason)) => return Err(Rejected(reason).into()),
             Err(error) => backoff.wait(error).await?,
         }
     }

@@ -66,10 +66,10 @@ pub(super) async fn restore_options(cluster: &mut Cluster, settings: &Settings) 
             };
             cluster.call_scheduler(set).await?
         };
-        if let Err(why) = outcome {
+        if let Err(reason) = outcome {
             let name = name.escape_debug();
             note(&format!(
-                "{name} is not restored ({why}). To set it, run `tinykv-ctl config {name} {value}`"
+                "{name} is not restored ({reason}). To set it, run `tinykv-ctl config {name} {value}`"
             ));
         }
     }
@@ -77,6 +77,6 @@ pub(super) async fn restore_options(cluster: &mut Cluster, settings: &Settings) 
 }
 
 /// Sets the key format if it is undecided, and returns the resulting format.
-async fn set_key_format_if_undecided(cluster: &mut Cluster, wanted: KeyFormat) -> Result<KeyFormat> {
-    cluster.call_scheduler(async |pd| pd.claim_key_format(wanted, false).await).await
+async fn set_key_format_if_undecided(cluster: &mut Cluster, requested: KeyFormat) -> Result<KeyFormat> {
+    cluster.call_scheduler(async |pd| pd.claim_key_format(requested, false).await).await
 }

@@ -74,7 +74,7 @@ impl Snapshot {
         // Stores reject a read at the safe point itself, so the safe point must stay strictly below.
         match pd.hold_safe_point(&self.name(), self.ts.saturating_sub(1), self.ttl).await {
             Err(pd::Error::Refused(_)) if pd.gc_safe_point().await? >= self.ts => Ok(false),
-            held => held.map(|()| true),
+            result => result.map(|()| true),
         }
     }
 
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hold_outlasts_two_failed_renewals() {
+    fn safe_point_hold_outlasts_two_failed_renewals() {
         for ttl in [1, 8, 3_600].map(Duration::from_secs) {
             assert!(3 * Snapshot { ts: 1, ttl }.renew_interval() < ttl, "{ttl:?}");
         }

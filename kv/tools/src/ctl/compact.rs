@@ -44,12 +44,13 @@ pub(super) async fn run<W: Write>(
         let name =
             id.map_or_else(|| format!("the store at {address}"), |id| format!("store {id} at {address}"));
         match compact(&address, &security, timeout).await {
-            Ok(done) => {
+            Ok(response) => {
                 let object = json!({
-                    "store": id, "address": address, "bytes_before": done.bytes_before, "bytes_after": done.bytes_after,
-                    "garbage_bytes": done.garbage_bytes, "missing_bytes": done.missing_bytes,
+                    "store": id, "address": address,
+                    "bytes_before": response.bytes_before, "bytes_after": response.bytes_after,
+                    "garbage_bytes": response.garbage_bytes, "missing_bytes": response.missing_bytes,
                 });
-                printer.print(format!("{name}: {}", describe(&done)), object)?;
+                printer.print(format!("{name}: {}", describe(&response)), object)?;
             }
             Err(error) => failures.push(format!("cannot compact {name}: {error:#}")),
         }
@@ -81,10 +82,10 @@ async fn compact(address: &str, security: &Security, timeout: Duration) -> Resul
     }
 }
 
-fn describe(done: &CompactResponse) -> String {
+fn describe(response: &CompactResponse) -> String {
     let mib = |bytes: u64| bytes.div_ceil(1 << 20);
-    let sizes = format!("{} MiB before, {} MiB now", mib(done.bytes_before), mib(done.bytes_after));
-    match done.missing_bytes {
+    let sizes = format!("{} MiB before, {} MiB now", mib(response.bytes_before), mib(response.bytes_after));
+    match response.missing_bytes {
         0 => sizes,
         missing => format!("{sizes}; to compact more, it needs another {} MiB of free space", mib(missing)),
     }

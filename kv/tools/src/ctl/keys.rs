@@ -101,14 +101,16 @@ pub(super) async fn run<W: Write>(
         Command::Delete { key, text } => client.delete(cf, &text.parse(&key)?).await?,
         Command::Cas { key, value, expect, text } => {
             let expected = expect.as_deref().map(|expect| text.parse(expect)).transpose()?;
-            let (done, found) = client
+            let (is_swapped, previous) = client
                 .compare_and_swap(cf, &text.parse(&key)?, expected.as_deref(), &text.parse(&value)?)
                 .await?;
-            if !done {
-                let found = found.map_or("does not exist".to_owned(), |value| {
+            if !is_swapped {
+                let previous = previous.map_or("does not exist".to_owned(), |value| {
                     format!("has the value {}", readable(&value))
                 });
-                eprintln!("not changed: the compare-and-swap failed its comparison, because the key {found}");
+                eprintln!(
+                    "not changed: the compare-and-swap failed its comparison, because the key {previous}"
+                );
                 return Ok(ExitCode::FAILURE);
             }
         }

@@ -117,10 +117,16 @@ async fn list<W: Write>(
             };
             states.insert(start_ts, state);
             let (key, primary) = (readable(&lock.key), readable(&lock.primary_lock));
-            let held = Duration::from_millis(now_ms.saturating_sub(physical_ms(start_ts)));
+            let lock_age = Duration::from_millis(now_ms.saturating_sub(physical_ms(start_ts)));
             printer.print(
-                format!("\"{key}\"   transaction {start_ts}   {state}   started {} ago   primary \"{primary}\"", age(held)),
-                json!({ "key": key, "start_ts": start_ts, "state": state, "age_seconds": held.as_secs_f64(), "primary": primary }),
+                format!(
+                    "\"{key}\"   transaction {start_ts}   {state}   started {} ago   primary \"{primary}\"",
+                    age(lock_age)
+                ),
+                json!({
+                    "key": key, "start_ts": start_ts, "state": state,
+                    "age_seconds": lock_age.as_secs_f64(), "primary": primary
+                }),
             )?;
         }
     }
@@ -165,13 +171,13 @@ async fn resolve<W: Write>(
     let (mut resolved, mut live) = (0u64, 0u64);
     let caller_ts = client.pd().timestamp().await?;
     while let Some(locks) = scan.next_page(client).await? {
-        let found = locks.len() as u64;
-        let mut left = resolve_all(client, locks, caller_ts).await?;
+        let lock_count = locks.len() as u64;
+        let mut remaining = resolve_all(client, locks, caller_ts).await?;
         if force {
-            left = roll_back(client, left, caller_ts).await?;
+            remaining = roll_back(client, remaining, caller_ts).await?;
         }
-        resolved += found - left.len() as u64;
-        live += left.len() as u64;
+        resolved += lock_count - remaining.len() as u64;
+        live += remaining.len() as u64;
     }
     let line = format!("locks resolved: {resolved}; locks of live transactions, left in place: {live}");
     printer.print(line, json!({ "resolved": resolved, "live": live }))?;
@@ -180,7 +186,7 @@ async fn resolve<W: Write>(
 
 /// Rolls back the live transactions that hold `locks`, and returns the locks that remain.
 async fn roll_back(client: &mut Client, locks: Vec<LockInfo>, caller_ts: u64) -> Result<Vec<LockInfo>> {
-    let (mut left, mut primaries) = (Vec::new(), BTreeSet::new());
+    let (mut remaining, mut primaries) = (Vec::new(), BTreeSet::new());
     for lock in locks {
         let start_version = lock.lock_version;
         if lock.lock_type() == Op::PessimisticLock {
@@ -198,9 +204,9 @@ async fn roll_back(client: &mut Client, locks: Vec<LockInfo>, caller_ts: u64) ->
             let request = BatchRollbackRequest { start_version, keys, ..Default::default() };
             send(client, &lock.primary_lock, request).await?;
         }
-        left.push(lock);
+        remaining.push(lock);
     }
-    Ok(resolve_all(client, left, caller_ts).await?)
+    Ok(resolve_all(client, remaining, caller_ts).await?)
 }
 
 /// Sends an idempotent request to the region of the transactional key `key`, and retries it until the

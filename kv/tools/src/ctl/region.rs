@@ -190,8 +190,8 @@ async fn print<W: Write>(regions: &[RegionInfo], pd: &mut Pd, printer: &mut Prin
 /// Prints the unhealthy regions, the worst first.
 async fn print_unhealthy<W: Write>(pd: &mut Pd, printer: &mut Printer<W>) -> Result<()> {
     let unhealthy = status::fetch(pd, u32::MAX).await?.unhealthy_regions;
-    let all: BTreeMap<u64, _> =
+    let regions_by_id: BTreeMap<u64, _> =
         pd.all_regions().await?.into_iter().map(|info| (info.region.id, info)).collect();
-    let mut found = unhealthy.iter().filter_map(|health| Some((all.get(&health.id)?, health)));
+    let mut found = unhealthy.iter().filter_map(|health| Some((regions_by_id.get(&health.id)?, health)));
     Ok(found.try_for_each(|(info, health)| printer.region_with_health(info, Some(health)))?)
 }

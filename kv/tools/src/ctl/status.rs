@@ -61,9 +61,9 @@ fn text_lines(health: &GetHealthResponse) -> Vec<String> {
         },
     ]);
     lines.extend(health.gc_holds.iter().map(|hold| {
-        let (name, age, left) =
+        let (name, age, time_left) =
             (readable(hold.name.as_bytes()), age_ms(hold.age_ms), age_ms(hold.expires_in_ms));
-        format!("            held back by \"{name}\": {age} old, expires in {left} unless renewed")
+        format!("            held back by \"{name}\": {age} old, expires in {time_left} unless renewed")
     }));
     lines.extend(table(
         ["store", "condition", "address", "regions", "leaders", "free disk"],
@@ -83,7 +83,7 @@ fn store_row(store: &StoreHealth) -> [String; 6] {
     let leaving = if store.is_leaving { ", leaving" } else { "" };
     let free = match store.disk_bytes {
         0 => "unknown".to_owned(),
-        all => format!("{} of {}", size(store.free_bytes.max(1)), size(all)),
+        total => format!("{} of {}", size(store.free_bytes.max(1)), size(total)),
     };
     let condition = format!("{}{leaving}", store.condition);
     [

@@ -113,10 +113,10 @@ pub(super) async fn run<W: Write>(command: Command, pd: &mut Pd, printer: &mut P
     Ok(())
 }
 
-/// Prints the store with the id `only`, or all stores.
-async fn list<W: Write>(only: Option<u64>, pd: &mut Pd, printer: &mut Printer<W>) -> Result<()> {
+/// Prints the store with the id `store_filter`, or all stores.
+async fn list<W: Write>(store_filter: Option<u64>, pd: &mut Pd, printer: &mut Printer<W>) -> Result<()> {
     let mut stores = pd.stores().await?;
-    if let Some(id) = only {
+    if let Some(id) = store_filter {
         stores.retain(|store| store.id == id);
         ensure!(!stores.is_empty(), "there is no store {id}: `tinykv-ctl stores` lists the stores");
     }

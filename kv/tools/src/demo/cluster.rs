@@ -65,8 +65,8 @@ impl Demo {
     /// store that the demo has killed.
     pub(super) async fn leader_index(&self, client: &mut Client, key: &[u8]) -> Result<usize> {
         client.get("", key).await?;
-        let began = Instant::now();
-        while began.elapsed() < WAIT_TIMEOUT {
+        let started_at = Instant::now();
+        while started_at.elapsed() < WAIT_TIMEOUT {
             let region = client.pd().region_at(key).await?;
             if let Some(leader) = region.leader {
                 let store = client.pd().store(leader.store_id).await?;
@@ -91,12 +91,12 @@ impl Demo {
         store_id: u64,
         predicate: impl Fn(usize) -> bool,
     ) -> Result<()> {
-        let began = Instant::now();
-        while began.elapsed() < WAIT_TIMEOUT {
-            let all = client.pd().all_regions().await?;
-            let here =
-                all.iter().filter(|info| info.region.peers.iter().any(|peer| peer.store_id == store_id));
-            if predicate(here.count()) {
+        let started_at = Instant::now();
+        while started_at.elapsed() < WAIT_TIMEOUT {
+            let regions = client.pd().all_regions().await?;
+            let on_store =
+                regions.iter().filter(|info| info.region.peers.iter().any(|peer| peer.store_id == store_id));
+            if predicate(on_store.count()) {
                 return Ok(());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -46,7 +46,7 @@ impl Demo {
     /// Runs the steps of the demo that work once the course is implemented up to and including `part`.
     pub(super) async fn run(&mut self, part: Part) -> Result<()> {
         let mut client = self.client().await?;
-        let began = Instant::now();
+        let started_at = Instant::now();
         let leader = self.leader_index(&mut client, FIRST_REGION_KEY).await?;
         print_step(
             "Start",
@@ -54,15 +54,15 @@ impl Demo {
                 "the stores are ready after {}; store {} is elected leader {} later",
                 format_seconds(self.startup_time),
                 leader + 1,
-                format_seconds(began.elapsed())
+                format_seconds(started_at.elapsed())
             ),
         );
-        let took = self.write_keys(&mut client, "before", KEYS_BEFORE_KILL).await?;
+        let elapsed = self.write_keys(&mut client, "before", KEYS_BEFORE_KILL).await?;
         print_step(
             "Write",
             &format!(
                 "{KEYS_BEFORE_KILL} keys written in {}, each fsynced by a majority before it was acknowledged",
-                format_seconds(took)
+                format_seconds(elapsed)
             ),
         );
         if part >= Part::Regions {
@@ -87,13 +87,13 @@ impl Demo {
     }
 
     async fn write_keys(&mut self, client: &mut Client, name: &str, count: usize) -> Result<Duration> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         for number in 0..count {
             let (key, value) = (format!("{name}-{number:04}"), format!("value {number}"));
             client.put("", key.as_bytes(), value.as_bytes()).await?;
             self.acknowledged.insert(key, value);
         }
-        Ok(began.elapsed())
+        Ok(started_at.elapsed())
     }
 
     /// Splits the cluster's region in two, and transfers the leadership of the second half to another store.
@@ -110,16 +110,16 @@ impl Demo {
             .find(|part| part.start_key == key)
             .context("no region starts at the split key after the split")?;
         let next = (leader + 1) % self.cluster.stores().len();
-        let to = self.store_id(client, next).await?;
-        let began = Instant::now();
-        regions.transfer_leader(half.id, to).await?;
+        let target_store = self.store_id(client, next).await?;
+        let started_at = Instant::now();
+        regions.transfer_leader(half.id, target_store).await?;
         self.write_keys(client, "before-moved", KEYS_AROUND_KILL / 4).await?;
         print_step(
             "Split",
             &format!(
                 "the region is split in two; store {} leads the second half after {}",
                 next + 1,
-                format_seconds(began.elapsed())
+                format_seconds(started_at.elapsed())
             ),
         );
         Ok(())
@@ -132,9 +132,9 @@ impl Demo {
         let leader = self.leader_index(client, b"during").await?;
         self.cluster.kill_store(leader)?;
         print_step("Kill", &format!("kill -9 for store {}, the leader, during writes", leader + 1));
-        let began = Instant::now();
+        let started_at = Instant::now();
         self.write_keys(client, "during-2", 1).await?;
-        let gap = began.elapsed();
+        let gap = started_at.elapsed();
         self.write_keys(client, "during-3", KEYS_AROUND_KILL / 2).await?;
         let next = self.leader_index(client, b"during").await?;
         print_step(
@@ -149,23 +149,23 @@ impl Demo {
         let (before, leader) = (client.pd().timestamp().await?, client.pd().leader());
         self.cluster.kill_scheduler(&leader)?;
         print_step("Kill", &format!("kill -9 for the leading scheduler at {leader}"));
-        let began = Instant::now();
+        let started_at = Instant::now();
         self.write_keys(client, "unled", KEYS_AROUND_KILL / 4).await?;
         let next = loop {
             match client.pd().timestamp().await {
                 Ok(next) => break next,
-                Err(error) if began.elapsed() > WAIT_TIMEOUT => return Err(error.into()),
+                Err(error) if started_at.elapsed() > WAIT_TIMEOUT => return Err(error.into()),
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         };
         if next <= before {
             bail!("the timestamp went backwards from {before} to {next}");
         }
-        let (took, leader) = (format_seconds(began.elapsed()), client.pd().leader());
+        let (elapsed, leader) = (format_seconds(started_at.elapsed()), client.pd().leader());
         print_step(
             "",
             &format!(
-                "writes continue; the scheduler at {leader} leads after {took}, and timestamps still \
+                "writes continue; the scheduler at {leader} leads after {elapsed}, and timestamps still \
                  increase"
             ),
         );
@@ -198,16 +198,16 @@ impl Demo {
     }
 
     fn restart_store(&mut self, index: usize) -> Result<()> {
-        let took = self.cluster.start_store(index)?;
-        let began = Instant::now();
+        let elapsed = self.cluster.start_store(index)?;
+        let started_at = Instant::now();
         let applied = |index: usize| self.cluster.stores()[index].applied_index_sum().ok();
         let other = (index + 1) % self.cluster.stores().len();
-        while began.elapsed() < WAIT_TIMEOUT {
-            if let (Some(own), Some(others)) = (applied(index), applied(other))
-                && own >= others
+        while started_at.elapsed() < WAIT_TIMEOUT {
+            if let (Some(restarted_index), Some(other_index)) = (applied(index), applied(other))
+                && restarted_index >= other_index
             {
                 let (ready_after, caught_up_after) =
-                    (format_seconds(took), format_seconds(took + began.elapsed()));
+                    (format_seconds(elapsed), format_seconds(elapsed + started_at.elapsed()));
                 print_step(
                     "Restart",
                     &format!(
@@ -224,41 +224,44 @@ impl Demo {
 
     /// Adds a fourth store, and decommissions the store at `index`.
     async fn replace_store(&mut self, client: &mut Client, index: usize) -> Result<()> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let new_store = tokio::task::block_in_place(|| self.cluster.add_store())?;
-        let joined = self.store_id(client, new_store).await?;
-        self.wait_for_region_count(client, joined, |regions| regions > 0).await?;
-        let took = format_seconds(began.elapsed());
-        print_step("Join", &format!("store {} joins, and has its first region after {took}", new_store + 1));
-        let began = Instant::now();
-        let leaving = self.store_id(client, index).await?;
+        let new_store_id = self.store_id(client, new_store).await?;
+        self.wait_for_region_count(client, new_store_id, |regions| regions > 0).await?;
+        let elapsed = format_seconds(started_at.elapsed());
+        print_step(
+            "Join",
+            &format!("store {} joins, and has its first region after {elapsed}", new_store + 1),
+        );
+        let started_at = Instant::now();
+        let leaving_store_id = self.store_id(client, index).await?;
         print_step("Leave", &format!("store {} is decommissioned while writes continue", index + 1));
-        client.pd().set_leaving(leaving, true).await?;
+        client.pd().set_leaving(leaving_store_id, true).await?;
         self.write_keys(client, "amid-moves", KEYS_AROUND_KILL / 2).await?;
         // Use the id: once the store is empty, the scheduler marks it as a tombstone and no longer lists it.
-        self.wait_for_region_count(client, leaving, |regions| regions == 0).await?;
-        let took = format_seconds(began.elapsed());
-        print_step("", &format!("the store has no regions left after {took}"));
+        self.wait_for_region_count(client, leaving_store_id, |regions| regions == 0).await?;
+        let elapsed = format_seconds(started_at.elapsed());
+        print_step("", &format!("the store has no regions left after {elapsed}"));
         self.cluster.kill_store(index)
     }
 
     /// Transfers money between accounts in transactions, while the leader's store is killed.
     async fn transfer_money(&mut self, client: &mut Client) -> Result<()> {
         BANK.create_accounts(client).await?;
-        let began = Instant::now();
+        let started_at = Instant::now();
         let (is_done, mut tasks) = (Arc::new(AtomicBool::new(false)), Vec::new());
         for client_number in 0..TRANSFER_CLIENTS {
             let (mut client, is_done) = (self.client().await?, is_done.clone());
             tasks.push(tokio::spawn(async move {
-                let mut moved = 0;
-                for turn in client_number.. {
+                let mut committed = 0;
+                for round in client_number.. {
                     if is_done.load(Ordering::Relaxed) {
                         break;
                     }
-                    let (from, to) = (turn * 7 % BANK.accounts, turn * 11 % BANK.accounts);
-                    moved += u64::from(Bank::transfer(&mut client, (from, to), 10, None).await.is_ok());
+                    let (from, to) = (round * 7 % BANK.accounts, round * 11 % BANK.accounts);
+                    committed += u64::from(Bank::transfer(&mut client, (from, to), 10, None).await.is_ok());
                 }
-                moved
+                committed
             }));
         }
         let leader = self.leader_index(client, FIRST_REGION_KEY).await?;
@@ -276,7 +279,7 @@ impl Demo {
             &format!(
                 "{transfers} transactions between {} accounts in {}",
                 BANK.accounts,
-                format_seconds(began.elapsed())
+                format_seconds(started_at.elapsed())
             ),
         );
         print_step("", &format!("kill -9 for store {} during the transactions", leader + 1));
@@ -298,8 +301,8 @@ impl Demo {
     }
 }
 
-fn print_step(name: &str, what: &str) {
-    println!("  {name:<10}{what}");
+fn print_step(name: &str, description: &str) {
+    println!("  {name:<10}{description}");
 }
 
 fn format_seconds(time: Duration) -> String {

@@ -51,8 +51,8 @@ impl LocalStore {
     /// The store does not respond, or has no such metric.
     pub fn metric_sum(&self, name: &str) -> Result<u64> {
         let text = http_get(self.status_addr, "/metrics")?;
-        let after = text.lines().filter_map(|line| line.strip_prefix(name));
-        let lines = after.filter(|rest| rest.starts_with(['{', ' ']));
+        let suffixes = text.lines().filter_map(|line| line.strip_prefix(name));
+        let lines = suffixes.filter(|rest| rest.starts_with(['{', ' ']));
         let values: Vec<u64> = lines.filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect();
         if values.is_empty() {
             bail!("store {} does not export the metric {name}", self.number);

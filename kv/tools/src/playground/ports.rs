@@ -27,11 +27,11 @@ impl Ports {
     /// Returns the ports that the flags `args` ask for. A port that no flag sets keeps its value from the
     /// previous run, `saved`.
     pub(super) fn plan(args: &Args, saved: Option<&Ports>) -> Result<Ports> {
-        let before = saved.map_or(0, |saved| saved.stores.len());
-        let count = args.stores.map_or(if before > 0 { before } else { STORES }, usize::from);
+        let saved_count = saved.map_or(0, |saved| saved.stores.len());
+        let count = args.stores.map_or(if saved_count > 0 { saved_count } else { STORES }, usize::from);
         ensure!(
-            count >= before,
-            "this playground has {before} stores, and --stores {count} would leave data behind on the \
+            count >= saved_count,
+            "this playground has {saved_count} stores, and --stores {count} would leave data behind on the \
              stores that are not started: omit --stores, or choose another --dir for a new cluster"
         );
         let default = |port| if args.port == Some(0) { 0 } else { port };
@@ -74,15 +74,15 @@ impl Ports {
     /// Free ports come from [`free_addresses`]. Binding to port 0 would not be safe: the operating system
     /// could give such a port to another program before its server listens, or between two runs.
     pub(super) fn resolve(mut self) -> Result<Ports> {
-        let mut all = vec![(&mut self.scheduler, "the scheduler".to_owned(), "--port")];
+        let mut ports = vec![(&mut self.scheduler, "the scheduler".to_owned(), "--port")];
         let stores = self.stores.iter_mut().zip(1..);
-        all.extend(stores.map(|(port, number)| (port, format!("store{number}"), "--store-port")));
+        ports.extend(stores.map(|(port, number)| (port, format!("store{number}"), "--store-port")));
         let status = self.status.iter_mut().zip(1..);
-        all.extend(status.map(|(port, n)| (port, format!("the status page of store{n}"), "--status-port")));
+        ports.extend(status.map(|(port, n)| (port, format!("the status page of store{n}"), "--status-port")));
         // Fixed ports come first, so that none of them is picked for a 0.
-        all.sort_by_key(|(port, ..)| **port == 0);
+        ports.sort_by_key(|(port, ..)| **port == 0);
         let mut bound: Vec<(u16, String, TcpListener)> = Vec::new();
-        for (port, user, flag) in all {
+        for (port, user, flag) in ports {
             if *port == 0 {
                 *port = free_addresses(1)?[0].port();
                 continue;
@@ -180,12 +180,12 @@ mod tests {
     }
 
     #[test]
-    fn picked_ports_differ_and_are_not_ones_that_the_system_gives_to_other_programs() {
+    fn picked_ports_are_distinct_and_not_ephemeral() {
         const FIRST_EPHEMERAL_PORT: u16 = 32768;
         let picked = ports(0, &[0; 3], &[0; 3]).resolve().unwrap();
-        let all = BTreeSet::from_iter([vec![picked.scheduler], picked.stores, picked.status].concat());
-        assert_eq!(all.len(), 7);
-        assert!(all.iter().all(|port| (1024..FIRST_EPHEMERAL_PORT).contains(port)), "{all:?}");
+        let distinct = BTreeSet::from_iter([vec![picked.scheduler], picked.stores, picked.status].concat());
+        assert_eq!(distinct.len(), 7);
+        assert!(distinct.iter().all(|port| (1024..FIRST_EPHEMERAL_PORT).contains(port)), "{distinct:?}");
     }
 
     #[test]

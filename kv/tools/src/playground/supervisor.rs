@@ -30,7 +30,7 @@ const LOG_TAIL_BYTES: u64 = 16 << 10;
 /// It is not an error if a store with data from an earlier run exits, because that store may have been
 /// decommissioned.
 pub(super) async fn start(cluster: &mut LocalCluster) -> Result<Vec<Store>> {
-    let mut wait = StartupWait { began: Instant::now(), has_reported: false, new_stores: Vec::new() };
+    let mut wait = StartupWait { started_at: Instant::now(), has_reported: false, new_stores: Vec::new() };
     let mut pd = loop {
         match Pd::connect(&cluster.scheduler).await {
             Ok(pd) => break pd,
@@ -44,7 +44,7 @@ pub(super) async fn start(cluster: &mut LocalCluster) -> Result<Vec<Store>> {
             // New stores register one at a time, so that the first stores get the ids 1, 2 and 3.
             wait.new_stores.push(index);
             let address = cluster.stores()[index].addr.to_string();
-            while !pd.stores().await.is_ok_and(|all| all.iter().any(|store| store.address == address)) {
+            while !pd.stores().await.is_ok_and(|stores| stores.iter().any(|store| store.address == address)) {
                 wait.poll(cluster, &format!("store{} to register", index + 1)).await?;
             }
         }
@@ -63,23 +63,26 @@ pub(super) async fn start(cluster: &mut LocalCluster) -> Result<Vec<Store>> {
 
 /// The state of waiting for a cluster to start.
 struct StartupWait {
-    began: Instant,
+    started_at: Instant,
     has_reported: bool,
     /// The indexes of the stores that start for the first time.
     new_stores: Vec<usize>,
 }
 
 impl StartupWait {
-    /// Sleeps for one polling interval while the playground starts up. `what` describes the awaited event in
-    /// messages. Fails if a required process has exited, or if the startup has timed out.
-    async fn poll(&mut self, cluster: &mut LocalCluster, what: &str) -> Result<()> {
+    /// Sleeps for one polling interval while the playground starts up. `description` describes the awaited
+    /// event in messages. Fails if a required process has exited, or if the startup has timed out.
+    async fn poll(&mut self, cluster: &mut LocalCluster, description: &str) -> Result<()> {
         tokio::time::sleep(POLL_INTERVAL).await;
         check_exits(cluster, &self.new_stores)?;
-        if self.began.elapsed() > START_TIMEOUT {
-            bail!("timed out after {START_TIMEOUT:?} waiting for {what}: see the logs in the data directory");
+        if self.started_at.elapsed() > START_TIMEOUT {
+            bail!(
+                "timed out after {START_TIMEOUT:?} waiting for {description}: see the logs in the data \
+                 directory"
+            );
         }
-        if self.began.elapsed() > SLOW_START && !std::mem::replace(&mut self.has_reported, true) {
-            note(&format!("Still waiting for {what}."));
+        if self.started_at.elapsed() > SLOW_START && !std::mem::replace(&mut self.has_reported, true) {
+            note(&format!("Still waiting for {description}."));
         }
         Ok(())
     }
@@ -130,9 +133,9 @@ pub(super) async fn stop(cluster: &mut LocalCluster) -> Result<()> {
 /// Waits for servers to exit until `is_done` returns true. Returns the servers that exited with an error
 /// status.
 async fn reap(cluster: &mut LocalCluster, is_done: fn(&LocalCluster) -> bool) -> Result<Vec<Exit>> {
-    let (began, mut failed) = (Instant::now(), Vec::new());
+    let (started_at, mut failed) = (Instant::now(), Vec::new());
     while !is_done(cluster) {
-        if began.elapsed() > STOP_TIMEOUT {
+        if started_at.elapsed() > STOP_TIMEOUT {
             bail!("the servers did not stop within {STOP_TIMEOUT:?}, and are killed");
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -30,8 +30,10 @@ pub(super) fn split(line: &str) -> Result<Vec<Vec<u8>>> {
 
 /// Returns whether `line` changes a key, or may be a mistyped command that would.
 pub(super) fn may_write(line: &str) -> bool {
-    let harmless = ["begin", "get", "scan", "commit", "rollback", "help", "quit", "exit"].map(str::as_bytes);
-    !split(line).is_ok_and(|words| words.first().is_none_or(|command| harmless.contains(&&command[..])))
+    let read_only_commands =
+        ["begin", "get", "scan", "commit", "rollback", "help", "quit", "exit"].map(str::as_bytes);
+    !split(line)
+        .is_ok_and(|words| words.first().is_none_or(|command| read_only_commands.contains(&&command[..])))
 }
 
 /// Returns whether `rest`, which follows `words`, is a comment. Keys and values may start with `#` too, so a comment

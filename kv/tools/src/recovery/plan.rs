@@ -98,9 +98,9 @@ impl Survey {
     /// store has not created yet, because the store creates it when a vote request arrives.
     fn can_vote(&self, region_id: u64, member: &Peer) -> bool {
         let is_removed_or_unusable = |replica: &Replica| {
-            let own = replica.peer.unwrap_or_default();
-            own.store_id == member.store_id
-                && (own.id > member.id || (own.id == member.id && !has_data(&replica)))
+            let local_peer = replica.peer.unwrap_or_default();
+            local_peer.store_id == member.store_id
+                && (local_peer.id > member.id || (local_peer.id == member.id && !has_data(&replica)))
         };
         self.stores.contains(&member.store_id)
             && !self.by_region[&region_id].iter().any(is_removed_or_unusable)
@@ -110,7 +110,8 @@ impl Survey {
         let voters = || region.peers.iter().filter(|peer| !peer.is_learner());
         let candidates =
             self.by_region[&region.id].iter().filter(has_data).filter_map(|replica| replica.peer);
-        let has_candidate = candidates.into_iter().any(|own| voters().any(|voter| voter.id == own.id));
+        let has_candidate =
+            candidates.into_iter().any(|candidate| voters().any(|voter| voter.id == candidate.id));
         has_candidate && 2 * voters().filter(|peer| self.can_vote(region.id, peer)).count() > voters().count()
     }
 
@@ -129,7 +130,7 @@ impl Survey {
     }
 
     fn next_step(&self, replica: &Replica, regions: &[&Region]) -> Step {
-        let (region, own) = (region_of(replica), replica.peer.unwrap_or_default());
+        let (region, local_peer) = (region_of(replica), replica.peer.unwrap_or_default());
         if replica.state() == ReplicaState::InstallingSnapshot {
             return Step::Wait;
         }
@@ -142,8 +143,8 @@ impl Survey {
                 && contains(region, other)
                 && (!contains(other, region) || other.id < region.id)
         };
-        let left = uncovered_ranges(region, regions.iter().filter(is_newer).copied());
-        match left.first() {
+        let uncovered = uncovered_ranges(region, regions.iter().filter(is_newer).copied());
+        match uncovered.first() {
             None => {
                 return Step::Destroy(self.by_region[&region.id].iter().filter(has_data).cloned().collect());
             }
@@ -156,8 +157,8 @@ impl Survey {
             }
             Some(_) => {}
         }
-        if own.is_learner() {
-            let peer = Peer::voter(own.id, own.store_id);
+        if local_peer.is_learner() {
+            let peer = Peer::voter(local_peer.id, local_peer.store_id);
             return Step::Change(ChangePeer { change_type: ConfChangeType::AddNode, peer });
         }
         let lost = region.peers.iter().find(|peer| !peer.is_learner() && !self.can_vote(region.id, peer));
@@ -172,13 +173,13 @@ impl Survey {
         let versions = regions.iter().map(|region| region.region_epoch.unwrap_or_default().version);
         let version = versions.max().unwrap_or_default();
         let gap = |range: Region| {
-            let all = self.by_region.values().flatten();
-            let overlapping = all.filter(|replica| {
+            let replicas = self.by_region.values().flatten();
+            let overlapping = replicas.filter(|replica| {
                 replica.state() != ReplicaState::Destroyed && ranges_overlap(region_of(replica), &range)
             });
-            let taken: BTreeSet<u64> =
+            let used_ids: BTreeSet<u64> =
                 overlapping.filter_map(|replica| Some(replica.peer?.store_id)).collect();
-            Gap { free_store: self.stores.difference(&taken).next().copied(), range, version }
+            Gap { free_store: self.stores.difference(&used_ids).next().copied(), range, version }
         };
         uncovered_ranges(&Region::default(), regions.into_iter()).into_iter().map(gap).collect()
     }
@@ -190,8 +191,8 @@ fn has_data(replica: &&Replica) -> bool {
 
 /// Returns the replica's region.
 pub(super) fn region_of(replica: &Replica) -> &Region {
-    static NONE: std::sync::LazyLock<Region> = std::sync::LazyLock::new(Region::default);
-    replica.region.as_ref().unwrap_or(&NONE)
+    static EMPTY_REGION: std::sync::LazyLock<Region> = std::sync::LazyLock::new(Region::default);
+    replica.region.as_ref().unwrap_or(&EMPTY_REGION)
 }
 
 /// Returns whether every key of `inner` is in `outer`.

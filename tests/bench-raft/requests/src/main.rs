@@ -76,7 +76,7 @@ fn run(case: &str) -> Result<u64> {
                 BatchGetRequest { keys, version: 3, context: None }
             };
             measure(cluster, read, 1, |response| {
-                response.pairs.iter().filter(|it| it.value.len() == 8).count() == 10
+                response.pairs.iter().filter(|pair| pair.value.len() == 8).count() == 10
             })
         }
         "transfer, 64 in flight" => measure_transfers(cluster, false),
@@ -90,13 +90,13 @@ fn measure<C: Call>(
     cluster: &mut Cluster,
     request: impl Fn(u64) -> C,
     in_flight: usize,
-    is_right: impl Fn(&C::Answer) -> bool,
+    is_expected: impl Fn(&C::Answer) -> bool,
 ) -> Result<u64> {
     let requests: Vec<C> = (0..REQUESTS).map(request).collect();
     cluster.call(0, requests.clone(), in_flight)?;
     let before = allocator::calls();
     let responses = counted(|| cluster.call(0, requests, in_flight))?;
-    ensure!(responses.iter().all(is_right), "a response is wrong");
+    ensure!(responses.iter().all(is_expected), "a response is wrong");
     Ok(allocator::calls() - before)
 }
 

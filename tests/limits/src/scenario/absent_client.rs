@@ -39,16 +39,16 @@ const VALUE_BYTES: usize = 50_000;
 const PREFIX: &str = "unread/";
 
 /// The time within which the store must release the resources of the vanished clients, in seconds.
-const LET_GO_SECONDS: f64 = 60.0;
+const RELEASE_SECONDS_MAX: f64 = 60.0;
 /// The number of file descriptors that the store may hold above its initial count once it has closed the dead
 /// connections. The margin is needed because its storage engine opens and closes files.
-const SLACK: usize = 20;
+const DESCRIPTOR_SLACK: usize = 20;
 /// The maximum time to wait for the store to release the resources of the vanished clients.
-const GIVE_UP: Duration = Duration::from_secs(90);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The interval between checks whether the store has released the resources of the vanished clients.
-const LOOK_AGAIN: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a new snapshot transfer waits for the store to reject it. After that, it counts as accepted.
-const LET_IN: Duration = Duration::from_secs(1);
+const REJECTION_WAIT: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
@@ -66,41 +66,47 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     };
 
     let probes = OpenLoopClients::start(&cluster, &PROBES).await?;
-    let before = open_descriptors(cluster.pid(leader)?)?;
+    let descriptors_before = open_descriptors(cluster.pid(leader)?)?;
     cluster.progress.step(format!("{} clients connect and then stop responding", 2 * CLIENTS));
-    let absent = StalledClients::start(target.clone())?;
-    let with = open_descriptors(cluster.pid(leader)?)?;
-    let held = with.saturating_sub(before);
+    let stalled = StalledClients::start(target.clone())?;
+    let descriptors_with_clients = open_descriptors(cluster.pid(leader)?)?;
+    let held = descriptors_with_clients.saturating_sub(descriptors_before);
     rows.check(
         "the clients are connected",
         format!("the store holds {held} more file descriptors"),
         held >= CLIENTS,
     );
 
-    let (freed, let_in) = wait_until_freed(&cluster, leader, &target, before).await?;
-    let in_words = |time: Option<Duration>| match time {
+    let (freed_after, accepted_after) =
+        wait_until_freed(&cluster, leader, &target, descriptors_before).await?;
+    let describe = |time: Option<Duration>| match time {
         Some(time) => format!("after {:.0} s", time.as_secs_f64()),
-        None => format!("not within {} s", GIVE_UP.as_secs()),
+        None => format!("not within {} s", RELEASE_TIMEOUT.as_secs()),
     };
-    let holds = |time: Option<Duration>| time.is_some_and(|time| time.as_secs_f64() <= LET_GO_SECONDS);
+    let is_in_time =
+        |time: Option<Duration>| time.is_some_and(|time| time.as_secs_f64() <= RELEASE_SECONDS_MAX);
     let now = open_descriptors(cluster.pid(leader)?)?;
     rows.check(
-        format!("the vanished clients' file descriptors are released within {LET_GO_SECONDS} s"),
-        format!("{}; open descriptors: {before} before, {with} with the clients, {now} now", in_words(freed)),
-        holds(freed),
+        format!("the vanished clients' file descriptors are released within {RELEASE_SECONDS_MAX} s"),
+        format!(
+            "{}; open descriptors: {descriptors_before} before, \
+             {descriptors_with_clients} with the clients, {now} now",
+            describe(freed_after)
+        ),
+        is_in_time(freed_after),
     );
-    let must = format!("the store accepts a new snapshot within {LET_GO_SECONDS} s");
-    if absent.snapshots < SNAPSHOTS {
+    let requirement = format!("the store accepts a new snapshot within {RELEASE_SECONDS_MAX} s");
+    if stalled.snapshots < SNAPSHOTS {
         rows.check(
-            must,
+            requirement,
             format!(
                 "the store accepted only {} of the {SNAPSHOTS} snapshot transfers that were meant to stall",
-                absent.snapshots
+                stalled.snapshots
             ),
             false,
         );
     } else {
-        rows.check(must, in_words(let_in), holds(let_in));
+        rows.check(requirement, describe(accepted_after), is_in_time(accepted_after));
     }
     let samples = probes.stop().await;
     samples.check_none_failed(rows, "other clients are served meanwhile", "requests");
@@ -115,29 +121,29 @@ async fn wait_until_freed(
     cluster: &Cluster,
     leader: usize,
     target: &Target,
-    before: usize,
+    descriptors_before: usize,
 ) -> Result<(Option<Duration>, Option<Duration>)> {
     cluster.progress.step("waiting for the store to drop the unresponsive clients");
-    let (began, mut freed, mut let_in) = (Instant::now(), None, None);
-    let mut tries = SNAPSHOTS;
-    while (freed.is_none() || let_in.is_none()) && began.elapsed() < GIVE_UP {
-        tokio::time::sleep(LOOK_AGAIN).await;
+    let (started_at, mut freed_after, mut accepted_after) = (Instant::now(), None, None);
+    let mut snapshot_number = SNAPSHOTS;
+    while (freed_after.is_none() || accepted_after.is_none()) && started_at.elapsed() < RELEASE_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
         let open = open_descriptors(cluster.pid(leader)?)?;
         cluster.progress.detail(format!(
-            "{open} file descriptors are open; {before} were open before the clients connected"
+            "{open} file descriptors are open; {descriptors_before} were open before the clients connected"
         ));
-        if freed.is_none() && open <= before + SLACK {
-            freed = Some(began.elapsed());
+        if freed_after.is_none() && open <= descriptors_before + DESCRIPTOR_SLACK {
+            freed_after = Some(started_at.elapsed());
         }
-        if let_in.is_none() {
-            tries += 1;
+        if accepted_after.is_none() {
+            snapshot_number += 1;
             let direct = DirectClient::connect(&target.address, &target.region, target.store).await?;
-            if begin_snapshot(direct, target, tries).await {
-                let_in = Some(began.elapsed());
+            if begin_snapshot(direct, target, snapshot_number).await {
+                accepted_after = Some(started_at.elapsed());
             }
         }
     }
-    Ok((freed, let_in))
+    Ok((freed_after, accepted_after))
 }
 
 /// The store that the clients connect to.
@@ -162,16 +168,16 @@ impl StalledClients {
     /// Starts clients that connect, send requests and then go silent, as after a power loss. Their Tokio
     /// runtime stops running, so their connections stay open but never respond.
     fn start(target: Target) -> Result<StalledClients> {
-        let ((ready, is_ready), (end, is_end)) = (mpsc::channel(), mpsc::channel());
+        let ((ready, ready_receiver), (end, end_receiver)) = (mpsc::channel(), mpsc::channel());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::spawn(move || {
-            let begun = runtime.block_on(begin(&target));
-            drop(ready.send(begun.as_ref().map(|begun| begun.snapshots).map_err(ToString::to_string)));
+            let clients = runtime.block_on(start_clients(&target));
+            drop(ready.send(clients.as_ref().map(|clients| clients.snapshots).map_err(ToString::to_string)));
             // Nothing is ever sent, so this blocks until the sender is dropped.
-            let _ = is_end.recv();
-            drop(begun);
+            let _ = end_receiver.recv();
+            drop(clients);
         });
-        let snapshots = is_ready
+        let snapshots = ready_receiver
             .recv()
             .context("the clients' thread exited unexpectedly")?
             .map_err(anyhow::Error::msg)?;
@@ -186,7 +192,7 @@ struct StartedClients {
     _clients: Vec<DirectClient>,
 }
 
-async fn begin(target: &Target) -> Result<StartedClients> {
+async fn start_clients(target: &Target) -> Result<StartedClients> {
     let (mut clients, mut snapshots) = (Vec::new(), 0);
     for number in 0..SNAPSHOTS {
         let direct = DirectClient::connect(&target.address, &target.region, target.store).await?;
@@ -224,14 +230,14 @@ async fn begin_snapshot(mut direct: DirectClient, target: &Target, number: u64) 
     drop(chunks.try_send(first));
     let stream = stream_of(target.cluster_id, ReceiverStream::new(receiver));
     let call = tokio::spawn(async move { direct.tikv().snapshot(stream).await.is_ok() });
-    tokio::time::sleep(LET_IN).await;
-    let is_let_in = !call.is_finished();
+    tokio::time::sleep(REJECTION_WAIT).await;
+    let is_accepted = !call.is_finished();
     // The stream stays open as long as this task holds its sender.
     tokio::spawn(async move {
-        tokio::time::sleep(GIVE_UP).await;
+        tokio::time::sleep(RELEASE_TIMEOUT).await;
         drop(chunks);
     });
-    is_let_in
+    is_accepted
 }
 
 /// Builds the Raft message that precedes a snapshot file. It announces a large file, which is never sent.

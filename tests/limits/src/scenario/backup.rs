@@ -83,7 +83,7 @@ async fn measure_command(
         &TIMEOUT.as_secs().to_string(),
     ]);
     ctl.arg(command).arg(directory).stdout(Stdio::piped());
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut child = ctl.spawn().with_context(|| format!("cannot start {}", program.display()))?;
     let mut memory = 0;
     while child.try_wait()?.is_none() {
@@ -91,7 +91,7 @@ async fn measure_command(
         memory = peak_memory_bytes(child.id()).unwrap_or(memory);
         tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
-    let (time, output) = (began.elapsed(), child.wait_with_output()?);
+    let (time, output) = (started_at.elapsed(), child.wait_with_output()?);
     ensure!(output.status.success(), "tinykv-ctl {command} failed with {}", output.status);
     rows.check(format!("{command} of {size} succeeds"), format!("{:.1} s", time.as_secs_f64()), true);
     rows.check_at_most(
@@ -109,9 +109,13 @@ async fn measure_command(
     Ok(count("txn_keys")? + count("raw_keys")?)
 }
 
-/// Divides the key numbers `0..keys` into batches, and calls `work` on each batch with a client of `cluster`.
-/// Several batches run concurrently.
-async fn for_each_batch<F>(cluster: &Cluster, keys: u64, work: fn(Client, Range<u64>) -> F) -> Result<()>
+/// Divides the key numbers `0..keys` into batches, and calls `process_batch` on each batch with a client of
+/// `cluster`. Several batches run concurrently.
+async fn for_each_batch<F>(
+    cluster: &Cluster,
+    keys: u64,
+    process_batch: fn(Client, Range<u64>) -> F,
+) -> Result<()>
 where
     F: Future<Output = Result<Client>> + Send + 'static,
 {
@@ -122,7 +126,7 @@ where
         let (mut client, progress) = (cluster.client(options).await?, cluster.progress.clone());
         workers.spawn(async move {
             for first in (worker * BATCH_KEYS..keys).step_by((WORKERS * BATCH_KEYS) as usize) {
-                client = work(client, first..keys.min(first + BATCH_KEYS)).await?;
+                client = process_batch(client, first..keys.min(first + BATCH_KEYS)).await?;
                 progress.detail(format!("{} %", 100 * first / keys));
             }
             Ok(())
@@ -142,18 +146,18 @@ async fn load_batch(mut client: Client, numbers: Range<u64>) -> Result<Client> {
         txn.put(key, value);
     }
     txn.commit().await?.commit_secondaries(&mut client).await;
-    let (mut left, mut attempts) = (&pairs(RAW, numbers)[..], 0);
-    while let Some((first, _)) = left.first() {
+    let (mut remaining, mut attempts) = (&pairs(RAW, numbers)[..], 0);
+    while let Some((first, _)) = remaining.first() {
         let region_end = client.region_end(first).await.unwrap_or_default();
-        let count = left.partition_point(|(key, _)| region_end.is_empty() || *key < region_end);
-        let pairs = left[..count].iter().cloned().map(|(key, value)| KvPair { key, value, error: None });
+        let count = remaining.partition_point(|(key, _)| region_end.is_empty() || *key < region_end);
+        let pairs = remaining[..count].iter().cloned().map(|(key, value)| KvPair { key, value, error: None });
         match client.send(first, RawBatchPutRequest { pairs: pairs.collect(), ..Default::default() }).await {
             Ok(response) => {
                 ensure!(response.error.is_empty(), "cannot load raw data: {}", response.error);
-                left = &left[count..];
+                remaining = &remaining[count..];
             }
-            Err(lost) => {
-                ensure!(client.rest(attempts).await, "cannot load raw data: {}", lost.why);
+            Err(error) => {
+                ensure!(client.rest(attempts).await, "cannot load raw data: {}", error.why);
                 attempts += 1;
             }
         }

@@ -39,20 +39,20 @@ const TXN_KEYS: usize = 10;
 /// The size of the disk that is filled, in MiB.
 const SMALL_DISK_MIB: u64 = 1200;
 /// The timeout of a write to the store whose small disk is being filled, including its retries.
-const WRITE_PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time within which a store must free the disk space of deleted data.
-const SHRINKS_WITHIN: Duration = Duration::from_secs(300);
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(300);
 const PEAK_DIVISOR: u64 = 4;
 
 /// The timeout of one operation, including its retries.
-const PATIENCE: Duration = Duration::from_secs(120);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(120);
 /// The interval between measurements of a directory.
 const MEASURE_EVERY: Duration = Duration::from_millis(250);
 /// How long a directory must keep its size before that size counts as final.
-const STEADY_FOR: Duration = Duration::from_secs(30);
+const STABLE_PERIOD: Duration = Duration::from_secs(30);
 /// How long to wait for a store to learn of a new GC safe point.
-const SAFE_POINT_KNOWN: Duration = Duration::from_secs(12);
+const SAFE_POINT_DELAY: Duration = Duration::from_secs(12);
 
 /// A way to delete data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,14 +88,14 @@ struct Trial {
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let (keys, mut trials) = (bench.scaled_count(KEYS), Vec::new());
-    for way in [
+    for method in [
         DeleteMethod::RegionsMove,
         DeleteMethod::GarbageCollection,
         DeleteMethod::RangeDelete,
         DeleteMethod::PointDeletes,
     ] {
-        bench.progress.step(format!("{}: writing {keys} keys of {VALUE_BYTES} bytes", way.name()));
-        let mut trial = Trial::start(bench, way).await?;
+        bench.progress.step(format!("{}: writing {keys} keys of {VALUE_BYTES} bytes", method.name()));
+        let mut trial = Trial::start(bench, method).await?;
         trial.fill(keys).await?;
         trials.push(trial);
     }
@@ -107,17 +107,18 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     }
     bench.progress.step("waiting for the directories to shrink");
     for (trial, wait) in trials.iter_mut().zip(waits) {
-        let (took, bytes) = wait.await?;
+        let (elapsed, bytes) = wait.await?;
         let (peak, last) = (megabytes(trial.peak.0.load(Ordering::Relaxed)), megabytes(bytes));
-        let when = took.map_or("never".to_owned(), |took| format!("after {:.0} s", took.as_secs_f64()));
+        let time_text =
+            elapsed.map_or("never".to_owned(), |elapsed| format!("after {:.0} s", elapsed.as_secs_f64()));
         rows.check(
             format!(
                 "{}: the directory shrinks below a quarter of its peak within {} s",
                 trial.method.name(),
-                SHRINKS_WITHIN.as_secs()
+                SHRINK_TIMEOUT.as_secs()
             ),
-            format!("{when}; peak {peak:.0} MB, finally {last:.0} MB"),
-            took.is_some() && trial.cluster.store_exit_status(0)?.is_none(),
+            format!("{time_text}; peak {peak:.0} MB, finally {last:.0} MB"),
+            elapsed.is_some() && trial.cluster.store_exit_status(0)?.is_none(),
         );
     }
     drop(trials);
@@ -127,19 +128,19 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 /// Checks that a store recovers from a full disk. Fills a small disk and deletes every second key. The store
 /// must then accept new keys that amount to a quarter of the original data.
 async fn check_full_disk_recovery(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let must = "full disk, every second key deleted: new writes of a quarter of the data succeed";
+    let requirement = "full disk, every second key deleted: new writes of a quarter of the data succeed";
     let directory = bench.create_temp_dir()?;
     let _logs = bench.logs.save_on_drop(directory.path());
     let path = directory.path().join("store1");
-    let Some(_disk) = mount_or_skip(&path, SMALL_DISK_MIB, rows, must)? else { return Ok(()) };
+    let Some(_disk) = mount_or_skip(&path, SMALL_DISK_MIB, rows, requirement)? else { return Ok(()) };
     let mut cluster = LocalCluster::start(bench.programs.clone(), directory.path(), 1, &[])?;
-    let options = Options { timeout: WRITE_PATIENCE, ..Options::default() };
+    let options = Options { timeout: WRITE_TIMEOUT, ..Options::default() };
     let mut client = Client::connect(&cluster.scheduler, options).await?;
     bench.progress.step("filling a small disk");
     let (value, mut keys) = (load::value(1, VALUE_BYTES), 0);
     // Journals and Raft logs shrink while a write is retried, so a rejection counts only if it lasts.
     let mut written_at = Instant::now();
-    while written_at.elapsed() < STEADY_FOR {
+    while written_at.elapsed() < STABLE_PERIOD {
         if client.put("", &load::key(PREFIX, keys), &value).await.is_ok() {
             (keys, written_at) = (keys + 1, Instant::now());
         }
@@ -148,75 +149,70 @@ async fn check_full_disk_recovery(bench: &Bench, rows: &mut Rows) -> Result<()> 
     for number in (0..keys).step_by(2) {
         client.delete("", &load::key(PREFIX, number)).await?;
     }
-    let (began, mut more) = (Instant::now(), 0);
-    while more < keys / 4 && began.elapsed() < SHRINKS_WITHIN {
-        more += u64::from(client.put("", &load::key(PREFIX, keys + more), &value).await.is_ok());
+    let (started_at, mut new_keys) = (Instant::now(), 0);
+    while new_keys < keys / 4 && started_at.elapsed() < SHRINK_TIMEOUT {
+        new_keys += u64::from(client.put("", &load::key(PREFIX, keys + new_keys), &value).await.is_ok());
     }
     let size = |keys: u64| megabytes(keys * VALUE_BYTES as u64);
     rows.check(
-        must,
+        requirement,
         format!(
             "{:.0} MB filled the disk; after the deletion, {:.0} MB were written in {:.0} s",
             size(keys),
-            size(more),
-            began.elapsed().as_secs_f64()
+            size(new_keys),
+            started_at.elapsed().as_secs_f64()
         ),
-        more == keys / 4 && cluster.store_exit_status(0)?.is_none(),
+        new_keys == keys / 4 && cluster.store_exit_status(0)?.is_none(),
     );
-    let mut wrong = 0;
+    let mut mismatches = 0;
     for number in 0..keys {
         let expected = (number % 2 == 1).then_some(&value);
-        wrong += u64::from(client.get("", &load::key(PREFIX, number)).await?.as_ref() != expected);
+        mismatches += u64::from(client.get("", &load::key(PREFIX, number)).await?.as_ref() != expected);
     }
     rows.check(
         "full disk: exactly the keys that were not deleted remain",
-        format!("{wrong} of {keys} keys are not as expected"),
-        wrong == 0,
+        format!("{mismatches} of {keys} keys are not as expected"),
+        mismatches == 0,
     );
     Ok(())
 }
 
 /// Waits until the directory `path` is below a quarter of its `peak` size and has stopped shrinking. Returns
-/// the time that it took to get below a quarter, if that was within `SHRINKS_WITHIN`, and its final size.
+/// the time that it took to get below a quarter, if that was within `SHRINK_TIMEOUT`, and its final size.
 async fn wait_until_shrunk(path: PathBuf, peak: Arc<AtomicU64>) -> (Option<Duration>, u64) {
-    let (began, mut took) = (Instant::now(), None);
-    let (mut bytes, mut since) = (disk::used(&path), Instant::now());
-    while began.elapsed() < SHRINKS_WITHIN && (took.is_none() || since.elapsed() < STEADY_FOR) {
+    let (started_at, mut elapsed) = (Instant::now(), None);
+    let (mut bytes, mut changed_at) = (disk::used(&path), Instant::now());
+    while started_at.elapsed() < SHRINK_TIMEOUT && (elapsed.is_none() || changed_at.elapsed() < STABLE_PERIOD)
+    {
         tokio::time::sleep(MEASURE_EVERY).await;
         let now = disk::used(&path);
         if now.abs_diff(bytes) > 1 << 20 {
-            (bytes, since) = (now, Instant::now());
+            (bytes, changed_at) = (now, Instant::now());
         }
         // A store that grows again has not shrunk yet.
         let is_small = now < peak.load(Ordering::Relaxed) / PEAK_DIVISOR;
-        took = took.or(Some(began.elapsed())).filter(|_| is_small);
+        elapsed = elapsed.or(Some(started_at.elapsed())).filter(|_| is_small);
     }
-    (took, disk::used(&path))
+    (elapsed, disk::used(&path))
 }
 
 impl Trial {
-    async fn start(bench: &Bench, way: DeleteMethod) -> Result<Trial> {
+    async fn start(bench: &Bench, method: DeleteMethod) -> Result<Trial> {
         let directory = bench.create_temp_dir()?;
         let logs = bench.logs.save_on_drop(directory.path());
         let cluster = LocalCluster::start(bench.programs.clone(), directory.path(), 1, &[])?;
         let client =
-            Client::connect(&cluster.scheduler, Options { timeout: PATIENCE, ..Options::default() }).await?;
+            Client::connect(&cluster.scheduler, Options { timeout: OPERATION_TIMEOUT, ..Options::default() })
+                .await?;
         let (path, peak) = (cluster.stores()[0].path.clone(), Arc::new(AtomicU64::new(0)));
-        let measured = peak.clone();
-        let measuring = tokio::spawn(async move {
+        let shared_peak = peak.clone();
+        let measure_task = tokio::spawn(async move {
             loop {
-                measured.fetch_max(disk::used(&path), Ordering::Relaxed);
+                shared_peak.fetch_max(disk::used(&path), Ordering::Relaxed);
                 tokio::time::sleep(MEASURE_EVERY).await;
             }
         });
-        Ok(Trial {
-            method: way,
-            cluster,
-            client,
-            peak: (peak, measuring),
-            _logs: logs,
-            _directory: directory,
-        })
+        Ok(Trial { method, cluster, client, peak: (peak, measure_task), _logs: logs, _directory: directory })
     }
 
     fn path(&self) -> PathBuf {
@@ -240,7 +236,7 @@ impl Trial {
     async fn write_in_transactions(&mut self, keys: u64, value: Option<Bytes>) -> Result<()> {
         for first in (0..keys).step_by(TXN_KEYS) {
             let mut txn = Transaction::begin(&mut self.client).await?;
-            txn.set_lock_ttl(PATIENCE.as_millis() as u64);
+            txn.set_lock_ttl(OPERATION_TIMEOUT.as_millis() as u64);
             for key in (first..keys).take(TXN_KEYS).map(|number| load::key(PREFIX, number)) {
                 match &value {
                     Some(value) => txn.put(key, value.clone()),
@@ -267,16 +263,19 @@ impl Trial {
     }
 
     async fn delete_range_and_restart(&mut self) -> Result<()> {
-        let (began, address) = (Instant::now(), self.cluster.stores()[0].addr.to_string());
+        let (started_at, address) = (Instant::now(), self.cluster.stores()[0].addr.to_string());
         let mut is_deleted = false;
         while !is_deleted {
-            ensure!(began.elapsed() < PATIENCE, "the range is not deleted within {PATIENCE:?}");
+            ensure!(
+                started_at.elapsed() < OPERATION_TIMEOUT,
+                "the range is not deleted within {OPERATION_TIMEOUT:?}"
+            );
             // A request fails if its region has just been split.
             is_deleted = true;
             for info in self.client.pd().all_regions().await? {
                 let (start, end) = (info.region.start_key.clone(), info.region.end_key.clone());
                 let mut direct = DirectClient::connect(&address, &info.region, 1).await?;
-                is_deleted &= direct.delete_range(start, end, PATIENCE).await.is_ok();
+                is_deleted &= direct.delete_range(start, end, OPERATION_TIMEOUT).await.is_ok();
             }
         }
         self.cluster.kill_store(0)?;
@@ -287,7 +286,7 @@ impl Trial {
     /// point is advanced twice, because a store collects garbage only up to the previous safe point.
     async fn delete_and_expire(&mut self, keys: u64) -> Result<()> {
         self.write_in_transactions(keys, None).await?;
-        for pause in [SAFE_POINT_KNOWN, Duration::ZERO] {
+        for pause in [SAFE_POINT_DELAY, Duration::ZERO] {
             let now = self.client.pd().timestamp().await?;
             self.client.pd().update_gc_safe_point(now).await?;
             tokio::time::sleep(pause).await;
@@ -301,7 +300,7 @@ impl Trial {
         pd.set_option("manual", Some(1)).await?;
         self.cluster.add_store()?;
         let target = pd.stores().await?.iter().map(|store| store.id).max().unwrap_or_default();
-        let mut regions = Regions::new(pd.clone(), PATIENCE);
+        let mut regions = Regions::new(pd.clone(), OPERATION_TIMEOUT);
         for info in regions.list().await? {
             regions.add_peer(info.region.id, target, true).await?;
             regions.add_peer(info.region.id, target, false).await?;

@@ -27,33 +27,33 @@ const WRITERS: usize = 8;
 const VALUE_BYTES: usize = 64_000;
 /// If this much time passes without a successful write, the scenario considers the followers' disks full and
 /// stops writing.
-const REFUSED_FOR: Duration = Duration::from_secs(8);
+const REJECTION_PERIOD: Duration = Duration::from_secs(8);
 /// The maximum time spent writing to fill the followers' disks.
-const GIVE_UP: Duration = Duration::from_secs(120);
+const FILL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The client's timeout for a write, including its retries.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long reads are measured while writes are rejected.
-const READ_FOR: Duration = Duration::from_secs(10);
+const READ_DURATION: Duration = Duration::from_secs(10);
 /// The maximum number of times that the scenario kills the leader in order to get the first store elected.
 /// The scenario fills the disks of the other two stores, so those two must be the followers.
 const KILLS_MAX: usize = 20;
 
 /// The time within which a write must be rejected while the disks are full, in milliseconds.
-const REFUSED_MS: f64 = 1000.0;
+const REJECTION_MS_MAX: f64 = 1000.0;
 /// The number of writes that are sent while the disks are full. All must be rejected.
-const REFUSALS: u64 = 20;
+const REJECTED_WRITES: u64 = 20;
 /// The limit on the 99th percentile of read latency while the disks are full, in milliseconds.
 const READ_P99_MS: f64 = 200.0;
 /// The time within which writes must resume after space is freed.
-const WRITES_BACK: Duration = Duration::from_secs(30);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let directory = bench.create_temp_dir()?;
     let mut disks = Vec::new();
-    for place in 1..STORES {
-        let path = directory.path().join(format!("store{}", place + 1));
-        let must = "writes are rejected, reads succeed, no store stops";
-        let Some(disk) = mount_or_skip(&path, DISK_MIB, rows, must)? else { return Ok(()) };
+    for index in 1..STORES {
+        let path = directory.path().join(format!("store{}", index + 1));
+        let requirement = "writes are rejected, reads succeed, no store stops";
+        let Some(disk) = mount_or_skip(&path, DISK_MIB, rows, requirement)? else { return Ok(()) };
         disks.push(disk);
     }
     // The cluster is dropped before the disks, and the disks before their directory.
@@ -70,23 +70,23 @@ async fn fill_up(cluster: &mut Cluster, disks: &[SmallDisk], rows: &mut Rows) ->
         disk.resize(LARGER_DISK_MIB)?;
     }
     cluster.progress.step("disk space is freed");
-    let began = Instant::now();
-    let mut is_back = false;
-    while !is_back && began.elapsed() < WRITES_BACK {
+    let started_at = Instant::now();
+    let mut has_resumed = false;
+    while !has_resumed && started_at.elapsed() < RESUME_TIMEOUT {
         // With several regions, the balancer moves leaders to the stores that have space again.
         let mut direct = cluster.direct_to_leader().await?;
-        is_back =
+        has_resumed =
             direct.put(Bytes::from_static(b"back"), Bytes::from_static(b"again"), TIMEOUT).await.is_ok();
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     rows.check(
-        format!("after space is freed, writes resume within {} s", WRITES_BACK.as_secs()),
-        if is_back {
-            format!("after {:.1} s", began.elapsed().as_secs_f64())
+        format!("after space is freed, writes resume within {} s", RESUME_TIMEOUT.as_secs()),
+        if has_resumed {
+            format!("after {:.1} s", started_at.elapsed().as_secs_f64())
         } else {
             "writes did not resume".to_owned()
         },
-        is_back,
+        has_resumed,
     );
     Ok(())
 }
@@ -116,32 +116,33 @@ async fn write_until_rejected(cluster: &Cluster, rows: &mut Rows) -> Result<()> 
     cluster.progress.step("the disks of the followers fill up");
     let options = Options { timeout: TIMEOUT, ..Options::default() };
     let writers = Writers::start(cluster, WRITERS, VALUE_BYTES, options).await?;
-    let (began, mut since, mut last) = (Instant::now(), Instant::now(), 0);
-    while since.elapsed() < REFUSED_FOR && began.elapsed() < GIVE_UP {
+    let (started_at, mut progress_at, mut last_count) = (Instant::now(), Instant::now(), 0);
+    while progress_at.elapsed() < REJECTION_PERIOD && started_at.elapsed() < FILL_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let (done, others) = writers.counts();
-        if done > last {
-            (last, since) = (done, Instant::now());
+        let (acknowledged, failed) = writers.counts();
+        if acknowledged > last_count {
+            (last_count, progress_at) = (acknowledged, Instant::now());
         }
         let occupied = megabytes(disk::used(cluster.path(1)));
-        let written = megabytes((done * VALUE_BYTES) as u64);
+        let written = megabytes((acknowledged * VALUE_BYTES) as u64);
         cluster.progress.detail(format!(
-            "{written:.0} MB written, {occupied:.0} MB used on a follower's disk, {others} writes rejected"
+            "{written:.0} MB written, {occupied:.0} MB used on a follower's disk, {failed} writes rejected"
         ));
     }
-    let is_refused = since.elapsed() >= REFUSED_FOR;
-    let account = writers.stop().await;
-    let why = most_frequent(&account.failed_errors).map(|(why, _)| why).unwrap_or_default();
+    let is_rejected = progress_at.elapsed() >= REJECTION_PERIOD;
+    let outcomes = writers.stop().await;
+    let reason = most_frequent(&outcomes.failed_errors).map(|(reason, _)| reason).unwrap_or_default();
     rows.check(
         "writes are eventually rejected",
-        format!("{} failed: {why}", account.failed_errors.len()),
-        is_refused,
+        format!("{} failed: {reason}", outcomes.failed_errors.len()),
+        is_rejected,
     );
-    let why = most_frequent(&account.unknown_errors).map(|(why, _)| format!(": {why}")).unwrap_or_default();
+    let reason =
+        most_frequent(&outcomes.unknown_errors).map(|(reason, _)| format!(": {reason}")).unwrap_or_default();
     rows.check(
         "no write has an unknown outcome",
-        format!("{}{why}", account.unknown_errors.len()),
-        account.unknown_errors.is_empty(),
+        format!("{}{reason}", outcomes.unknown_errors.len()),
+        outcomes.unknown_errors.is_empty(),
     );
     Ok(())
 }
@@ -150,34 +151,34 @@ async fn check_rejections_and_reads(cluster: &mut Cluster, rows: &mut Rows) -> R
     cluster.progress.step("sending writes one at a time");
     // This store should be the leader, and it is the only one with free space.
     let mut direct = cluster.connect_directly(0).await?;
-    let (mut refused, mut slowest, mut others) = (0, Duration::ZERO, Vec::new());
-    for number in 0..REFUSALS {
+    let (mut rejected, mut slowest, mut other_errors) = (0, Duration::ZERO, Vec::new());
+    for number in 0..REJECTED_WRITES {
         // Three errors of another kind are enough for the report.
-        if others.len() >= 3 {
+        if other_errors.len() >= 3 {
             break;
         }
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         match direct.put(key("more/", number), value(number, VALUE_BYTES), TIMEOUT).await {
-            Err(why) if why.is_full_or_busy() => refused += 1,
-            Err(why) => others.push(why.to_string()),
-            Ok(()) => others.push("the write succeeded".to_owned()),
+            Err(reason) if reason.is_full_or_busy() => rejected += 1,
+            Err(reason) => other_errors.push(reason.to_string()),
+            Ok(()) => other_errors.push("the write succeeded".to_owned()),
         }
-        slowest = slowest.max(asked.elapsed());
+        slowest = slowest.max(sent_at.elapsed());
     }
-    let why = most_frequent(&others).map(|(why, _)| format!("; {why}")).unwrap_or_default();
+    let reason = most_frequent(&other_errors).map(|(reason, _)| format!("; {reason}")).unwrap_or_default();
     rows.check(
         "a write is rejected with DiskFull or ServerIsBusy",
-        format!("{refused} of {REFUSALS}{why}"),
-        refused == REFUSALS,
+        format!("{rejected} of {REJECTED_WRITES}{reason}"),
+        rejected == REJECTED_WRITES,
     );
     rows.check_at_most(
         "longest response time of a write while the disks are full",
-        REFUSED_MS,
+        REJECTION_MS_MAX,
         milliseconds(slowest),
         "ms",
     );
     let reads = OpenLoopClients::start(cluster, &PROBES[1..]).await?;
-    pause(&cluster.progress, "reads", READ_FOR).await;
+    pause(&cluster.progress, "reads", READ_DURATION).await;
     let samples = reads.stop().await;
     samples.check_none_failed(rows, "reads keep succeeding", "reads");
     rows.check_at_most("p99 of reads", READ_P99_MS, samples.p99_ms(), "ms");

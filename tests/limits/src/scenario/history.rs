@@ -21,17 +21,17 @@ use crate::load;
 use crate::table::Rows;
 
 /// The number of extra MVCC write records, such as old versions, on each key that is read. The scenario
-/// compares reads in two key ranges. The first range uses this number, and the second uses `GROWTH` times as
-/// many.
+/// compares reads in two key ranges. The first range uses this number, and the second uses `HISTORY_FACTOR`
+/// times as many.
 const RECORDS: u64 = 1_000;
 /// The number of locked, committed or deleted keys on each side of the keys that are read. The scenario
-/// compares reads in two key ranges. The first range uses this number, and the second uses `GROWTH` times as
-/// many.
+/// compares reads in two key ranges. The first range uses this number, and the second uses `HISTORY_FACTOR`
+/// times as many.
 const KEYS: u64 = 2_000;
 /// How many times more MVCC history (old versions, locks and so on) the second key range gets than the first.
-const GROWTH: u64 = 10;
-/// The maximum factor by which a read may slow down if its key range has `GROWTH` times as much MVCC history
-/// (old versions, locks and so on).
+const HISTORY_FACTOR: u64 = 10;
+/// The maximum factor by which a read may slow down if its key range has `HISTORY_FACTOR` times as much MVCC
+/// history (old versions, locks and so on).
 const SLOWDOWN_MAX: f64 = 2.0;
 
 /// The number of keys that the scenario reads when it measures latency. These keys are in the middle of each
@@ -98,7 +98,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     cluster.progress.step("writing the histories");
     let mut writers = JoinSet::new();
     for (history, _) in HISTORIES {
-        for factor in [1, GROWTH] {
+        for factor in [1, HISTORY_FACTOR] {
             let sizes = (bench.scaled_count(RECORDS) * factor, bench.scaled_count(KEYS) * factor);
             writers.spawn(write(client.clone(), format!("{history:?}/{factor:02}/"), history, sizes));
         }
@@ -123,8 +123,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
                 worst = (long / short, format!("{read_name}: {short:.2} ms, then {long:.2} ms"));
             }
         }
-        let must = format!("slowdown of any read with {GROWTH} times the {name}: at most {SLOWDOWN_MAX}");
-        rows.check(must, format!("{:.2} ({})", worst.0, worst.1), worst.0 <= SLOWDOWN_MAX);
+        let requirement =
+            format!("slowdown of any read with {HISTORY_FACTOR} times the {name}: at most {SLOWDOWN_MAX}");
+        rows.check(requirement, format!("{:.2} ({})", worst.0, worst.1), worst.0 <= SLOWDOWN_MAX);
     }
     rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
@@ -141,18 +142,21 @@ async fn write(
     history: History,
     (records, keys): (u64, u64),
 ) -> Result<Range> {
-    let named = |letter: char, count: u64| -> Vec<Bytes> {
+    let keys_with_letter = |letter: char, count: u64| -> Vec<Bytes> {
         (0..count).map(|number| load::key(&format!("{prefix}{letter}"), number)).collect()
     };
-    let (result, around) = (named('m', RESULT_KEYS), [named('a', keys), named('z', keys)].concat());
+    let (result, neighbours) = (
+        keys_with_letter('m', RESULT_KEYS),
+        [keys_with_letter('a', keys), keys_with_letter('z', keys)].concat(),
+    );
     run_transaction(&mut client, Op::Put, &result).await?;
     let before = client.pd().timestamp().await?;
     let (ops, keys) = match history {
         History::OlderVersions | History::NewerVersions => (vec![Op::Put; records as usize], result),
         History::LockRecords => (vec![Op::Lock; records as usize], result),
         History::RollbackRecords => (vec![Op::Rollback; records as usize], result),
-        History::Locks | History::CommittedKeys => (vec![Op::Put], around),
-        History::DeletedKeys => (vec![Op::Put, Op::Del], around),
+        History::Locks | History::CommittedKeys => (vec![Op::Put], neighbours),
+        History::DeletedKeys => (vec![Op::Put, Op::Del], neighbours),
     };
     for op in ops {
         for keys in keys.chunks(TXN_KEYS) {
@@ -204,7 +208,7 @@ async fn run_transaction(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<
 /// Sends the get or scan `read` for the keys in the middle of `range`, checks the response, and returns the
 /// latency. A scan has no end key, so only its limit stops it before the neighbouring keys.
 async fn measure_latency(client: &mut Client, range: &Range, read: Read) -> Result<Duration> {
-    let (result, version, began) = (format!("{}m", range.prefix), range.ts, Instant::now());
+    let (result, version, started_at) = (format!("{}m", range.prefix), range.ts, Instant::now());
     match read {
         Read::Get => {
             let response =
@@ -221,7 +225,7 @@ async fn measure_latency(client: &mut Client, range: &Range, read: Read) -> Resu
             ensure!(found.count() == limit as usize, "a scan of {result} returned {pairs:?}");
         }
     }
-    Ok(began.elapsed())
+    Ok(started_at.elapsed())
 }
 
 /// Sends an idempotent request to the first region, which holds all keys, and retries it until the timeout.
@@ -230,7 +234,7 @@ async fn send<C: Call>(client: &mut Client, request: C) -> Result<C::Answer> {
     loop {
         match Link::send(client, &encode_key(b""), request.clone()).await {
             Ok(response) => return Ok(response),
-            Err(lost) if lost.is_refused || !client.rest(attempts).await => return Err(anyhow!(lost.why)),
+            Err(error) if error.is_refused || !client.rest(attempts).await => return Err(anyhow!(error.why)),
             Err(_) => attempts += 1,
         }
     }

@@ -32,7 +32,7 @@ const WRITTEN_PAIRS: u64 = 15_000;
 const VALUE_BYTES: usize = 10_000;
 
 /// The time within which a new client must be served, in milliseconds.
-const SERVED_MS: f64 = 2000.0;
+const SERVICE_MS_MAX: f64 = 2000.0;
 /// The timeout for a connection or a response.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -59,39 +59,39 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let store = with_few_descriptors(&bench.programs.store, directory.path())?;
     let programs = Programs { store, ..bench.programs.clone() };
     let mut cluster = Cluster::start(bench, programs, directory.path())?;
-    let idlers =
+    let idle_kind =
         [(IdleKind::Clients, "clients"), (IdleKind::Silent, "silent"), (IdleKind::StatusPage, "status page")];
-    for (idlers, name) in idlers {
+    for (idle_kind, name) in idle_kind {
         let leader = cluster.leader().await?;
         let direct = cluster.connect_directly(leader).await?;
         let probes = OpenLoopClients::start(&cluster, &PROBES).await?;
         cluster.progress.step(format!("{CONNECTIONS} idle connections: {name}"));
-        let held = open_idle_connections(&cluster, leader, idlers).await;
+        let connections = open_idle_connections(&cluster, leader, idle_kind).await;
         let open = open_descriptors(cluster.pid(leader)?).unwrap_or(0);
         cluster.progress.detail(format!("{open} descriptors open"));
-        let served = time_new_clients(&cluster, leader).await;
+        let latencies = time_new_clients(&cluster, leader).await;
         let count = bench.scaled_count(WRITTEN_PAIRS);
         let written = load::fill_through(&direct, &cluster.progress, "filling/", count, VALUE_BYTES).await;
-        let old = probes.stop().await;
-        drop(held);
-        let slowest = served.iter().flatten().copied().max().unwrap_or_default();
-        let count = served.iter().flatten().count();
+        let samples = probes.stop().await;
+        drop(connections);
+        let slowest = latencies.iter().flatten().copied().max().unwrap_or_default();
+        let count = latencies.iter().flatten().count();
         rows.check(
-            format!("{name}: new clients are served within {SERVED_MS} ms"),
+            format!("{name}: new clients are served within {SERVICE_MS_MAX} ms"),
             format!(
                 "{count} of {NEW_CLIENTS} served, the slowest in {:.0} ms; {open} file descriptors open",
                 milliseconds(slowest)
             ),
-            count == NEW_CLIENTS && milliseconds(slowest) <= SERVED_MS,
+            count == NEW_CLIENTS && milliseconds(slowest) <= SERVICE_MS_MAX,
         );
-        old.check_none_failed(rows, &format!("{name}: existing clients are still served"), "requests");
-        let ended = cluster.describe_exited_stores()?;
-        let why = written.err().map(|why| why.to_string()).unwrap_or_default();
+        samples.check_none_failed(rows, &format!("{name}: existing clients are still served"), "requests");
+        let exited = cluster.describe_exited_stores()?;
+        let error = written.err().map(|error| error.to_string()).unwrap_or_default();
         rows.check_no_violations(
             format!("{name}: no store stops, and files can be opened"),
-            &format!("{ended}{why}"),
+            &format!("{exited}{error}"),
         );
-        if !ended.is_empty() {
+        if !exited.is_empty() {
             break;
         }
     }
@@ -106,32 +106,32 @@ fn with_few_descriptors(store: &Path, directory: &Path) -> Result<std::path::Pat
     Ok(path)
 }
 
-/// Opens up to `CONNECTIONS` idle connections of the kind `idlers` to the store with index `leader`, which
+/// Opens up to `CONNECTIONS` idle connections of the kind `idle_kind` to the store with index `leader`, which
 /// may reject some. Returns those that were opened.
-async fn open_idle_connections(cluster: &Cluster, leader: usize, idlers: IdleKind) -> IdleConnections {
+async fn open_idle_connections(cluster: &Cluster, leader: usize, idle_kind: IdleKind) -> IdleConnections {
     let store = cluster.store(leader);
-    let mut held = IdleConnections::default();
+    let mut connections = IdleConnections::default();
     for number in 0..CONNECTIONS {
         cluster.progress.detail(format!("{number}"));
-        match idlers {
+        match idle_kind {
             IdleKind::Clients => {
                 let Ok(Ok(mut direct)) =
                     tokio::time::timeout(TIMEOUT, cluster.connect_directly(leader)).await
                 else {
                     // The next connection would time out too.
-                    return held;
+                    return connections;
                 };
-                let answer = direct.get(Bytes::from_static(b"any"), TIMEOUT).await;
-                held.clients.push(direct);
-                if answer.is_err() {
-                    return held;
+                let response = direct.get(Bytes::from_static(b"any"), TIMEOUT).await;
+                connections.clients.push(direct);
+                if response.is_err() {
+                    return connections;
                 }
             }
-            IdleKind::Silent => held.sockets.extend(connect(store.addr)),
-            IdleKind::StatusPage => held.sockets.extend(connect(store.status_addr)),
+            IdleKind::Silent => connections.sockets.extend(connect(store.addr)),
+            IdleKind::StatusPage => connections.sockets.extend(connect(store.status_addr)),
         }
     }
-    held
+    connections
 }
 
 fn connect(address: SocketAddr) -> Option<TcpStream> {
@@ -141,10 +141,10 @@ fn connect(address: SocketAddr) -> Option<TcpStream> {
 /// Connects `NEW_CLIENTS` clients, one after another, to the store with index `leader`. Returns the time that
 /// each needed to connect, write and read, or `None` if it was not served. Stops after three failures.
 async fn time_new_clients(cluster: &Cluster, leader: usize) -> Vec<Option<Duration>> {
-    let mut served = Vec::new();
+    let mut latencies = Vec::new();
     for number in 0..NEW_CLIENTS {
         cluster.progress.detail(format!("new client {number}"));
-        let began = Instant::now();
+        let started_at = Instant::now();
         let service = async {
             let mut direct = cluster.connect_directly(leader).await.ok()?;
             let key = load::key("new/", number as u64);
@@ -152,11 +152,11 @@ async fn time_new_clients(cluster: &Cluster, leader: usize) -> Vec<Option<Durati
             direct.get(key, TIMEOUT).await.ok()
         };
         let is_served = tokio::time::timeout(TIMEOUT, service).await.is_ok_and(|value| value.is_some());
-        served.push(is_served.then(|| began.elapsed()));
+        latencies.push(is_served.then(|| started_at.elapsed()));
         // Stop after three failures, since the remaining clients would only time out too.
-        if served.iter().filter(|took| took.is_none()).count() >= 3 {
-            return served;
+        if latencies.iter().filter(|elapsed| elapsed.is_none()).count() >= 3 {
+            return latencies;
         }
     }
-    served
+    latencies
 }

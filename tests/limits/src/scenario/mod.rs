@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_the_command_line() {
+    fn scenario_names_match_the_command_line_values() {
         for &scenario in Scenario::value_variants() {
             assert_eq!(Scenario::from_str(&scenario.name(), false), Ok(scenario));
         }

@@ -28,15 +28,15 @@ const REGIONS: usize = 30;
 /// How long Prometheus watches the healthy cluster while clients write. Some alert rules use `offset` to look
 /// at earlier values of a metric. This time is longer than every such offset, so that those earlier values
 /// exist.
-const BUSY: Duration = Duration::from_secs(100);
+const BUSY_DURATION: Duration = Duration::from_secs(100);
 /// How long the healthy cluster is watched without writes.
-const IDLE: Duration = Duration::from_secs(30);
+const IDLE_DURATION: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(500);
 /// The time after which the scenario stops waiting for the monitoring to show an expected state.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time within which the status page, `tinykv-ctl status` and the alerts must show an outage, in seconds.
-const SHOWN_SECONDS: f64 = 30.0;
+const DETECTION_SECONDS_MAX: f64 = 30.0;
 
 /// An outage that the scenario causes, and how monitoring must report it: the status page's headline (such as
 /// "The cluster is degraded"), the exit status of `tinykv-ctl status`, and the Prometheus alerts.
@@ -66,9 +66,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     if Command::new("prometheus").arg("--version").output().is_err()
         || Etcd::check(Path::new("etcd")).is_err()
     {
-        let why = "install Debian's prometheus and etcd-server";
-        anyhow::ensure!(!launcher::is_ci(), why);
-        rows.skip("monitoring shows an outage", why);
+        let reason = "install Debian's prometheus and etcd-server";
+        anyhow::ensure!(!launcher::is_ci(), reason);
+        rows.skip("monitoring shows an outage", reason);
         return Ok(());
     }
     let Scheduler::Program(scheduler) = &bench.programs.scheduler else {
@@ -77,28 +77,35 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let programs = Programs { scheduler: Scheduler::Elected(scheduler.clone()), ..bench.programs.clone() };
     let directory = bench.create_temp_dir()?;
     let mut cluster = Cluster::start_with(bench, programs, directory.path(), "")?;
-    let watcher = Watcher::start(bench, &cluster, directory.path())?;
-    check_no_false_alarms(bench, &cluster, &watcher, rows).await?;
-    for (place, outage) in OUTAGES.iter().enumerate() {
+    let monitors = Monitors::start(bench, &cluster, directory.path())?;
+    check_no_false_alarms(bench, &cluster, &monitors, rows).await?;
+    for (index, outage) in OUTAGES.iter().enumerate() {
         cluster.progress.step(outage.name);
-        cluster.kill(place)?;
-        let (killed, mut shown) = (Instant::now(), [None; 3]);
-        while shown.contains(&None) && killed.elapsed() < TIMEOUT {
+        cluster.kill(index)?;
+        let (killed_at, mut shown_after) = (Instant::now(), [None; 3]);
+        while shown_after.contains(&None) && killed_at.elapsed() < TIMEOUT {
             let (alerts, leader) =
-                (watcher.alerts()?, Pd::connect(&cluster.scheduler_address()).await?.leader());
-            let signs = [
+                (monitors.alerts()?, Pd::connect(&cluster.scheduler_address()).await?.leader());
+            let indicators = [
                 http_get(leader.parse()?, "/")?.contains(outage.headline),
-                watcher.status()?.0 == Some(outage.exit_status),
+                monitors.status()?.0 == Some(outage.exit_status),
                 outage.alerts.iter().all(|alert| alerts.contains(*alert)),
             ];
-            for (time, _) in shown.iter_mut().zip(signs).filter(|(_, is_shown)| *is_shown) {
-                time.get_or_insert(killed.elapsed());
+            for (time, _) in shown_after.iter_mut().zip(indicators).filter(|(_, is_shown)| *is_shown) {
+                time.get_or_insert(killed_at.elapsed());
             }
             tokio::time::sleep(POLL).await;
         }
-        for (what, time) in ["the page shows", "status shows", "the alerts show"].into_iter().zip(shown) {
+        for (description, time) in
+            ["the page shows", "status shows", "the alerts show"].into_iter().zip(shown_after)
+        {
             let seconds = time.unwrap_or(TIMEOUT).as_secs_f64();
-            rows.check_at_most(&format!("{what} {} within", outage.name), SHOWN_SECONDS, seconds, "s");
+            rows.check_at_most(
+                &format!("{description} {} within", outage.name),
+                DETECTION_SECONDS_MAX,
+                seconds,
+                "s",
+            );
         }
     }
     Ok(())
@@ -109,59 +116,59 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 async fn check_no_false_alarms(
     bench: &Bench,
     cluster: &Cluster,
-    watcher: &Watcher,
+    monitors: &Monitors,
     rows: &mut Rows,
 ) -> Result<()> {
-    let is_healthy = || watcher.status().ok().filter(|(status, _)| *status == Some(0)).ok_or(());
+    let is_healthy = || monitors.status().ok().filter(|(status, _)| *status == Some(0)).ok_or(());
     launcher::retry(TIMEOUT, POLL, is_healthy).ok().context("the new cluster does not become healthy")?;
     cluster.progress.step("a healthy cluster under writes, splits and rebalancing");
     let writers = Writers::start(cluster, 4, 128, Options::default()).await?;
     let mut regions = Regions::new(Pd::connect(&cluster.scheduler_address()).await?, TIMEOUT);
-    let (mut alerts, mut complaints, began) = (BTreeSet::new(), BTreeSet::new(), Instant::now());
+    let (mut alerts, mut problems, started_at) = (BTreeSet::new(), BTreeSet::new(), Instant::now());
     let mut check = || -> Result<()> {
-        alerts.extend(watcher.alerts()?);
-        let (status, output) = watcher.status()?;
-        complaints.extend((status != Some(0)).then(|| output.lines().take(2).collect::<String>()));
+        alerts.extend(monitors.alerts()?);
+        let (status, output) = monitors.status()?;
+        problems.extend((status != Some(0)).then(|| output.lines().take(2).collect::<String>()));
         Ok(())
     };
     for number in 1..REGIONS {
         regions.split(&[Bytes::from(format!("writer/{number:03}"))]).await?;
         check()?;
     }
-    while began.elapsed() < bench.scaled_duration(BUSY, POLL) {
+    while started_at.elapsed() < bench.scaled_duration(BUSY_DURATION, POLL) {
         check()?;
         tokio::time::sleep(POLL).await;
     }
     writers.stop().await;
     cluster.progress.step("a healthy, idle cluster");
-    let began = Instant::now();
-    while began.elapsed() < bench.scaled_duration(IDLE, Duration::from_secs(15)) {
+    let started_at = Instant::now();
+    while started_at.elapsed() < bench.scaled_duration(IDLE_DURATION, Duration::from_secs(15)) {
         check()?;
         tokio::time::sleep(POLL).await;
     }
-    let targets = watcher.query("up==1")?.len();
+    let targets = monitors.query("up==1")?.len();
     rows.check("Prometheus scrapes 3 schedulers and 3 stores", format!("{targets} targets"), targets == 6);
     rows.check_no_violations("a healthy cluster raises no alert", &Vec::from_iter(alerts).join(", "));
     rows.check_no_violations(
         "`tinykv-ctl status` reports a healthy cluster as healthy",
-        &Vec::from_iter(complaints).join(", "),
+        &Vec::from_iter(problems).join(", "),
     );
     Ok(())
 }
 
 /// The tools that monitor the cluster: a Prometheus server that scrapes it, and the program path and
 /// scheduler address needed to run `tinykv-ctl` against it.
-struct Watcher {
+struct Monitors {
     _prometheus: Process,
     address: SocketAddr,
     ctl: std::path::PathBuf,
     scheduler: String,
 }
 
-impl Watcher {
+impl Monitors {
     /// Starts Prometheus with the shipped configuration, in which only the targets are replaced.
-    fn start(bench: &Bench, cluster: &Cluster, directory: &Path) -> Result<Watcher> {
-        let stores = Vec::from_iter((0..STORES).map(|place| cluster.store(place).status_addr.to_string()));
+    fn start(bench: &Bench, cluster: &Cluster, directory: &Path) -> Result<Monitors> {
+        let stores = Vec::from_iter((0..STORES).map(|index| cluster.store(index).status_addr.to_string()));
         let mut targets = [cluster.scheduler_address(), stores.join(",")].into_iter();
         let retarget = |line: &str| match line.split_once("targets:") {
             Some((indent, _)) => {
@@ -187,7 +194,7 @@ impl Watcher {
             |_: &Process| http_get(address, "/-/ready").ok().filter(|text| text.contains("is Ready"));
         prometheus.wait_for("Prometheus to be ready", is_ready)?;
         let ctl = bench.programs.store.with_file_name("tinykv-ctl");
-        Ok(Watcher { _prometheus: prometheus, address, ctl, scheduler: cluster.scheduler_address() })
+        Ok(Monitors { _prometheus: prometheus, address, ctl, scheduler: cluster.scheduler_address() })
     }
 
     /// Returns the series that a PromQL expression yields now.

@@ -32,7 +32,7 @@ use crate::table::Rows;
 const PREFIX: &str = "r/";
 /// The prefix of the keys that all stay in one region. They are the baseline for an equally large set of keys
 /// that is spread over many regions.
-const UNSPLIT: &str = "one/";
+const UNSPLIT_PREFIX: &str = "one/";
 /// The numbers of regions at which request costs are measured.
 const COUNTS: [u64; 4] = [1, 10, 100, 1000];
 /// The number of concurrent clients.
@@ -40,23 +40,23 @@ const CLIENTS: usize = 64;
 /// The total number of keys in all regions.
 const KEYS: u64 = 10_000;
 /// The duration of each measurement.
-const WORK: Duration = Duration::from_secs(6);
+const MEASURE_DURATION: Duration = Duration::from_secs(6);
 /// The maximum number of Raft messages per put. A put that shares no message needs four, and heartbeats add
 /// about two. Sending each new commit index at once would add another four.
 const MESSAGES_PER_PUT_MAX: f64 = 7.0;
 /// The maximum factor by which idle regions may raise the CPU time of a request to another region.
-const COST_BESIDE_IDLE_MAX: f64 = 1.7;
+const IDLE_COST_FACTOR_MAX: f64 = 1.7;
 /// The measurements of idle clusters, each as (number of regions, maximum CPU usage of a store in percent of
 /// one core).
-const IDLE: [(u64, f64); 2] = [(1000, 1.5), (10_000, 5.0)];
+const IDLE_CPU_LIMITS: [(u64, f64); 2] = [(1000, 1.5), (10_000, 5.0)];
 /// How long the stores get to compact their databases after a load, before they count as idle. It spans four
 /// of the compactor's passes.
 const COMPACTION: Duration = Duration::from_secs(40);
 /// How long the resource usage of an idle cluster is measured. It spans two rounds of region heartbeats.
-const WATCH: Duration = Duration::from_secs(20);
+const IDLE_DURATION: Duration = Duration::from_secs(20);
 /// How long the scenario waits after starting the stores, so that their periodic consistency checks have
 /// begun.
-const CHECKS_BEGIN: Duration = Duration::from_secs(320);
+const CONSISTENCY_CHECK_DELAY: Duration = Duration::from_secs(320);
 /// The rate of Raft messages per second below which nearly all regions are taken to be hibernating. A region
 /// that is not hibernating causes 20 messages per second.
 const SETTLED_MESSAGES_MAX: f64 = 300.0;
@@ -66,7 +66,7 @@ const START_MAX_S: f64 = 10.0;
 /// The limit on the 99th percentile of request latency during splits, in milliseconds.
 const SPLIT_P99_MS: f64 = 200.0;
 /// The maximum number of split keys in one request.
-const AT_ONCE: usize = 500;
+const SPLIT_KEYS_MAX: usize = 500;
 /// The timeout for regions to split and elect leaders, and for the balancer to spread the leaders.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -80,14 +80,14 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let measured = Costs::measure(&cluster, PREFIX).await?;
         let Costs { put, get } = measured;
         rows.check(format!("CPU cost of a put and a get in {count} regions"), format!("{put}; {get}"), true);
-        let what = format!("Raft messages per put in {count} regions");
-        rows.check_at_most(&what, MESSAGES_PER_PUT_MAX, put.messages, "messages");
+        let description = format!("Raft messages per put in {count} regions");
+        rows.check_at_most(&description, MESSAGES_PER_PUT_MAX, put.messages, "messages");
         costs.push((count, measured));
     }
     draw_chart(&costs)?;
     wait_until_quiet(&cluster).await?;
     pause(&cluster.progress, "waiting for the compactions to end", COMPACTION).await;
-    check_idle_cpu(&cluster, IDLE[0], rows).await?;
+    check_idle_cpu(&cluster, IDLE_CPU_LIMITS[0], rows).await?;
     rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
@@ -96,23 +96,32 @@ pub async fn run_idle(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let directory = bench.create_temp_dir()?;
     let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
     let started = Instant::now();
-    let alone = Costs::measure(&cluster, UNSPLIT).await?;
-    for (count, percent_max) in IDLE {
+    let baseline = Costs::measure(&cluster, UNSPLIT_PREFIX).await?;
+    for (count, percent_max) in IDLE_CPU_LIMITS {
         split_into(&cluster, PREFIX, count).await?;
-        let left = bench.scaled_duration(CHECKS_BEGIN, Duration::ZERO).saturating_sub(started.elapsed());
-        pause(&cluster.progress, "waiting for the consistency checks to begin", left).await;
+        let time_left =
+            bench.scaled_duration(CONSISTENCY_CHECK_DELAY, Duration::ZERO).saturating_sub(started.elapsed());
+        pause(&cluster.progress, "waiting for the consistency checks to begin", time_left).await;
         check_idle_cpu(&cluster, (count, percent_max), rows).await?;
-        let beside = Costs::measure(&cluster, UNSPLIT).await?;
-        for (request, alone, beside) in [("put", alone.put, beside.put), ("get", alone.get, beside.get)] {
-            let what = format!("CPU cost of a {request} beside {count} idle regions, relative to {alone}");
-            rows.check_at_most(&what, COST_BESIDE_IDLE_MAX, beside.cpu_micros / alone.cpu_micros, "times");
+        let with_idle = Costs::measure(&cluster, UNSPLIT_PREFIX).await?;
+        for (request, baseline, with_idle) in
+            [("put", baseline.put, with_idle.put), ("get", baseline.get, with_idle.get)]
+        {
+            let description =
+                format!("CPU cost of a {request} beside {count} idle regions, relative to {baseline}");
+            rows.check_at_most(
+                &description,
+                IDLE_COST_FACTOR_MAX,
+                with_idle.cpu_micros / baseline.cpu_micros,
+                "times",
+            );
         }
     }
-    let served = measure_restart(&mut cluster).await?;
+    let restart_time = measure_restart(&mut cluster).await?;
     rows.check_at_most(
-        &format!("restart time of a store with {} regions", IDLE[1].0),
+        &format!("restart time of a store with {} regions", IDLE_CPU_LIMITS[1].0),
         START_MAX_S,
-        served,
+        restart_time,
         "s",
     );
     rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
@@ -124,7 +133,7 @@ async fn measure_during_splits(cluster: &Cluster, rows: &mut Rows) -> Result<()>
     // Wait for the first election, so that it does not distort the baseline.
     cluster.client(Options::default()).await?.get("", PROBE_PREFIX.as_bytes()).await?;
     let probes = OpenLoopClients::start(cluster, &PROBES).await?;
-    pause(&cluster.progress, "measuring requests without splits", WORK).await;
+    pause(&cluster.progress, "measuring requests without splits", MEASURE_DURATION).await;
     let from = probes.now();
     cluster.progress.step("splitting the regions under load");
     let mut regions = regions(cluster).await?;
@@ -135,9 +144,9 @@ async fn measure_during_splits(cluster: &Cluster, rows: &mut Rows) -> Result<()>
     let to = probes.now();
     let samples = probes.stop().await;
     let (before, during) = (samples.between(Duration::ZERO, from), samples.between(from, to));
-    let what =
+    let description =
         format!("p99 latency of requests while regions split ({:.0} ms before the splits)", before.p99_ms());
-    rows.check_at_most(&what, SPLIT_P99_MS, during.p99_ms(), "ms");
+    rows.check_at_most(&description, SPLIT_P99_MS, during.p99_ms(), "ms");
     during.check_none_failed(rows, "no request fails during the splits", "requests");
     Ok(())
 }
@@ -151,22 +160,23 @@ async fn regions(cluster: &Cluster) -> Result<Regions> {
 async fn split_into(cluster: &Cluster, prefix: &str, count: u64) -> Result<()> {
     cluster.progress.step(format!("splitting into {count} regions"));
     let mut regions = regions(cluster).await?;
-    let began = Instant::now();
-    let wanted = (0..count).map(|n| key(prefix, n * KEYS / count.min(KEYS)));
-    let all = regions.list().await?;
-    let is_there = |key: &Bytes| all.iter().any(|info| info.region.start_key == key);
-    let missing: Vec<Bytes> = wanted.filter(|key| !is_there(key)).collect();
-    let mut left = &missing[..];
-    while let Some(first) = left.first() {
+    let started_at = Instant::now();
+    let split_keys = (0..count).map(|n| key(prefix, n * KEYS / count.min(KEYS)));
+    let infos = regions.list().await?;
+    let is_boundary = |key: &Bytes| infos.iter().any(|info| info.region.start_key == key);
+    let missing: Vec<Bytes> = split_keys.filter(|key| !is_boundary(key)).collect();
+    let mut remaining = &missing[..];
+    while let Some(first) = remaining.first() {
         // Take the keys that lie in the first key's region, up to the limit for one request.
         let end = regions.at(first).await?.region.end_key;
-        let inside = left.iter().take_while(|key| end.is_empty() || **key < end).count().min(AT_ONCE);
-        regions.split(&left[..inside]).await?;
-        left = &left[inside..];
-        cluster.progress.detail(format!("{} splits left", left.len()));
+        let batch_len =
+            remaining.iter().take_while(|key| end.is_empty() || **key < end).count().min(SPLIT_KEYS_MAX);
+        regions.split(&remaining[..batch_len]).await?;
+        remaining = &remaining[batch_len..];
+        cluster.progress.detail(format!("{} splits left", remaining.len()));
     }
     while regions.list().await?.iter().any(|info| info.leader.is_none()) {
-        if began.elapsed() > TIMEOUT {
+        if started_at.elapsed() > TIMEOUT {
             bail!("some of {count} regions have no leader within {TIMEOUT:?}");
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -213,32 +223,33 @@ async fn measure_cost(cluster: &Cluster, prefix: &'static str, is_put: bool) -> 
     // The scan fills the client's region cache, which its clones then use.
     first.scan("", prefix.as_bytes(), &prefix_end(prefix), 10_240).await?;
     cluster.progress.step(if is_put { "puts" } else { "gets" });
-    let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let (stop, completed) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS as u64 {
-        clients.spawn(run_client(first.clone(), number, prefix, is_put, stop.clone(), done.clone()));
+        clients.spawn(run_client(first.clone(), number, prefix, is_put, stop.clone(), completed.clone()));
     }
-    tokio::time::sleep(WORK / 3).await;
-    let (count, before) = (done.load(Ordering::Relaxed), resources_used(cluster)?);
-    tokio::time::sleep(WORK).await;
-    let (count, after) = (done.load(Ordering::Relaxed) - count, resources_used(cluster)?);
+    tokio::time::sleep(MEASURE_DURATION / 3).await;
+    let (count, before) = (completed.load(Ordering::Relaxed), resources_used(cluster)?);
+    tokio::time::sleep(MEASURE_DURATION).await;
+    let (count, after) = (completed.load(Ordering::Relaxed) - count, resources_used(cluster)?);
     stop.store(true, Ordering::Relaxed);
-    while let Some(ended) = clients.join_next().await {
-        ended??;
+    while let Some(result) = clients.join_next().await {
+        result??;
     }
-    let each = |all: f64| all / count.max(1) as f64;
+    let per_request = |total: f64| total / count.max(1) as f64;
     let (micros, messages) =
-        (each(after.cpu_micros - before.cpu_micros), each(after.messages - before.messages));
-    cluster
-        .progress
-        .step(format!("{} requests per second, {micros:.0} µs of CPU time each", count / WORK.as_secs()));
+        (per_request(after.cpu_micros - before.cpu_micros), per_request(after.messages - before.messages));
+    cluster.progress.step(format!(
+        "{} requests per second, {micros:.0} µs of CPU time each",
+        count / MEASURE_DURATION.as_secs()
+    ));
     Ok(Cost { cpu_micros: micros, messages })
 }
 
 /// Returns the resources that the stores have used since they started.
 fn resources_used(cluster: &Cluster) -> Result<Cost> {
-    let time = (0..STORES).map(|place| cpu_time(cluster.pid(place)?)).sum::<Result<Duration>>()?;
-    let sent = (0..STORES).map(|place| cluster.store(place).metric_sum("tinykv_raft_messages_sent_total"));
+    let time = (0..STORES).map(|index| cpu_time(cluster.pid(index)?)).sum::<Result<Duration>>()?;
+    let sent = (0..STORES).map(|index| cluster.store(index).metric_sum("tinykv_raft_messages_sent_total"));
     Ok(Cost { cpu_micros: time.as_secs_f64() * 1e6, messages: sent.sum::<Result<u64>>()? as f64 })
 }
 
@@ -248,36 +259,36 @@ async fn run_client(
     prefix: &'static str,
     is_put: bool,
     stop: Arc<AtomicBool>,
-    done: Arc<AtomicU64>,
+    completed: Arc<AtomicU64>,
 ) -> Result<()> {
-    for turn in 0_u64.. {
+    for iteration in 0_u64.. {
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let key = key(prefix, (turn * CLIENTS as u64 + number).wrapping_mul(7919) % KEYS);
+        let key = key(prefix, (iteration * CLIENTS as u64 + number).wrapping_mul(7919) % KEYS);
         if is_put {
-            client.put("", &key, &value(turn, 64)).await?;
+            client.put("", &key, &value(iteration, 64)).await?;
         } else {
             client.get("", &key).await?;
         }
-        done.fetch_add(1, Ordering::Relaxed);
+        completed.fetch_add(1, Ordering::Relaxed);
     }
     Ok(())
 }
 
 /// Waits until the balancer has stopped moving leaders, and nearly all regions hibernate.
 async fn wait_until_quiet(cluster: &Cluster) -> Result<()> {
-    const STEP: Duration = Duration::from_secs(2);
+    const POLL_INTERVAL: Duration = Duration::from_secs(2);
     cluster.progress.step("waiting for the balancer to finish, and for the regions to hibernate");
-    let (began, mut before) = (Instant::now(), resources_used(cluster)?.messages);
+    let (started_at, mut before) = (Instant::now(), resources_used(cluster)?.messages);
     loop {
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let sent = resources_used(cluster)?.messages;
-        let rate = (sent - std::mem::replace(&mut before, sent)) / STEP.as_secs_f64();
+        let rate = (sent - std::mem::replace(&mut before, sent)) / POLL_INTERVAL.as_secs_f64();
         if rate < SETTLED_MESSAGES_MAX {
             return Ok(());
         }
-        if began.elapsed() > TIMEOUT {
+        if started_at.elapsed() > TIMEOUT {
             bail!("the idle stores still send {rate:.0} Raft messages per second after {TIMEOUT:?}");
         }
         cluster.progress.detail(format!("{rate:.0} Raft messages per second"));
@@ -288,14 +299,15 @@ async fn wait_until_quiet(cluster: &Cluster) -> Result<()> {
 /// `percent_max` percent of one core. `count` is the number of regions in the cluster, and is used to label
 /// the results in `rows`.
 async fn check_idle_cpu(cluster: &Cluster, (count, percent_max): (u64, f64), rows: &mut Rows) -> Result<()> {
-    let before = (0..STORES).map(|place| cpu_time(cluster.pid(place)?)).collect::<Result<Vec<Duration>>>()?;
-    pause(&cluster.progress, &format!("{count} idle regions"), WATCH).await;
-    let mut most = 0.0_f64;
-    for (place, before) in before.into_iter().enumerate() {
-        most = most.max((cpu_time(cluster.pid(place)?)? - before).as_secs_f64() / WATCH.as_secs_f64());
+    let before = (0..STORES).map(|index| cpu_time(cluster.pid(index)?)).collect::<Result<Vec<Duration>>>()?;
+    pause(&cluster.progress, &format!("{count} idle regions"), IDLE_DURATION).await;
+    let mut highest_percent = 0.0_f64;
+    for (index, before) in before.into_iter().enumerate() {
+        highest_percent = highest_percent
+            .max((cpu_time(cluster.pid(index)?)? - before).as_secs_f64() / IDLE_DURATION.as_secs_f64());
     }
-    let what = format!("{count} idle regions: CPU usage of a store");
-    rows.check_at_most(&what, percent_max, most * 100.0, "%");
+    let description = format!("{count} idle regions: CPU usage of a store");
+    rows.check_at_most(&description, percent_max, highest_percent * 100.0, "%");
     let memory = megabytes(resident_bytes(cluster.pid(0)?)?);
     rows.check(format!("{count} idle regions: memory of a store"), format!("{memory:.0} MB"), true);
     Ok(())
@@ -314,9 +326,9 @@ fn draw_chart(costs: &[(u64, Costs)]) -> Result<()> {
     let mut bars = String::new();
     for (n, (count, Costs { put, get })) in costs.iter().enumerate() {
         let left = 60 + n * 130;
-        for (place, micros, colour) in [(0, put.cpu_micros, "#3b6ea8"), (45, get.cpu_micros, "#c9822b")] {
+        for (index, micros, colour) in [(0, put.cpu_micros, "#3b6ea8"), (45, get.cpu_micros, "#c9822b")] {
             let height = micros / highest * 160.0;
-            let (x, y) = (left + place, 200.0 - height);
+            let (x, y) = (left + index, 200.0 - height);
             writeln!(bars, r#"<rect x="{x}" y="{y:.0}" width="40" height="{height:.0}" fill="{colour}"/>"#)?;
             writeln!(bars, r#"<text x="{}" y="{:.0}">{micros:.0}</text>"#, x + 20, y - 6.0)?;
         }
@@ -327,7 +339,7 @@ fn draw_chart(costs: &[(u64, Costs)]) -> Result<()> {
             if *count == 1 { "" } else { "s" }
         )?;
     }
-    let picture = format!(
+    let svg = format!(
         r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 600 270" font-family="sans-serif" font-size="13" text-anchor="middle">
 <rect width="600" height="270" fill="white"/>
 {bars}<text x="300" y="252">CPU time of three stores for a put (blue) and a get (orange), in µs, {CLIENTS} clients</text>
@@ -335,7 +347,7 @@ fn draw_chart(costs: &[(u64, Costs)]) -> Result<()> {
 "#
     );
     let path = std::env::current_exe()?.with_file_name("bench-regions.svg");
-    std::fs::write(&path, picture).with_context(|| format!("cannot write {}", path.display()))?;
+    std::fs::write(&path, svg).with_context(|| format!("cannot write {}", path.display()))?;
     println!("  the chart is in {}", path.display());
     Ok(())
 }

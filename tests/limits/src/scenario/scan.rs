@@ -48,14 +48,14 @@ const FIXED_PAGES: [Data; 2] = [
 /// that responses take up to twice the option `answers_bytes_max`. That option is 64 MiB by default.
 const MEMORY_MB: f64 = (2 * (64 << 20)) as f64 / 1e6;
 /// The most that five times the data may add with the allocator's defaults, in MB. It is one response.
-const MORE_DATA_MB: f64 = MEMORY_MB / 2.0;
+const EXTRA_MEMORY_MB_MAX: f64 = MEMORY_MB / 2.0;
 /// A script that runs the program `store` in its own directory, without the allocator's delay.
 const WITHOUT_PURGE_DELAY: &str = "#!/bin/sh\nMIMALLOC_PURGE_DELAY=0 exec \"${0%/*}/store\" \"$@\"\n";
 
 /// The timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for reading all pairs.
-const GIVE_UP: Duration = Duration::from_secs(180);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(180);
 /// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -119,11 +119,11 @@ async fn check_default_allocator(bench: &Bench, large: Data, rows: &mut Rows) ->
     read_all(&cluster, fifth, Transport::Calls).await?;
     let before = max_growth_mb(&growth)?;
     read_all(&cluster, large, Transport::Calls).await?;
-    let what = format!(
+    let description = format!(
         "default allocator, {} values after {}: memory growth beyond {before:.0} MB",
         large.count, fifth.count
     );
-    rows.check_at_most(&what, MORE_DATA_MB, max_growth_mb(&growth)? - before, "MB");
+    rows.check_at_most(&description, EXTRA_MEMORY_MB_MAX, max_growth_mb(&growth)? - before, "MB");
     Ok(())
 }
 
@@ -142,29 +142,34 @@ async fn check_budget(bench: &Bench, large: Data, rows: &mut Rows) -> Result<()>
     let growth = cluster.track_memory_growth()?;
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a scan");
-    let answer = describe_response(&direct.scan(large.scan(), TIMEOUT).await);
-    check_memory_growth(&format!("a scan ({answer})"), MEMORY_MB, &growth, rows)?;
+    let response = describe_response(&direct.scan(large.scan(), TIMEOUT).await);
+    check_memory_growth(&format!("a scan ({response})"), MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a reverse scan");
-    let answer = describe_response(&direct.scan(reverse_scan_request(large), TIMEOUT).await);
-    check_memory_growth(&format!("a reverse scan ({answer})"), MEMORY_MB, &growth, rows)?;
+    let response = describe_response(&direct.scan(reverse_scan_request(large), TIMEOUT).await);
+    check_memory_growth(&format!("a reverse scan ({response})"), MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a batch get of all keys");
-    let named = (0..large.count).map(|number| load::key(PREFIX, number)).collect();
-    let answer = describe_response(&direct.batch_get(named, TIMEOUT).await);
-    check_memory_growth(&format!("a batch get ({answer})"), MEMORY_MB, &growth, rows)?;
+    let keys = (0..large.count).map(|number| load::key(PREFIX, number)).collect();
+    let response = describe_response(&direct.batch_get(keys, TIMEOUT).await);
+    check_memory_growth(&format!("a batch get ({response})"), MEMORY_MB, &growth, rows)?;
 
     cluster.progress.step(format!("{SCANS} scans at once"));
-    let answered = scan_concurrently(&cluster, large).await?;
-    let what = format!("{SCANS} concurrent scans ({answered} succeeded)");
-    check_memory_growth(&what, MEMORY_MB, &growth, rows)?;
+    let succeeded = scan_concurrently(&cluster, large).await?;
+    let description = format!("{SCANS} concurrent scans ({succeeded} succeeded)");
+    check_memory_growth(&description, MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a scan without values");
-    let found = direct.scan(RawScanRequest { key_only: true, ..large.scan() }, TIMEOUT).await?.len();
-    check_memory_growth(&format!("a scan without values ({found} keys received)"), MEMORY_MB, &growth, rows)?;
+    let pair_count = direct.scan(RawScanRequest { key_only: true, ..large.scan() }, TIMEOUT).await?.len();
+    check_memory_growth(
+        &format!("a scan without values ({pair_count} keys received)"),
+        MEMORY_MB,
+        &growth,
+        rows,
+    )?;
 
     for transport in [Transport::Calls, Transport::Stream] {
         check_paged_scans(&cluster, large, (1, transport), &growth, rows).await?;
@@ -179,8 +184,13 @@ async fn check_budget(bench: &Bench, large: Data, rows: &mut Rows) -> Result<()>
 
 /// Checks that no store's peak memory has grown by more than `limit` MB, adds the result to `rows`, and
 /// resets the peaks.
-fn check_memory_growth(what: &str, limit: f64, growth: &[MemoryGrowth], rows: &mut Rows) -> Result<()> {
-    rows.check_at_most(&format!("{what}: memory growth"), limit, max_growth_mb(growth)?, "MB");
+fn check_memory_growth(
+    description: &str,
+    limit: f64,
+    growth: &[MemoryGrowth],
+    rows: &mut Rows,
+) -> Result<()> {
+    rows.check_at_most(&format!("{description}: memory growth"), limit, max_growth_mb(growth)?, "MB");
     growth.iter().try_for_each(MemoryGrowth::reset_peak)
 }
 
@@ -198,8 +208,8 @@ fn reverse_scan_request(data: Data) -> RawScanRequest {
 
 /// Summarizes a response for the result table, as the megabytes received or the kind of error. The store's
 /// error text is left out, because it may be long.
-fn describe_response(answer: &Result<Vec<KvPair>, Failure>) -> String {
-    match answer {
+fn describe_response(response: &Result<Vec<KvPair>, Failure>) -> String {
+    match response {
         Ok(pairs) => {
             let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
             format!("{:.0} MB received", megabytes(bytes as u64))
@@ -232,19 +242,19 @@ async fn check_paged_scans(
     rows: &mut Rows,
 ) -> Result<()> {
     let Data { count, value_bytes, .. } = data;
-    let who = if clients == 1 { "1 client".to_owned() } else { format!("{clients} clients") };
-    let how = match transport {
+    let clients_text = if clients == 1 { "1 client".to_owned() } else { format!("{clients} clients") };
+    let transport_text = match transport {
         Transport::Calls => "by separate calls",
         Transport::Stream => "on a stream",
     };
-    let what = format!("{count} values of {value_bytes} bytes, {who} {how}");
-    cluster.progress.step(format!("paging through {what}"));
+    let description = format!("{count} values of {value_bytes} bytes, {clients_text} {transport_text}");
+    cluster.progress.step(format!("paging through {description}"));
     let read = try_join_all((0..clients).map(|_| read_all(cluster, data, transport))).await?;
-    let found = read.iter().map(|read| read.pairs).min().unwrap_or(0);
+    let pair_count = read.iter().map(|read| read.pairs).min().unwrap_or(0);
     let responses: u64 = read.iter().map(|read| read.responses).sum();
-    let measured = format!("{found} pairs, {responses} responses");
-    rows.check(format!("{what}: all are read"), measured, read.iter().all(|read| read.pairs == count));
-    check_memory_growth(&what, MEMORY_MB, growth, rows)
+    let measured = format!("{pair_count} pairs, {responses} responses");
+    rows.check(format!("{description}: all are read"), measured, read.iter().all(|read| read.pairs == count));
+    check_memory_growth(&description, MEMORY_MB, growth, rows)
 }
 
 /// The numbers of key-value pairs and of responses that one client received while it scanned a whole data set
@@ -264,32 +274,38 @@ struct ScanCounts {
 async fn read_all(cluster: &Cluster, data: Data, transport: Transport) -> Result<ScanCounts> {
     let mut direct = cluster.direct_to_leader().await?;
     let mut request = data.scan();
-    let (began, mut read) = (Instant::now(), ScanCounts::default());
+    let (started_at, mut read) = (Instant::now(), ScanCounts::default());
     loop {
         if transport == Transport::Stream && read.stream.is_none() {
             read.stream = Some(direct.open_batch_stream().await?);
         }
-        let answer = match &mut read.stream {
+        let response = match &mut read.stream {
             Some(stream) => stream.scan(request.clone(), TIMEOUT).await,
             None => direct.scan(request.clone(), TIMEOUT).await,
         };
-        match answer {
+        match response {
             Ok(pairs) => {
                 let Some(last) = pairs.last() else { return Ok(read) };
                 (read.pairs, read.responses) = (read.pairs + pairs.len() as u64, read.responses + 1);
                 request.start_key = load::next_key(&last.key);
             }
-            Err(why @ Failure::Region(_)) => {
-                ensure!(began.elapsed() < GIVE_UP, "cannot read all data within {GIVE_UP:?}: {why}");
+            Err(error @ Failure::Region(_)) => {
+                ensure!(
+                    started_at.elapsed() < SCAN_TIMEOUT,
+                    "cannot read all data within {SCAN_TIMEOUT:?}: {error}"
+                );
                 tokio::time::sleep(PAUSE).await;
-                if !why.is_full_or_busy() {
+                if !error.is_full_or_busy() {
                     // The leader has changed, so request the rest from the new one.
                     (direct, read.stream) = (cluster.direct_to_leader().await?, None);
                 }
             }
-            Err(why) => {
+            Err(error) => {
                 let limit = request.limit;
-                ensure!(data.page_size.is_none() && limit > 1, "a scan of {limit} pairs was rejected: {why}");
+                ensure!(
+                    data.page_size.is_none() && limit > 1,
+                    "a scan of {limit} pairs was rejected: {error}"
+                );
                 request.limit /= 2;
             }
         }

@@ -25,18 +25,18 @@ use crate::table::Rows;
 
 const REGIONS: u64 = 30;
 /// The zero-based index of the store that is killed, stopped, frozen or runs out of disk space.
-const SICK: usize = STORES - 1;
+const FAULTY_STORE: usize = STORES - 1;
 /// The two sizes, in MiB, of the disk that the scenario makes full by shrinking it. The disk starts at the
 /// first size and is shrunk to the second. The second is below the 256 MiB that a store keeps free by
 /// default, so the store then treats its disk as full.
 const DISK_MIB: [u64; 2] = [1000, 100];
 /// The pause between two writes to one region.
-const EVERY: Duration = Duration::from_millis(100);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of one write. A writer needs this long to notice a frozen store.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long writes to the regions are observed during a fault. It exceeds the time after which the scheduler
 /// notices a store that sends no heartbeats.
-const WATCH: Duration = Duration::from_secs(30);
+const FAULT_DURATION: Duration = Duration::from_secs(30);
 /// The time for which the scenario waits for replicas to move.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -70,16 +70,16 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     use Fault::{Frozen, Full, Killed, Stopped};
     for (name, fault) in [("killed", Killed), ("stopped", Stopped), ("frozen", Frozen), ("disk full", Full)] {
         let directory = bench.create_temp_dir()?;
-        let path = directory.path().join(format!("store{}", SICK + 1));
-        let must = "disk full: regions stay writable";
-        let disk = if fault == Full { mount_or_skip(&path, DISK_MIB[0], rows, must)? } else { None };
+        let path = directory.path().join(format!("store{}", FAULTY_STORE + 1));
+        let requirement = "disk full: regions stay writable";
+        let disk = if fault == Full { mount_or_skip(&path, DISK_MIB[0], rows, requirement)? } else { None };
         if fault == Full && disk.is_none() {
             continue;
         }
         let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
         cluster.split_into(REGIONS).await?;
-        let (records, watched) = write_during_fault(bench, &mut cluster, fault, disk.as_ref()).await?;
-        report(rows, name, fault, &records, watched);
+        let (records, duration) = write_during_fault(bench, &mut cluster, fault, disk.as_ref()).await?;
+        report(rows, name, fault, &records, duration);
         if fault == Full {
             replace_store(&mut cluster, rows).await?;
         }
@@ -99,94 +99,96 @@ async fn write_during_fault(
         (Pd::connect(&cluster.scheduler_address()).await?.all_regions().await?, Vec::new());
     for info in regions {
         let mut stores = Vec::new();
-        for place in 0..STORES {
-            let address = cluster.store(place).addr.to_string();
-            stores.push(DirectClient::connect(&address, &info.region, place as u64 + 1).await?);
+        for index in 0..STORES {
+            let address = cluster.store(index).addr.to_string();
+            stores.push(DirectClient::connect(&address, &info.region, index as u64 + 1).await?);
         }
         targets.push((stores, info));
     }
-    let (began, is_over, mut writers) = (Instant::now(), Arc::new(AtomicBool::new(false)), JoinSet::new());
+    let (started_at, should_stop, mut writers) =
+        (Instant::now(), Arc::new(AtomicBool::new(false)), JoinSet::new());
     for (stores, info) in targets {
-        writers.spawn(write(stores, info, began, is_over.clone()));
+        writers.spawn(write(stores, info, started_at, should_stop.clone()));
     }
     pause(&cluster.progress, "writing", Duration::from_secs(2)).await;
     match fault {
-        Fault::Killed => cluster.kill(SICK)?,
-        Fault::Stopped => _ = tokio::task::block_in_place(|| cluster.stop(SICK))?,
-        Fault::Frozen => launcher::signal(cluster.pid(SICK)?, Signal::STOP)?,
+        Fault::Killed => cluster.kill(FAULTY_STORE)?,
+        Fault::Stopped => _ = tokio::task::block_in_place(|| cluster.stop(FAULTY_STORE))?,
+        Fault::Frozen => launcher::signal(cluster.pid(FAULTY_STORE)?, Signal::STOP)?,
         Fault::Full => disk.map_or(Ok(()), |disk| disk.resize(DISK_MIB[1]))?,
     }
     pause(
         &cluster.progress,
         "writing while one store is faulty",
-        bench.scaled_duration(WATCH, Duration::from_secs(8)),
+        bench.scaled_duration(FAULT_DURATION, Duration::from_secs(8)),
     )
     .await;
-    is_over.store(true, Ordering::Relaxed);
-    let watched = began.elapsed();
-    Ok((writers.join_all().await, watched))
+    should_stop.store(true, Ordering::Relaxed);
+    let duration = started_at.elapsed();
+    Ok((writers.join_all().await, duration))
 }
 
-/// Writes to the region `info` until the flag `is_over` is set, and returns the outcomes, timed from `began`.
-/// After a failed write, it tries the leader that the error names, or else the next store.
+/// Writes to the region `info` until the flag `should_stop` is set, and returns the outcomes, timed from
+/// `started_at`. After a failed write, it tries the leader that the error names, or else the next store.
 async fn write(
     mut stores: Vec<DirectClient>,
     info: RegionInfo,
-    began: Instant,
-    is_over: Arc<AtomicBool>,
+    started_at: Instant,
+    should_stop: Arc<AtomicBool>,
 ) -> Record {
     let key = Bytes::from([&info.region.start_key[..], b"+"].concat());
-    let (mut place, mut record) =
+    let (mut index, mut record) =
         (info.leader.map_or(0, |leader| leader.store_id as usize - 1), Record::default());
     let mut has_timed_out = [false; STORES];
-    while !is_over.load(Ordering::Relaxed) {
-        match stores[place].put(key.clone(), Bytes::from_static(b"value"), WRITE_TIMEOUT).await {
+    while !should_stop.load(Ordering::Relaxed) {
+        match stores[index].put(key.clone(), Bytes::from_static(b"value"), WRITE_TIMEOUT).await {
             Ok(()) => {
-                record.ack_times.push(began.elapsed());
-                record.leaders.extend((record.leaders.last() != Some(&place)).then_some(place));
+                record.ack_times.push(started_at.elapsed());
+                record.leaders.extend((record.leaders.last() != Some(&index)).then_some(index));
                 has_timed_out = [false; STORES];
-                tokio::time::sleep(EVERY).await;
+                tokio::time::sleep(WRITE_INTERVAL).await;
             }
             Err(failure) => {
                 record.failed_count += 1;
-                has_timed_out[place] |= matches!(failure, Failure::Status(_));
-                let named = match failure {
+                has_timed_out[index] |= matches!(failure, Failure::Status(_));
+                let leader_hint = match failure {
                     Failure::Region(error) => error.not_leader.and_then(|redirect| redirect.leader),
                     _ => None,
                 };
-                let others = (1..=STORES).map(|step| (place + step) % STORES);
-                let mut choices = named.map(|leader| leader.store_id as usize - 1).into_iter().chain(others);
-                place = choices.find(|place| !has_timed_out[*place]).unwrap_or_else(|| {
+                let others = (1..=STORES).map(|step| (index + step) % STORES);
+                let mut choices =
+                    leader_hint.map(|leader| leader.store_id as usize - 1).into_iter().chain(others);
+                index = choices.find(|index| !has_timed_out[*index]).unwrap_or_else(|| {
                     has_timed_out = [false; STORES];
-                    place
+                    index
                 });
-                tokio::time::sleep(EVERY / 5).await;
+                tokio::time::sleep(WRITE_INTERVAL / 5).await;
             }
         }
     }
     record
 }
 
-fn report(rows: &mut Rows, name: &str, fault: Fault, records: &[Record], watched: Duration) {
-    let outage = |record: &Record| longest_gap(&record.ack_times, Duration::ZERO, watched).as_secs_f64();
-    let (lost, others): (Vec<&Record>, Vec<&Record>) =
-        records.iter().partition(|record| record.leaders.first().is_none_or(|place| *place == SICK));
-    let (kept, moved): (Vec<&Record>, Vec<&Record>) =
+fn report(rows: &mut Rows, name: &str, fault: Fault, records: &[Record], duration: Duration) {
+    let outage = |record: &Record| longest_gap(&record.ack_times, Duration::ZERO, duration).as_secs_f64();
+    let (led_by_faulty, others): (Vec<&Record>, Vec<&Record>) =
+        records.iter().partition(|record| record.leaders.first().is_none_or(|index| *index == FAULTY_STORE));
+    let (same_leader, moved_leader): (Vec<&Record>, Vec<&Record>) =
         others.into_iter().partition(|record| record.leaders.len() == 1);
-    let failed: usize = kept.iter().map(|record| record.failed_count).sum();
-    let written: usize = kept.iter().map(|record| record.ack_times.len()).sum();
+    let failed: usize = same_leader.iter().map(|record| record.failed_count).sum();
+    let written: usize = same_leader.iter().map(|record| record.ack_times.len()).sum();
     rows.check(
         format!("{name}: regions that keep their leader reject no write"),
-        format!("{failed} of {} writes failed, in {} regions", failed + written, kept.len()),
-        failed == 0 && !kept.is_empty(),
+        format!("{failed} of {} writes failed, in {} regions", failed + written, same_leader.len()),
+        failed == 0 && !same_leader.is_empty(),
     );
     let limit = if matches!(fault, Fault::Killed | Fault::Frozen) { ELECTION_S } else { TRANSFER_S };
-    for (what, records, limit) in
-        [("that it led", lost, limit), ("that the balancer moves", moved, TRANSFER_S)]
+    for (description, records, limit) in
+        [("that it led", led_by_faulty, limit), ("that the balancer moves", moved_leader, TRANSFER_S)]
     {
         if let Some(longest) = records.iter().copied().map(outage).reduce(f64::max) {
             rows.check_at_most(
-                &format!("{name}: longest outage of the {} regions {what}", records.len()),
+                &format!("{name}: longest outage of the {} regions {description}", records.len()),
                 limit,
                 longest,
                 "s",
@@ -199,15 +201,15 @@ fn report(rows: &mut Rows, name: &str, fault: Fault, records: &[Record], watched
 async fn replace_store(cluster: &mut Cluster, rows: &mut Rows) -> Result<()> {
     cluster.progress.step("a fourth store joins");
     cluster.add_store()?;
-    let began = Instant::now();
-    let is_on_sick =
-        |info: &RegionInfo| info.region.peers.iter().any(|peer| peer.store_id == SICK as u64 + 1);
+    let started_at = Instant::now();
+    let is_on_faulty_store =
+        |info: &RegionInfo| info.region.peers.iter().any(|peer| peer.store_id == FAULTY_STORE as u64 + 1);
     let mut pd = Pd::connect(&cluster.scheduler_address()).await?;
-    while pd.all_regions().await?.iter().any(is_on_sick) && began.elapsed() < TIMEOUT {
-        tokio::time::sleep(EVERY).await;
+    while pd.all_regions().await?.iter().any(is_on_faulty_store) && started_at.elapsed() < TIMEOUT {
+        tokio::time::sleep(WRITE_INTERVAL).await;
     }
-    let what = "disk full: time to move all of the store's replicas to a new store";
-    rows.check_at_most(what, TIMEOUT.as_secs_f64() / 2.0, began.elapsed().as_secs_f64(), "s");
+    let description = "disk full: time to move all of the store's replicas to a new store";
+    rows.check_at_most(description, TIMEOUT.as_secs_f64() / 2.0, started_at.elapsed().as_secs_f64(), "s");
     rows.check_no_violations("disk full: no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }

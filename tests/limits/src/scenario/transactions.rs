@@ -34,24 +34,26 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Regions::new(client.pd().clone(), SPLIT_TIMEOUT).split(&split_keys).await?;
 
     cluster.progress.step("committing transactions");
-    let (mut few, mut many) = (Vec::new(), Vec::new());
+    let (mut few_regions, mut many_regions) = (Vec::new(), Vec::new());
     for _ in 0..TRANSACTIONS {
-        few.push(measure_commit(&client, &keys[..FEW_REGIONS]).await?);
-        many.push(measure_commit(&client, &keys).await?);
+        few_regions.push(measure_commit(&client, &keys[..FEW_REGIONS]).await?);
+        many_regions.push(measure_commit(&client, &keys).await?);
     }
-    let [few, many] = [few, many].map(|times| milliseconds(quantile(times, 0.5)));
-    let what = format!("latency over {MANY_REGIONS} regions, relative to {few:.1} ms over {FEW_REGIONS}");
-    rows.check_at_most(&what, SLOWDOWN_MAX, many / few, "times");
+    let [few_regions, many_regions] =
+        [few_regions, many_regions].map(|times| milliseconds(quantile(times, 0.5)));
+    let description =
+        format!("latency over {MANY_REGIONS} regions, relative to {few_regions:.1} ms over {FEW_REGIONS}");
+    rows.check_at_most(&description, SLOWDOWN_MAX, many_regions / few_regions, "times");
     Ok(())
 }
 
 /// Writes `keys` in one transaction, and returns how long that took.
 async fn measure_commit(client: &Client, keys: &[Bytes]) -> Result<Duration> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut transaction = client.begin().await?;
     keys.iter().for_each(|key| transaction.put(key.clone(), value(0, 64)));
     transaction.commit().await?;
-    let latency = began.elapsed();
+    let latency = started_at.elapsed();
     tokio::time::sleep(PAUSE).await;
     Ok(latency)
 }

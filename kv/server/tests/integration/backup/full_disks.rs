@@ -10,8 +10,8 @@ use super::{key_counts, pairs, wait_for_chunks};
 use crate::support::wait::poll;
 
 /// A reserve of which no disk has half.
-const FULL: &str = "reserve_bytes = '1000TiB'";
-const SLOW: [&str; 4] = ["--chunk-bytes", "1", "--rate-limit", "2000"];
+const HUGE_RESERVE: &str = "reserve_bytes = '1000TiB'";
+const SLOW_FLAGS: [&str; 4] = ["--chunk-bytes", "1", "--rate-limit", "2000"];
 
 async fn send<C: Call>(cluster: &mut Cluster, request: C) -> C::Answer {
     poll("a response", async || cluster.client.send(&encode_key(b"a"), request.clone()).await.ok()).await
@@ -39,7 +39,7 @@ async fn prewrite(cluster: &mut Cluster, writes: &[(&'static str, Option<&Bytes>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_locks_are_read_past_also_after_a_resume() {
+async fn backup_of_a_full_disk_reads_past_abandoned_locks_even_after_a_resume() {
     let (mut source, mut target) = (Cluster::start(1, "").await, Cluster::start(1, "").await);
     let (short, long) = (Bytes::from("short"), Bytes::from(vec![7; 1000]));
     source.commit(&pairs("k", 5, 1000)).await;
@@ -55,10 +55,10 @@ async fn dead_locks_are_read_past_also_after_a_resume() {
     assert_eq!(send(&mut source, commit).await.error, None);
     prewrite(&mut source, &[("k00000", Some(&short)), ("k00004", None), ("l", None), ("y", Some(&long))])
         .await;
-    source.reconfigure(FULL);
+    source.reconfigure(HUGE_RESERVE);
 
     let dir = tempfile::tempdir().unwrap();
-    let interrupted = source.ctl("backup", dir.path(), &SLOW);
+    let interrupted = source.ctl("backup", dir.path(), &SLOW_FLAGS);
     wait_for_chunks(dir.path(), 2).await;
     drop(interrupted);
     assert_eq!(key_counts(&source.ctl("backup", dir.path(), &[]).succeeds().0), (8, 0));
@@ -75,9 +75,9 @@ async fn a_backup_fails_if_an_omitted_transaction_commits_into_its_snapshot() {
     // The backup reads "a" first, and then waits for the rate limit.
     source.commit(&[vec![("a".into(), "old".into())], pairs("k", 20, 10_000)].concat()).await;
     let late_commit = prewrite(&mut source, &[("a", Some(&value)), ("z", Some(&value))]).await;
-    source.reconfigure(FULL);
+    source.reconfigure(HUGE_RESERVE);
     let dir = tempfile::tempdir().unwrap();
-    let interrupted = source.ctl("backup", dir.path(), &SLOW);
+    let interrupted = source.ctl("backup", dir.path(), &SLOW_FLAGS);
     wait_for_chunks(dir.path(), 1).await;
     drop(interrupted);
     source.reconfigure("reserve_bytes = 0");

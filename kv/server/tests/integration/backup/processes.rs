@@ -78,7 +78,7 @@ impl Cluster {
 
     pub async fn wait_for_safe_point(&mut self, at_least: u64) -> u64 {
         let pd = self.client.pd();
-        poll("GC", async || pd.gc_safe_point().await.ok().filter(|found| *found >= at_least)).await
+        poll("GC", async || pd.gc_safe_point().await.ok().filter(|safe_point| *safe_point >= at_least)).await
     }
 
     pub fn ctl(&self, command: &str, directory: &Path, flags: &[&str]) -> Ctl {

@@ -23,17 +23,19 @@ async fn every_option_is_restored_and_replicas_are_only_added() {
     }
     let settings = source.client.pd().settings().await.unwrap();
     assert!(settings.iter().all(|setting| setting.is_set), "this test must set every option: {settings:?}");
-    let (two, one) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    source.ctl("backup", two.path(), &[]).succeeds();
-    target.ctl("restore", two.path(), &[]).succeeds();
+    let (two_replicas_dir, one_replica_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    source.ctl("backup", two_replicas_dir.path(), &[]).succeeds();
+    target.ctl("restore", two_replicas_dir.path(), &[]).succeeds();
     assert_eq!(target.client.pd().settings().await.unwrap(), settings);
 
     let mut single = Cluster::start(1, "").await;
-    single.ctl("backup", one.path(), &[]).succeeds();
-    for (cluster, backup, wanted, kept) in [(&mut single, &two, 2, 1), (&mut target, &one, 1, 2)] {
+    single.ctl("backup", one_replica_dir.path(), &[]).succeeds();
+    for (cluster, backup, backed_up, resulting) in
+        [(&mut single, &two_replicas_dir, 2, 1), (&mut target, &one_replica_dir, 1, 2)]
+    {
         let (_, notes) = cluster.ctl("restore", backup.path(), &[]).succeeds();
-        assert!(notes.contains(&format!("`tinykv-ctl config replicas {wanted}`")), "{notes}");
-        assert_eq!(cluster.client.pd().settings().await.unwrap()[0].value, kept);
+        assert!(notes.contains(&format!("`tinykv-ctl config replicas {backed_up}`")), "{notes}");
+        assert_eq!(cluster.client.pd().settings().await.unwrap()[0].value, resulting);
     }
 }
 
@@ -54,7 +56,7 @@ async fn every_key_format_is_restored_although_no_record_needs_it() {
 #[test]
 fn every_key_of_the_schedulers_state_is_backed_up_or_belongs_to_one_cluster() {
     let backed_up = ["cluster", "option/", "key-format"];
-    let of_one_cluster = [
+    let cluster_specific = [
         "format",
         "updates",
         "bootstrapped",
@@ -72,7 +74,7 @@ fn every_key_of_the_schedulers_state_is_backed_up_or_belongs_to_one_cluster() {
         source.split("&[u8] = b\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(backed_up.iter().all(|key| keys.contains(key)), "{keys:?}");
     for key in keys {
-        assert!(backed_up.contains(&key) || of_one_cluster.contains(&key), "must a backup keep {key:?}?");
+        assert!(backed_up.contains(&key) || cluster_specific.contains(&key), "must a backup keep {key:?}?");
     }
 }
 

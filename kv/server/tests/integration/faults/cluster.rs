@@ -107,9 +107,9 @@ impl Cluster {
         let faults =
             list(&status["unhealthy_regions"]).into_iter().flat_map(|region| list(&region["faults"]));
         let down = list(&status["stores"]).into_iter().filter(|store| store["condition"] == "down");
-        for blamed in faults.chain(down) {
+        for reported in faults.chain(down) {
             assert!(
-                format!("store{}", blamed["store"]) == self.victim,
+                format!("store{}", reported["store"]) == self.victim,
                 "a healthy store is blamed: {status}"
             );
         }
@@ -128,7 +128,9 @@ impl Cluster {
 
     pub fn wait_until_healthy(&self) {
         until("the cluster is healthy", || {
-            Some(self.status()).filter(|it| it["state"] != "healthy").map_or(Ok(()), |it| Err(it.to_string()))
+            Some(self.status())
+                .filter(|status| status["state"] != "healthy")
+                .map_or(Ok(()), |status| Err(status.to_string()))
         });
     }
 
@@ -184,7 +186,7 @@ impl Cluster {
         let pairs = self.site.ctl("scan --limit 10240");
         let pairs: BTreeSet<&str> = pairs.lines().collect();
         let is_lost = |key: &&String| !pairs.contains(format!("{key}\t{key}").as_str());
-        let lost: Vec<&String> = self.acknowledged.iter().filter(is_lost).collect();
-        assert!(lost.is_empty(), "acknowledged writes are lost: {lost:?}");
+        let lost_keys: Vec<&String> = self.acknowledged.iter().filter(is_lost).collect();
+        assert!(lost_keys.is_empty(), "acknowledged writes are lost: {lost_keys:?}");
     }
 }

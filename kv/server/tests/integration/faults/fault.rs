@@ -112,8 +112,8 @@ impl Fault {
             Fault::HungDisk | Fault::HungScheduler => cluster.preload.as_ref().unwrap().hang(),
             Fault::SlowDisk => cluster.preload.as_ref().unwrap().slow_down(SLOW_FSYNC),
             Fault::FullDisk => {
-                let (all, free) = capacity(&cluster.site.path(DIRECTORY)).unwrap();
-                let bytes = all - free + RESERVE_BYTES * 3 / 4;
+                let (total, free) = capacity(&cluster.site.path(DIRECTORY)).unwrap();
+                let bytes = total - free + RESERVE_BYTES * 3 / 4;
                 cluster.small_disk.as_ref().unwrap().resize(bytes >> 20).unwrap();
             }
             Fault::Frozen | Fault::FrozenScheduler => cluster.site.signal(self.victim(), Signal::STOP),
@@ -136,7 +136,7 @@ impl Fault {
         let mut conditions = stores.filter(|store| store["store"] == FAULTY).map(|store| &store["condition"]);
         let condition = conditions.next().and_then(|condition| condition.as_str()).unwrap_or("missing");
         let is_degraded = status["state"] == "degraded";
-        let is_true = match self {
+        let is_accurate = match self {
             Fault::HungDisk | Fault::Frozen => !is_serving && is_degraded && condition != "up",
             // The store still serves reads and deletions.
             Fault::FullDisk => is_serving && is_degraded && condition == "full",
@@ -152,7 +152,7 @@ impl Fault {
                 !is_serving && is_degraded && (names_cause || condition == "down")
             }
         };
-        if is_true { Ok(()) } else { Err(format!("/healthz succeeds: {is_serving}; status: {status}")) }
+        if is_accurate { Ok(()) } else { Err(format!("/healthz succeeds: {is_serving}; status: {status}")) }
     }
 
     /// Ends the fault, and restarts the store if the fault has made it exit.

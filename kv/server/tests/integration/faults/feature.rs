@@ -47,8 +47,12 @@ impl Feature {
                 if cluster.metric("tinykv_leaders")? < PREFIXES.len() as u64 {
                     cluster.transfer_leaders_to(FAULTY);
                 }
-                let more = cluster.metric("tinykv_raft_messages_sent_total")? - sent;
-                if more == 0 { Ok(()) } else { Err(format!("it has sent {more} Raft messages")) }
+                let new_messages = cluster.metric("tinykv_raft_messages_sent_total")? - sent;
+                if new_messages == 0 {
+                    Ok(())
+                } else {
+                    Err(format!("it has sent {new_messages} Raft messages"))
+                }
             }),
             Feature::Compaction => put_large_values(cluster, 2 << 20),
             Feature::Backup => {

@@ -41,7 +41,7 @@ enum Outcome {
 }
 
 #[test]
-fn the_majority_serves_and_health_is_true_under_each_fault() {
+fn majority_serves_and_health_reports_are_accurate_under_each_fault() {
     let (selection, limit) = match std::env::var("CELLS") {
         Ok(selection) => (selection, RECOVERY_MAX),
         Err(_) => (DEFAULT_CELLS.to_owned(), TIMEOUT),
@@ -59,8 +59,8 @@ fn the_majority_serves_and_health_is_true_under_each_fault() {
             match outcome {
                 Outcome::Passed(time) => format!("{:.1} s", time.as_secs_f64()),
                 Outcome::Skipped => "skipped".to_owned(),
-                Outcome::Failed(why) => {
-                    failures.push(format!("{name}: {why}"));
+                Outcome::Failed(reason) => {
+                    failures.push(format!("{name}: {reason}"));
                     "FAILED".to_owned()
                 }
             }
@@ -84,7 +84,7 @@ fn run_cells(selection: &str, limit: Duration) -> BTreeMap<String, Outcome> {
         !(needs_scheduler && fault.victim() == SCHEDULER)
             && selection.split(',').any(|text| text == "all" || cell_name(fault, feature).contains(text))
     }));
-    let run_some = || {
+    let run_worker = || {
         let outcomes = std::iter::from_fn(|| cells.lock().unwrap().next()).map(|(fault, feature)| {
             println!("running {}", cell_name(fault, feature));
             (cell_name(fault, feature), run_isolated(fault, feature, limit))
@@ -92,7 +92,7 @@ fn run_cells(selection: &str, limit: Duration) -> BTreeMap<String, Outcome> {
         outcomes.collect::<Vec<_>>()
     };
     thread::scope(|scope| {
-        let workers = [(); CONCURRENT_CELLS].map(|()| scope.spawn(run_some));
+        let workers = [(); CONCURRENT_CELLS].map(|()| scope.spawn(run_worker));
         workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
     })
 }
@@ -107,8 +107,8 @@ fn run_isolated(fault: Fault, feature: Feature, limit: Duration) -> Outcome {
 fn run(fault: Fault, feature: Feature, limit: Duration) -> Outcome {
     let mut cluster = match fault.new_cluster() {
         Ok(cluster) => cluster,
-        Err(why) => {
-            launcher::skip(why);
+        Err(reason) => {
+            launcher::skip(reason);
             return Outcome::Skipped;
         }
     };
@@ -124,16 +124,16 @@ fn run(fault: Fault, feature: Feature, limit: Duration) -> Outcome {
     fault.inject(&mut cluster);
     let injected = Instant::now();
     feature.start(&mut cluster);
-    within(injected + limit, "every region serves", || match &mut old_client {
+    retry_until(injected + limit, "every region serves", || match &mut old_client {
         Some(put) => PREFIXES.into_iter().try_for_each(put),
         None => cluster.write_to_every_region(),
     });
     let recovery = injected.elapsed();
     let deadline = injected + limit + fault.detection_time();
-    within(deadline, "the health reports are true", || fault.check_health(&mut cluster));
+    retry_until(deadline, "the health reports are true", || fault.check_health(&mut cluster));
     if let Some(put) = old_client {
         thread::sleep(SCHEDULER_OUTAGE.saturating_sub(injected.elapsed()));
-        within(Instant::now() + limit, "the health reports are still true", || {
+        retry_until(Instant::now() + limit, "the health reports are still true", || {
             fault.check_health(&mut cluster)
         });
         PREFIXES.into_iter().try_for_each(put).unwrap();
@@ -154,25 +154,25 @@ fn run(fault: Fault, feature: Feature, limit: Duration) -> Outcome {
 }
 
 /// Calls `attempt` until it succeeds, which must be before `deadline`.
-fn within(deadline: Instant, what: &str, attempt: impl FnMut() -> Result<(), String>) {
-    let left = deadline.saturating_duration_since(Instant::now());
-    let result = launcher::retry(left, Duration::from_millis(250), attempt);
-    result.unwrap_or_else(|why| panic!("timed out waiting until {what}: {why}"));
-    assert!(Instant::now() <= deadline, "{what} only {:?} after the deadline", deadline.elapsed());
+fn retry_until(deadline: Instant, description: &str, attempt: impl FnMut() -> Result<(), String>) {
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    let result = launcher::retry(time_left, Duration::from_millis(250), attempt);
+    result.unwrap_or_else(|reason| panic!("timed out waiting until {description}: {reason}"));
+    assert!(Instant::now() <= deadline, "{description} only {:?} after the deadline", deadline.elapsed());
 }
 
 /// No client wakes the followers here, and the leaders step down only when their keep-alive pings fail.
 #[test]
-fn the_scheduler_alone_gets_hibernating_regions_a_new_leader() {
+fn scheduler_alone_triggers_elections_in_hibernating_regions() {
     let mut cluster = match Fault::OneWay.new_cluster() {
         Ok(cluster) => cluster,
-        Err(why) => return launcher::skip(why),
+        Err(reason) => return launcher::skip(reason),
     };
     cluster.start();
     Feature::Hibernation.prepare(&mut cluster);
     Fault::OneWay.inject(&mut cluster);
     let injected = Instant::now();
-    within(injected + TIMEOUT, "the healthy stores lead all regions", || {
+    retry_until(injected + TIMEOUT, "the healthy stores lead all regions", || {
         let status = cluster.status();
         let leaders: u64 = (0..2).filter_map(|index| status["stores"][index]["leads"].as_u64()).sum();
         if leaders == PREFIXES.len() as u64 { Ok(()) } else { Err(status.to_string()) }

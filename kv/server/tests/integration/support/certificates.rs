@@ -18,7 +18,7 @@ use super::wait::TIMEOUT;
 /// The flags of a server with a valid certificate.
 pub const SERVER: &str = "--cacert ca.pem --cert server.pem --key server-key.pem";
 /// The flags that make `tinykv-ctl` connect without TLS, ignoring the test cluster's certificates.
-pub const PLAIN: &str = "--cacert= --cert= --key=";
+pub const NO_TLS_FLAGS: &str = "--cacert= --cert= --key=";
 
 /// A certificate authority (CA). Each method's `adjust` changes the new certificate before it is signed.
 pub struct Authority {
@@ -103,17 +103,17 @@ pub fn site_with_tls() -> Site {
 pub fn site_with_authority() -> (Site, Authority) {
     let mut site = Site::new();
     let write = |name: &str, text: String| fs::write(site.path(name), text).unwrap();
-    let (ca, other) = (Authority::root(|_| ()), Authority::root(|_| ()));
+    let (ca, other_ca) = (Authority::root(|_| ()), Authority::root(|_| ()));
     write("ca.pem", ca.pem());
-    write("other-ca.pem", other.pem());
-    write("both-cas.pem", ca.pem() + &other.pem());
+    write("other-ca.pem", other_ca.pem());
+    write("both-cas.pem", ca.pem() + &other_ca.pem());
     ca.issue(&site, "server", |_| ());
     ca.issue(&site, "client", |params| params.extended_key_usages = vec![ClientAuth]);
     ca.issue(&site, "expired", |params| params.not_after = date_time_ymd(2001, 1, 1));
     ca.issue(&site, "future", |params| params.not_before = date_time_ymd(3001, 1, 1));
-    let elsewhere = rcgen::SanType::DnsName("elsewhere.invalid".try_into().unwrap());
-    ca.issue(&site, "elsewhere", |params| params.subject_alt_names = vec![elsewhere]);
-    other.issue(&site, "foreign", |_| ());
+    let wrong_name = rcgen::SanType::DnsName("elsewhere.invalid".try_into().unwrap());
+    ca.issue(&site, "elsewhere", |params| params.subject_alt_names = vec![wrong_name]);
+    other_ca.issue(&site, "foreign", |_| ());
     let section = "[security]\nca-path = 'ca.pem'\ncert-path = 'server.pem'\nkey-path = 'server-key.pem'\n";
     write("store.toml", fs::read_to_string(site.path("store.toml")).unwrap() + section);
     site.set_env("TINYKV_CACERT", "ca.pem");

@@ -46,7 +46,7 @@ impl Cluster {
             Cluster { dir, scheduler, scheduler_addr, store_dead_after: Duration::ZERO, placement, stores };
         assert!(cluster.try_start_scheduler(count).await);
         // A store starts to serve when all of them have registered.
-        let start = |place| tokio::spawn(server::server::start(cluster.config_with(place, &change)));
+        let start = |index| tokio::spawn(server::server::start(cluster.config_with(index, &change)));
         let starting: Vec<_> = (0..count).map(start).collect();
         for store in starting {
             cluster.stores.push(Some(store.await.unwrap().unwrap()));
@@ -54,29 +54,29 @@ impl Cluster {
         cluster
     }
 
-    /// Returns the configuration of one store of the test cluster, with short election timeouts. `place` is
+    /// Returns the configuration of one store of the test cluster, with short election timeouts. `index` is
     /// the store's index in the cluster, counted from 0.
-    pub fn config(&self, place: usize) -> Config {
+    pub fn config(&self, index: usize) -> Config {
         let mut config = Config::default();
         config.server.addr = free_address();
         config.server.status_addr = ANY_PORT.to_owned();
-        config.server.path = self.path(place);
+        config.server.path = self.path(index);
         config.server.scheduler = self.scheduler_addr.clone();
         config.server.reserve_bytes = 0;
         config.raftstore.raft_base_tick_ms = 50;
         config
     }
 
-    fn config_with(&self, place: usize, change: impl FnOnce(&mut Config)) -> Config {
-        let mut config = self.config(place);
+    fn config_with(&self, index: usize, change: impl FnOnce(&mut Config)) -> Config {
+        let mut config = self.config(index);
         change(&mut config);
         config
     }
 
-    /// Returns the data directory of one store. `place` is the store's index in the test cluster, counted
+    /// Returns the data directory of one store. `index` is the store's index in the test cluster, counted
     /// from 0.
-    pub fn path(&self, place: usize) -> PathBuf {
-        self.dir.path().join(format!("store{place}"))
+    pub fn path(&self, index: usize) -> PathBuf {
+        self.dir.path().join(format!("store{index}"))
     }
 
     /// Returns the data directory of the scheduler.
@@ -116,37 +116,37 @@ impl Cluster {
         Client::connect(&self.scheduler_addr(), client_options()).await.unwrap()
     }
 
-    /// Returns a connection to the store at index `place`, and the request context of its only region.
-    pub async fn connect(&self, place: usize) -> (TikvClient<Channel>, Context) {
-        let running = self.stores[place].as_ref().unwrap();
+    /// Returns a connection to the store at `index`, and the request context of its only region.
+    pub async fn connect(&self, index: usize) -> (TikvClient<Channel>, Context) {
+        let running = self.stores[index].as_ref().unwrap();
         let client = TikvClient::new(channel(running.addr).await);
         let status = running.board.peers().remove(0);
         let (region_id, region_epoch) = (status.region.id, status.region.region_epoch);
         (client, Context { region_id, region_epoch, peer: Some(status.peer), ..Context::default() })
     }
 
-    /// Stops one store. `place` is the store's index in the test cluster, counted from 0.
-    pub async fn stop_store(&mut self, place: usize) {
-        self.stores[place].take().unwrap().stop().await.unwrap();
+    /// Stops one store. `index` is the store's index in the test cluster, counted from 0.
+    pub async fn stop_store(&mut self, index: usize) {
+        self.stores[index].take().unwrap().stop().await.unwrap();
     }
 
-    /// Restarts the stopped store at `place`.
-    pub async fn start_store(&mut self, place: usize) {
-        self.start_store_with(place, |_| {}).await;
+    /// Restarts the stopped store at `index`.
+    pub async fn start_store(&mut self, index: usize) {
+        self.start_store_with(index, |_| {}).await;
     }
 
-    /// Applies `change` to the configuration of the store at `place`, and starts that store. It must be a
+    /// Applies `change` to the configuration of the store at `index`, and starts that store. It must be a
     /// stopped store, or a new one at the end of the list.
-    pub async fn start_store_with(&mut self, place: usize, change: impl FnOnce(&mut Config)) {
-        self.stores.resize_with(self.stores.len().max(place + 1), || None);
-        self.stores[place] = Some(server::server::start(self.config_with(place, change)).await.unwrap());
+    pub async fn start_store_with(&mut self, index: usize, change: impl FnOnce(&mut Config)) {
+        self.stores.resize_with(self.stores.len().max(index + 1), || None);
+        self.stores[index] = Some(server::server::start(self.config_with(index, change)).await.unwrap());
     }
 
     /// Stops all running stores of the test cluster, and then its scheduler.
     pub async fn stop(mut self) {
-        for place in 0..self.stores.len() {
-            if self.stores[place].is_some() {
-                self.stop_store(place).await;
+        for index in 0..self.stores.len() {
+            if self.stores[index].is_some() {
+                self.stop_store(index).await;
             }
         }
         self.stop_scheduler().await;

@@ -22,7 +22,7 @@ use tools::local::LocalCluster;
 use tools::regions::Regions;
 
 use super::wait::TIMEOUT;
-use super::{Draws, scheduler_options};
+use super::{Rng, scheduler_options};
 
 /// The number of stores. Each region has replicas on three of them.
 const STORES: usize = 5;
@@ -39,48 +39,48 @@ pub struct Shared {
     /// The number of times that a store has been killed so far.
     pub round: AtomicU64,
     /// The number of operations that have received a response.
-    pub answered: AtomicU64,
+    pub completed: AtomicU64,
 }
 
 /// A cluster under test, and the task that splits and moves its regions.
-pub struct Fight {
+pub struct KillTest {
     /// The state shared with the clients.
     pub shared: Arc<Shared>,
     dir: TempDir,
     scheduler: scheduler::Running,
     cluster: LocalCluster,
-    mover: Option<JoinHandle<(u64, u64)>>,
+    move_task: Option<JoinHandle<(u64, u64)>>,
 }
 
-impl Fight {
+impl KillTest {
     /// Starts a cluster for a test that repeatedly kills stores. A background task keeps splitting and moving
     /// its regions.
     ///
-    /// The task calls `cut` to choose each split key. `cut` receives the number of times that the test has
-    /// killed a store so far, and an RNG.
-    pub async fn start(cut: fn(u64, &mut Draws) -> Bytes) -> Fight {
+    /// The task calls `choose_split_key` to choose each split key. `choose_split_key` receives the number of
+    /// times that the test has killed a store so far, and an RNG.
+    pub async fn start(choose_split_key: fn(u64, &mut Rng) -> Bytes) -> KillTest {
         // The test moves the regions, so the scheduler must not.
         let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };
-        let mut fight = Fight::start_quiet(placement).await;
-        let mover = move_regions(fight.scheduler.addr.to_string(), fight.shared.clone(), cut);
-        fight.mover = Some(tokio::spawn(mover));
-        fight
+        let mut test = KillTest::start_without_region_moves(placement).await;
+        let move_task = move_regions(test.scheduler.addr.to_string(), test.shared.clone(), choose_split_key);
+        test.move_task = Some(tokio::spawn(move_task));
+        test
     }
 
     /// Starts a cluster for a test that repeatedly kills stores. The test itself does not split or move
     /// regions in the background. Only the scheduler moves them, according to the options in `placement`.
-    pub async fn start_quiet(placement: scheduler::placement::Options) -> Fight {
+    pub async fn start_without_region_moves(placement: scheduler::placement::Options) -> KillTest {
         let dir = tempfile::tempdir().unwrap();
         let scheduler = start_scheduler(dir.path(), placement).await;
         let cluster = super::start_stores(scheduler.addr, dir.path(), STORES, &[]);
         let shared = Arc::new(Shared::default());
-        Fight { shared, dir, scheduler, cluster, mover: None }
+        KillTest { shared, dir, scheduler, cluster, move_task: None }
     }
 
     /// Permanently kills the store that leads the first region. Returns its id.
-    pub async fn lose_a_store(&mut self) -> u64 {
+    pub async fn kill_store_permanently(&mut self) -> u64 {
         let mut client = self.client().await;
-        let victim = victim(&mut client, &self.cluster, 0, &mut Draws(7)).await;
+        let victim = victim(&mut client, &self.cluster, 0, &mut Rng(7)).await;
         let address = self.cluster.stores()[victim].addr.to_string();
         let stores = client.pd().stores().await.unwrap();
         tokio::task::block_in_place(|| self.cluster.kill_store(victim)).unwrap();
@@ -98,21 +98,21 @@ impl Fight {
     pub async fn kill(&mut self, progress: u64) -> u64 {
         let (kills, restart_ms) = (variable("KILLS", 3), variable("RESTART_MS", RESTART_MS));
         let mut pd = self.client().await;
-        let (mut draws, mut slowest) = (Draws(7), Duration::ZERO);
+        let (mut rng, mut slowest) = (Rng(7), Duration::ZERO);
         for kill in 0..kills {
             wait_for(&self.shared, progress).await;
-            let victim = victim(&mut pd, &self.cluster, kill, &mut draws).await;
+            let victim = victim(&mut pd, &self.cluster, kill, &mut rng).await;
             tokio::task::block_in_place(|| self.cluster.kill_store(victim)).unwrap();
             self.shared.round.fetch_add(1, Ordering::SeqCst);
-            let took = tokio::task::block_in_place(|| self.cluster.start_store(victim)).unwrap();
-            if took.as_millis() as u64 > restart_ms {
-                println!("kill {kill}: store {} needed {took:?} to serve again", victim + 1);
+            let restart_time = tokio::task::block_in_place(|| self.cluster.start_store(victim)).unwrap();
+            if restart_time.as_millis() as u64 > restart_ms {
+                println!("kill {kill}: store {} needed {restart_time:?} to serve again", victim + 1);
             }
-            slowest = slowest.max(took);
+            slowest = slowest.max(restart_time);
         }
         wait_for(&self.shared, progress).await;
         self.shared.done.store(true, Ordering::SeqCst);
-        let (splits, changes) = self.mover.take().unwrap().await.unwrap();
+        let (splits, changes) = self.move_task.take().unwrap().await.unwrap();
         println!(
             "{kills} kills, slowest restart {slowest:?}; {splits} splits and {changes} changes of members were under way"
         );
@@ -151,23 +151,27 @@ async fn client(scheduler: &str) -> Client {
 
 /// Waits until `progress` more operations have completed. Panics if the cluster hangs.
 pub async fn wait_for(shared: &Shared, progress: u64) {
-    let (goal, began) = (shared.answered.load(Ordering::SeqCst) + progress, Instant::now());
-    while shared.answered.load(Ordering::SeqCst) < goal {
-        assert!(began.elapsed() < TIMEOUT, "no progress in round {}", shared.round.load(Ordering::SeqCst));
+    let (target, started_at) = (shared.completed.load(Ordering::SeqCst) + progress, Instant::now());
+    while shared.completed.load(Ordering::SeqCst) < target {
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "no progress in round {}",
+            shared.round.load(Ordering::SeqCst)
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 /// Returns the index of the next store to kill. `kill` is the sequence number of this kill. If it is even,
 /// the choice is the store that leads the first region, according to the scheduler. Otherwise it is random.
-async fn victim(pd: &mut Client, cluster: &LocalCluster, kill: u64, draws: &mut Draws) -> usize {
-    let any = draws.below(cluster.stores().len() as u64) as usize;
+async fn victim(pd: &mut Client, cluster: &LocalCluster, kill: u64, rng: &mut Rng) -> usize {
+    let random_index = rng.below(cluster.stores().len() as u64) as usize;
     if kill % 2 == 1 {
-        return any;
+        return random_index;
     }
-    let Some(leader) = pd.pd().region_at(b"").await.unwrap().leader else { return any };
+    let Some(leader) = pd.pd().region_at(b"").await.unwrap().leader else { return random_index };
     let store = pd.pd().store(leader.store_id).await.unwrap();
-    cluster.index_of(&store.address).unwrap_or(any)
+    cluster.index_of(&store.address).unwrap_or(random_index)
 }
 
 /// Splits and moves regions until the test ends. Returns the numbers of splits and of membership changes. A
@@ -175,20 +179,20 @@ async fn victim(pd: &mut Client, cluster: &LocalCluster, kill: u64, draws: &mut 
 async fn move_regions(
     scheduler: String,
     shared: Arc<Shared>,
-    cut: fn(u64, &mut Draws) -> Bytes,
+    choose_split_key: fn(u64, &mut Rng) -> Bytes,
 ) -> (u64, u64) {
     let pd = client(&scheduler).await.pd().clone();
-    let (mut regions, mut draws) = (Regions::new(pd.clone(), Duration::from_secs(2)), Draws(55));
+    let (mut regions, mut rng) = (Regions::new(pd.clone(), Duration::from_secs(2)), Rng(55));
     let (mut splits, mut changes) = (0, 0);
     while !shared.done.load(Ordering::SeqCst) {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        let (Ok(all), Ok(stores)) = (regions.list().await, pd.clone().stores().await) else { continue };
-        let region = &all[draws.below(all.len() as u64) as usize].region;
-        let store = stores[draws.below(stores.len() as u64) as usize].id;
+        let (Ok(infos), Ok(stores)) = (regions.list().await, pd.clone().stores().await) else { continue };
+        let region = &infos[rng.below(infos.len() as u64) as usize].region;
+        let store = stores[rng.below(stores.len() as u64) as usize].id;
         let is_member = region.peers.iter().any(|peer| peer.store_id == store);
-        match draws.below(4) {
-            0 if all.len() < REGIONS_MAX => {
-                let key = cut(shared.round.load(Ordering::SeqCst), &mut draws);
+        match rng.below(4) {
+            0 if infos.len() < REGIONS_MAX => {
+                let key = choose_split_key(shared.round.load(Ordering::SeqCst), &mut rng);
                 splits += u64::from(regions.split(&[key]).await.is_ok());
             }
             0 | 1 if is_member => drop(regions.transfer_leader(region.id, store).await),

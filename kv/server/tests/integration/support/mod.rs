@@ -83,7 +83,7 @@ pub fn read_pools(storage: Arc<dyn Storage>) -> ReadPools {
 }
 
 /// Returns placeholder settings for the streaming RPC `BatchCommands`, for tests that never call that RPC.
-pub fn no_streams() -> CommandStreams {
+pub fn unused_command_streams() -> CommandStreams {
     let (_, stopping) = server::stopping::channel();
     CommandStreams { requests_max: 1, stopping }
 }
@@ -115,16 +115,16 @@ pub async fn http(addr: SocketAddr, path: &str) -> (u16, String) {
     let mut socket = tokio::net::TcpStream::connect(addr).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\n\r\n");
     socket.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).await.unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
 }
 
 /// A deterministic RNG: a linear congruential generator.
-pub struct Draws(pub u64);
+pub struct Rng(pub u64);
 
-impl Draws {
+impl Rng {
     /// Returns a random number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -84,11 +84,11 @@ impl Processes {
     }
 
     /// Waits until `condition` holds.
-    pub fn until(&self, what: &str, condition: impl Fn(&Processes) -> bool) {
+    pub fn until(&self, description: &str, condition: impl Fn(&Processes) -> bool) {
         let check = || condition(self).then_some(()).ok_or(());
-        let held = block_in_place(|| launcher::retry(TIMEOUT, Duration::from_millis(50), check));
+        let result = block_in_place(|| launcher::retry(TIMEOUT, Duration::from_millis(50), check));
         let logs = || (1..=3).map(|id| self.log(id)).collect::<Vec<_>>().join("\n");
-        assert!(held.is_ok(), "timed out waiting until {what}\n{}", logs());
+        assert!(result.is_ok(), "timed out waiting until {description}\n{}", logs());
     }
 }
 

@@ -48,9 +48,9 @@ impl Proxy {
                 accepting.open.lock().unwrap().insert(index);
                 let proxy = accepting.clone();
                 connections.spawn(async move {
-                    let ended = proxy.serve(socket, index).await;
+                    let result = proxy.serve(socket, index).await;
                     proxy.open.lock().unwrap().remove(&index);
-                    ended
+                    result
                 });
             }
         });
@@ -92,13 +92,13 @@ impl Proxy {
         let mut store = TcpStream::connect(&self.store_addr).await?;
         let ((from_client, to_client), (from_store, to_store)) = (client.split(), store.split());
         let responses = async {
-            let ended = self.forward(from_store, to_client, index).await;
+            let result = self.forward(from_store, to_client, index).await;
             // A silent connection also hides that the store has closed it.
-            if self.is_silent(index) { std::future::pending().await } else { ended }
+            if self.is_silent(index) { std::future::pending().await } else { result }
         };
         tokio::select! {
-            ended = self.forward(from_client, to_store, index) => ended,
-            ended = responses => ended,
+            result = self.forward(from_client, to_store, index) => result,
+            result = responses => result,
         }
     }
 

@@ -25,7 +25,7 @@ pub async fn stall(channel: Channel, path: &'static str) -> Status {
 }
 
 /// Sends `bytes` as a message to the method `path`, and never closes the request. Returns the final status.
-pub async fn never_end(channel: Channel, path: &'static str, bytes: Bytes) -> Status {
+pub async fn send_without_closing(channel: Channel, path: &'static str, bytes: Bytes) -> Status {
     rejection(channel, path, Request::new(tokio_stream::once(bytes).chain(tokio_stream::pending()))).await
 }
 

@@ -54,9 +54,9 @@ fn programs() -> PathBuf {
 }
 
 /// Calls `attempt` until it succeeds.
-pub fn until<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
+pub fn until<T>(description: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
     let result = retry(TIMEOUT, Duration::from_millis(100), attempt);
-    result.unwrap_or_else(|why| panic!("timed out waiting until {what}: {why}"))
+    result.unwrap_or_else(|reason| panic!("timed out waiting until {description}: {reason}"))
 }
 
 impl Site {
@@ -91,8 +91,8 @@ impl Site {
     /// Waits until `count` stores have registered.
     pub fn expect_stores(&self, count: usize) {
         until("the store registers", || {
-            let known = self.json("stores")?.len();
-            if known == count { Ok(()) } else { Err(format!("{known} stores")) }
+            let store_count = self.json("stores")?.len();
+            if store_count == count { Ok(()) } else { Err(format!("{store_count} stores")) }
         });
     }
 
@@ -197,7 +197,7 @@ impl Site {
     /// Each store keeps a copy of the scheduler's store list and options, in case the scheduler loses its
     /// data. A starting store fetches that copy immediately, so the test need not wait for the next
     /// heartbeat.
-    pub fn spread_decisions(&mut self) {
+    pub fn sync_scheduler_state_to_store(&mut self) {
         self.kill("store3");
         self.start_store(3);
     }
@@ -340,13 +340,13 @@ impl Site {
     pub fn expect_replicas(&self, count: usize, absent: &[u64]) {
         until("every region has its replicas", || {
             let regions = self.json("region list")?;
-            let is_whole = |region: &Value| {
+            let is_fully_replicated = |region: &Value| {
                 let peers = region["peers"].as_array().unwrap();
-                let is_good =
+                let is_expected_voter =
                     |peer: &Value| peer["role"] != "learner" && !absent.iter().any(|id| peer["store"] == *id);
-                peers.len() == count && peers.iter().all(is_good)
+                peers.len() == count && peers.iter().all(is_expected_voter)
             };
-            if regions.iter().all(is_whole) { Ok(()) } else { Err(format!("{regions:?}")) }
+            if regions.iter().all(is_fully_replicated) { Ok(()) } else { Err(format!("{regions:?}")) }
         });
     }
 }

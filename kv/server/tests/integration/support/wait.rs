@@ -17,22 +17,25 @@ pub fn ctl_timeout() -> String {
     TIMEOUT.as_secs().to_string()
 }
 
-/// Calls `probe` until it returns a value. `what` names the awaited condition in the timeout's message.
-pub async fn poll<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+/// Calls `probe` until it returns a value. `description` names the awaited condition in the timeout's
+/// message.
+pub async fn poll<T>(description: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let polling = async {
         loop {
             match probe().await {
-                Some(found) => return found,
+                Some(value) => return value,
                 None => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, polling).await.unwrap_or_else(|_| panic!("a wait has timed out: {what}"))
+    tokio::time::timeout(TIMEOUT, polling)
+        .await
+        .unwrap_or_else(|_| panic!("a wait has timed out: {description}"))
 }
 
-/// Waits until `holds` returns true.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    poll(what, async || holds().await.then_some(())).await;
+/// Waits until `condition` returns true.
+pub async fn until(description: &str, mut condition: impl AsyncFnMut() -> bool) {
+    poll(description, async || condition().await.then_some(())).await;
 }
 
 /// Waits until the scheduler knows the leader of the region that holds `key`, and returns that leader. A

@@ -20,7 +20,7 @@ fn a_region_splits_and_moves_to_a_new_store() {
     let store = until("the store registers", || id_of_store(&site).ok_or(String::new()));
     let regions = until("both regions are known", || {
         site.json("region list")
-            .and_then(|all| if all.len() == 2 { Ok(all) } else { Err(format!("{all:?}")) })
+            .and_then(|listed| if listed.len() == 2 { Ok(listed) } else { Err(format!("{listed:?}")) })
     });
     // A new peer can get its data only from a snapshot, and can lead only through Raft messages.
     let region = &regions[1]["region"];
@@ -75,7 +75,7 @@ fn schedulers_fail_over_through_an_etcd_with_tls() {
             pd.get_members(GetMembersRequest::default()).await.map_err(|status| status.to_string())
         })?;
         let mut found: Vec<String> =
-            members.into_inner().members.into_iter().flat_map(|one| one.client_urls).collect();
+            members.into_inner().members.into_iter().flat_map(|member| member.client_urls).collect();
         found.sort();
         if found == urls { Ok(()) } else { Err(format!("{found:?}")) }
     });
@@ -89,7 +89,7 @@ fn schedulers_fail_over_through_an_etcd_with_tls() {
 
 /// LibreSSL otherwise writes the curve's parameters into the key, which rustls rejects.
 #[test]
-fn the_guide_names_the_curve_of_every_key() {
+fn tls_guide_names_the_elliptic_curve_of_every_key() {
     let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/src/security.md");
     let guide = std::fs::read_to_string(guide).unwrap().replace("\\\n", "");
     let commands: Vec<&str> = guide.lines().filter(|line| line.contains("-newkey ec")).collect();

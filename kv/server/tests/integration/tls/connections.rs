@@ -12,7 +12,7 @@ use runtime::connections::ConnectionLimit;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_stream::StreamExt;
 
-use crate::support::certificates::{PLAIN, connect, flags, one_store, security, site_with_tls};
+use crate::support::certificates::{NO_TLS_FLAGS, connect, flags, one_store, security, site_with_tls};
 use crate::support::site::until;
 use crate::support::wait::TIMEOUT;
 
@@ -69,10 +69,10 @@ fn rejected_connections_do_not_flood_the_log() {
 }
 
 #[test]
-fn a_client_learns_why_it_cannot_connect() {
+fn tls_errors_explain_why_a_client_cannot_connect() {
     let site = one_store();
     for (arguments, expected) in [
-        (PLAIN.to_owned(), "this server requires TLS"),
+        (NO_TLS_FLAGS.to_owned(), "this server requires TLS"),
         (flags("ca", "foreign"), "the server rejected this program's certificate"),
         (flags("other-ca", "foreign"), "the server's certificate is not signed by a trusted CA"),
         (
@@ -92,8 +92,8 @@ fn a_client_learns_why_it_cannot_connect() {
 fn running_servers_switch_to_another_ca() {
     let site = one_store();
     site.ctl("put a 1");
-    let replace = |name: &str, by: &str| {
-        fs::copy(site.path(by), site.path("next.pem")).unwrap();
+    let replace = |name: &str, replacement: &str| {
+        fs::copy(site.path(replacement), site.path("next.pem")).unwrap();
         fs::rename(site.path("next.pem"), site.path(name)).unwrap();
     };
     fs::copy(site.path("ca.pem"), site.path("old-ca.pem")).unwrap();
@@ -120,8 +120,8 @@ async fn stalled_handshakes_stay_within_the_limit_and_block_no_client() {
     const LIMIT: usize = 4;
     let site = site_with_tls();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, seats) = (listener.local_addr().unwrap().to_string(), ConnectionLimit::new(LIMIT));
-    let mut incoming = security(&site, "ca", "server").incoming(listener, seats.clone());
+    let (address, limit) = (listener.local_addr().unwrap().to_string(), ConnectionLimit::new(LIMIT));
+    let mut incoming = security(&site, "ca", "server").incoming(listener, limit.clone());
     let mut stalled = Vec::new();
     for _ in 0..5 * LIMIT {
         let mut socket = tokio::net::TcpStream::connect(&address).await.unwrap();
@@ -136,7 +136,7 @@ async fn stalled_handshakes_stay_within_the_limit_and_block_no_client() {
         accepted = incoming.next() => drop(accepted.unwrap().unwrap()),
         ended = connecting => panic!("the client was not accepted: {ended:?}"),
     }
-    assert!(seats.open_connections() <= LIMIT);
+    assert!(limit.open_connections() <= LIMIT);
     // The oldest connections were evicted, and the others reach the handshake's deadline.
     for mut socket in stalled {
         drop(tokio::time::timeout(TIMEOUT, socket.read_to_end(&mut Vec::new())).await.unwrap());
@@ -146,9 +146,9 @@ async fn stalled_handshakes_stay_within_the_limit_and_block_no_client() {
 #[tokio::test]
 async fn a_client_gives_up_on_a_server_that_stalls_the_handshake() {
     let site = site_with_tls();
-    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let silent_server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = security(&site, "ca", "client");
-    let endpoint = client.endpoint(&silent.local_addr().unwrap().to_string()).unwrap();
+    let endpoint = client.endpoint(&silent_server.local_addr().unwrap().to_string()).unwrap();
     let error = client.connect(endpoint.connect_timeout(Duration::from_millis(100))).await.unwrap_err();
     assert!(!runtime::tls::is_tls_error(&error.to_string()), "a frozen server has no TLS error: {error}");
     assert_eq!(client.exposure_warning("0.0.0.0:1".parse().unwrap()), None);

@@ -74,7 +74,7 @@ fn each_certificate_that_expires_soon_is_shown_until_it_is_renewed() {
 }
 
 #[test]
-fn a_short_lived_certificate_is_shown_only_near_its_end() {
+fn short_lived_certificate_is_reported_only_near_its_expiry() {
     let (site, authority) = start();
     for (days_left, state) in [(5, "degraded"), (7, "healthy")] {
         let thirty_days = |params: &mut rcgen::CertificateParams| {
@@ -121,7 +121,7 @@ fn an_expired_certificate_is_shown_although_open_connections_work() {
 }
 
 #[test]
-fn the_certificate_of_a_standby_is_shown() {
+fn expiring_certificate_of_a_standby_scheduler_is_shown() {
     if !Etcd::is_installed_or_skip() {
         return;
     }

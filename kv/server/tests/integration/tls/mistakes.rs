@@ -1,6 +1,6 @@
 //! Tests that each mistake in the TLS settings produces an error message that says how to fix it.
 
-use crate::support::certificates::{PLAIN, SERVER, flags, one_store, site_with_tls};
+use crate::support::certificates::{NO_TLS_FLAGS, SERVER, flags, one_store, site_with_tls};
 use crate::support::site::{Site, until};
 
 const STORE: &str = "tinykv-server --standalone --path data/store1 --addr 127.0.0.1:20161 --status-addr ''";
@@ -9,8 +9,11 @@ const SCHEDULER: &str = "tinyscheduler-server --addr 127.0.0.1:2379";
 /// Checks that `command` exits with `status` and prints `expected`.
 fn expect_exit(site: &mut Site, command: &str, status: i32, expected: &str) {
     site.spawn("program", command);
-    let (found, output) = site.wait_for_exit("program");
-    assert!(output.contains(expected) && found.code() == Some(status), "{command}: {found}\n{output}");
+    let (actual_status, output) = site.wait_for_exit("program");
+    assert!(
+        output.contains(expected) && actual_status.code() == Some(status),
+        "{command}: {actual_status}\n{output}"
+    );
 }
 
 #[test]
@@ -75,7 +78,7 @@ fn the_scheme_of_an_address_must_agree_with_the_certificates() {
         (format!("{SCHEDULER} --etcd https://127.0.0.1:2479"), "no certificates are configured"),
         (format!("{SCHEDULER} --etcd http://127.0.0.1:2479 {SERVER}"), "is plain text"),
         (
-            format!("tinykv-ctl {PLAIN} --scheduler https://127.0.0.1:2379 stores"),
+            format!("tinykv-ctl {NO_TLS_FLAGS} --scheduler https://127.0.0.1:2379 stores"),
             "no certificates are configured",
         ),
         ("tinykv-ctl --scheduler http://127.0.0.1:2379 stores".to_owned(), "is plain text"),
@@ -86,7 +89,7 @@ fn the_scheme_of_an_address_must_agree_with_the_certificates() {
 }
 
 #[test]
-fn a_store_with_tls_waits_for_a_scheduler_without() {
+fn store_with_tls_waits_until_the_scheduler_uses_tls() {
     let mut site = site_with_tls();
     site.start_scheduler("--replicas 1");
     site.spawn_store(1);
