@@ -81,8 +81,8 @@ mod fixtures {
             self.reopen(raft, kv)
         }
 
-        pub fn holds(&self, promise: &Promise, expected: &[Entry], when: &str) -> Check {
-            self.check_log(promise, expected, when)
+        pub fn holds(&self, promise: &Promise, expected: &[Entry], context: &str) -> Check {
+            self.check_log(promise, expected, context)
         }
     }
 
@@ -111,8 +111,8 @@ mod fixtures {
             self.wake_peer()
         }
 
-        pub fn runs_but(&mut self, held: impl Fn(&Job) -> bool) -> Check {
-            self.run_except(held)
+        pub fn runs_but(&mut self, is_held_back: impl Fn(&Job) -> bool) -> Check {
+            self.run_except(is_held_back)
         }
 
         pub fn ticks(&mut self, ticks: u32) -> Check {
@@ -185,8 +185,13 @@ mod fixtures {
             self.run_ticks(ticks)
         }
 
-        pub fn until(&mut self, promise: &Promise, what: &str, is_so: impl Fn(&Stores) -> bool) -> Check {
-            self.tick_until(promise, what, is_so)
+        pub fn until(
+            &mut self,
+            promise: &Promise,
+            description: &str,
+            condition: impl Fn(&Stores) -> bool,
+        ) -> Check {
+            self.tick_until(promise, description, condition)
         }
 
         pub fn is_asked(&mut self, region_id: u64, request: &RaftCmdRequest) -> Check<Ask> {
@@ -234,8 +239,8 @@ mod part_1 {
 
     #[doc(hidden)]
     impl TableReader {
-        pub fn in_trouble(self, trouble: ReadFault) -> TableReader {
-            self.with_fault(trouble)
+        pub fn in_trouble(self, fault: ReadFault) -> TableReader {
+            self.with_fault(fault)
         }
     }
 }

@@ -72,12 +72,12 @@ struct RangeIter {
 type Pair = (Bytes, Bytes);
 
 /// The maximum number of pairs fetched at once.
-const FETCH_MOST: usize = 256;
+const FETCH_PAIRS_MAX: usize = 256;
 
 impl RangeIter {
     fn boxed(family: Arc<Family>, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Iter<'static> {
-        let owned = |bound: Bound<&[u8]>| bound.map(Bytes::copy_from_slice);
-        let (lower, upper) = (owned(lower), owned(upper));
+        let to_owned = |bound: Bound<&[u8]>| bound.map(Bytes::copy_from_slice);
+        let (lower, upper) = (to_owned(lower), to_owned(upper));
         Box::new(RangeIter { cf_data: family, lower, upper, prefetched: VecDeque::new(), prefetch_count: 1 })
     }
 
@@ -98,7 +98,7 @@ impl RangeIter {
             self.lower = Bound::Excluded(key.clone());
         }
         self.prefetched = pairs;
-        self.prefetch_count = (2 * self.prefetch_count).min(FETCH_MOST);
+        self.prefetch_count = (2 * self.prefetch_count).min(FETCH_PAIRS_MAX);
     }
 }
 
@@ -320,10 +320,10 @@ fn check_keys(batch: &WriteBatch) -> Result<()> {
     Ok(())
 }
 
-fn poison(state: &mut State, gate: &dyn Gate, why: std::io::Error) -> Error {
+fn poison(state: &mut State, gate: &dyn Gate, cause: std::io::Error) -> Error {
     state.poisoned = true;
     gate.on_failure();
-    Error::Io(why)
+    Error::Io(cause)
 }
 
 fn simulated_io_error() -> std::io::Error {

@@ -255,9 +255,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 mod tests {
     use super::*;
 
-    struct Open;
+    struct NoFaults;
 
-    impl FileGate for Open {
+    impl FileGate for NoFaults {
         fn before_change(&self) -> Passage {
             Passage::Open
         }
@@ -271,34 +271,34 @@ mod tests {
         Some(text)
     }
 
-    fn write(files: &SimFiles, name: &str, synced: &str, then: &str) {
+    fn write(files: &SimFiles, name: &str, synced: &str, unsynced: &str) {
         let mut file = files.create(name).expect("the gate is open");
         file.append(synced.as_bytes()).expect("the gate is open");
         file.sync().expect("the gate is open");
-        file.append(then.as_bytes()).expect("the gate is open");
+        file.append(unsynced.as_bytes()).expect("the gate is open");
     }
 
     #[test]
-    fn a_power_loss_takes_what_is_not_safe() {
-        for luck in 0..4 {
+    fn power_loss_may_discard_unsynced_file_changes() {
+        for draw in 0..4 {
             let directory = Directory::default();
-            let files = SimFiles::open(directory.clone(), Arc::new(Open));
+            let files = SimFiles::open(directory.clone(), Arc::new(NoFaults));
             write(&files, "a.tmp", "one", "two");
             files.rename("a.tmp", "a").expect("the gate is open");
             write(&files, "b", "three", "");
             write(&files, "c.tmp", "four", "");
             files.rename("c.tmp", "c").expect("the gate is open");
             files.delete("c").expect("the gate is open");
-            directory.lose_power(|below| luck.min(below - 1));
-            let left = text(&files, "a").expect("its name is safe");
-            assert_eq!(left, format!("one{}", &"two"[..luck as usize]));
-            assert_eq!(text(&files, "b").is_some(), luck == 0);
-            assert_eq!(text(&files, "c").is_some(), luck == 0);
+            directory.lose_power(|bound| draw.min(bound - 1));
+            let surviving = text(&files, "a").expect("its name is safe");
+            assert_eq!(surviving, format!("one{}", &"two"[..draw as usize]));
+            assert_eq!(text(&files, "b").is_some(), draw == 0);
+            assert_eq!(text(&files, "c").is_some(), draw == 0);
         }
     }
 
     #[test]
-    fn names_are_understood() {
+    fn snapshot_file_names_are_parsed() {
         let file = SnapshotFile { region_id: 1, term: 6, index: 20, received: true };
         assert_eq!(parse("rev_1_6_20.snap"), Some(file));
         assert_eq!(parse("gen_1_6_20.snap"), Some(SnapshotFile { received: false, ..file }));

@@ -17,7 +17,7 @@ fn main() {
     let mut arguments = std::env::args().skip(1);
     let walks = arguments.next().and_then(|text| text.parse().ok());
     let base_seed = arguments.next().and_then(|text| text.parse().ok()).unwrap_or(1);
-    let only = arguments.next();
+    let name_filter = arguments.next();
     let tests = [
         SearchTest::election("2aa"),
         SearchTest::replication("2ab"),
@@ -25,11 +25,14 @@ fn main() {
         SearchTest::snapshot("2c-raft"),
         SearchTest::membership("3a"),
     ];
-    for mut test in tests.into_iter().filter(|test| only.as_deref().is_none_or(|only| only == test.name)) {
+    for mut test in tests
+        .into_iter()
+        .filter(|test| name_filter.as_deref().is_none_or(|name_filter| name_filter == test.name))
+    {
         let modes = [("stories", 0, test.stories), ("walks", walks.unwrap_or(test.walks), &[] as &[_])];
-        for (mode, walks, stories) in modes {
+        for (mode, walks, scenarios) in modes {
             test.walks = walks;
-            test.stories = stories;
+            test.stories = scenarios;
             let start = Instant::now();
             let (verdict, cost) = test.run(base_seed, Layers::ALL);
             match verdict {

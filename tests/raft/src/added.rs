@@ -78,11 +78,11 @@ impl Simulation for Scenario {
 /// No added test is in progress on this thread.
 pub fn run_scenario(knobs: Knobs, play: impl Fn(&Plan, bool) -> Played) {
     let mut run = RUN.take().expect("a scenario must not be started within another, or on another thread");
-    if run.played.as_ref().is_none_or(|earlier| earlier.result.is_ok()) {
+    if run.played.as_ref().is_none_or(|previous| previous.result.is_ok()) {
         let mut played = play(&Plan { knobs, ..run.plan.clone() }, run.record);
-        if let Some(earlier) = &run.played {
-            played.hash ^= earlier.hash.rotate_left(1);
-            played.cost += &earlier.cost;
+        if let Some(previous) = &run.played {
+            played.hash ^= previous.hash.rotate_left(1);
+            played.cost += &previous.cost;
         }
         run.played = Some(played);
     }

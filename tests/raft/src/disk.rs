@@ -309,8 +309,8 @@ impl Storage for Disk {
             return Err(StorageError::Unavailable.into());
         }
         let base = self.unsynced_image.base.index + 1;
-        let wanted = &self.unsynced_image.entries[(low - base) as usize..(high.max(low) - base) as usize];
-        Ok(wanted[..limit_bytes(wanted, max_bytes)].to_vec())
+        let requested = &self.unsynced_image.entries[(low - base) as usize..(high.max(low) - base) as usize];
+        Ok(requested[..limit_bytes(requested, max_bytes)].to_vec())
     }
 
     fn term(&self, index: Index) -> raft::Result<Term> {

@@ -41,14 +41,14 @@ impl Host {
     /// example, the state may differ from what is on the disk.
     pub fn boot(
         id: u64,
-        face: CoreApi,
+        api: CoreApi,
         config: &Config,
         disk: Disk,
         checker: &mut Checker,
     ) -> Result<Host, Violation> {
         let config = Config { id, applied: disk.view().applied.index, ..config.clone() };
         checker.before_boot(id, &disk, &config);
-        let core = match Core::start(face, &config, disk) {
+        let core = match Core::start(api, &config, disk) {
             Ok(core) => core,
             Err(error) => return Err(checker.boot_failed(id, &error)),
         };

@@ -100,15 +100,15 @@ pub trait Backend: Sized {
 
     /// Logs a step of the script, with its line.
     #[track_caller]
-    fn note_step(&mut self, what: &str) {
-        let text = format!("line {}: {what}", Location::caller().line());
+    fn note_step(&mut self, description: &str) {
+        let text = format!("line {}: {description}", Location::caller().line());
         story::note(format!("{:>9.3} ms  {text}", self.now_us() as f64 / 1_000.0));
         self.record(text);
     }
 
     /// Runs the simulation until `poll` returns a value. `what` names that value in the report of a timeout.
     #[track_caller]
-    fn wait_for<T>(&mut self, what: &str, mut poll: impl FnMut(&mut Self) -> Option<T>) -> T {
+    fn wait_for<T>(&mut self, description: &str, mut poll: impl FnMut(&mut Self) -> Option<T>) -> T {
         let deadline_us = self.now_us() + TIMEOUT_MS * 1_000;
         while self.now_us() < deadline_us {
             if let Some(value) = poll(self) {
@@ -116,21 +116,24 @@ pub trait Backend: Sized {
             }
             self.advance(1);
         }
-        panic!("timed out after {TIMEOUT_MS} virtual ms, waiting for {what}: {}", self.describe_nodes());
+        panic!(
+            "timed out after {TIMEOUT_MS} virtual ms, waiting for {description}: {}",
+            self.describe_nodes()
+        );
     }
 
     /// Logs the step `what`, and sends a `request` to the current `leader` until it `is_done`.
     #[track_caller]
     fn request_until<L>(
         &mut self,
-        what: &str,
+        description: &str,
         leader: impl Fn(&Self) -> Option<L>,
         is_done: impl Fn(&Self, &L) -> bool,
         mut request: impl FnMut(&mut Self, &L),
     ) {
-        self.note_step(what);
+        self.note_step(description);
         let (mut retry_us, mut backoff_us) = (0, RETRY_MS * 1_000);
-        self.wait_for(&format!("a leader to {what}"), |this| {
+        self.wait_for(&format!("a leader to {description}"), |this| {
             let leader = leader(this)?;
             if is_done(this, &leader) {
                 return Some(());
@@ -225,7 +228,7 @@ pub fn checked_size(nodes: u64) -> u64 {
 pub fn checked<W: World, T>(world: &mut W, call: impl FnOnce(&mut W) -> Result<T, Wrong>) -> T {
     panics::catch(|| call(world))
         .unwrap_or_else(|panic| Err(Wrong::Panicked(panic, world.place())))
-        .unwrap_or_else(|wrong| resume_unwind(Box::new(wrong)))
+        .unwrap_or_else(|failure| resume_unwind(Box::new(failure)))
 }
 
 /// Runs `script` on `nodes`, and then the final checks. Leaves the script's steps in [`story`].

@@ -21,21 +21,21 @@ fn keys(image: &Image) -> String {
 }
 
 #[test]
-fn a_power_loss_keeps_what_is_synced_and_a_prefix_of_the_rest() {
+fn power_loss_keeps_synced_writes_and_a_prefix_of_the_unsynced() {
     let engine = SimEngine::open(Disk::default(), Arc::new(OpenGate));
     put(&engine, "a");
     engine.sync().expect("the gate is open");
     ["b", "c", "d"].into_iter().for_each(|key| put(&engine, key));
     assert_eq!((engine.unsynced(), keys(&engine.image())), (3, "abcd".to_owned()));
-    for (keep, left) in [(0, "a"), (1, "ab"), (2, "abc"), (3, "abcd")] {
+    for (keep, surviving) in [(0, "a"), (1, "ab"), (2, "abc"), (3, "abcd")] {
         let mut disk = engine.disk();
         disk.lose_power(keep);
-        assert_eq!((disk.unsynced(), keys(&disk.image())), (0, left.to_owned()));
+        assert_eq!((disk.unsynced(), keys(&disk.image())), (0, surviving.to_owned()));
     }
 }
 
 #[test]
-fn the_death_of_a_process_loses_nothing_but_a_power_loss_after_it_may() {
+fn unsynced_writes_survive_a_process_crash_but_not_a_later_power_loss() {
     let engine = SimEngine::open(Disk::default(), Arc::new(OpenGate));
     put(&engine, "a");
     let engine = SimEngine::open(engine.disk(), Arc::new(OpenGate));
@@ -47,24 +47,25 @@ fn the_death_of_a_process_loses_nothing_but_a_power_loss_after_it_may() {
 
 /// A fault injection hook that lets a given number of disk operations succeed, and gives all later ones a
 /// fixed outcome.
-struct Fuse(AtomicU8, Passage);
+struct FaultAfterOps(AtomicU8, Passage);
 
-impl Fuse {
-    fn burn(&self) -> Passage {
-        let more = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-        if more.is_ok() { Passage::Open } else { self.1 }
+impl FaultAfterOps {
+    fn admit_op(&self) -> Passage {
+        let countdown =
+            self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| remaining.checked_sub(1));
+        if countdown.is_ok() { Passage::Open } else { self.1 }
     }
 }
 
-impl Gate for Fuse {
+impl Gate for FaultAfterOps {
     fn before_write(&self) -> Passage {
-        self.burn()
+        self.admit_op()
     }
 
     fn on_write(&self, _: &WriteBatch) {}
 
     fn before_sync(&self, _: usize) -> Passage {
-        self.burn()
+        self.admit_op()
     }
 
     fn on_sync(&self) {}
@@ -73,8 +74,8 @@ impl Gate for Fuse {
 }
 
 #[test]
-fn a_dead_store_sees_its_own_writes_and_nobody_else_does() {
-    let engine = SimEngine::open(Disk::default(), Arc::new(Fuse(AtomicU8::new(2), Passage::Shut)));
+fn writes_after_a_simulated_crash_are_readable_but_never_reach_the_disk() {
+    let engine = SimEngine::open(Disk::default(), Arc::new(FaultAfterOps(AtomicU8::new(2), Passage::Shut)));
     ["a", "b", "c"].into_iter().for_each(|key| put(&engine, key));
     engine.sync().expect("the dead are not told");
     assert_eq!(keys(&engine.image()), "abc");
@@ -82,8 +83,8 @@ fn a_dead_store_sees_its_own_writes_and_nobody_else_does() {
 }
 
 #[test]
-fn after_a_failure_every_call_fails() {
-    let engine = SimEngine::open(Disk::default(), Arc::new(Fuse(AtomicU8::new(1), Passage::Fails)));
+fn engine_is_poisoned_after_an_io_error() {
+    let engine = SimEngine::open(Disk::default(), Arc::new(FaultAfterOps(AtomicU8::new(1), Passage::Fails)));
     put(&engine, "a");
     assert!(matches!(engine.sync(), Err(Error::Io(_))));
     assert!(matches!(engine.sync(), Err(Error::Poisoned)));
@@ -92,7 +93,7 @@ fn after_a_failure_every_call_fails() {
 }
 
 #[test]
-fn snapshots_and_iterators_stand_still() {
+fn snapshots_and_iterators_do_not_see_later_writes() {
     let engine = SimEngine::open(Disk::default(), Arc::new(OpenGate));
     ["a", "b", "c"].into_iter().for_each(|key| put(&engine, key));
     let snapshot = engine.snapshot();
@@ -105,18 +106,18 @@ fn snapshots_and_iterators_stand_still() {
     assert_eq!((next(iter.next()), next(iter.next_back())), (None, None));
     drop(iter);
     assert!(snapshot.get(Cf::Default, b"bb").expect("readable").is_none());
-    let nothing = snapshot.range(Cf::Default, Bound::Excluded(b"c"), Bound::Included(b"a"));
-    assert_eq!(nothing.expect("readable").count(), 0);
+    let empty_range = snapshot.range(Cf::Default, Bound::Excluded(b"c"), Bound::Included(b"a"));
+    assert_eq!(empty_range.expect("readable").count(), 0);
 }
 
 /// A fault injection hook that lets every disk operation succeed, unless it is set to fail the next write or
 /// sync.
-struct Switch {
+struct FailNextOp {
     write: Mutex<Passage>,
     sync: Mutex<Passage>,
 }
 
-impl Gate for Switch {
+impl Gate for FailNextOp {
     fn before_write(&self) -> Passage {
         *self.write.lock().expect("tests do not panic here")
     }
@@ -134,14 +135,14 @@ impl Gate for Switch {
 
 struct SimRig {
     engine: Arc<SimEngine>,
-    gate: Arc<Switch>,
+    gate: Arc<FailNextOp>,
     /// The number of unsynced batches that survive the next power loss.
     keep: usize,
 }
 
 impl SimRig {
     fn new(keep: usize) -> SimRig {
-        let gate = Arc::new(Switch { write: Mutex::new(Passage::Open), sync: Mutex::new(Passage::Open) });
+        let gate = Arc::new(FailNextOp { write: Mutex::new(Passage::Open), sync: Mutex::new(Passage::Open) });
         SimRig { engine: Arc::new(SimEngine::open(Disk::default(), gate.clone())), gate, keep }
     }
 }
@@ -175,7 +176,7 @@ impl Rig for SimRig {
 }
 
 #[test]
-fn the_simulated_engine_conforms() {
+fn simulated_engine_passes_the_engine_conformance_tests() {
     for (name, case) in CASES {
         for keep in 0..4 {
             println!("{name}, keeping {keep}");

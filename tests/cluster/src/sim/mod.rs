@@ -176,7 +176,7 @@ impl<'a> World<'a> {
     /// # Errors
     /// The rule violation or panic that ended the run.
     fn run(&mut self) -> Result<(), Wrong> {
-        let played = self.run_event_loop();
+        let result = self.run_event_loop();
         self.cost.messages = self.net.sent_count;
         self.cost.ticks = self.now / TICK_US;
         (self.cost.writes, self.cost.syncs) = {
@@ -186,7 +186,7 @@ impl<'a> World<'a> {
         let commits: BTreeMap<u64, u64> =
             self.all_peer_statuses().map(|peer| (peer.region.id, peer.raft.commit)).collect();
         self.cost.committed = commits.values().sum();
-        played
+        result
     }
 
     fn run_event_loop(&mut self) -> Result<(), Wrong> {
@@ -244,11 +244,11 @@ impl<'a> World<'a> {
         for store in (0..self.stores.len()).filter(|_| self.scheduler.is_some()) {
             self.queue.push(1, Event::Heartbeat { store });
         }
-        let beyond = &self.plan.knobs.store.beyond;
-        for (index, demand) in beyond.demands.iter().enumerate() {
+        let extra_knobs = &self.plan.knobs.store.beyond;
+        for (index, demand) in extra_knobs.demands.iter().enumerate() {
             self.queue.push(demand.at_us, Event::Demand { index });
         }
-        if beyond.held_bytes_max > 0 {
+        if extra_knobs.held_bytes_max > 0 {
             self.queue.push(1, Event::Weigh);
         }
     }
@@ -271,23 +271,27 @@ impl<'a> World<'a> {
         }
         match event {
             Event::Tick { store } => self.on_tick(store),
-            Event::Work { store, life, duty } => self.on_work(store, life, duty),
+            Event::Work { store, life: incarnation, duty } => self.on_work(store, incarnation, duty),
             Event::Deliver { slot } => self.on_deliver(slot),
             Event::Piece { transfer } => self.on_snapshot_chunk(transfer),
-            Event::Report { store, life, region, peer, what } => {
-                self.on_transport_report(store, life, (region, peer), what)
+            Event::Report { store, life: incarnation, region, peer, what: report } => {
+                self.on_transport_report(store, incarnation, (region, peer), report)
             }
             Event::Ask { client } => self.on_client_ready(client),
             Event::Arrive { attempt } => self.on_request_arrived(attempt),
             Event::Answer { attempt } => self.on_client_response(attempt),
-            Event::TxnClient { txn_client, what } => self.on_txn_client_event(txn_client, what),
+            Event::TxnClient { txn_client, what: client_event } => {
+                self.on_txn_client_event(txn_client, client_event)
+            }
             Event::Timeout { client, request } => {
                 self.on_timeout(client, request);
                 Ok(())
             }
             Event::Fault { index } => self.on_fault(index),
-            Event::End(what) => self.on_fault_end(what),
-            Event::Finish { store, life, round } => self.finish_paused_round(store, life, round),
+            Event::End(fault_end) => self.on_fault_end(fault_end),
+            Event::Finish { store, life: incarnation, round } => {
+                self.finish_paused_round(store, incarnation, round)
+            }
             Event::Operation { index } => self.on_operation(index),
             Event::Demand { index } => self.check_liveness_demand(index),
             Event::Weigh => self.check_memory_usage(),
@@ -379,8 +383,8 @@ impl<'a> World<'a> {
     /// millisecond.
     fn leader(&self) -> Option<usize> {
         let leaders = self.leaders();
-        let turn = (self.now / 1_000) as usize % leaders.len().max(1);
-        leaders.values().nth(turn).map(|(_, i)| *i)
+        let rotation = (self.now / 1_000) as usize % leaders.len().max(1);
+        leaders.values().nth(rotation).map(|(_, i)| *i)
     }
 
     /// Mixes an event at store `i`, and the resulting status of the store's peers, into the hash that

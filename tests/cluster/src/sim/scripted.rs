@@ -101,20 +101,20 @@ impl Cluster<'_> {
     /// Returns the pairs from `start` to `end` (exclusive), each as `key=value`. An empty `end` is unbounded.
     #[track_caller]
     pub fn scan(&mut self, start: &str, end: &str) -> Vec<String> {
-        let (mut start, end, mut found) = (bytes(start), bytes(end), Vec::new());
+        let (mut start, end, mut scanned) = (bytes(start), bytes(end), Vec::new());
         while end.is_empty() || start < end {
             let range = Range { cf: Cf::Default, start, end: end.clone(), limit: PAGE_PAIRS, reverse: false };
             let (region_end, Answer::Pairs(pairs)) = self.call(Call::Scan(range)) else {
                 unreachable!("a scan returns pairs")
             };
-            found.extend(pairs.iter().map(|(key, value)| format!("{}={}", text(key), text(value))));
+            scanned.extend(pairs.iter().map(|(key, value)| format!("{}={}", text(key), text(value))));
             start = match pairs.get(PAGE_PAIRS - 1) {
                 Some((last, _)) => [&last[..], &[0]].concat().into(),
                 None if region_end.is_empty() => break,
                 None => region_end,
             };
         }
-        found
+        scanned
     }
 
     /// Sends a put to `store`, whether it leads or not. Does not wait, and does not retry.
@@ -162,8 +162,8 @@ impl Cluster<'_> {
     #[track_caller]
     pub fn value_on(&self, store: u64, key: &str) -> Option<String> {
         let store = &self.world.stores[self.position(store)];
-        let running = store.machine.as_ref().map(|machine| machine.kv.image());
-        let image = running.or_else(|| store.disks.as_ref().map(|disks| disks.kv.image()))?;
+        let live_image = store.machine.as_ref().map(|machine| machine.kv.image());
+        let image = live_image.or_else(|| store.disks.as_ref().map(|disks| disks.kv.image()))?;
         image.get(Cf::Default, key.as_bytes()).ok()?.as_deref().map(text)
     }
 
@@ -182,10 +182,10 @@ impl Cluster<'_> {
     #[track_caller]
     pub fn transfer_leader(&mut self, key: &str, store: u64) {
         let to = self.member(key, store);
-        let what = format!("transfer leadership to n{store}");
+        let description = format!("transfer leadership to n{store}");
         self.administer(
             key,
-            &what,
+            &description,
             |leader| leader.peer == to,
             |_, _| Some(AdminCommand::TransferLeader { to }),
         );
@@ -230,7 +230,7 @@ impl Cluster<'_> {
     fn administer(
         &mut self,
         key: &str,
-        what: &str,
+        description: &str,
         is_done: impl Fn(&PeerStatus) -> bool,
         command: impl Fn(&mut Scheduler, &Region) -> Option<AdminCommand>,
     ) {
@@ -240,7 +240,7 @@ impl Cluster<'_> {
             admin.map_or(Ok(()), |admin| world.send_admin_to_leader(&leader.region, leader.peer, admin))
         };
         self.request_until(
-            &format!("{what} (key {key:?})"),
+            &format!("{description} (key {key:?})"),
             |cluster| cluster.current_leader(key.as_bytes()),
             |_, leader| is_done(leader),
             |cluster, leader| checked(&mut cluster.world, |world| send(world, leader)),
@@ -287,8 +287,11 @@ impl Cluster<'_> {
     }
 
     fn outcome(&self, request: Request) -> Option<Outcome> {
-        let later = &self.world.clients.history.operations[request.history_length..];
-        later.iter().find(|done| done.client == request.client).map(|done| done.outcome.clone())
+        let new_operations = &self.world.clients.history.operations[request.history_length..];
+        new_operations
+            .iter()
+            .find(|operation| operation.client == request.client)
+            .map(|operation| operation.outcome.clone())
     }
 
     #[track_caller]

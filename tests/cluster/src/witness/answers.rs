@@ -115,15 +115,15 @@ impl Answer<OfCluster> for engine::Error {
 
 impl Answer<OfCluster> for Image {
     fn write(&self, out: &mut Vec<u8>) {
-        let mut all = WriteBatch::new();
+        let mut batch = WriteBatch::new();
         for cf in Cf::ALL {
-            self.pairs(cf).for_each(|(key, value)| all.put(cf, key.clone(), value.clone()));
+            self.pairs(cf).for_each(|(key, value)| batch.put(cf, key.clone(), value.clone()));
         }
-        all.write(out);
+        batch.write(out);
     }
 
     fn read(from: &mut &[u8]) -> Option<Image> {
-        WriteBatch::read(from).map(|all| image_of(&all))
+        WriteBatch::read(from).map(|batch| image_of(&batch))
     }
 }
 

@@ -35,7 +35,7 @@ impl<T: Answer<OfCluster>> Evidence for T {}
 
 /// A function that decodes one recorded action of the code under test, such as a disk write, and performs it
 /// again.
-type Repeat = Box<dyn Fn(&[u8])>;
+type ReplayFn = Box<dyn Fn(&[u8])>;
 
 thread_local! {
     /// Whether the side effects of the code under test are being recorded. Recording is off while that code's
@@ -44,15 +44,15 @@ thread_local! {
     /// The functions that replay recorded actions of student code, such as disk writes, on a test's fake
     /// disks, networks and clients. Each such object has a [`Relay`], whose id is the key. The map is used
     /// only while the grader repeats a test without the student's code.
-    static RELAYS: RefCell<BTreeMap<usize, Repeat>> = const { RefCell::new(BTreeMap::new()) };
+    static RELAYS: RefCell<BTreeMap<usize, ReplayFn>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Runs `ask` and returns its result. `ask` must have no side effects.
 ///
 /// The grader runs each test twice. In the first run, this function also records the result. In the second
 /// run, which lacks the student's code, it skips `ask` and returns the recorded result.
-pub fn answer<T: Evidence>(ask: impl FnOnce() -> T) -> T {
-    evidence::record_or_replay(ask, T::write, T::read)
+pub fn answer<T: Evidence>(invoke: impl FnOnce() -> T) -> T {
+    evidence::record_or_replay(invoke, T::write, T::read)
 }
 
 /// Runs `ask`, a call into student code, and returns its result. The grader runs each test twice, and this
@@ -61,13 +61,13 @@ pub fn answer<T: Evidence>(ask: impl FnOnce() -> T) -> T {
 /// 1. The first run executes `ask`. It records the result and the side effects, such as disk writes.
 /// 2. The second run lacks the student's code and skips `ask`. It passes each recorded side effect to
 ///    `repeat`, even if `ask` later panicked. It then returns the recorded result.
-pub fn watch<T: Evidence, D: Evidence>(ask: impl FnOnce() -> T, repeat: &dyn Fn(D)) -> T {
+pub fn watch<T: Evidence, D: Evidence>(invoke: impl FnOnce() -> T, repeat: &dyn Fn(D)) -> T {
     if evidence::mode() == Mode::Read {
         std::iter::from_fn(|| answer(|| None)).for_each(repeat);
     }
     answer(|| {
         let _watch = (evidence::mode() == Mode::Written).then(RecordingGuard::begin);
-        ask()
+        invoke()
     })
 }
 
@@ -104,9 +104,9 @@ impl Drop for RecordingGuard {
 /// During grading, the result and side effects such as disk writes are recorded, so that the grader can
 /// repeat the test without the student's code. If `ask` itself uses this function, the inner result is not
 /// recorded separately.
-pub fn call<T: Evidence>(ask: impl FnOnce() -> T) -> T {
+pub fn call<T: Evidence>(invoke: impl FnOnce() -> T) -> T {
     let repeat = |(id, side_effect): (usize, Bytes)| RELAYS.with_borrow(|relays| relays[&id](&side_effect));
-    if IS_WATCHED.get() { ask() } else { watch(ask, &repeat) }
+    if IS_WATCHED.get() { invoke() } else { watch(invoke, &repeat) }
 }
 
 /// A recorder of what student code does to one fake disk, network or client in a unit test.
@@ -167,7 +167,7 @@ impl<D: Evidence> Relay<D> {
 /// and its methods return the recorded results.
 pub struct Tested<T>(Option<T>);
 
-const NOBODY: &str = "the verifier must not run the code under test";
+const NOT_IN_VERIFIER: &str = "the verifier must not run the code under test";
 
 impl<T> Tested<T> {
     /// Wraps `object`, which student code implements, so that the grader can record the results of all calls
@@ -179,29 +179,29 @@ impl<T> Tested<T> {
 
     /// Runs `ask` on the object under test. It goes through [`call`], which records the result so that the
     /// grader can replay the test without the student's code.
-    pub fn call<A: Evidence>(&self, ask: impl FnOnce(&T) -> A) -> A {
-        call(|| ask(self.inner()))
+    pub fn call<A: Evidence>(&self, invoke: impl FnOnce(&T) -> A) -> A {
+        call(|| invoke(self.inner()))
     }
 
     /// Runs the closure `ask` with mutable access to the student-implemented object in this wrapper, and
     /// returns the closure's result. During grading, the result is also recorded, so that the grader can
     /// repeat the test without the student's code.
-    pub fn call_mut<A: Evidence>(&mut self, ask: impl FnOnce(&mut T) -> A) -> A {
-        call(|| ask(self.0.as_mut().expect(NOBODY)))
+    pub fn call_mut<A: Evidence>(&mut self, invoke: impl FnOnce(&mut T) -> A) -> A {
+        call(|| invoke(self.0.as_mut().expect(NOT_IN_VERIFIER)))
     }
 
     /// Returns a reference to the object under test. Use it only in a closure passed to [`call`]. The grader
     /// replays each test in a process without the student's code, where the object does not exist and such
     /// closures are skipped.
     pub fn inner(&self) -> &T {
-        self.0.as_ref().expect(NOBODY)
+        self.0.as_ref().expect(NOT_IN_VERIFIER)
     }
 
     /// Returns the object under test. Use it only in a closure passed to [`call`]. The grader replays each
     /// test in a process without the student's code, where the object does not exist and such closures are
     /// skipped.
     pub fn into_inner(self) -> T {
-        self.0.expect(NOBODY)
+        self.0.expect(NOT_IN_VERIFIER)
     }
 }
 

@@ -4,7 +4,7 @@
 use cluster_tests::suite::SUITES;
 use harness::proof;
 
-const FOUND: &[(&str, u64, &str)] = &[
+const REGRESSION_SEEDS: &[(&str, u64, &str)] = &[
     (
         "soak::regions",
         168,
@@ -80,9 +80,9 @@ const FOUND: &[(&str, u64, &str)] = &[
 ];
 
 #[test]
-fn what_has_shown_a_bug_passes() {
-    for (test, seed, story) in FOUND {
-        println!("{test} {seed}: {story}");
+fn seeds_that_once_exposed_a_bug_pass() {
+    for (test, seed, description) in REGRESSION_SEEDS {
+        println!("{test} {seed}: {description}");
         proof::of_a_seed(&SUITES, test, *seed);
     }
 }

@@ -20,13 +20,13 @@ const EVENTS_MAX: u64 = 150_000;
 /// The shrinker simplifies a simulation run only for as long as the run keeps failing. This wrapper runs the
 /// correct reference solution, so it reports fake failures to keep the shrinker going. A real failure means
 /// that the shrinker has produced an unfair run. The wrapper collects those in `failures`.
-struct Pretender {
+struct FakeFailingSimulation {
     simulation: &'static dyn Simulation,
     original: Plan,
     failures: Mutex<Vec<String>>,
 }
 
-impl Simulation for Pretender {
+impl Simulation for FakeFailingSimulation {
     fn name(&self) -> &'static str {
         self.simulation.name()
     }
@@ -57,15 +57,15 @@ impl Simulation for Pretender {
             self.failures.lock().unwrap().push(failure);
         }
         // The plan keeps its length at first, so that the removed stores and requests matter.
-        let is_as_long = length == original_length;
-        let fails = is_as_long
+        let has_same_length = length == original_length;
+        let fails = has_same_length
             && (plan.operations.len() == self.original.operations.len()
                 || rng::mix(played.hash).is_multiple_of(2));
-        let invented =
+        let fake_failure =
             Wrong::Panicked(Panic { message: String::new(), place: "test".into() }, Place::default());
         // Charge each run the same, so that the number of candidates does not depend on the plan's size.
         let cost = verdict::Cost { events: EVENTS_MAX / 30, ..played.cost };
-        Played { result: if fails { Err(invented) } else { Ok(()) }, cost, ..played }
+        Played { result: if fails { Err(fake_failure) } else { Ok(()) }, cost, ..played }
     }
 
     fn calm_knobs(&self, nodes: u64) -> Knobs {
@@ -92,9 +92,9 @@ fn the_reference_passes_every_candidate_of_the_shrinker() {
         // The largest cluster has the most stores to lose.
         let original =
             (0..4).map(|seed| simulation.draw_plan(seed)).max_by_key(|plan| plan.knobs.nodes).unwrap();
-        let pretender = Pretender { simulation, original, failures: Mutex::default() };
-        shrink(&pretender, &pretender.original, "panic at test", Layers::ALL, EVENTS_MAX);
-        let failures = pretender.failures.into_inner().unwrap();
+        let failing = FakeFailingSimulation { simulation, original, failures: Mutex::default() };
+        shrink(&failing, &failing.original, "panic at test", Layers::ALL, EVENTS_MAX);
+        let failures = failing.failures.into_inner().unwrap();
         assert!(failures.is_empty(), "{}: correct code fails {failures:#?}", test.full_name());
     }
 }

@@ -4,17 +4,17 @@ use cluster_tests::suite::SUITES;
 use harness::{proof, suite::Body};
 
 #[test]
-fn the_list_is_sound() {
+fn graded_test_list_is_well_formed() {
     proof::of_the_list(&SUITES);
 }
 
 #[test]
-fn the_reference_passes_every_exact_test() {
+fn reference_solution_passes_every_unit_test() {
     proof::of_exact_tests(&SUITES);
 }
 
 #[test]
-fn simulations_are_worth_their_share() {
+fn simulation_points_of_each_part_have_the_expected_total() {
     for (part, points) in [("2b", 109), ("2c-store", 45), ("3b", 60), ("4c", 12)] {
         let simulated = SUITES.of_part(part).filter(|test| matches!(test.body, Body::Simulation(..)));
         assert_eq!(simulated.map(|test| test.points).sum::<u32>(), points, "part {part}");
@@ -22,18 +22,18 @@ fn simulations_are_worth_their_share() {
 }
 
 #[test]
-fn the_reference_passes_a_run_of_every_simulation() {
+fn reference_solution_passes_one_run_of_every_simulation() {
     proof::of_runs(&SUITES, 0);
 }
 
 #[test]
-fn runs_are_judged_by_what_stores_have_done() {
+fn runs_are_verified_from_the_recorded_side_effects_of_stores() {
     proof::of_evidence(&SUITES, 1);
 }
 
 /// Without the feature, a student's build would lack the simulations, and their points would go to the unit tests.
 #[test]
-fn the_feature_of_a_part_lists_its_simulations() {
+fn cargo_feature_of_a_part_enables_simulations_only_if_it_has_them() {
     for (part, _) in SUITES.parts {
         let line = include_str!("../../Cargo.toml")
             .lines()

@@ -19,7 +19,7 @@ use verdict::{
 const FENCE: &str = "```text,report\n";
 
 #[test]
-fn the_book_shows_a_real_election() {
+fn election_trace_in_the_book_matches_a_simulated_run() {
     let steps = [
         Step::Tick { node: 1, times: 19 },
         Step::Tick { node: 2, times: 19 },
@@ -36,7 +36,7 @@ fn the_book_shows_a_real_election() {
 }
 
 #[test]
-fn the_book_shows_a_real_log_repair() {
+fn log_repair_trace_in_the_book_matches_a_simulated_run() {
     let steps = [
         Step::Campaign { node: 1 },
         deliver(MsgRequestVote, 1, 2),
@@ -54,10 +54,10 @@ fn the_book_shows_a_real_log_repair() {
 }
 
 #[test]
-fn the_book_shows_a_real_put() {
+fn put_trace_in_the_book_matches_a_simulated_run() {
     const PUT_AT_US: u64 = 1_000_000;
     let simulation = simulation(&STORE_SUITES, "2b::basic");
-    let mut plan = calm_plan(simulation);
+    let mut plan = fault_free_plan(simulation);
     let request = |at_us, request| Timed {
         at_us,
         what: Operation::Client(ClientRequest { client: 1, request, oddity: Oddity::None }),
@@ -85,7 +85,7 @@ fn simulation(suites: &Suites, name: &str) -> &'static dyn Simulation {
 }
 
 /// Returns a plan for three peers, without faults, operations or unusual settings.
-fn calm_plan(simulation: &dyn Simulation) -> Plan {
+fn fault_free_plan(simulation: &dyn Simulation) -> Plan {
     let drawn = simulation.draw_plan(0);
     let knobs = Knobs {
         nodes: 3,
@@ -113,7 +113,7 @@ fn calm_plan(simulation: &dyn Simulation) -> Plan {
 /// Starts three Raft peers in `term`, whose entries have the terms in `logs`, and takes exactly `steps`.
 fn run_group(term: u64, logs: &[&[u64]], steps: &[Step]) -> Vec<Event> {
     let simulation = simulation(&RAFT_SUITES, "2ab::replication_of_three");
-    let mut plan = calm_plan(simulation);
+    let mut plan = fault_free_plan(simulation);
     plan.knobs.start_term = term;
     plan.knobs.start_logs = logs.iter().map(|log| log.to_vec()).collect();
     plan.schedule = (1..=3).map(|node| Step::Start { node }).chain(steps.iter().copied()).collect();

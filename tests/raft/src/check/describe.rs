@@ -88,8 +88,8 @@ fn format_fields(message: &Message) -> String {
         }
         MsgHeartbeat => format!("term {term}, commit {commit}"),
         MsgSnapshot => {
-            let at = message.snapshot.as_ref().map(snapshot_id).unwrap_or_default();
-            format!("term {term}, at {}@{}", at.index, at.term)
+            let id = message.snapshot.as_ref().map(snapshot_id).unwrap_or_default();
+            format!("term {term}, at {}@{}", id.index, id.term)
         }
         MsgPropose => format!("{} entries", message.entries.len()),
         _ => format!("term {term}"),

@@ -74,9 +74,9 @@ impl GroupHistory {
         if index == 0 {
             return Some(0);
         }
-        let found =
+        let position =
             self.prefix_digests.binary_search_by_key(&(index, term), |&(index, term, _)| (index, term));
-        found.ok().map(|at| self.prefix_digests[at].2)
+        position.ok().map(|at| self.prefix_digests[at].2)
     }
 
     /// Records `chain`, the hash of a log whose last entry has this `index` and `term`. Returns `false` if a
@@ -110,8 +110,8 @@ impl GroupHistory {
 
     /// Returns the highest index that was committed in a term before `term`.
     pub fn commit_before_term(&self, term: Term) -> Index {
-        let later = self.committed.iter().rev().take_while(|entry| entry.commit_term >= term).count();
-        (self.committed.len() - later) as Index
+        let later_count = self.committed.iter().rev().take_while(|entry| entry.commit_term >= term).count();
+        (self.committed.len() - later_count) as Index
     }
 
     /// Records `entry` as committed at the index after the highest known one.

@@ -21,15 +21,15 @@ impl RuleSettings {
     /// wrong.
     pub(crate) fn ensure(
         &self,
-        holds: bool,
+        condition: bool,
         rule: &'static Rule,
         node: u64,
-        seen: impl FnOnce() -> String,
+        describe: impl FnOnce() -> String,
     ) -> Result<(), Violation> {
-        if holds || rule.strength == Strength::Should || !self.is_enabled(rule) {
+        if condition || rule.strength == Strength::Should || !self.is_enabled(rule) {
             return Ok(());
         }
-        Err(Violation { rule, node, seen: seen() })
+        Err(Violation { rule, node, seen: describe() })
     }
 
     fn is_enabled(&self, rule: &Rule) -> bool {
@@ -46,10 +46,10 @@ pub(crate) fn record_advisory(
     findings: &mut Vec<Violation>,
     rule: &'static Rule,
     node: u64,
-    seen: impl FnOnce() -> String,
+    describe: impl FnOnce() -> String,
 ) {
     assert_eq!(rule.strength, Strength::Should);
     if !findings.iter().any(|finding| finding.rule.id == rule.id && finding.node == node) {
-        findings.push(Violation { rule, node, seen: seen() });
+        findings.push(Violation { rule, node, seen: describe() });
     }
 }

@@ -136,8 +136,8 @@ impl Checker {
     /// # Errors
     /// The rule that the run breaks.
     pub fn end_of_run(&mut self) -> Result<(), Violation> {
-        let (holds, seen) = self.timeouts.check_randomized();
-        match holds || !self.settings.layers.liveness {
+        let (is_random, seen) = self.timeouts.check_randomized();
+        match is_random || !self.settings.layers.liveness {
             true => Ok(()),
             false => Err(Violation { rule: &rules::RANDOM_TIMER, node: 0, seen }),
         }
@@ -194,11 +194,11 @@ impl Checker {
         let change = observe::log_change(view, input, &post, core);
         let pre_group = view.group;
         observe::update_membership(view, input, &change, core);
-        let refused = result.is_err();
+        let is_rejected = result.is_err();
         let case = relation::Transition {
             id,
             input,
-            is_rejected: refused,
+            is_rejected,
             pre: &pre,
             post: &post,
             core,
@@ -209,10 +209,10 @@ impl Checker {
         };
         relation::check_transition(settings, &case)?;
         relation::advice::check_recommendations(&case, findings);
-        let proved = relation::proven_match_index(&case);
+        let proven_match = relation::proven_match_index(&case);
         relation::timer::check_election_timer(settings, &case)?;
         timeouts.record_timeout(&case);
-        observe::update_view(view, input, &pre, &post, change, proved, core);
+        observe::update_view(view, input, &pre, &post, change, proven_match, core);
         relation::timer::update_timers(view, input, &pre, &post);
         invariant::check_invariants(settings, history, view, id, &pre)
     }
@@ -265,17 +265,22 @@ impl Checker {
 }
 
 /// An upper bound on plausible terms and indexes. No correct run reaches it.
-const FAR: u64 = u64::MAX / 2;
+const PLAUSIBLE_MAX: u64 = u64::MAX / 2;
 
 /// Checks that a peer's status has plausible values, so that the checker's own arithmetic cannot fail on
 /// them.
 fn check_status_is_plausible(settings: &RuleSettings, id: u64, status: &raft::Status) -> Verdict {
     let raft::Status { term, commit, applied, first_index, last, .. } = *status;
     let numbers = [term, commit, applied, first_index, last.term, last.index];
-    settings.ensure(numbers.iter().all(|number| *number < FAR), &rules::COMMIT_MONOTONIC, id, || {
-        format!(
-            "Peer {id} reports an impossible status: term {term}, commit index {commit}, applied index \
+    settings.ensure(
+        numbers.iter().all(|number| *number < PLAUSIBLE_MAX),
+        &rules::COMMIT_MONOTONIC,
+        id,
+        || {
+            format!(
+                "Peer {id} reports an impossible status: term {term}, commit index {commit}, applied index \
              {applied}, and a log from {first_index} to {last:?}"
-        )
-    })
+            )
+        },
+    )
 }

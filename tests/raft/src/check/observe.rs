@@ -27,8 +27,8 @@ pub fn init_view(view: &mut PeerView, history: &mut GroupHistory, id: u64, disk:
     let base_chain = if disk.base.index == 0 {
         0
     } else {
-        let at_base = (disk.applied == disk.base).then_some(disk.digest);
-        history.prefix_digest(disk.base.index, disk.base.term).or(at_base).unwrap_or_default()
+        let base_digest = (disk.applied == disk.base).then_some(disk.digest);
+        history.prefix_digest(disk.base.index, disk.base.term).or(base_digest).unwrap_or_default()
     };
     view.log = ShadowLog::new(disk.base, base_chain);
     let mut digest = base_chain;
@@ -148,7 +148,7 @@ pub fn update_view(
     pre: &Status,
     post: &Status,
     change: Change,
-    proved: Option<Index>,
+    proven_match: Option<Index>,
     core: &Core,
 ) {
     if (pre.term, pre.role) != (post.term, post.role) {
@@ -157,9 +157,9 @@ pub fn update_view(
     if pre.vote != post.vote || pre.term != post.term {
         view.term_record_mut(post.term).vote = post.vote;
     }
-    if let Some(index) = proved {
-        let note = view.term_record_mut(post.term);
-        note.proven_match_index = note.proven_match_index.max(index);
+    if let Some(index) = proven_match {
+        let term_record = view.term_record_mut(post.term);
+        term_record.proven_match_index = term_record.proven_match_index.max(index);
     }
     if let Change::Restored(id) = change {
         let Input::Step(Message { snapshot: Some(snapshot), .. }) = input else {
@@ -223,9 +223,9 @@ fn observe_role_change(view: &mut PeerView, pre: &Status, post: &Status) {
     }
     let campaigned = matches!(post.role, Role::Candidate | Role::Leader);
     let last = pre.last;
-    let note = view.term_record_mut(post.term);
-    if campaigned && note.last_id_at_campaign.is_none() {
-        note.last_id_at_campaign = Some(last);
+    let term_record = view.term_record_mut(post.term);
+    if campaigned && term_record.last_id_at_campaign.is_none() {
+        term_record.last_id_at_campaign = Some(last);
     }
 }
 

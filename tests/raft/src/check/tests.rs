@@ -20,53 +20,55 @@ struct Fixture {
     checker: Checker,
 }
 
-const ME: u64 = 1;
+const PEER_ID: u64 = 1;
 
 fn setup() -> Setup {
-    let Config { election_ticks, heartbeat_ticks, check_quorum, .. } = Config::new(ME);
+    let Config { election_ticks, heartbeat_ticks, check_quorum, .. } = Config::new(PEER_ID);
     Setup { voters: vec![1, 2, 3], election_ticks, heartbeat_ticks, check_quorum, face: CoreApi::Raw }
 }
 
 impl Fixture {
     fn new() -> Fixture {
-        Fixture::on(Disk::new(&[1, 2, 3]))
+        Fixture::with_disk(Disk::new(&[1, 2, 3]))
     }
 
-    fn on(disk: Disk) -> Fixture {
+    fn with_disk(disk: Disk) -> Fixture {
         let mut checker = Checker::new(setup(), Layers::ALL);
-        let config = Config::new(ME);
-        checker.before_boot(ME, &disk, &config);
+        let config = Config::new(PEER_ID);
+        checker.before_boot(PEER_ID, &disk, &config);
         let core = Core::start(CoreApi::Raw, &config, disk).expect("a good disk");
-        checker.after_boot(ME, &core).expect("a good start");
+        checker.after_boot(PEER_ID, &core).expect("a good start");
         Fixture { core, checker }
     }
 
     /// Delivers the message `seen` to the Raft peer, but tells the checker that `told` was delivered.
-    fn step(&mut self, seen: &Message, told: &Message) -> Result<(), Violation> {
-        let result = self.core.step(seen.clone());
-        self.checker.after_call(ME, Input::Step(told), &result, &self.core)
+    fn step(&mut self, for_core: &Message, for_checker: &Message) -> Result<(), Violation> {
+        let result = self.core.step(for_core.clone());
+        self.checker.after_call(PEER_ID, Input::Step(for_checker), &result, &self.core)
     }
 
-    fn honest(&mut self, message: &Message) {
+    fn step_legally(&mut self, message: &Message) {
         self.step(message, message).expect("a legal step");
     }
 
     fn campaign(&mut self) {
         let result = self.core.campaign();
-        self.checker.after_call(ME, Input::Campaign, &result, &self.core).expect("a legal campaign");
+        self.checker.after_call(PEER_ID, Input::Campaign, &result, &self.core).expect("a legal campaign");
     }
 
     fn propose(&mut self) {
         let data = Bytes::from_static(b"x");
         let result = self.core.propose(data.clone());
-        self.checker.after_call(ME, Input::Propose(&data), &result, &self.core).expect("a legal proposal");
+        self.checker
+            .after_call(PEER_ID, Input::Propose(&data), &result, &self.core)
+            .expect("a legal proposal");
     }
 
     /// Takes a `Ready`, lets `forge` corrupt it, and checks it.
     fn ready(&mut self, forge: impl FnOnce(&mut Ready)) -> Result<Ready, Violation> {
         let mut ready = self.core.ready();
         forge(&mut ready);
-        self.checker.on_ready(ME, &ready, &self.core)?;
+        self.checker.on_ready(PEER_ID, &ready, &self.core)?;
         Ok(ready)
     }
 
@@ -83,10 +85,10 @@ impl Fixture {
         ready.hard_state.into_iter().for_each(|hard_state| disk.set_hard_state(hard_state));
         disk.sync();
         let durable = disk.durable().clone();
-        self.checker.on_durable(ME, &durable, 0);
+        self.checker.on_durable(PEER_ID, &durable, 0);
         let messages = std::mem::take(&mut ready.messages);
         self.core.advance(ready);
-        self.checker.after_call(ME, Input::Advance, &Ok(()), &self.core).expect("a legal advance");
+        self.checker.after_call(PEER_ID, Input::Advance, &Ok(()), &self.core).expect("a legal advance");
         messages
     }
 
@@ -94,7 +96,7 @@ impl Fixture {
     fn leader() -> Fixture {
         let mut fixture = Fixture::new();
         fixture.campaign();
-        fixture.honest(&message(2, 1, MessageType::MsgRequestVoteResponse));
+        fixture.step_legally(&message(2, 1, MessageType::MsgRequestVoteResponse));
         fixture.settle();
         fixture
     }
@@ -104,14 +106,14 @@ impl Fixture {
         let mut fixture = Fixture::new();
         // The checks must know that there is such a leader.
         fixture.checker.history.record_leader(1, 2);
-        fixture.honest(&append(1, (0, 0), 1, count, 0));
+        fixture.step_legally(&append(1, (0, 0), 1, count, 0));
         fixture.settle();
         fixture
     }
 }
 
 fn message(from: u64, term: u64, kind: MessageType) -> Message {
-    Message { from, to: ME, term, msg_type: kind as i32, ..Message::default() }
+    Message { from, to: PEER_ID, term, msg_type: kind as i32, ..Message::default() }
 }
 
 /// Builds an append that peer 2 sends in `term`. It has `count` entries of term `entry_term`, which follow
@@ -133,64 +135,76 @@ fn vote_request(from: u64, term: u64) -> Message {
 }
 
 #[track_caller]
-fn trips<T: std::fmt::Debug>(result: Result<T, Violation>, rule: &harness::rule::Rule) {
+fn assert_violates<T: std::fmt::Debug>(result: Result<T, Violation>, rule: &harness::rule::Rule) {
     let violation = result.expect_err("a rule must trip");
     assert_eq!(violation.rule.id, rule.id, "{}", violation.seen);
 }
 
 #[test]
-fn a_leader_without_votes() {
+fn leader_without_a_majority_is_a_violation() {
     let mut fixture = Fixture::new();
     fixture.campaign();
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
-    let refused = Message { reject: true, ..granted.clone() };
-    trips(fixture.step(&granted, &refused), &rules::MAJORITY);
+    let rejected = Message { reject: true, ..granted.clone() };
+    assert_violates(fixture.step(&granted, &rejected), &rules::MAJORITY);
 }
 
 #[test]
-fn a_vote_that_nobody_asked_for() {
+fn unrequested_vote_is_a_violation() {
     let mut fixture = Fixture::new();
-    trips(fixture.step(&vote_request(2, 1), &vote_request(3, 1)), &rules::VOTE_ASKED);
+    assert_violates(fixture.step(&vote_request(2, 1), &vote_request(3, 1)), &rules::VOTE_ASKED);
 }
 
 #[test]
-fn a_vote_for_a_log_that_is_behind() {
+fn vote_for_an_outdated_log_is_a_violation() {
     let mut fixture = Fixture::follower(2);
-    let asked = Message { index: 2, log_term: 1, ..vote_request(3, 2) };
-    trips(fixture.step(&asked, &vote_request(3, 2)), &rules::UP_TO_DATE_VOTE);
+    let request = Message { index: 2, log_term: 1, ..vote_request(3, 2) };
+    assert_violates(fixture.step(&request, &vote_request(3, 2)), &rules::UP_TO_DATE_VOTE);
 }
 
 #[test]
-fn a_stale_message_that_counts() {
+fn acting_on_a_stale_message_is_a_violation() {
     let mut fixture = Fixture::follower(1);
-    fixture.honest(&vote_request(3, 5));
+    fixture.step_legally(&vote_request(3, 5));
     fixture.settle();
-    trips(fixture.step(&vote_request(3, 6), &vote_request(3, 4)), &rules::TERM_STEP);
+    assert_violates(fixture.step(&vote_request(3, 6), &vote_request(3, 4)), &rules::TERM_STEP);
     let mut fixture = Fixture::follower(1);
-    fixture.honest(&vote_request(3, 5));
+    fixture.step_legally(&vote_request(3, 5));
     fixture.checker.history.record_leader(5, 2);
-    trips(fixture.step(&append(5, (1, 1), 1, 1, 0), &append(4, (1, 1), 1, 1, 0)), &rules::STALE_IGNORED);
+    assert_violates(
+        fixture.step(&append(5, (1, 1), 1, 1, 0), &append(4, (1, 1), 1, 1, 0)),
+        &rules::STALE_IGNORED,
+    );
 }
 
 #[test]
-fn entries_behind_one_that_is_not_held() {
+fn appending_after_a_missing_entry_is_a_violation() {
     let mut fixture = Fixture::follower(2);
-    trips(fixture.step(&append(1, (2, 1), 1, 1, 0), &append(1, (3, 1), 1, 1, 0)), &rules::LOG_OWNED);
+    assert_violates(
+        fixture.step(&append(1, (2, 1), 1, 1, 0), &append(1, (3, 1), 1, 1, 0)),
+        &rules::LOG_OWNED,
+    );
 }
 
 #[test]
-fn a_truncation_without_a_conflict() {
+fn truncation_without_a_conflict_is_a_violation() {
     let mut fixture = Fixture::follower(3);
-    fixture.honest(&vote_request(3, 2));
+    fixture.step_legally(&vote_request(3, 2));
     fixture.checker.history.record_leader(2, 2);
     // The core replaces entry 2, but the checker sees an append whose entries the peer already had.
-    trips(fixture.step(&append(2, (1, 1), 2, 1, 0), &append(2, (1, 1), 1, 1, 0)), &rules::CONFLICT_ONLY);
+    assert_violates(
+        fixture.step(&append(2, (1, 1), 2, 1, 0), &append(2, (1, 1), 1, 1, 0)),
+        &rules::CONFLICT_ONLY,
+    );
 }
 
 #[test]
-fn a_commit_beyond_what_is_proved() {
+fn follower_commit_beyond_the_matched_prefix_is_a_violation() {
     let mut fixture = Fixture::follower(3);
-    trips(fixture.step(&append(1, (3, 1), 1, 0, 3), &append(1, (1, 1), 1, 0, 3)), &rules::FOLLOWER_COMMIT);
+    assert_violates(
+        fixture.step(&append(1, (3, 1), 1, 0, 3), &append(1, (1, 1), 1, 0, 3)),
+        &rules::FOLLOWER_COMMIT,
+    );
 }
 
 #[test]
@@ -198,46 +212,49 @@ fn a_read_index_commits_only_an_entry_of_the_leaders_term() {
     let read = |index, term| Message { index, ..message(2, term, MessageType::MsgReadIndexResp) };
     let heartbeat = |term| Message { commit: 2, ..message(2, term, MessageType::MsgHeartbeat) };
     Fixture::follower(3).step(&heartbeat(1), &read(2, 1)).expect("entry 2 is the leader's");
-    trips(Fixture::follower(3).step(&heartbeat(1), &read(1, 1)), &rules::FOLLOWER_COMMIT);
+    assert_violates(Fixture::follower(3).step(&heartbeat(1), &read(1, 1)), &rules::FOLLOWER_COMMIT);
     let mut fixture = Fixture::follower(3);
     fixture.checker.history.record_leader(2, 2);
-    trips(fixture.step(&heartbeat(2), &read(2, 2)), &rules::FOLLOWER_COMMIT);
+    assert_violates(fixture.step(&heartbeat(2), &read(2, 2)), &rules::FOLLOWER_COMMIT);
 }
 
 #[test]
-fn a_commit_without_a_quorum() {
+fn commit_without_a_quorum_is_a_violation() {
     let mut fixture = Fixture::leader();
     let ack = Message { index: 1, ..message(2, 1, MessageType::MsgAppendResponse) };
-    let refusal = Message { reject: true, ..ack.clone() };
-    let result = fixture.step(&ack, &refusal);
+    let rejection = Message { reject: true, ..ack.clone() };
+    let result = fixture.step(&ack, &rejection);
     let id = result.expect_err("a rule must trip").rule.id;
     assert!([rules::COMMIT_QUORUM.id, rules::PROGRESS.id].contains(&id), "{id}");
 }
 
 #[test]
-fn an_acknowledgement_of_a_leftover() {
+fn acknowledging_an_unmatched_entry_is_a_violation() {
     let mut fixture = Fixture::follower(1);
-    fixture.honest(&append(1, (1, 1), 1, 0, 0));
+    fixture.step_legally(&append(1, (1, 1), 1, 0, 0));
     let forged = fixture.ready(|ready| ready.messages[0].index = 2);
-    trips(forged, &rules::ACK_PROVED);
+    assert_violates(forged, &rules::ACK_PROVED);
 }
 
 #[test]
-fn a_message_of_term_0() {
+fn message_with_term_0_is_a_violation() {
     let mut fixture = Fixture::follower(1);
-    fixture.honest(&append(1, (1, 1), 1, 0, 0));
-    trips(fixture.ready(|ready| ready.messages[0].term = 0), &rules::MESSAGE_FORM);
+    fixture.step_legally(&append(1, (1, 1), 1, 0, 0));
+    assert_violates(fixture.ready(|ready| ready.messages[0].term = 0), &rules::MESSAGE_FORM);
 }
 
 #[test]
-fn an_append_from_a_follower() {
+fn append_sent_by_a_follower_is_a_violation() {
     let mut fixture = Fixture::follower(1);
-    fixture.honest(&append(1, (1, 1), 1, 0, 0));
-    trips(fixture.ready(|ready| ready.messages[0].set_msg_type(MessageType::MsgAppend)), &rules::LEADER_ONLY);
+    fixture.step_legally(&append(1, (1, 1), 1, 0, 0));
+    assert_violates(
+        fixture.ready(|ready| ready.messages[0].set_msg_type(MessageType::MsgAppend)),
+        &rules::LEADER_ONLY,
+    );
 }
 
 #[test]
-fn entries_that_the_leader_does_not_have() {
+fn sending_entries_not_in_the_leaders_log_is_a_violation() {
     let mut fixture = Fixture::leader();
     fixture.propose();
     let first = fixture.step(
@@ -250,160 +267,170 @@ fn entries_that_the_leader_does_not_have() {
             ready.messages.iter_mut().find(|message| !message.entries.is_empty()).expect("an append");
         append.entries[0].data = Bytes::from_static(b"other");
     });
-    trips(forged, &rules::APPEND_HONEST);
+    assert_violates(forged, &rules::APPEND_HONEST);
 }
 
 #[test]
-fn a_candidate_that_boasts() {
+fn vote_request_with_a_false_last_index_is_a_violation() {
     let mut fixture = Fixture::new();
     fixture.campaign();
-    trips(fixture.ready(|ready| ready.messages[0].index = 7), &rules::REQUEST_HONEST);
+    assert_violates(fixture.ready(|ready| ready.messages[0].index = 7), &rules::REQUEST_HONEST);
 }
 
 #[test]
-fn a_ready_that_leaves_something_out() {
-    let spoils: [fn(&mut Ready); 4] = [
+fn incomplete_ready_is_a_violation() {
+    let corruptions: [fn(&mut Ready); 4] = [
         |ready| ready.hard_state = None,
         |ready| ready.soft_state = None,
         |ready| ready.entries.clear(),
         |ready| ready.hard_state.iter_mut().for_each(|hard_state| hard_state.vote = NONE),
     ];
-    for spoil in spoils {
+    for corrupt in corruptions {
         let mut fixture = Fixture::new();
         fixture.campaign();
-        fixture.honest(&message(2, 1, MessageType::MsgRequestVoteResponse));
-        trips(fixture.ready(spoil), &rules::READY);
+        fixture.step_legally(&message(2, 1, MessageType::MsgRequestVoteResponse));
+        assert_violates(fixture.ready(corrupt), &rules::READY);
     }
 }
 
 #[test]
-fn a_ready_without_a_sync() {
+fn ready_with_a_new_vote_but_no_must_sync_is_a_violation() {
     let mut fixture = Fixture::new();
     fixture.campaign();
-    trips(fixture.ready(|ready| ready.must_sync = false), &rules::MUST_SYNC);
+    assert_violates(fixture.ready(|ready| ready.must_sync = false), &rules::MUST_SYNC);
 }
 
 #[test]
-fn entries_handed_out_twice() {
+fn ready_that_repeats_a_persisted_entry_is_a_violation() {
     let mut fixture = Fixture::follower(2);
-    fixture.honest(&append(1, (2, 1), 1, 1, 0));
-    let again = Entry { index: 2, term: 1, ..Entry::default() };
-    trips(fixture.ready(|ready| ready.entries.insert(0, again)), &rules::READY);
+    fixture.step_legally(&append(1, (2, 1), 1, 1, 0));
+    let repeated_entry = Entry { index: 2, term: 1, ..Entry::default() };
+    assert_violates(fixture.ready(|ready| ready.entries.insert(0, repeated_entry)), &rules::READY);
 }
 
 #[test]
-fn committed_entries_with_a_gap() {
+fn gap_in_committed_entries_is_a_violation() {
     let mut fixture = Fixture::follower(2);
-    fixture.honest(&append(1, (2, 1), 1, 0, 2));
-    trips(fixture.ready(|ready| drop(ready.committed_entries.remove(0))), &rules::READY);
+    fixture.step_legally(&append(1, (2, 1), 1, 0, 2));
+    assert_violates(fixture.ready(|ready| drop(ready.committed_entries.remove(0))), &rules::READY);
 }
 
 #[test]
-fn two_leaders_of_one_term() {
+fn second_leader_in_a_term_is_a_violation() {
     let mut fixture = Fixture::new();
     fixture.checker.history.record_leader(1, 3);
     fixture.campaign();
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
-    trips(fixture.step(&granted, &granted), &rules::ONE_LEADER);
+    assert_violates(fixture.step(&granted, &granted), &rules::ONE_LEADER);
 }
 
 #[test]
-fn a_message_before_its_promise_is_durable() {
+fn sending_a_vote_before_it_is_durable_is_a_violation() {
     let mut fixture = Fixture::new();
-    fixture.honest(&vote_request(2, 1));
+    fixture.step_legally(&vote_request(2, 1));
     let ready = fixture.ready(|_| ()).expect("a legal Ready");
     let disk = fixture.core.storage().durable().clone();
-    fixture.checker.on_durable(ME, &disk, 0);
-    trips(fixture.checker.on_send(ME, &ready.messages[0]), &rules::TERM_DURABLE);
+    fixture.checker.on_durable(PEER_ID, &disk, 0);
+    assert_violates(fixture.checker.on_send(PEER_ID, &ready.messages[0]), &rules::TERM_DURABLE);
     let mut disk = disk;
     disk.hard_state = HardState { term: 1, vote: NONE, commit: 0 };
-    fixture.checker.on_durable(ME, &disk, 0);
-    trips(fixture.checker.on_send(ME, &ready.messages[0]), &rules::VOTE_DURABLE);
+    fixture.checker.on_durable(PEER_ID, &disk, 0);
+    assert_violates(fixture.checker.on_send(PEER_ID, &ready.messages[0]), &rules::VOTE_DURABLE);
     disk.hard_state.vote = 2;
-    fixture.checker.on_durable(ME, &disk, 0);
-    fixture.checker.on_send(ME, &ready.messages[0]).expect("it is durable now");
+    fixture.checker.on_durable(PEER_ID, &disk, 0);
+    fixture.checker.on_send(PEER_ID, &ready.messages[0]).expect("it is durable now");
 }
 
 #[test]
-fn an_acknowledgement_before_the_entries_are_durable() {
+fn acknowledging_entries_before_they_are_durable_is_a_violation() {
     let mut fixture = Fixture::new();
     fixture.checker.history.record_leader(1, 2);
-    fixture.honest(&append(1, (0, 0), 1, 2, 0));
+    fixture.step_legally(&append(1, (0, 0), 1, 2, 0));
     let ready = fixture.ready(|_| ()).expect("a legal Ready");
     let mut disk = fixture.core.storage().durable().clone();
     disk.hard_state = HardState { term: 1, vote: NONE, commit: 0 };
-    fixture.checker.on_durable(ME, &disk, 0);
-    trips(fixture.checker.on_send(ME, &ready.messages[0]), &rules::ENTRIES_DURABLE);
+    fixture.checker.on_durable(PEER_ID, &disk, 0);
+    assert_violates(fixture.checker.on_send(PEER_ID, &ready.messages[0]), &rules::ENTRIES_DURABLE);
 }
 
 #[test]
-fn a_restart_that_forgets() {
+fn restart_that_loses_the_hard_state_is_a_violation() {
     let mut disk = Disk::new(&[1, 2, 3]);
     disk.set_hard_state(HardState { term: 3, vote: 2, commit: 0 });
     disk.sync();
     let mut checker = Checker::new(setup(), Layers::ALL);
-    let config = Config::new(ME);
-    checker.before_boot(ME, &disk, &config);
+    let config = Config::new(PEER_ID);
+    checker.before_boot(PEER_ID, &disk, &config);
     let core = Core::start(CoreApi::Raw, &config, Disk::new(&[1, 2, 3])).expect("a good disk");
-    trips(checker.after_boot(ME, &core), &rules::RESTART);
+    assert_violates(checker.after_boot(PEER_ID, &core), &rules::RESTART);
 }
 
 #[test]
-fn a_campaign_with_a_change_to_apply() {
+fn campaign_with_an_unapplied_conf_change_is_a_violation() {
     let mut fixture = Fixture::follower(3);
-    fixture.honest(&append(1, (3, 1), 1, 0, 3));
-    fixture.checker.views[ME as usize].conf_changes.push(2);
+    fixture.step_legally(&append(1, (3, 1), 1, 0, 3));
+    fixture.checker.views[PEER_ID as usize].conf_changes.push(2);
     let result = fixture.core.campaign();
-    trips(fixture.checker.after_call(ME, Input::Campaign, &result, &fixture.core), &rules::KNOWS_GROUP);
+    assert_violates(
+        fixture.checker.after_call(PEER_ID, Input::Campaign, &result, &fixture.core),
+        &rules::KNOWS_GROUP,
+    );
 }
 
 #[test]
-fn a_campaign_that_does_not_begin() {
+fn ignoring_a_campaign_request_is_a_violation() {
     let mut fixture = Fixture::new();
-    trips(fixture.checker.after_call(ME, Input::Campaign, &Ok(()), &fixture.core), &rules::CAMPAIGNS);
+    assert_violates(
+        fixture.checker.after_call(PEER_ID, Input::Campaign, &Ok(()), &fixture.core),
+        &rules::CAMPAIGNS,
+    );
 }
 
 #[test]
-fn a_leader_that_does_not_know_a_learner() {
+fn leader_that_does_not_track_a_learner_is_a_violation() {
     let mut fixture = Fixture::new();
     fixture.campaign();
-    fixture.checker.views[ME as usize].group.learners = PeerSet::from_ids(&[4]);
+    fixture.checker.views[PEER_ID as usize].group.learners = PeerSet::from_ids(&[4]);
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
-    trips(fixture.step(&granted, &granted), &rules::MEMBERS_KNOWN);
+    assert_violates(fixture.step(&granted, &granted), &rules::MEMBERS_KNOWN);
 }
 
 #[test]
-fn a_member_that_hears_nothing() {
+fn leader_that_sends_a_member_no_heartbeats_is_a_violation() {
     let mut fixture = Fixture::leader();
-    let mut beats = |forge: fn(&mut Ready)| {
+    let mut run_heartbeat_interval = |forge: fn(&mut Ready)| {
         for _ in 0..2 {
             fixture.core.tick();
-            fixture.checker.after_call(ME, Input::Tick, &Ok(()), &fixture.core).expect("a legal tick");
+            fixture.checker.after_call(PEER_ID, Input::Tick, &Ok(()), &fixture.core).expect("a legal tick");
         }
         let ready = fixture.ready(forge)?;
         fixture.core.advance(ready);
-        fixture.checker.after_call(ME, Input::Advance, &Ok(()), &fixture.core)
+        fixture.checker.after_call(PEER_ID, Input::Advance, &Ok(()), &fixture.core)
     };
-    beats(|_| ()).expect("heartbeats to all");
-    beats(|ready| ready.messages.retain(|message| message.to != 3)).expect("it may have come a moment ago");
-    trips(beats(|ready| ready.messages.retain(|message| message.to != 3)), &rules::MEMBERS_HEAR);
+    run_heartbeat_interval(|_| ()).expect("heartbeats to all");
+    run_heartbeat_interval(|ready| ready.messages.retain(|message| message.to != 3))
+        .expect("it may have come a moment ago");
+    assert_violates(
+        run_heartbeat_interval(|ready| ready.messages.retain(|message| message.to != 3)),
+        &rules::MEMBERS_HEAR,
+    );
 }
 
 #[test]
-fn a_leader_that_does_not_commit() {
+fn not_committing_an_entry_stored_by_a_quorum_is_a_violation() {
     let mut fixture = Fixture::leader();
-    fixture.checker.check_no_pending_work(ME, &fixture.core).expect("nobody has answered");
-    fixture.checker.views[ME as usize].group.voters = PeerSet::from_ids(&[ME]);
-    fixture.checker.check_no_pending_work(ME, &fixture.core).expect("it has until its next tick");
-    fixture.checker.views[ME as usize].leader_record.has_just_ticked = true;
-    trips(fixture.checker.check_no_pending_work(ME, &fixture.core), &rules::COMMITS);
+    fixture.checker.check_no_pending_work(PEER_ID, &fixture.core).expect("nobody has answered");
+    fixture.checker.views[PEER_ID as usize].group.voters = PeerSet::from_ids(&[PEER_ID]);
+    fixture.checker.check_no_pending_work(PEER_ID, &fixture.core).expect("it has until its next tick");
+    fixture.checker.views[PEER_ID as usize].leader_record.has_just_ticked = true;
+    assert_violates(fixture.checker.check_no_pending_work(PEER_ID, &fixture.core), &rules::COMMITS);
 }
 
 #[test]
-fn a_recommendation_fails_no_run() {
+fn breaking_an_advisory_rule_does_not_fail_the_run() {
     let settings = Fixture::leader().checker.settings;
-    settings.ensure(false, &rules::SYNC_NEEDED, ME, String::new).expect("the rule is only advice");
-    trips(settings.ensure(false, &rules::MUST_SYNC, ME, String::new), &rules::MUST_SYNC);
+    settings.ensure(false, &rules::SYNC_NEEDED, PEER_ID, String::new).expect("the rule is only advice");
+    assert_violates(settings.ensure(false, &rules::MUST_SYNC, PEER_ID, String::new), &rules::MUST_SYNC);
 }
 
 #[test]
@@ -414,48 +441,60 @@ fn a_request_without_a_response_is_recorded() {
         let request = Message {
             msg_type: kind.into(),
             from: 2,
-            to: ME,
+            to: PEER_ID,
             term: core.status().term,
             ..Message::default()
         };
-        checker.after_call(ME, Input::Step(&request), &Ok(()), &core).expect("the peer has not changed");
-        checker.check_no_pending_work(ME, &core).expect("the rule is only advice");
+        checker.after_call(PEER_ID, Input::Step(&request), &Ok(()), &core).expect("the peer has not changed");
+        checker.check_no_pending_work(PEER_ID, &core).expect("the rule is only advice");
         assert_eq!(Vec::from_iter(checker.findings.iter().map(|finding| finding.rule.id)), [rule.id]);
     }
 }
 
 #[test]
-fn a_proposal_that_is_refused_without_a_reason() {
+fn dropping_a_proposal_without_cause_is_a_violation() {
     let mut fixture = Fixture::leader();
-    let (data, refused) = (Bytes::from_static(b"x"), Err(Error::ProposalDropped));
-    trips(fixture.checker.after_call(ME, Input::Propose(&data), &refused, &fixture.core), &rules::PROPOSAL);
+    let (data, rejected) = (Bytes::from_static(b"x"), Err(Error::ProposalDropped));
+    assert_violates(
+        fixture.checker.after_call(PEER_ID, Input::Propose(&data), &rejected, &fixture.core),
+        &rules::PROPOSAL,
+    );
 }
 
 #[test]
-fn a_hand_over_to_whom_nobody_wished_for() {
+fn unrequested_change_of_the_transferee_is_a_violation() {
     let mut fixture = Fixture::leader();
     fixture.core.transfer_leader(2);
-    trips(fixture.checker.after_call(ME, Input::TransferLeader(3), &Ok(()), &fixture.core), &rules::TRANSFER);
+    assert_violates(
+        fixture.checker.after_call(PEER_ID, Input::TransferLeader(3), &Ok(()), &fixture.core),
+        &rules::TRANSFER,
+    );
     let mut fixture = Fixture::leader();
     fixture.core.transfer_leader(2);
-    fixture.checker.after_call(ME, Input::TransferLeader(2), &Ok(()), &fixture.core).expect("a legal wish");
-    fixture.core.transfer_leader(ME);
-    let answer = message(2, 1, MessageType::MsgHeartbeatResponse);
-    trips(fixture.checker.after_call(ME, Input::Step(&answer), &Ok(()), &fixture.core), &rules::TRANSFER);
+    fixture
+        .checker
+        .after_call(PEER_ID, Input::TransferLeader(2), &Ok(()), &fixture.core)
+        .expect("a legal wish");
+    fixture.core.transfer_leader(PEER_ID);
+    let response = message(2, 1, MessageType::MsgHeartbeatResponse);
+    assert_violates(
+        fixture.checker.after_call(PEER_ID, Input::Step(&response), &Ok(()), &fixture.core),
+        &rules::TRANSFER,
+    );
 }
 
 #[test]
-fn a_switched_off_layer_is_silent() {
+fn disabled_checker_layer_reports_no_violation() {
     let mut fixture = Fixture::new();
     fixture.checker.settings.layers.relation = false;
     fixture.campaign();
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
-    let refused = Message { reject: true, ..granted.clone() };
-    fixture.step(&granted, &refused).expect("nobody judges");
+    let rejected = Message { reject: true, ..granted.clone() };
+    fixture.step(&granted, &rejected).expect("nobody judges");
 }
 
 #[test]
-fn rules_have_names_of_their_own() {
+fn rules_have_unique_ids_and_nonempty_descriptions() {
     let mut ids: Vec<&str> = rules::RULES.iter().map(|rule| rule.id).collect();
     ids.sort_unstable();
     ids.dedup();
@@ -467,10 +506,10 @@ fn rules_have_names_of_their_own() {
 fn entries_that_are_replaced_and_restored_during_their_write_need_no_second_write() {
     let mut fixture = Fixture::follower(1);
     (2..=4).for_each(|term| _ = fixture.checker.history.record_leader(term, 2));
-    fixture.honest(&append(2, (1, 1), 2, 1, 0));
+    fixture.step_legally(&append(2, (1, 1), 2, 1, 0));
     let ready = fixture.ready(|_| ()).unwrap();
-    fixture.honest(&append(3, (1, 1), 3, 1, 0));
-    fixture.honest(&append(4, (1, 1), 2, 1, 0));
+    fixture.step_legally(&append(3, (1, 1), 3, 1, 0));
+    fixture.step_legally(&append(4, (1, 1), 2, 1, 0));
     fixture.finish(ready);
     assert_eq!(fixture.ready(|_| ()).unwrap().entries, []);
 }

@@ -245,23 +245,23 @@ impl PeerView {
 
     /// Returns the index of a committed but unapplied membership change in the peer's log, if any.
     pub fn unapplied_conf_change(&self) -> Option<Index> {
-        let waits = |&index: &Index| self.now.applied < index && index <= self.now.commit;
-        self.conf_changes.iter().copied().find(waits)
+        let is_unapplied = |&index: &Index| self.now.applied < index && index <= self.now.commit;
+        self.conf_changes.iter().copied().find(is_unapplied)
     }
 
     /// Returns the record of the peer's actions in `term`, if it was in that term.
     pub fn term_record(&self, term: Term) -> Option<&TermRecord> {
         // Search backwards, because the requested term is almost always the last.
-        self.term_records.iter().rev().find(|note| note.term <= term).filter(|note| note.term == term)
+        self.term_records.iter().rev().find(|record| record.term <= term).filter(|record| record.term == term)
     }
 
     /// Returns the checker's record of the peer's vote, campaign and replicated log in `term`, which is the
     /// peer's current term. Creates the record if necessary.
     pub fn term_record_mut(&mut self, term: Term) -> &mut TermRecord {
-        if self.term_records.last().is_none_or(|note| note.term < term) {
+        if self.term_records.last().is_none_or(|record| record.term < term) {
             self.term_records.push(TermRecord { term, ..TermRecord::default() });
         }
-        let at = self.term_records.iter().rposition(|note| note.term <= term).unwrap_or(0);
+        let at = self.term_records.iter().rposition(|record| record.term <= term).unwrap_or(0);
         &mut self.term_records[at]
     }
 
@@ -271,9 +271,9 @@ impl PeerView {
     /// That `Ready` is allowed to start earlier and repeat unchanged entries. `lowest` is the earliest index
     /// at which it may start.
     pub fn mark_dirty(&mut self, lowest: Index, from: Index) {
-        let handed = &mut self.ready_record;
+        let ready_record = &mut self.ready_record;
         let mut low = lowest.min(from);
-        if let Some((first, last)) = handed.outstanding_entries.filter(|_| handed.is_outstanding)
+        if let Some((first, last)) = ready_record.outstanding_entries.filter(|_| ready_record.is_outstanding)
             && from <= last.index
         {
             // Entries of the outstanding write were replaced. The core cannot tell how much of that write is
@@ -281,7 +281,8 @@ impl PeerView {
             low = low.min(first);
             assert!(first <= last.index);
         }
-        handed.unstable_from = (handed.unstable_from.0.min(low), handed.unstable_from.1.min(from));
+        ready_record.unstable_from =
+            (ready_record.unstable_from.0.min(low), ready_record.unstable_from.1.min(from));
     }
 
     /// Returns whether the peer is the leader.
@@ -291,9 +292,9 @@ impl PeerView {
 
     /// Records that `ready` has been taken but not advanced yet.
     pub fn set_outstanding_ready(&mut self, ready: &Ready) {
-        let ends = ready.entries.first().zip(ready.entries.last());
+        let first_and_last = ready.entries.first().zip(ready.entries.last());
         self.ready_record.outstanding_entries =
-            ends.map(|(first, last)| (first.index, LogId { term: last.term, index: last.index }));
+            first_and_last.map(|(first, last)| (first.index, LogId { term: last.term, index: last.index }));
         self.ready_record.is_outstanding = true;
     }
 

@@ -35,8 +35,8 @@ impl Bare {
         let installed = disk.view().base.index;
         let raft = Raft::new(config, disk)?;
         let (soft_state, hard_state) = (raft.soft_state(), raft.hard_state());
-        let handed = config.applied.max(installed);
-        Ok(Bare { raft, soft_state, hard_state, messages: Vec::new(), returned_commit_index: handed })
+        let returned_index = config.applied.max(installed);
+        Ok(Bare { raft, soft_state, hard_state, messages: Vec::new(), returned_commit_index: returned_index })
     }
 
     fn collect_messages(&mut self) {

@@ -97,14 +97,14 @@ impl Core {
     ///
     /// # Errors
     /// The errors of `RawNode::new`.
-    pub fn start(face: CoreApi, config: &Config, disk: Disk) -> raft::Result<Core> {
+    pub fn start(api: CoreApi, config: &Config, disk: Disk) -> raft::Result<Core> {
         if evidence::mode() == Mode::Read {
             record_or_replay::<raft::Result<()>>(|| Ok(()))?;
             return Ok(Core::Told(Box::new(disk)));
         }
         let mut started = None;
         record_or_replay::<raft::Result<()>>(|| {
-            started = Some(match face {
+            started = Some(match api {
                 CoreApi::Bare => Core::Bare(Box::new(Bare::new(config, disk)?)),
                 CoreApi::Raw => Core::Raw(Box::new(RawNode::new(config, disk)?)),
             });

@@ -59,56 +59,56 @@ pub fn search(
     budget: &Budget,
     allow: Allow,
     goal: Option<Goal>,
-    tried: &mut u64,
+    transition_count: &mut u64,
 ) -> Found {
     let mut first = start.clone();
     first.used = [0; 4];
     if goal.is_some_and(|goal| goal(&first)) {
         return Found::Goal(Box::new(first), Vec::new());
     }
-    let mut seen = VisitedSet::new();
+    let mut visited = VisitedSet::new();
     for id in first.ids() {
         first.digest(id);
     }
-    seen.insert(first.digest(0));
+    visited.insert(first.digest(0));
     // (parent, step) of each state; the first has none.
     let mut origins: Vec<(u32, Option<Step>)> = vec![(0, None)];
     let mut queue = VecDeque::from([(0u32, first)]);
-    let limit = *tried + budget.transitions;
+    let limit = *transition_count + budget.transitions;
     let mut steps = Vec::new();
-    while let Some((at, world)) = queue.pop_front() {
+    while let Some((state_index, world)) = queue.pop_front() {
         steps.clear();
         push_enabled_steps(&world, scope, budget, &mut steps);
         for &step in steps.iter().filter(|step| allow(&world, step.act)) {
-            if *tried >= limit || evidence::length() > EVIDENCE_BYTES_MAX {
+            if *transition_count >= limit || evidence::length() > EVIDENCE_BYTES_MAX {
                 return Found::Nothing;
             }
-            *tried += 1;
+            *transition_count += 1;
             let mut next = world.clone();
             charge_budget(&mut next, step);
-            let place = next.peer_of(step.act);
-            let taken = panics::catch(|| next.execute(step));
-            if let Some(wrong) = Wrong::of(taken, step, place) {
-                return Found::Wrong(Box::new(wrong), reconstruct_path(&origins, at, step));
+            let node = next.peer_of(step.act);
+            let result = panics::catch(|| next.execute(step));
+            if let Some(failure) = Wrong::of(result, step, node) {
+                return Found::Wrong(Box::new(failure), reconstruct_path(&origins, state_index, step));
             }
-            if !seen.insert(next.digest(place)) {
+            if !visited.insert(next.digest(node)) {
                 continue;
             }
             if goal.is_some_and(|goal| goal(&next)) {
-                return Found::Goal(Box::new(next), reconstruct_path(&origins, at, step));
+                return Found::Goal(Box::new(next), reconstruct_path(&origins, state_index, step));
             }
-            origins.push((at, Some(step)));
+            origins.push((state_index, Some(step)));
             queue.push_back((origins.len() as u32 - 1, next));
         }
     }
     Found::Nothing
 }
 
-fn reconstruct_path(origins: &[(u32, Option<Step>)], mut at: u32, last: Step) -> Vec<Step> {
+fn reconstruct_path(origins: &[(u32, Option<Step>)], mut state_index: u32, last: Step) -> Vec<Step> {
     let mut steps = vec![last];
-    while let (parent, Some(step)) = origins[at as usize] {
+    while let (parent, Some(step)) = origins[state_index as usize] {
         steps.push(step);
-        at = parent;
+        state_index = parent;
     }
     steps.reverse();
     steps
@@ -139,23 +139,23 @@ fn push_enabled_steps(world: &World, scope: &Scope, budget: &Budget, steps: &mut
         if crashes < budget.crashes && !matches!(act, Act::Crash { .. } | Act::Lose { .. } | Act::Hold(_)) {
             // Other crash points are redundant: a crash before the write equals not taking the step, and one
             // after sending equals a later crash.
-            for fuse in [Fuse::BeforeSync(1), Fuse::BeforeSend] {
-                steps.push(Step { act, fuse: Some(fuse) });
+            for crash_point in [Fuse::BeforeSync(1), Fuse::BeforeSend] {
+                steps.push(Step { act, fuse: Some(crash_point) });
             }
         }
     };
-    for flight in &world.net {
-        push(Act::Deliver { key: flight.key, again: false });
+    for in_flight in &world.net {
+        push(Act::Deliver { key: in_flight.key, again: false });
         if extras < budget.extras {
-            push(Act::Deliver { key: flight.key, again: true });
+            push(Act::Deliver { key: in_flight.key, again: true });
         }
     }
     for id in world.ids() {
-        let leads = world.is_leader(id);
-        if campaigns < budget.campaigns && !leads {
+        let is_leader = world.is_leader(id);
+        if campaigns < budget.campaigns && !is_leader {
             push(Act::Campaign(id));
         }
-        if extras < budget.extras && leads {
+        if extras < budget.extras && is_leader {
             push(Act::Beat(id));
         }
         if world.has_unsynced_ready(id) {
@@ -165,20 +165,20 @@ fn push_enabled_steps(world: &World, scope: &Scope, budget: &Budget, steps: &mut
             push(Act::Crash { node: id, keep: 0 });
         }
         if requests < budget.requests {
-            push_client_requests(world, scope, id, leads, &mut push);
+            push_client_requests(world, scope, id, is_leader, &mut push);
         }
     }
 }
 
-fn push_client_requests(world: &World, scope: &Scope, id: u64, leads: bool, push: &mut impl FnMut(Act)) {
-    if scope.proposals && leads {
+fn push_client_requests(world: &World, scope: &Scope, id: u64, is_leader: bool, push: &mut impl FnMut(Act)) {
+    if scope.proposals && is_leader {
         push(Act::Propose(id));
     }
     if scope.snapshots && world.host(id).disk().view().applied.index > world.host(id).disk().view().base.index
     {
         push(Act::Compact(id));
     }
-    for other in world.ids().filter(|&other| leads && other != id) {
+    for other in world.ids().filter(|&other| is_leader && other != id) {
         if scope.transfers {
             push(Act::Transfer { at: id, to: other });
         }

@@ -27,8 +27,8 @@ pub enum Wrong {
 impl Wrong {
     /// Converts `taken`, the result of executing `step` at peer `node`, into a failure: a rule violation or a
     /// panic. Returns `None` if the step succeeded.
-    pub fn of(taken: Result<Result<(), Violation>, Panic>, step: Step, node: u64) -> Option<Wrong> {
-        match taken {
+    pub fn of(result: Result<Result<(), Violation>, Panic>, step: Step, node: u64) -> Option<Wrong> {
+        match result {
             Ok(Ok(())) => None,
             Ok(Err(violation)) => Some(Wrong::Broken(violation)),
             Err(panic) => Some(Wrong::Panicked { panic, node, step }),

@@ -45,9 +45,9 @@ impl Hasher for DigestHasher {
 
 /// Returns a key that identifies a message by its contents.
 pub fn message_key(message: &Message) -> u64 {
-    let mut fold = DigestHasher::default();
-    message.hash(&mut fold);
-    fold.finish()
+    let mut hasher = DigestHasher::default();
+    message.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// A hash set of the digests of visited states. It is kept at most half full.

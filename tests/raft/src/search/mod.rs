@@ -71,8 +71,8 @@ impl SearchTest {
         stories: &'static [Story],
     ) -> SearchTest {
         // A schedule lists every step, so the profile does not matter.
-        let told = SimTest { name, face, profile: Profile::MEMBERSHIP };
-        SearchTest { name, face, scope, walks, stories, told }
+        let simulation = SimTest { name, face, profile: Profile::MEMBERSHIP };
+        SearchTest { name, face, scope, walks, stories, told: simulation }
     }
 
     /// Creates the test that explores event orders for part 2aa of the course, which covers elections only.
@@ -132,58 +132,59 @@ impl Search for SearchTest {
 ///
 /// `layers` selects which groups of checks are enabled. The numbers of runs and events are added to `cost`.
 fn search(test: &SearchTest, base_seed: u64, layers: Layers, cost: &mut Cost) -> Verdict {
-    for story in test.stories {
-        if let Some((wrong, run)) = run_scenario(test, story, layers, cost) {
-            return report_failure(test, wrong, run, layers, cost);
+    for scenario in test.stories {
+        if let Some((failure, run)) = run_scenario(test, scenario, layers, cost) {
+            return report_failure(test, failure, run, layers, cost);
         }
     }
     for seed in (0..test.walks).take_while(|_| evidence::length() < EVIDENCE_BYTES_MAX) {
-        if let Some((wrong, run)) = run_random_walk(test, base_seed, seed, layers, cost) {
-            return report_failure(test, wrong, run, layers, cost);
+        if let Some((failure, run)) = run_random_walk(test, base_seed, seed, layers, cost) {
+            return report_failure(test, failure, run, layers, cost);
         }
     }
     // If the evidence limit ended the walks early, their lack of progress proves nothing.
-    let is_cut_short = evidence::length() >= EVIDENCE_BYTES_MAX;
-    check_enough_activity(test, cost).filter(|_| !is_cut_short).unwrap_or(Verdict::Passed)
+    let is_evidence_full = evidence::length() >= EVIDENCE_BYTES_MAX;
+    check_enough_activity(test, cost).filter(|_| !is_evidence_full).unwrap_or(Verdict::Passed)
 }
 
-fn scenario_tuning(story: &Story) -> Tuning {
-    Tuning { max_message_bytes: if story.single { 0 } else { 1 << 20 }, max_inflight_messages: 8 }
+fn scenario_tuning(scenario: &Story) -> Tuning {
+    Tuning { max_message_bytes: if scenario.single { 0 } else { 1 << 20 }, max_inflight_messages: 8 }
 }
 
 fn run_scenario(
     test: &SearchTest,
-    story: &Story,
+    scenario: &Story,
     layers: Layers,
     cost: &mut Cost,
 ) -> Option<(Wrong, FailingRun)> {
-    let tuning = scenario_tuning(story);
-    let mut run = FailingRun { scope: test.scope, start: story.start, tuning, steps: Vec::new(), seed: None };
-    let begun = panics::catch(|| World::new(test.face, &test.scope, story.start, tuning, layers));
-    let mut world = match begun {
+    let tuning = scenario_tuning(scenario);
+    let mut run =
+        FailingRun { scope: test.scope, start: scenario.start, tuning, steps: Vec::new(), seed: None };
+    let started = panics::catch(|| World::new(test.face, &test.scope, scenario.start, tuning, layers));
+    let mut world = match started {
         Ok(Ok(world)) => world,
         Ok(Err(violation)) => return Some((Wrong::Broken(violation), run)),
         Err(panic) => return Some((startup_failure(panic), run)),
     };
     cost.runs += 1;
-    for &(allow, goal) in story.stages {
+    for &(allow, goal) in scenario.stages {
         match bfs::search(&world, &test.scope, &ON_THE_WAY, allow, Some(goal), &mut cost.events) {
             Found::Goal(next, steps) => {
                 world = *next;
                 run.steps.extend(steps);
             }
-            Found::Wrong(wrong, steps) => {
+            Found::Wrong(failure, steps) => {
                 run.steps.extend(steps);
-                return Some((*wrong, run));
+                return Some((*failure, run));
             }
             // An implementation that does not reach this goal is left to the walks.
             Found::Nothing => return None,
         }
     }
-    match bfs::search(&world, &test.scope, &story.budget, story.allow, None, &mut cost.events) {
-        Found::Wrong(wrong, steps) => {
+    match bfs::search(&world, &test.scope, &scenario.budget, scenario.allow, None, &mut cost.events) {
+        Found::Wrong(failure, steps) => {
             run.steps.extend(steps);
-            Some((*wrong, run))
+            Some((*failure, run))
         }
         Found::Goal(..) | Found::Nothing => None,
     }
@@ -208,7 +209,7 @@ fn run_random_walk(
     cost.runs += 1;
     let steps = &mut run.steps;
     let mut node = 0;
-    let walked = panics::catch(|| {
+    let result = panics::catch(|| {
         let mut world = World::new(test.face, walker.scope(), walker.start, walker.tuning, layers)?;
         for _ in 0..walker.length {
             let step = walker.choose(&world);
@@ -224,32 +225,34 @@ fn run_random_walk(
     });
     cost.events += run.steps.len() as u64;
     let last = run.steps.last().copied().unwrap_or(Step { act: Act::Campaign(0), fuse: None });
-    Wrong::of(walked, last, node).map(|wrong| (wrong, run))
+    Wrong::of(result, last, node).map(|failure| (failure, run))
 }
 
 /// Executes `steps` on a new Raft group that has the initial state of `run`. If a step violates a rule or
 /// panics, returns that failure and the number of steps executed, including the failing one.
 fn replay(test: &SearchTest, run: &FailingRun, steps: &[Step], layers: Layers) -> Option<(Wrong, usize)> {
-    let mut done = 0;
+    let mut step_count = 0;
     let mut node = 0;
     let replayed = panics::catch(|| {
         let mut world = World::new(test.face, &run.scope, run.start, run.tuning, layers)?;
         for step in steps {
             node = world.peer_of(step.act);
-            done += 1;
+            step_count += 1;
             world.execute(*step)?;
         }
         Ok(())
     });
-    let last = steps.get(done.max(1) - 1).copied().unwrap_or(Step { act: Act::Campaign(0), fuse: None });
-    Wrong::of(replayed, last, node).map(|wrong| (wrong, done))
+    let last =
+        steps.get(step_count.max(1) - 1).copied().unwrap_or(Step { act: Act::Campaign(0), fuse: None });
+    Wrong::of(replayed, last, node).map(|failure| (failure, step_count))
 }
 
 /// Shrinks the failing sequence of events `run` by removing steps, as long as it still ends with the same
 /// failure as `wrong`.
-fn shrink(test: &SearchTest, run: &mut FailingRun, wrong: &Wrong, layers: Layers) {
-    let name = wrong.name();
-    let fails = |steps: &[Step]| replay(test, run, steps, layers).filter(|(wrong, _)| wrong.name() == name);
+fn shrink(test: &SearchTest, run: &mut FailingRun, failure: &Wrong, layers: Layers) {
+    let name = failure.name();
+    let reproduce =
+        |steps: &[Step]| replay(test, run, steps, layers).filter(|(failure, _)| failure.name() == name);
     let mut steps = run.steps.clone();
     let mut size = steps.len().div_ceil(2);
     while size > 0 {
@@ -258,9 +261,9 @@ fn shrink(test: &SearchTest, run: &mut FailingRun, wrong: &Wrong, layers: Layers
         while at < steps.len() {
             let mut candidate = steps.clone();
             candidate.drain(at..(at + size).min(candidate.len()));
-            match fails(&candidate) {
-                Some((_, done)) => {
-                    candidate.truncate(done);
+            match reproduce(&candidate) {
+                Some((_, step_count)) => {
+                    candidate.truncate(step_count);
                     steps = candidate;
                     smaller = true;
                 }
@@ -277,7 +280,7 @@ fn shrink(test: &SearchTest, run: &mut FailingRun, wrong: &Wrong, layers: Layers
     for at in 0..steps.len() {
         let mut candidate = steps.clone();
         candidate[at].fuse = None;
-        if steps[at].fuse.is_some() && fails(&candidate).is_some() {
+        if steps[at].fuse.is_some() && reproduce(&candidate).is_some() {
             steps = candidate;
         }
     }
@@ -286,37 +289,38 @@ fn shrink(test: &SearchTest, run: &mut FailingRun, wrong: &Wrong, layers: Layers
 
 fn report_failure(
     test: &SearchTest,
-    wrong: Wrong,
+    cause: Wrong,
     mut run: FailingRun,
     layers: Layers,
     cost: &Cost,
 ) -> Verdict {
-    if let Some(text) = wrong.not_implemented() {
+    if let Some(text) = cause.not_implemented() {
         return Verdict::NotImplemented(text.to_owned());
     }
-    if matches!(&wrong, Wrong::Panicked { panic, .. } if panic.is_interruption()) {
+    if matches!(&cause, Wrong::Panicked { panic, .. } if panic.is_interruption()) {
         // The last step hangs, so only those before it can be replayed.
         run.steps.pop();
-        let story = report::tell(test.face, &run.scope, run.start, run.tuning, &run.steps, layers).lines;
-        let (findings, kind) = report::findings(&wrong, Vec::new());
+        let event_log = report::tell(test.face, &run.scope, run.start, run.tuning, &run.steps, layers).lines;
+        let (findings, kind) = report::findings(&cause, Vec::new());
         let events = run.steps.len() as u64;
-        let failure = Failure { kind, findings, story, seed: None, plan: None, events, passed_before: 0 };
+        let failure =
+            Failure { kind, findings, story: event_log, seed: None, plan: None, events, passed_before: 0 };
         return Verdict::Failed(Box::new(failure));
     }
-    let Some((again, _)) = replay(test, &run, &run.steps, layers) else {
-        return Verdict::Failed(Box::new(report::not_deterministic(&wrong, run.seed, cost)));
+    let Some((replayed, _)) = replay(test, &run, &run.steps, layers) else {
+        return Verdict::Failed(Box::new(report::not_deterministic(&cause, run.seed, cost)));
     };
-    if again.name() == wrong.name() {
-        shrink(test, &mut run, &wrong, layers);
+    if replayed.name() == cause.name() {
+        shrink(test, &mut run, &cause, layers);
     }
-    let told = report::tell(test.face, &run.scope, run.start, run.tuning, &run.steps, layers);
-    let (findings, kind) = report::findings(told.wrong.as_ref().unwrap_or(&wrong), told.advice);
+    let narration = report::tell(test.face, &run.scope, run.start, run.tuning, &run.steps, layers);
+    let (findings, kind) = report::findings(narration.wrong.as_ref().unwrap_or(&cause), narration.advice);
     Verdict::Failed(Box::new(Failure {
         kind,
         findings,
-        story: told.lines,
+        story: narration.lines,
         seed: run.seed,
-        plan: schedule::to_plan(&test.told, &run, &wrong, layers),
+        plan: schedule::to_plan(&test.told, &run, &cause, layers),
         events: run.steps.len() as u64,
         passed_before: run.seed.unwrap_or(0),
     }))
@@ -326,9 +330,9 @@ fn report_failure(
 /// too few entries. Otherwise an implementation that does nothing would pass, since it violates no safety
 /// rule.
 fn check_enough_activity(test: &SearchTest, cost: &Cost) -> Option<Verdict> {
-    let enough = test.walks < 100
+    let has_enough_activity = test.walks < 100
         || (cost.ticks > test.walks / 4 && (!test.scope.proposals || cost.committed > test.walks));
-    if enough {
+    if has_enough_activity {
         return None;
     }
     let seen = format!(

@@ -23,25 +23,25 @@ pub struct Told {
 /// Executes `steps` on a new Raft group in the state `start`, to describe a failure that a search has found.
 /// Returns an event log with one line per step, and the failure if it occurs again.
 pub fn tell(
-    face: CoreApi,
+    api: CoreApi,
     scope: &Scope,
     start: Start,
     tuning: Tuning,
     steps: &[Step],
     layers: Layers,
 ) -> Told {
-    let mut told = Told { lines: Vec::new(), wrong: None, advice: Vec::new() };
-    let begun = panics::catch(|| World::new(face, scope, start, tuning, layers));
-    let nothing = Step { act: Act::Campaign(0), fuse: None };
-    let mut world = match begun {
+    let mut narration = Told { lines: Vec::new(), wrong: None, advice: Vec::new() };
+    let started = panics::catch(|| World::new(api, scope, start, tuning, layers));
+    let placeholder_step = Step { act: Act::Campaign(0), fuse: None };
+    let mut world = match started {
         Ok(Ok(world)) => world,
         other => {
-            told.wrong = Wrong::of(other.map(|begun| begun.map(|_| ())), nothing, 0);
-            return told;
+            narration.wrong = Wrong::of(other.map(|started| started.map(|_| ())), placeholder_step, 0);
+            return narration;
         }
     };
     if let Start::Logs { term, logs } = start {
-        told.lines.push(format!(
+        narration.lines.push(format!(
             "at the start, all peers are in term {term}, and their logs have entries of these terms: \
                  {logs:?}"
         ));
@@ -50,28 +50,28 @@ pub fn tell(
         if !world.is_enabled(step.act) {
             continue;
         }
-        let number = told.lines.len() + 1;
-        let place = world.peer_of(step.act);
-        let what = describe(&world, step);
-        let before = (place > 0).then(|| world.status(place));
-        let taken = panics::catch(|| world.execute(step));
-        if let Some(wrong) = Wrong::of(taken, step, place) {
-            told.lines.push(format!("{number}. {what} ⇒ {}", failure_headline(&wrong)));
-            told.wrong = Some(wrong);
+        let number = narration.lines.len() + 1;
+        let node = world.peer_of(step.act);
+        let description = describe(&world, step);
+        let before = (node > 0).then(|| world.status(node));
+        let result = panics::catch(|| world.execute(step));
+        if let Some(failure) = Wrong::of(result, step, node) {
+            narration.lines.push(format!("{number}. {description} ⇒ {}", failure_headline(&failure)));
+            narration.wrong = Some(failure);
             break;
         }
         let change =
-            before.map_or(String::new(), |before| describe_status_change(&before, &world.status(place)));
-        told.lines.push(format!("{number}. {what}{change}"));
+            before.map_or(String::new(), |before| describe_status_change(&before, &world.status(node)));
+        narration.lines.push(format!("{number}. {description}{change}"));
     }
     story::note_options("all peers", &world.config(1), &raft::Config::new(1));
-    told.lines.splice(..0, story::take_options());
-    told.advice = world.checker.findings().to_vec();
-    told
+    narration.lines.splice(..0, story::take_options());
+    narration.advice = world.checker.findings().to_vec();
+    narration
 }
 
-fn failure_headline(wrong: &Wrong) -> String {
-    match wrong {
+fn failure_headline(failure: &Wrong) -> String {
+    match failure {
         Wrong::Broken(violation) => format!("violates {}: {}", violation.rule.id, violation.rule.title),
         Wrong::Panicked { panic, .. } => format!("panics at {}", panic.place),
     }
@@ -79,10 +79,10 @@ fn failure_headline(wrong: &Wrong) -> String {
 
 fn describe(world: &World, step: Step) -> String {
     let message = |key: u64| {
-        let flight = world.net.iter().find(|flight| flight.key == key);
-        flight.map_or(String::new(), |flight| describe_message(&flight.message))
+        let in_flight = world.net.iter().find(|in_flight| in_flight.key == key);
+        in_flight.map_or(String::new(), |in_flight| describe_message(&in_flight.message))
     };
-    let what = match step.act {
+    let description = match step.act {
         Act::Deliver { key, again: false } => format!("{} arrives", message(key)),
         Act::Deliver { key, again: true } => {
             format!("{} arrives, and a duplicate stays in flight", message(key))
@@ -115,14 +115,14 @@ fn describe(world: &World, step: Step) -> String {
             )
         }
     };
-    let fuse = match step.fuse {
+    let crash_text = match step.fuse {
         None => "",
         Some(Fuse::BeforeWrite) => "; it crashes before it writes anything, and restarts",
         Some(Fuse::BeforeSync(_)) => "; it crashes before the sync, and restarts",
         Some(Fuse::BeforeSend) => "; it crashes between the sync and sending, and restarts",
         Some(Fuse::BeforeApply) => "; it crashes after sending, and restarts",
     };
-    format!("{what}{fuse}")
+    format!("{description}{crash_text}")
 }
 
 fn describe_status_change(before: &raft::Status, after: &raft::Status) -> String {
@@ -144,8 +144,8 @@ fn describe_status_change(before: &raft::Status, after: &raft::Status) -> String
 
 /// Returns the report entries for the failure `wrong` and for the violated recommendations `advice`, with the
 /// root cause first. Also returns the kind of failure.
-pub fn findings(wrong: &Wrong, advice: Vec<Violation>) -> (Vec<Finding>, FailureKind) {
-    let (first, kind) = match wrong {
+pub fn findings(failure: &Wrong, advice: Vec<Violation>) -> (Vec<Finding>, FailureKind) {
+    let (first, kind) = match failure {
         Wrong::Broken(violation) => (violation.to_finding(), FailureKind::Broken),
         Wrong::Panicked { panic, node, .. } => {
             let kind = if panic.is_ours() { FailureKind::Harness } else { FailureKind::Panicked };
@@ -157,7 +157,7 @@ pub fn findings(wrong: &Wrong, advice: Vec<Violation>) -> (Vec<Finding>, Failure
     (findings, kind)
 }
 
-fn panic_finding(message: &str, place: &str, node: u64) -> Finding {
+fn panic_finding(message: &str, location: &str, node: u64) -> Finding {
     Finding {
         rule: "panic".to_owned(),
         title: "the code does not panic".to_owned(),
@@ -165,7 +165,7 @@ fn panic_finding(message: &str, place: &str, node: u64) -> Finding {
         layer: "panic".to_owned(),
         section: "reading-a-failure.md#your-code-panicked".to_owned(),
         promised: "no message, in whatever order, makes a peer panic".to_owned(),
-        seen: format!("{place}: {message}"),
+        seen: format!("{location}: {message}"),
         why: "a panic takes the whole store down, and the store restarts with the same log".to_owned(),
         node,
     }
@@ -173,8 +173,8 @@ fn panic_finding(message: &str, place: &str, node: u64) -> Finding {
 
 /// Builds the report that the Raft implementation is not deterministic: a sequence of steps first caused the
 /// failure `wrong`, but did not fail when it was replayed.
-pub fn not_deterministic(wrong: &Wrong, seed: Option<u64>, cost: &Cost) -> Failure {
-    let (mut findings, _) = findings(wrong, Vec::new());
+pub fn not_deterministic(failure: &Wrong, seed: Option<u64>, cost: &Cost) -> Failure {
+    let (mut findings, _) = findings(failure, Vec::new());
     findings.insert(
         0,
         Finding {
@@ -184,7 +184,10 @@ pub fn not_deterministic(wrong: &Wrong, seed: Option<u64>, cost: &Cost) -> Failu
             layer: "determinism".to_owned(),
             section: "reading-a-failure.md#not-deterministic".to_owned(),
             promised: "a peer's behaviour is decided by its configuration, its disk and its input alone".to_owned(),
-            seen: format!("{}, but the same steps did not fail when they were replayed", failure_headline(wrong)),
+            seen: format!(
+                "{}, but the same steps did not fail when they were replayed",
+                failure_headline(failure)
+            ),
             why: "a failure that cannot be repeated cannot be understood. Usual causes: iterating a HashMap, a static, the \
                   clock, a random generator that is not seeded from Config::seed"
                 .to_owned(),

@@ -20,7 +20,7 @@ use crate::sim::schedule::deliver;
 ///
 /// Returns `None` if the simulator cannot reproduce the failure. This happens if it does not support one of
 /// the steps, or executes one differently.
-pub fn to_plan(test: &SimTest, run: &FailingRun, wrong: &Wrong, layers: Layers) -> Option<Plan> {
+pub fn to_plan(test: &SimTest, run: &FailingRun, failure: &Wrong, layers: Layers) -> Option<Plan> {
     let schedule = panics::catch(|| to_schedule(test, run, layers)).ok().flatten()?;
     let (start_term, start_logs) = match run.start {
         Start::Fresh => (0, Vec::new()),
@@ -44,12 +44,12 @@ pub fn to_plan(test: &SimTest, run: &FailingRun, wrong: &Wrong, layers: Layers) 
         operations: Vec::new(),
         schedule,
     };
-    let told = test.play(&plan, layers, false).result.err()?;
-    let same = match wrong {
-        Wrong::Broken(violation) => told.rule() == violation.rule.id,
-        Wrong::Panicked { panic, .. } => told.rule() == format!("panic at {}", panic.place),
+    let replayed = test.play(&plan, layers, false).result.err()?;
+    let is_same_failure = match failure {
+        Wrong::Broken(violation) => replayed.rule() == violation.rule.id,
+        Wrong::Panicked { panic, .. } => replayed.rule() == format!("panic at {}", panic.place),
     };
-    same.then_some(plan)
+    is_same_failure.then_some(plan)
 }
 
 /// Translates `run`, a failing sequence of events that a search has found, into the simulator's replay steps.
@@ -63,11 +63,11 @@ fn to_schedule(test: &SimTest, run: &FailingRun, layers: Layers) -> Option<Vec<S
             continue;
         }
         let (node, sent) = (world.peer_of(step.act), world.sent);
-        let told = to_replay_steps(&world, step.act)?;
+        let replay_steps = to_replay_steps(&world, step.act)?;
         // The last step violates the rule, possibly in the middle of a call.
-        let taken = panics::catch(|| world.execute(step));
-        if let Some(fuse) = step.fuse {
-            let (calls, keep) = match fuse {
+        let result = panics::catch(|| world.execute(step));
+        if let Some(crash_point) = step.fuse {
+            let (calls, keep) = match crash_point {
                 Fuse::BeforeWrite => (0, 0),
                 Fuse::BeforeSync(keep) => (1, u64::from(keep)),
                 Fuse::BeforeSend => (2, u64::MAX),
@@ -75,11 +75,11 @@ fn to_schedule(test: &SimTest, run: &FailingRun, layers: Layers) -> Option<Vec<S
             };
             steps.push(Step::CrashAtSeam { node, calls, keep });
         }
-        steps.extend(told);
+        steps.extend(replay_steps);
         if step.fuse.is_some() || matches!(step.act, Act::Crash { .. }) {
             steps.push(Step::Start { node });
         }
-        if !matches!(taken, Ok(Ok(()))) {
+        if !matches!(result, Ok(Ok(()))) {
             break;
         }
     }
@@ -87,10 +87,10 @@ fn to_schedule(test: &SimTest, run: &FailingRun, layers: Layers) -> Option<Vec<S
 }
 
 fn to_replay_steps(world: &World, act: act::Act) -> Option<Vec<Step>> {
-    let one = match act {
+    let step = match act {
         Act::Deliver { key, .. } => {
-            let flight = world.net.iter().find(|flight| flight.key == key)?;
-            deliver(flight.message.from, &flight.message)
+            let in_flight = world.net.iter().find(|in_flight| in_flight.key == key)?;
+            deliver(in_flight.message.from, &in_flight.message)
         }
         // A schedule needs no step for a loss, because a message that no step delivers is lost.
         Act::Lose { .. } => return Some(Vec::new()),
@@ -113,5 +113,5 @@ fn to_replay_steps(world: &World, act: act::Act) -> Option<Vec<Step>> {
         }
         Act::Report { at, peer, failed } => Step::Report { node: at, to: peer, what: 1 + u8::from(failed) },
     };
-    Some(vec![one])
+    Some(vec![step])
 }

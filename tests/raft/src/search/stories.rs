@@ -45,7 +45,7 @@ fn allow_all(_: &World, _: Act) -> bool {
 
 fn delivered_message(world: &World, act: Act) -> Option<&Message> {
     let Act::Deliver { key, .. } = act else { return None };
-    world.net.iter().find(|flight| flight.key == key).map(|flight| flight.message.as_ref())
+    world.net.iter().find(|in_flight| in_flight.key == key).map(|in_flight| in_flight.message.as_ref())
 }
 
 /// A filter that restricts message deliveries to the peers in `group`. If `act` delivers a message, returns
@@ -135,7 +135,8 @@ fn is_transfer_in_progress(world: &World) -> bool {
     world.status(1).transferee == 2 || world.status(1).role != Role::Leader
 }
 
-const FREE: Budget = Budget { campaigns: 2, requests: 1, crashes: 0, extras: 1, transitions: 30_000 };
+const EXPLORATION_BUDGET: Budget =
+    Budget { campaigns: 2, requests: 1, crashes: 0, extras: 1, transitions: 30_000 };
 
 /// The scenario that detects a peer that forgets its vote in a crash, and so votes twice in one term. It
 /// tries the orders of events in which up to two elections start and one peer crashes at any moment.
@@ -171,7 +172,7 @@ pub const OLD_LEADER: Story = Story {
         (helps_elect_peer_2, is_peer_2_elected),
     ],
     allow: allow_all,
-    budget: FREE,
+    budget: EXPLORATION_BUDGET,
 };
 
 /// The search scenario of figure 8 of the Raft paper, in which an entry of an old term is on a majority and

@@ -7,7 +7,7 @@ use verdict::{Cost, Layers};
 use super::SearchTest;
 use super::hash::VisitedSet;
 
-fn passes(mut test: SearchTest) -> Cost {
+fn assert_passes(mut test: SearchTest) -> Cost {
     test.walks = 200;
     let (verdict, cost) = test.run(1, Layers::ALL);
     assert!(matches!(verdict, Verdict::Passed), "{}: {verdict:?}", test.name);
@@ -15,7 +15,7 @@ fn passes(mut test: SearchTest) -> Cost {
 }
 
 #[test]
-fn the_reference_passes_in_every_scope() {
+fn reference_solution_passes_the_search_in_every_scope() {
     let tests = [
         SearchTest::election("e"),
         SearchTest::replication("r"),
@@ -24,7 +24,7 @@ fn the_reference_passes_in_every_scope() {
         SearchTest::membership("m"),
     ];
     for test in tests {
-        let cost = passes(test);
+        let cost = assert_passes(test);
         assert!(cost.events > 10_000 && cost.messages > 1_000, "{}: {cost:?}", test.name);
     }
 }
@@ -32,12 +32,12 @@ fn the_reference_passes_in_every_scope() {
 #[test]
 fn the_same_seed_gives_the_same_search() {
     let test = SearchTest::membership("m");
-    assert_eq!(passes(test), passes(test));
+    assert_eq!(assert_passes(test), assert_passes(test));
 }
 
 #[test]
-fn a_state_is_new_once() {
-    let mut seen = VisitedSet::new();
-    assert!((0..10_000).all(|digest| seen.insert(digest * 7 + 1)));
-    assert!((0..10_000).all(|digest| !seen.insert(digest * 7 + 1)));
+fn visited_set_reports_each_state_as_new_only_once() {
+    let mut visited = VisitedSet::new();
+    assert!((0..10_000).all(|digest| visited.insert(digest * 7 + 1)));
+    assert!((0..10_000).all(|digest| !visited.insert(digest * 7 + 1)));
 }

@@ -87,24 +87,24 @@ impl Walker {
             ranks.iter_mut().flatten().for_each(|rank| *rank = rng.next_u64());
             ranks
         });
-        let mut some = |allowed: bool, most: usize| {
-            if allowed && rng.percent_chance(60) { rng.below(most + 1) } else { 0 }
+        let mut draw_weight = |allowed: bool, max: usize| {
+            if allowed && rng.percent_chance(60) { rng.below(max + 1) } else { 0 }
         };
-        let odds = StepWeights {
-            campaign: 20 + some(true, 120),
-            heartbeat: 30 + some(true, 80),
-            propose: if scope.proposals { 30 + some(true, 150) } else { 0 },
-            crash: some(true, 40),
-            stall_disk: some(true, 60),
-            stall_apply: some(scope.proposals, 60),
-            wait: some(scope.transfers, 20),
-            drop_message: some(true, 120),
-            compact: some(scope.snapshots, 120),
-            transfer: some(scope.transfers, 60),
-            conf_change: some(scope.membership, 60),
-            report: some(scope.snapshots, 40),
-            duplicate: some(true, 150),
-            crash_in_ready: some(true, 60),
+        let weights = StepWeights {
+            campaign: 20 + draw_weight(true, 120),
+            heartbeat: 30 + draw_weight(true, 80),
+            propose: if scope.proposals { 30 + draw_weight(true, 150) } else { 0 },
+            crash: draw_weight(true, 40),
+            stall_disk: draw_weight(true, 60),
+            stall_apply: draw_weight(scope.proposals, 60),
+            wait: draw_weight(scope.transfers, 20),
+            drop_message: draw_weight(true, 120),
+            compact: draw_weight(scope.snapshots, 120),
+            transfer: draw_weight(scope.transfers, 60),
+            conf_change: draw_weight(scope.membership, 60),
+            report: draw_weight(scope.snapshots, 40),
+            duplicate: draw_weight(true, 150),
+            crash_in_ready: draw_weight(true, 60),
         };
         let tuning = Tuning {
             max_message_bytes: if rng.percent_chance(50) { 0 } else { 1 << 20 },
@@ -123,82 +123,83 @@ impl Walker {
             _ => scope.voters,
         };
         let scope = Scope { voters, ..*scope };
-        Walker { rng, scope, link_priorities: ranks, weights: odds, length, start, tuning }
+        Walker { rng, scope, link_priorities: ranks, weights, length, start, tuning }
     }
 
     /// Chooses the next step of the random walk, given the state `world` of the Raft group. The step may
     /// include a crash while the peer handles it.
     pub fn choose(&mut self, world: &World) -> Step {
         let act = self.choose_action(world);
-        let fuse = (self.rng.below(1000) < self.weights.crash_in_ready).then(|| match self.rng.below(4) {
-            0 => Fuse::BeforeWrite,
-            1 => Fuse::BeforeSync(self.rng.below(4) as u8),
-            2 => Fuse::BeforeSend,
-            _ => Fuse::BeforeApply,
-        });
-        Step { act, fuse }
+        let crash_point =
+            (self.rng.below(1000) < self.weights.crash_in_ready).then(|| match self.rng.below(4) {
+                0 => Fuse::BeforeWrite,
+                1 => Fuse::BeforeSync(self.rng.below(4) as u8),
+                2 => Fuse::BeforeSend,
+                _ => Fuse::BeforeApply,
+            });
+        Step { act, fuse: crash_point }
     }
 
     fn choose_action(&mut self, world: &World) -> Act {
         let StepWeights {
             campaign,
-            heartbeat: beat,
+            heartbeat,
             propose,
             crash,
-            stall_disk: hold,
+            stall_disk,
             stall_apply: lag,
             wait,
-            drop_message: lose,
+            drop_message,
             compact,
             transfer,
             conf_change: change,
             report,
             ..
         } = self.weights;
-        let mut at = self.rng.below(1000);
-        let mut hit = |odds: usize| {
-            let hit = at < odds;
-            at = at.wrapping_sub(odds);
-            hit
+        let mut draw = self.rng.below(1000);
+        let mut is_chosen = |weight: usize| {
+            let is_hit = draw < weight;
+            draw = draw.wrapping_sub(weight);
+            is_hit
         };
-        if hit(campaign) {
+        if is_chosen(campaign) {
             return Act::Campaign(self.choose_peer(world));
         }
-        if hit(beat) {
+        if is_chosen(heartbeat) {
             return Act::Beat(self.leader(world));
         }
-        if hit(propose) {
+        if is_chosen(propose) {
             return Act::Propose(self.leader(world));
         }
-        if hit(crash) {
+        if is_chosen(crash) {
             return Act::Crash { node: self.choose_peer(world), keep: self.rng.below(4) as u8 };
         }
-        if hit(hold) {
+        if is_chosen(stall_disk) {
             let node = self.choose_peer(world);
             return if world.has_unsynced_ready(node) { Act::Release(node) } else { Act::Hold(node) };
         }
-        if hit(lag) {
+        if is_chosen(lag) {
             return Act::Lag(self.choose_peer(world));
         }
-        if hit(wait) {
+        if is_chosen(wait) {
             return Act::Wait(self.leader(world));
         }
-        if hit(compact) {
+        if is_chosen(compact) {
             return Act::Compact(self.choose_peer(world));
         }
-        if hit(transfer) {
+        if is_chosen(transfer) {
             return Act::Transfer { at: self.leader(world), to: self.choose_peer(world) };
         }
-        if hit(change) {
+        if is_chosen(change) {
             return self.choose_conf_change(world);
         }
-        if hit(report) {
-            let (at, peer, failed) =
+        if is_chosen(report) {
+            let (leader_id, peer, failed) =
                 (self.leader(world), self.choose_peer(world), self.rng.percent_chance(50));
-            return Act::Report { at, peer, failed };
+            return Act::Report { at: leader_id, peer, failed };
         }
         let Some(key) = self.choose_message(world) else { return Act::Campaign(self.choose_peer(world)) };
-        if hit(lose) {
+        if is_chosen(drop_message) {
             return Act::Lose { key };
         }
         Act::Deliver { key, again: self.rng.below(1000) < self.weights.duplicate }
@@ -206,17 +207,17 @@ impl Walker {
 
     fn choose_conf_change(&mut self, world: &World) -> Act {
         let kinds = [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode];
-        let at = self.leader(world);
+        let leader_id = self.leader(world);
         let node = self.choose_peer(world);
         let mut kind = kinds[self.rng.below(3)];
-        let voters = world.host(at).conf_state().voters;
+        let voters = world.host(leader_id).conf_state().voters;
         if voters.len() <= 2 && kind != ConfChangeType::AddNode {
             kind = ConfChangeType::AddNode;
         }
         if kind == ConfChangeType::AddLearnerNode && voters.contains(&node) {
             kind = ConfChangeType::RemoveNode;
         }
-        Act::Change { at, kind: kind as i32, node }
+        Act::Change { at: leader_id, kind: kind as i32, node }
     }
 
     fn choose_peer(&mut self, world: &World) -> u64 {

@@ -25,7 +25,7 @@ use crate::host::Host;
 /// forever. No correct peer reaches it.
 const ROUNDS_MAX: usize = 64;
 /// Maximum number of in-flight messages. Beyond it, the network drops the oldest.
-const FLIGHTS_MAX: usize = 48;
+const IN_FLIGHT_MAX: usize = 48;
 
 /// One peer of the group that a search explores, with its pending writes and unapplied entries.
 #[derive(Clone, Default)]
@@ -183,7 +183,9 @@ impl World {
     /// Returns whether `act` is possible now, for example whether its message is in flight.
     pub fn is_enabled(&self, act: Act) -> bool {
         match act {
-            Act::Deliver { key, .. } | Act::Lose { key } => self.net.iter().any(|flight| flight.key == key),
+            Act::Deliver { key, .. } | Act::Lose { key } => {
+                self.net.iter().any(|in_flight| in_flight.key == key)
+            }
             _ => true,
         }
     }
@@ -192,9 +194,11 @@ impl World {
     /// receiver. Returns 0 if the event involves no peer, as when the network drops a message.
     pub fn peer_of(&self, act: Act) -> u64 {
         match act {
-            Act::Deliver { key, .. } => {
-                self.net.iter().find(|flight| flight.key == key).map_or(0, |flight| flight.message.to)
-            }
+            Act::Deliver { key, .. } => self
+                .net
+                .iter()
+                .find(|in_flight| in_flight.key == key)
+                .map_or(0, |in_flight| in_flight.message.to),
             Act::Lose { .. } => 0,
             Act::Campaign(id) | Act::Beat(id) | Act::Wait(id) | Act::Propose(id) => id,
             Act::Hold(id) | Act::Release(id) | Act::Lag(id) | Act::Compact(id) => id,
@@ -277,9 +281,9 @@ impl World {
 
     /// Removes the in-flight message whose hash is `key` from the network, and returns it. If `again` is set,
     /// a duplicate stays in the network.
-    fn take_message(&mut self, key: u64, again: bool) -> Option<Arc<Message>> {
-        let at = self.net.iter().position(|flight| flight.key == key)?;
-        if again {
+    fn take_message(&mut self, key: u64, keep_copy: bool) -> Option<Arc<Message>> {
+        let at = self.net.iter().position(|in_flight| in_flight.key == key)?;
+        if keep_copy {
             return Some(self.net[at].message.clone());
         }
         if self.net[at].copies > 1 {
@@ -291,7 +295,7 @@ impl World {
 
     /// Handles the `Ready`s of peer `id` until it has none left or its disk stalls. `fuse`, if given, is the
     /// point at which the peer crashes while it handles a `Ready`.
-    fn handle_readys(&mut self, id: u64, fuse: Option<Fuse>) -> Result<(), Violation> {
+    fn handle_readys(&mut self, id: u64, crash_point: Option<Fuse>) -> Result<(), Violation> {
         for _ in 0..ROUNDS_MAX {
             let World { nodes, checker, .. } = self;
             let node = Arc::make_mut(&mut nodes[id as usize - 1]);
@@ -300,18 +304,18 @@ impl World {
             }
             let host = node.host.as_mut().expect("crashed peers restart immediately");
             let Some(ready) = host.take_ready(checker)? else { return Ok(()) };
-            if fuse == Some(Fuse::BeforeWrite) {
+            if crash_point == Some(Fuse::BeforeWrite) {
                 return self.crash(id, 0);
             }
             host.write(&ready);
-            if let Some(Fuse::BeforeSync(keep)) = fuse {
+            if let Some(Fuse::BeforeSync(keep)) = crash_point {
                 return self.crash(id, keep);
             }
             if node.is_disk_stalled {
                 node.unsynced_ready = Some(Box::new(ready));
                 return Ok(());
             }
-            if self.finish_ready(id, ready, fuse)? {
+            if self.finish_ready(id, ready, crash_point)? {
                 return Ok(());
             }
         }
@@ -322,19 +326,24 @@ impl World {
     /// Finishes a `Ready` whose writes peer `id` has issued: syncs the disk, sends the messages, applies the
     /// committed entries and calls `advance`. `fuse`, if given, is a point at which the peer crashes instead.
     /// Returns whether it crashed.
-    fn finish_ready(&mut self, id: u64, mut ready: Ready, fuse: Option<Fuse>) -> Result<bool, Violation> {
+    fn finish_ready(
+        &mut self,
+        id: u64,
+        mut ready: Ready,
+        crash_point: Option<Fuse>,
+    ) -> Result<bool, Violation> {
         let World { nodes, checker, .. } = self;
         let node = Arc::make_mut(&mut nodes[id as usize - 1]);
         let host = node.host.as_mut().expect("crashed peers restart immediately");
         if ready.must_sync {
             host.sync();
         }
-        if fuse == Some(Fuse::BeforeSend) {
+        if crash_point == Some(Fuse::BeforeSend) {
             return self.crash(id, u8::MAX).map(|()| true);
         }
         let messages = std::mem::take(&mut ready.messages);
         host.send(&messages, checker)?;
-        if fuse == Some(Fuse::BeforeApply) {
+        if crash_point == Some(Fuse::BeforeApply) {
             self.send_messages(messages);
             return self.crash(id, 0).map(|()| true);
         }
@@ -355,13 +364,13 @@ impl World {
             }
             self.sent += 1;
             let key = message_key(&message);
-            match self.net.iter_mut().find(|flight| flight.key == key) {
-                Some(flight) => flight.copies = (flight.copies + 1).min(2),
+            match self.net.iter_mut().find(|in_flight| in_flight.key == key) {
+                Some(in_flight) => in_flight.copies = (in_flight.copies + 1).min(2),
                 None => self.net.push(Flight { key, message: Arc::new(message), copies: 1 }),
             }
         }
-        if self.net.len() > FLIGHTS_MAX {
-            self.net.drain(..self.net.len() - FLIGHTS_MAX);
+        if self.net.len() > IN_FLIGHT_MAX {
+            self.net.drain(..self.net.len() - IN_FLIGHT_MAX);
         }
     }
 
@@ -403,34 +412,33 @@ impl World {
     /// Returns a digest of all state that affects later steps, so that a search can skip states that it has
     /// already visited. It must be called after each step, with the id of the peer that took the step as
     /// `touched`.
-    pub fn digest(&mut self, touched: u64) -> u64 {
-        if touched != NONE {
-            let node = &self.nodes[touched as usize - 1];
-            let mut fold = DigestHasher::default();
-            node.host.hash(&mut fold);
-            (node.is_disk_stalled, node.is_apply_stalled, node.unsynced_ready.is_some()).hash(&mut fold);
-            self.node_hashes[touched as usize - 1] = fold.finish();
+    pub fn digest(&mut self, changed_node: u64) -> u64 {
+        if changed_node != NONE {
+            let node = &self.nodes[changed_node as usize - 1];
+            let mut hasher = DigestHasher::default();
+            node.host.hash(&mut hasher);
+            (node.is_disk_stalled, node.is_apply_stalled, node.unsynced_ready.is_some()).hash(&mut hasher);
+            self.node_hashes[changed_node as usize - 1] = hasher.finish();
         }
-        let mut fold = DigestHasher::default();
-        self.node_hashes.hash(&mut fold);
-        self.checker.hash(&mut fold);
-        self.used.hash(&mut fold);
+        let mut hasher = DigestHasher::default();
+        self.node_hashes.hash(&mut hasher);
+        self.checker.hash(&mut hasher);
+        self.used.hash(&mut hasher);
         // The order of messages does not matter.
-        let net = self
-            .net
-            .iter()
-            .fold(0u64, |sum, flight| sum.wrapping_add(flight.key.wrapping_mul(u64::from(flight.copies))));
-        net.hash(&mut fold);
-        fold.finish()
+        let net = self.net.iter().fold(0u64, |sum, in_flight| {
+            sum.wrapping_add(in_flight.key.wrapping_mul(u64::from(in_flight.copies)))
+        });
+        net.hash(&mut hasher);
+        hasher.finish()
     }
 
     /// Returns whether a message of type `kind` is in flight from `from` to `to`.
     pub fn is_in_flight(&self, kind: MessageType, from: u64, to: u64) -> bool {
-        let same = |flight: &Flight| {
-            let message = &flight.message;
+        let is_same_message = |in_flight: &Flight| {
+            let message = &in_flight.message;
             (message.msg_type(), message.from, message.to) == (kind, from, to)
         };
-        self.net.iter().any(same)
+        self.net.iter().any(is_same_message)
     }
 }
 

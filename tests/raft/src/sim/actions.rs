@@ -37,8 +37,9 @@ impl World<'_> {
         self.nodes[i].draws.ticks += 1;
         if self.plan.knobs.compact_entries > 0 {
             let (id, counter) = (self.nodes[i].id, self.nodes[i].draws.ticks / 4);
-            let busy = self.has_slow_disks_and_applies && self.noise.below(Stream::Busy, id, counter, 4) == 0;
-            self.set_snapshot_unavailable(i, busy);
+            let is_unavailable =
+                self.has_slow_disks_and_applies && self.noise.below(Stream::Busy, id, counter, 4) == 0;
+            self.set_snapshot_unavailable(i, is_unavailable);
         }
         self.tick(i)
     }
@@ -51,23 +52,23 @@ impl World<'_> {
 
     /// Passes `input` to the running peer `i`, records it as the event `what`, and handles the peer's
     /// `Ready`s.
-    fn handle_input(&mut self, i: usize, input: Input<'_>, what: LoggedEvent<'_>) -> Result<(), Stop> {
+    fn handle_input(&mut self, i: usize, input: Input<'_>, event: LoggedEvent<'_>) -> Result<(), Stop> {
         self.run_at_peer(i, |world| {
             let before = world.status_if_recording(i);
             let _ = world.call_core(i, input)?;
-            world.log_input(i, what, before);
+            world.log_input(i, event, before);
             world.handle_readys(i)
         })
     }
 
     /// Sets whether the storage of peer `i` reports its snapshot as temporarily unavailable.
-    pub fn set_snapshot_unavailable(&mut self, i: usize, busy: bool) {
+    pub fn set_snapshot_unavailable(&mut self, i: usize, is_unavailable: bool) {
         let node = &mut self.nodes[i];
         let Some(host) = &mut node.host else { return };
-        if host.disk().snapshot_busy != busy {
-            host.disk_mut().snapshot_busy = busy;
+        if host.disk().snapshot_busy != is_unavailable {
+            host.disk_mut().snapshot_busy = is_unavailable;
             let node = node.id;
-            self.record_step(Step::Busy { node, busy });
+            self.record_step(Step::Busy { node, busy: is_unavailable });
         }
     }
 
@@ -77,8 +78,8 @@ impl World<'_> {
         let in_flight = self.net.take(slot);
         let to = in_flight.message.to;
         let i = to as usize - 1;
-        let up = self.nodes.get(i).is_some_and(|node| node.is_up());
-        if !up || self.net.links.is_cut(in_flight.from, to) {
+        let is_up = self.nodes.get(i).is_some_and(|node| node.is_up());
+        if !is_up || self.net.links.is_cut(in_flight.from, to) {
             self.log_event(i, LoggedEvent::Lose { number: in_flight.number, to });
             self.report_lost_message(&in_flight);
             return Ok(());
@@ -137,18 +138,18 @@ impl World<'_> {
         i: usize,
         incarnation: u64,
         to: u64,
-        what: Report,
+        report: Report,
     ) -> Result<(), Stop> {
         if self.nodes[i].incarnation != incarnation || !self.nodes[i].is_up() {
             return Ok(());
         }
-        self.record_step(Step::Report { node: self.nodes[i].id, to, what: what as u8 });
-        let input = match what {
+        self.record_step(Step::Report { node: self.nodes[i].id, to, what: report as u8 });
+        let input = match report {
             Report::Unreachable => Input::ReportUnreachable(to),
             Report::SnapshotArrived => Input::ReportSnapshot(to, SnapshotStatus::Finish),
             Report::SnapshotLost => Input::ReportSnapshot(to, SnapshotStatus::Failure),
         };
-        self.handle_input(i, input, LoggedEvent::Report { to, what })
+        self.handle_input(i, input, LoggedEvent::Report { to, what: report })
     }
 
     /// Starts the fault at position `index` in the run's list of faults.
@@ -203,20 +204,20 @@ impl World<'_> {
 
     /// Returns the links that `fault` cuts, as (sender, receiver).
     fn links_cut_by(&self, fault: &Fault) -> Vec<(u64, u64)> {
-        let all = 1..MOST_PEERS as u64;
+        let all_ids = 1..MOST_PEERS as u64;
         match *fault {
             Fault::CutOneWay { from, to, .. } => vec![(from, to)],
             Fault::IsolateLeader { .. } => {
-                self.leader().map_or(Vec::new(), |i| across(all, |peer| peer == i as u64 + 1))
+                self.leader().map_or(Vec::new(), |i| across(all_ids, |peer| peer == i as u64 + 1))
             }
-            Fault::Partition { side, .. } => across(all, |peer| side >> (peer - 1) & 1 == 1),
+            Fault::Partition { side, .. } => across(all_ids, |peer| side >> (peer - 1) & 1 == 1),
             _ => Vec::new(),
         }
     }
 
     /// Ends the fault `what`: restarts a crashed peer, resumes a paused one, or restores cut links.
-    pub fn on_fault_end(&mut self, what: FaultEnd) -> Result<(), Stop> {
-        match what {
+    pub fn on_fault_end(&mut self, fault_end: FaultEnd) -> Result<(), Stop> {
+        match fault_end {
             FaultEnd::Crash { node, incarnation } if self.nodes[node].incarnation == incarnation => {
                 self.start(node)
             }
@@ -281,33 +282,33 @@ impl World<'_> {
     /// deposed one that still acts as leader. The operation's position in the run, `index`, and its retry
     /// count, `attempt`, seed the random choice.
     fn choose_target_peer(&self, operation: &Operation, index: usize, attempt: u32) -> Option<usize> {
-        let open = |i: &usize| self.nodes[*i].is_up() && self.nodes[*i].pause_count == 0;
+        let is_reachable = |i: &usize| self.nodes[*i].is_up() && self.nodes[*i].pause_count == 0;
         if let Operation::ProposeTo { node } = operation {
-            return (*node as usize).checked_sub(1).filter(|i| *i < self.nodes.len()).filter(open);
+            return (*node as usize).checked_sub(1).filter(|i| *i < self.nodes.len()).filter(is_reachable);
         }
         let leaders: Vec<usize> =
-            (0..self.nodes.len()).filter(|i| open(i) && self.nodes[*i].is_leader()).collect();
+            (0..self.nodes.len()).filter(|i| is_reachable(i) && self.nodes[*i].is_leader()).collect();
         // Lease reads are most likely to go wrong on a deposed leader.
-        let trusting = self.plan.knobs.lease_reads && matches!(operation, Operation::ReadIndex);
-        let one_in = if trusting { 1 } else { 4 };
+        let is_lease_read = self.plan.knobs.lease_reads && matches!(operation, Operation::ReadIndex);
+        let one_in = if is_lease_read { 1 } else { 4 };
         let draw = self.noise.below(Stream::Client, index as u64, 2 * u64::from(attempt) + 1, one_in);
         if draw == 0 && !leaders.is_empty() {
-            let any = self.noise.below(
+            let random_draw = self.noise.below(
                 Stream::Client,
                 index as u64 + (1 << 32),
                 u64::from(attempt),
                 leaders.len() as u64,
             );
-            return Some(leaders[any as usize]);
+            return Some(leaders[random_draw as usize]);
         }
-        self.leader().filter(open)
+        self.leader().filter(is_reachable)
     }
 
     /// Proposes `count` commands to peer `i` in a row, and only then handles its `Ready`s. Returns the number
     /// of commands that the peer accepted.
     pub fn propose(&mut self, i: usize, count: u64) -> Result<u64, Stop> {
         self.record_step(Step::Propose { node: self.nodes[i].id, count });
-        let mut taken = 0;
+        let mut accepted_count = 0;
         self.run_at_peer(i, |world| {
             for _ in 0..count {
                 let number = world.clients.new_command();
@@ -317,13 +318,13 @@ impl World<'_> {
                 let accepted = result.is_ok() && status.role == Role::Leader;
                 if accepted {
                     world.clients.record_accepted(number, status.id, status.last);
-                    taken += 1;
+                    accepted_count += 1;
                 }
                 world.log_input(i, LoggedEvent::Propose { number, accepted }, before);
             }
             world.handle_readys(i)
         })?;
-        Ok(taken)
+        Ok(accepted_count)
     }
 
     /// Asks peer `i` to transfer leadership to peer `to`.
@@ -344,9 +345,9 @@ impl World<'_> {
     /// Chooses whether a membership change adds `peer` as a learner or as a voter. A new peer becomes a
     /// learner with probability one half. A peer that is already a learner is promoted to voter.
     fn choose_add_type(&self, i: usize, peer: u64) -> ConfChangeType {
-        let learns =
+        let is_learner =
             self.nodes[i].host.as_ref().is_some_and(|host| host.conf_state().learners.contains(&peer));
-        if !learns && self.noise.below(Stream::Client, peer + (1 << 33), 0, 2) == 0 {
+        if !is_learner && self.noise.below(Stream::Client, peer + (1 << 33), 0, 2) == 0 {
             ConfChangeType::AddLearnerNode
         } else {
             ConfChangeType::AddNode
@@ -361,11 +362,11 @@ impl World<'_> {
         let Some(ConfState { voters, learners }) = self.nodes[i].host.as_ref().map(Host::conf_state) else {
             return Ok(());
         };
-        let (votes, learns) = (voters.contains(&peer), learners.contains(&peer));
+        let (is_voter, is_learner) = (voters.contains(&peer), learners.contains(&peer));
         let next = self.nodes.len() as u64 + 1;
-        let nothing_to_do = if add { votes } else { !votes && !learns };
+        let nothing_to_do = if add { is_voter } else { !is_voter && !is_learner };
         if nothing_to_do
-            || (!add && votes && voters.len() <= 2)
+            || (!add && is_voter && voters.len() <= 2)
             || (add && peer != next && !self.is_alive(peer))
         {
             return Ok(());
@@ -398,15 +399,15 @@ impl World<'_> {
         self.phases.record_members(self.nodes[i].status().map_or(0, |status| status.applied), &members);
         for other in 0..self.nodes.len() {
             let id = self.nodes[other].id;
-            let left = self.phases.was_member(id)
+            let is_removed = self.phases.was_member(id)
                 && !members.contains(&id)
                 && self.phases.is_newest_membership(&members);
-            if !left || (self.nodes[other].is_destroy_scheduled && other != i) {
+            if !is_removed || (self.nodes[other].is_destroy_scheduled && other != i) {
                 continue;
             }
             self.nodes[other].is_destroy_scheduled = true;
-            let most = if other == i { DESTROY_US / 4 } else { DESTROY_US };
-            let wait = 1 + self.noise.below(Stream::Fuse, id, other as u64, most);
+            let delay_max_us = if other == i { DESTROY_US / 4 } else { DESTROY_US };
+            let wait = 1 + self.noise.below(Stream::Fuse, id, other as u64, delay_max_us);
             self.queue.push(self.now + wait, Event::Destroy { node: other });
         }
     }

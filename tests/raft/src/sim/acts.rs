@@ -19,7 +19,7 @@ use crate::check::role_name;
 
 /// Number of election timeouts for which a leader that all peers follow must stay leader once the faults have
 /// ended.
-const WATCHED: u64 = 10;
+const STABLE_LEADER_TIMEOUTS: u64 = 10;
 
 /// The phase that a simulation run is in, from fault injection to the final crash of the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,12 +27,12 @@ enum Phase {
     /// First phase: faults are injected.
     Chaos,
     /// Second phase: the faults have ended, and the group must converge.
-    Settle,
+    Converge,
     /// The phase in which an election test checks that leadership is stable once the faults have ended.
     ///
     /// Peer `leader` must remain the leader of `term` until the virtual time `until`. `sent` is the number of
     /// messages that the group sent before this phase.
-    Watched { until: u64, term: u64, leader: u64, sent: u64 },
+    StableLeader { until: u64, term: u64, leader: u64, sent: u64 },
     /// The phase that checks that the group works again after the faults. A client proposes one new command,
     /// and every member must apply it. `command` identifies that command by its sequence number, and is
     /// `None` until a leader has accepted it.
@@ -48,9 +48,9 @@ enum Phase {
     /// The run's last phase, which tests failover: the simulation crashes the leader, restarts it, and waits
     /// for the group to converge. `leader` is its position in the list of nodes. `incarnation` is the number
     /// of times that it had started before the crash, which tells whether it has restarted yet.
-    Fall { leader: usize, incarnation: u64 },
+    Failover { leader: usize, incarnation: u64 },
     /// The run has finished.
-    Over,
+    Finished,
 }
 
 /// The state that moves a simulation run through its phases: faults, convergence without faults, and a final
@@ -130,7 +130,7 @@ impl Phases {
     /// Returns whether the simulation run is complete, which means that the faults and all checks that follow
     /// them have finished.
     pub fn is_over(&self) -> bool {
-        self.current == Phase::Over
+        self.current == Phase::Finished
     }
 
     /// Returns whether the fault phase has ended.
@@ -183,21 +183,24 @@ impl World<'_> {
             Phase::Chaos => {
                 self.heal()?;
                 self.phases.converges_at_us = self.now + GRACE_US;
-                self.enter_phase(Phase::Settle);
+                self.enter_phase(Phase::Converge);
             }
-            Phase::Settle if self.now >= self.phases.converges_at_us && self.has_converged() => {
+            Phase::Converge if self.now >= self.phases.converges_at_us && self.has_converged() => {
                 self.on_converged()
             }
-            Phase::Watched { until, term, leader, sent } => {
+            Phase::StableLeader { until, term, leader, sent } => {
                 self.check_stable_leader(until, term, leader)?;
                 if self.now >= until {
-                    self.record_idle_traffic(self.net.sent_count - sent, WATCHED * self.phases.election_us);
+                    self.record_idle_traffic(
+                        self.net.sent_count - sent,
+                        STABLE_LEADER_TIMEOUTS * self.phases.election_us,
+                    );
                 }
             }
             Phase::Serve { command } => self.drive_final_command(command)?,
-            Phase::Calm(calm) => self.drive_fault_free_check(calm)?,
-            Phase::Fall { leader, incarnation } => self.drive_failover(leader, incarnation)?,
-            Phase::Settle | Phase::Over => {}
+            Phase::Calm(check) => self.drive_fault_free_check(check)?,
+            Phase::Failover { leader, incarnation } => self.drive_failover(leader, incarnation)?,
+            Phase::Converge | Phase::Finished => {}
         }
         if self.phases.is_over() {
             self.checker.end_of_run()?;
@@ -228,9 +231,9 @@ impl World<'_> {
     ///
     /// `calm` selects one of three checks: that reads are confirmed, that an idle group sends few messages,
     /// or that a leader transfer succeeds. `None` selects the run's final check, which crashes the leader.
-    pub fn begin_next_check(&mut self, calm: Option<FaultFreeCheck>) -> Result<(), Stop> {
-        if let Some(calm) = calm {
-            self.enter_phase(Phase::Calm(calm));
+    pub fn begin_next_check(&mut self, check: Option<FaultFreeCheck>) -> Result<(), Stop> {
+        if let Some(check) = check {
+            self.enter_phase(Phase::Calm(check));
             return Ok(());
         }
         let Some(leader) = self.leader() else { return Ok(()) };
@@ -248,9 +251,14 @@ impl World<'_> {
     fn on_converged(&mut self) {
         if !self.test.profile.proposals {
             let Some(status) = self.leader().and_then(|i| self.nodes[i].status()) else { return };
-            let until = self.now + WATCHED * self.phases.election_us;
+            let until = self.now + STABLE_LEADER_TIMEOUTS * self.phases.election_us;
             let sent = self.net.sent_count;
-            return self.enter_phase(Phase::Watched { until, term: status.term, leader: status.id, sent });
+            return self.enter_phase(Phase::StableLeader {
+                until,
+                term: status.term,
+                leader: status.id,
+                sent,
+            });
         }
         self.enter_phase(Phase::Serve { command: None });
     }
@@ -275,7 +283,7 @@ impl World<'_> {
             return Ok(());
         }
         if self.phases.has_crashed_leader {
-            self.phases.current = Phase::Over;
+            self.phases.current = Phase::Finished;
             return Ok(());
         }
         self.begin_failover(leader as usize - 1)
@@ -285,22 +293,22 @@ impl World<'_> {
     /// number, or `None` if no leader has accepted it yet. Proposes again if the proposal was rejected or
     /// lost.
     fn drive_final_command(&mut self, command: Option<u64>) -> Result<(), Stop> {
-        let served = command.is_some_and(|number| self.clients.is_applied(number));
-        if served && self.has_converged() {
+        let is_applied = command.is_some_and(|number| self.clients.is_applied(number));
+        if is_applied && self.has_converged() {
             if self.phases.has_crashed_leader {
-                self.phases.current = Phase::Over;
+                self.phases.current = Phase::Finished;
                 return Ok(());
             }
             return self.begin_fault_free_checks();
         }
-        if served || !self.has_converged() {
+        if is_applied || !self.has_converged() {
             return Ok(());
         }
         // No command was accepted yet, or the accepted one was lost in a late change of leader.
         let Some(leader) = self.leader() else { return Ok(()) };
         let number = self.clients.next_number();
-        let taken = self.propose(leader, 1)? == 1;
-        self.phases.current = Phase::Serve { command: taken.then_some(number) };
+        let is_accepted = self.propose(leader, 1)? == 1;
+        self.phases.current = Phase::Serve { command: is_accepted.then_some(number) };
         Ok(())
     }
 
@@ -316,7 +324,7 @@ impl World<'_> {
         if self.test.profile.proposals {
             self.propose(leader, 2)?;
         }
-        self.enter_phase(Phase::Fall { leader, incarnation });
+        self.enter_phase(Phase::Failover { leader, incarnation });
         Ok(())
     }
 
@@ -331,10 +339,10 @@ impl World<'_> {
         if self.nodes[leader].incarnation == incarnation && self.nodes[leader].is_up() {
             self.crash(leader, DOWN_MS)?;
         }
-        let back = self.nodes[leader].is_up() || self.nodes[leader].is_destroyed;
-        if back && self.has_converged() {
+        let is_up_or_destroyed = self.nodes[leader].is_up() || self.nodes[leader].is_destroyed;
+        if is_up_or_destroyed && self.has_converged() {
             let next =
-                if self.test.profile.proposals { Phase::Serve { command: None } } else { Phase::Settle };
+                if self.test.profile.proposals { Phase::Serve { command: None } } else { Phase::Converge };
             self.enter_phase(next);
         }
         Ok(())
@@ -342,9 +350,9 @@ impl World<'_> {
 
     /// Returns the Raft status of each peer that is currently a member of the simulated group and is running.
     fn member_statuses(&self) -> impl Iterator<Item = Status> + '_ {
-        let here =
+        let live_members =
             self.nodes.iter().filter(|node| self.phases.members.contains(&node.id) && !node.is_destroyed);
-        here.filter_map(|node| node.status())
+        live_members.filter_map(|node| node.status())
     }
 
     /// Returns whether all members follow one leader and, in tests with proposals, have applied its whole
@@ -358,10 +366,10 @@ impl World<'_> {
             && self.phases.members.contains(&leader.id)
             && self.member_statuses().all(|peer| {
                 let follows = peer.term == leader.term && peer.leader_id == leader.id;
-                let same = peer.last == leader.last
+                let has_same_log = peer.last == leader.last
                     && peer.commit == leader.last.index
                     && peer.applied == peer.commit;
-                follows && (same || !log)
+                follows && (has_same_log || !log)
             })
     }
 
@@ -374,8 +382,8 @@ impl World<'_> {
         let leader = self.leader().and_then(|i| self.nodes[i].host.as_ref());
         if let Some(host) = leader.filter(|_| self.test.profile.proposals) {
             progress.term = host.status().term;
-            let known = self.phases.members.iter().filter_map(|id| host.core().progress(*id));
-            for peer in known {
+            let progresses = self.phases.members.iter().filter_map(|id| host.core().progress(*id));
+            for peer in progresses {
                 progress.matched += peer.matched;
                 progress.next += peer.next;
             }
@@ -390,7 +398,7 @@ impl World<'_> {
             return Ok(());
         }
         if !self.layers.liveness {
-            self.phases.current = Phase::Over;
+            self.phases.current = Phase::Finished;
             return Ok(());
         }
         let (rule, node, seen) = self.diagnose_stall();
@@ -408,9 +416,9 @@ impl World<'_> {
             );
             return (&laws::L1, 0, seen);
         };
-        let stray =
+        let non_follower =
             self.member_statuses().find(|peer| peer.term != leader.term || peer.leader_id != leader.id);
-        if let Some(peer) = stray {
+        if let Some(peer) = non_follower {
             let seen = format!(
                 "n{} does not follow the leader n{} after {ms} virtual ms: {state}",
                 peer.id, leader.id

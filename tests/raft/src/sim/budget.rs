@@ -70,14 +70,14 @@ impl World<'_> {
             (!ready.messages.is_empty(), "messages"),
             (!ready.read_states.is_empty(), "read_states"),
         ];
-        let held = parts.iter().filter(|(there, _)| *there).map(|(_, name)| *name);
-        self.budget.recent_ready_parts.extend(held);
+        let part_names = parts.iter().filter(|(is_present, _)| *is_present).map(|(_, name)| *name);
+        self.budget.recent_ready_parts.extend(part_names);
         if self.budget.ready_rounds < READY_ROUNDS {
             return Ok(());
         }
         self.budget.recent_ready_parts.sort_unstable();
         self.budget.recent_ready_parts.dedup();
-        let what = if self.budget.recent_ready_parts.is_empty() {
+        let parts_text = if self.budget.recent_ready_parts.is_empty() {
             "nothing at all".to_owned()
         } else {
             self.budget.recent_ready_parts.join(", ")
@@ -85,7 +85,7 @@ impl World<'_> {
         let node = self.nodes[i].id;
         let seen = format!(
             "n{node} is still not idle after {READY_ROUNDS} rounds of ready() and advance() without input; \
-             the last Readys contained {what}"
+             the last Readys contained {parts_text}"
         );
         Err(Violation { rule: &laws::L5_READY, node, seen }.into())
     }
@@ -96,16 +96,16 @@ impl World<'_> {
         let status =
             self.nodes.iter().filter_map(|node| node.status()).max_by_key(|status| status.last.index);
         let Some(status) = status else { return Ok(()) };
-        let asked = self.clients.accepted_count() + self.clients.conf_change_count;
+        let proposal_count = self.clients.accepted_count() + self.clients.conf_change_count;
         let terms =
             self.nodes.iter().filter_map(|node| node.status()).map(|status| status.term).max().unwrap_or(0);
-        if status.last.index <= asked + terms + SPARE_ENTRIES {
+        if status.last.index <= proposal_count + terms + SPARE_ENTRIES {
             return Ok(());
         }
         let node = status.id;
         let seen = format!(
-            "the log of n{node} ends at index {}, but only {asked} accepted proposals and the empty entries \
-             of {terms} terms should be in it",
+            "the log of n{node} ends at index {}, but only {proposal_count} accepted proposals and the empty \
+             entries of {terms} terms should be in it",
             status.last.index
         );
         Err(Violation { rule: &laws::L5_LOG, node, seen }.into())

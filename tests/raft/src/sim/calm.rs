@@ -13,9 +13,9 @@ use super::stop::Stop;
 use crate::core::CoreApi;
 
 /// Number of election timeouts within which a read must be confirmed.
-const READ_ELECTIONS: u64 = 5;
+const READ_ELECTION_TIMEOUTS_MAX: u64 = 5;
 /// The number of heartbeat intervals for which a group is left idle while its messages are counted.
-const QUIET_INTERVALS: u64 = 8;
+const IDLE_INTERVALS: u64 = 8;
 
 /// The check that is in progress after a run's faults have ended: a read, an idle period or a leader
 /// transfer.
@@ -39,20 +39,20 @@ impl World<'_> {
     /// faults, by applying a new command on every member.
     pub fn begin_fault_free_checks(&mut self) -> Result<(), Stop> {
         // A removed peer that does not know of its removal may still campaign.
-        let strangers =
+        let has_removed_peers =
             self.nodes.iter().any(|node| !node.is_destroyed && !self.phases.members().contains(&node.id));
-        if strangers || !self.layers.liveness {
+        if has_removed_peers || !self.layers.liveness {
             return self.begin_next_check(None);
         }
         if self.test.face == CoreApi::Bare || !raft::Config::EXTENSIONS {
             return self.begin_idle_check();
         }
-        let until = self.now + READ_ELECTIONS * self.phases.election_us();
+        let until = self.now + READ_ELECTION_TIMEOUTS_MAX * self.phases.election_us();
         self.begin_next_check(Some(FaultFreeCheck::Read { until, confirmed: self.clients.read_count }))
     }
 
     fn begin_idle_check(&mut self) -> Result<(), Stop> {
-        let until = self.now + QUIET_INTERVALS * self.heartbeat_us();
+        let until = self.now + IDLE_INTERVALS * self.heartbeat_us();
         self.begin_next_check(Some(FaultFreeCheck::Quiet { until, sent: self.net.sent_count }))
     }
 
@@ -61,10 +61,10 @@ impl World<'_> {
     ///
     /// There are three such checks: reads are confirmed, idle traffic is measured, and a leader
     /// transfer succeeds.
-    pub fn drive_fault_free_check(&mut self, calm: FaultFreeCheck) -> Result<(), Stop> {
+    pub fn drive_fault_free_check(&mut self, check: FaultFreeCheck) -> Result<(), Stop> {
         // Each of these checks has its own deadline, which replaces the progress timeout.
         self.phases.restart_progress_timeout(self.now);
-        match calm {
+        match check {
             FaultFreeCheck::Read { confirmed, .. } if self.clients.read_count > confirmed => {
                 self.begin_idle_check()
             }
@@ -72,7 +72,7 @@ impl World<'_> {
             FaultFreeCheck::Read { .. } => self.fail_if_overdue(&laws::READS, "no read was confirmed"),
             FaultFreeCheck::Quiet { until, .. } if self.now < until => Ok(()),
             FaultFreeCheck::Quiet { sent, .. } => {
-                self.record_idle_traffic(self.net.sent_count - sent, QUIET_INTERVALS * self.heartbeat_us());
+                self.record_idle_traffic(self.net.sent_count - sent, IDLE_INTERVALS * self.heartbeat_us());
                 self.begin_transfer_check()
             }
             FaultFreeCheck::HandOver { to, .. } if self.leader() == Some(to as usize - 1) => {
@@ -116,10 +116,10 @@ impl World<'_> {
         self.transfer_leader(leader, to)
     }
 
-    fn fail_if_overdue(&self, rule: &'static Rule, what: &str) -> Result<(), Stop> {
+    fn fail_if_overdue(&self, rule: &'static Rule, problem: &str) -> Result<(), Stop> {
         let leader = self.leader().map_or(0, |leader| leader as u64 + 1);
         let seen = format!(
-            "all peers followed the leader and every message arrived, but {what}; the leader is n{leader}"
+            "all peers followed the leader and every message arrived, but {problem}; the leader is n{leader}"
         );
         Err(Violation { rule, node: leader, seen }.into())
     }

@@ -78,12 +78,12 @@ impl Clients {
     /// Records that peer `node` applied `entry`. Fails if its command was never sent, was rejected, or is
     /// applied twice.
     pub fn record_applied(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
-        let broken = |seen| Err(Violation { rule: &laws::ONCE, node, seen });
-        let commanded = entry.entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
+        let violation = |seen| Err(Violation { rule: &laws::ONCE, node, seen });
+        let is_command = entry.entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
         let number = match node::decode_command_number(&entry.data) {
-            Some(number) if commanded && (1..=self.commands.len() as u64).contains(&number) => number,
-            _ if commanded => {
-                return broken(format!(
+            Some(number) if is_command && (1..=self.commands.len() as u64).contains(&number) => number,
+            _ if is_command => {
+                return violation(format!(
                     "n{node} applied at index {} a command that no client ever sent",
                     entry.index
                 ));
@@ -101,14 +101,14 @@ impl Clients {
         }
         let command = &mut self.commands[number as usize - 1];
         if command.accepted.is_none() {
-            return broken(format!(
+            return violation(format!(
                 "command {number} is applied at index {}, although every peer that it was proposed to \
                  rejected it",
                 entry.index
             ));
         }
         if let Some(before) = command.applied_index.replace(entry.index) {
-            return broken(format!(
+            return violation(format!(
                 "command {number} is applied twice: at index {before} and at {}",
                 entry.index
             ));
@@ -123,8 +123,8 @@ impl Clients {
         for (nth, command) in self.commands.iter().enumerate() {
             let Some(Accepted { node, id }) = command.accepted else { continue };
             let number = nth as u64 + 1;
-            let at_its_place = self.applied_entries.get(id.index as usize - 1);
-            let seen = match at_its_place {
+            let applied_at_index = self.applied_entries.get(id.index as usize - 1);
+            let seen = match applied_at_index {
                 Some(applied) if applied.term == id.term && applied.command_number != number => format!(
                     "n{node} accepted command {number} as entry {} of term {}, but another command was applied there",
                     id.index, id.term

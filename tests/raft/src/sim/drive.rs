@@ -15,7 +15,7 @@ use crate::core::{CoreApi, Input};
 use crate::host::{CallResult, Host};
 
 /// Maximum delay of a slow sync or a slow apply, in microseconds.
-const SLOW_MOST_US: u64 = 30_000;
+const SLOW_DELAY_US_MAX: u64 = 30_000;
 /// Maximum delay until the transport tells a sender the outcome of a message, in microseconds.
 const REPORT_US: u64 = 3_000;
 
@@ -68,8 +68,8 @@ impl World<'_> {
     /// Crashes peer `i` in the middle of an event, because it has reached the I/O call at which it was set to
     /// crash.
     pub fn crash_at_io(&mut self, i: usize) -> Result<(), Stop> {
-        let Some(fuse) = self.nodes[i].scheduled_crash else { return Ok(()) };
-        let keep = fuse.surviving_writes.unwrap_or_else(|| self.draw_surviving_writes(i));
+        let Some(crash) = self.nodes[i].scheduled_crash else { return Ok(()) };
+        let keep = crash.surviving_writes.unwrap_or_else(|| self.draw_surviving_writes(i));
         self.record_step_before(Step::CrashAtSeam {
             node: self.nodes[i].id,
             calls: self.current_call.io_call_count,
@@ -78,7 +78,7 @@ impl World<'_> {
         self.current_call.node = 0;
         self.crash_keeping_writes(i, keep as usize);
         self.schedule_fault_end(
-            fuse.down_ms,
+            crash.down_ms,
             FaultEnd::Crash { node: i, incarnation: self.nodes[i].incarnation },
         );
         Ok(())
@@ -169,19 +169,19 @@ impl World<'_> {
             self.log_event(i, super::story::LoggedEvent::Sync);
         }
         let mut messages = std::mem::take(&mut ready.messages);
-        let calls = self.nodes[i].scheduled_crash.map_or(usize::MAX, |fuse| fuse.io_calls_left as usize);
-        let dies = calls < messages.len();
+        let calls = self.nodes[i].scheduled_crash.map_or(usize::MAX, |crash| crash.io_calls_left as usize);
+        let crashes = calls < messages.len();
         messages.truncate(calls);
         let host = self.nodes[i].host.as_mut().expect("a running peer");
         host.send(&messages, &mut self.checker)?;
-        if let Some(fuse) = &mut self.nodes[i].scheduled_crash {
-            fuse.io_calls_left -= messages.len() as u64;
+        if let Some(crash) = &mut self.nodes[i].scheduled_crash {
+            crash.io_calls_left -= messages.len() as u64;
         }
         self.current_call.io_call_count += messages.len() as u64;
         for message in messages {
             self.send(i, message)?;
         }
-        if dies {
+        if crashes {
             return Err(Stop::Died);
         }
         self.apply_and_advance(i, ready)
@@ -277,12 +277,12 @@ impl World<'_> {
     /// the calls that are left, and returns `Stop::Died` once there are none.
     fn crash_point(&mut self, i: usize) -> Result<(), Stop> {
         self.current_call.io_call_count += 1;
-        let Some(fuse) = &mut self.nodes[i].scheduled_crash else { return Ok(()) };
-        if fuse.io_calls_left == 0 {
+        let Some(crash) = &mut self.nodes[i].scheduled_crash else { return Ok(()) };
+        if crash.io_calls_left == 0 {
             self.current_call.io_call_count -= 1;
             return Err(Stop::Died);
         }
-        fuse.io_calls_left -= 1;
+        crash.io_calls_left -= 1;
         Ok(())
     }
 
@@ -297,14 +297,15 @@ impl World<'_> {
         self.hash = rng::fold(self.hash, digest(&message));
         let number = self.net.sent_count;
         self.log_event(i, super::story::LoggedEvent::Send { number, message: &message });
-        let known = (1..=self.nodes.len() as u64).contains(&message.to);
+        let is_known_node = (1..=self.nodes.len() as u64).contains(&message.to);
         let in_flight =
             InFlight { message, number, from: self.nodes[i].id, incarnation: self.nodes[i].incarnation };
         if !self.plan.schedule.is_empty() {
             self.net.hold_for_replay(in_flight);
             return Ok(());
         }
-        let lost = if known { self.net.send(self.now, in_flight, &mut self.queue) } else { Some(in_flight) };
+        let lost =
+            if is_known_node { self.net.send(self.now, in_flight, &mut self.queue) } else { Some(in_flight) };
         if let Some(in_flight) = lost {
             self.log_event(i, super::story::LoggedEvent::Lose { number, to: in_flight.message.to });
             self.report_lost_message(&in_flight);
@@ -315,23 +316,28 @@ impl World<'_> {
     /// Reports a lost message to its sender: always for a snapshot, and sometimes for other messages.
     pub fn report_lost_message(&mut self, in_flight: &InFlight) {
         let snapshot = in_flight.message.msg_type() == MessageType::MsgSnapshot;
-        let what = if snapshot { Report::SnapshotLost } else { Report::Unreachable };
-        let noticed = snapshot || self.noise.below(Stream::Report, in_flight.from, in_flight.number, 4) == 0;
-        if noticed {
-            self.schedule_report(in_flight, what);
+        let report = if snapshot { Report::SnapshotLost } else { Report::Unreachable };
+        let is_reported =
+            snapshot || self.noise.below(Stream::Report, in_flight.from, in_flight.number, 4) == 0;
+        if is_reported {
+            self.schedule_report(in_flight, report);
         }
     }
 
     /// Schedules an event that tells the sender of the message `in_flight` its outcome, `what`. Does nothing
     /// in tests that drive `Raft` directly, because only `RawNode` has methods to receive such a report.
-    pub fn schedule_report(&mut self, in_flight: &InFlight, what: Report) {
+    pub fn schedule_report(&mut self, in_flight: &InFlight, report: Report) {
         if self.test.face == CoreApi::Bare {
             return;
         }
         let node = in_flight.from as usize - 1;
         let delay = 1 + self.noise.below(Stream::Report, in_flight.from + 100, in_flight.number, REPORT_US);
-        let event =
-            Event::Report { node, incarnation: in_flight.incarnation, to: in_flight.message.to, what };
+        let event = Event::Report {
+            node,
+            incarnation: in_flight.incarnation,
+            to: in_flight.message.to,
+            what: report,
+        };
         self.queue.push(self.now + delay, event);
     }
 
@@ -343,9 +349,9 @@ impl World<'_> {
         let node = &mut self.nodes[i];
         node.draws.disk += 1;
         let (id, counter) = (node.id, node.draws.disk);
-        let slow = self.has_slow_disks_and_applies
+        let is_slow = self.has_slow_disks_and_applies
             && self.noise.chance(Stream::Disk, id, counter * 2, self.plan.knobs.slow_disk_ppm);
-        slow.then(|| 1 + self.noise.below(Stream::Disk, id, counter * 2 + 1, SLOW_MOST_US))
+        is_slow.then(|| 1 + self.noise.below(Stream::Disk, id, counter * 2 + 1, SLOW_DELAY_US_MAX))
     }
 
     fn apply_delay(&mut self, i: usize) -> Option<u64> {
@@ -356,9 +362,9 @@ impl World<'_> {
         let node = &mut self.nodes[i];
         node.draws.apply += 1;
         let (id, counter) = (node.id, node.draws.apply);
-        let slow = self.has_slow_disks_and_applies
+        let is_slow = self.has_slow_disks_and_applies
             && self.noise.chance(Stream::Apply, id, counter * 2, self.plan.knobs.slow_apply_ppm);
-        slow.then(|| 1 + self.noise.below(Stream::Apply, id, counter * 2 + 1, SLOW_MOST_US))
+        is_slow.then(|| 1 + self.noise.below(Stream::Apply, id, counter * 2 + 1, SLOW_DELAY_US_MAX))
     }
 
     fn set_current_call(&mut self, i: usize, call: &'static str, message: Option<&Message>) {

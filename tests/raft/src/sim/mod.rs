@@ -136,12 +136,12 @@ impl<'a> World<'a> {
 
     /// Runs the simulation to its end, or until a rule is violated.
     fn run(&mut self) -> Result<(), Violation> {
-        let played =
+        let result =
             if self.plan.schedule.is_empty() { self.run_event_loop() } else { self.replay_schedule() };
         self.cost.messages = self.net.sent_count;
         self.cost.ticks = self.now / TICK_US;
         self.cost.committed = self.clients.committed_count();
-        match played {
+        match result {
             Ok(()) => Ok(()),
             Err(Stop::Broken(violation)) => Err(*violation),
             Err(Stop::Died) => unreachable!("a simulated crash is handled by the event that triggers it"),
@@ -250,11 +250,15 @@ impl<'a> World<'a> {
 
     /// Runs the closure `act`, which makes calls to peer `i`. If `act` stops early because the peer has
     /// reached an injected crash point, this crashes the peer.
-    fn run_at_peer(&mut self, i: usize, act: impl FnOnce(&mut Self) -> Result<(), Stop>) -> Result<(), Stop> {
+    fn run_at_peer(
+        &mut self,
+        i: usize,
+        action: impl FnOnce(&mut Self) -> Result<(), Stop>,
+    ) -> Result<(), Stop> {
         self.current_call.io_call_count = 0;
-        match act(self) {
+        match action(self) {
             Err(Stop::Died) => self.crash_at_io(i),
-            Err(broken) => Err(broken),
+            Err(stop) => Err(stop),
             Ok(()) => {
                 self.current_call.node = 0;
                 Ok(())
@@ -305,8 +309,8 @@ impl<'a> World<'a> {
     }
 
     /// Schedules the end of a crash, pause or link cut in `for_ms` milliseconds.
-    fn schedule_fault_end(&mut self, for_ms: u64, what: FaultEnd) {
-        self.queue.push(self.now + for_ms * 1_000, Event::End { what });
+    fn schedule_fault_end(&mut self, for_ms: u64, fault_end: FaultEnd) {
+        self.queue.push(self.now + for_ms * 1_000, Event::End { what: fault_end });
     }
 }
 

@@ -33,7 +33,7 @@ type PoolKey = (u64, u64, i32);
 /// A threshold for matching messages while a recorded run is replayed. The replay scores how much each sent
 /// message differs from the recorded one. Below this score, the two differ at most in a detail such as the
 /// commit index, and count as the same message.
-const ANOTHER: u64 = 256;
+const MATCH_DISTANCE_LIMIT: u64 = 256;
 
 /// The simulated network, which holds the messages in flight between the peers.
 pub struct Net {
@@ -92,12 +92,14 @@ impl Net {
     /// A message that was already delivered can be chosen again, as a duplicate. It must then equal the
     /// recorded message, apart from minor fields such as the commit index.
     pub fn find_for_replay(&mut self, key: PoolKey, distance: impl Fn(&Message) -> u64) -> Option<InFlight> {
-        let alike = self.replay_pool.get_mut(&key)?;
+        let candidates = self.replay_pool.get_mut(&key)?;
         let rank = |(in_flight, delivered): &(InFlight, bool)| (distance(&in_flight.message), *delivered);
-        let (in_flight, delivered) = alike
+        let (in_flight, delivered) = candidates
             .iter_mut()
-            .filter(|(in_flight, delivered)| !delivered || distance(&in_flight.message) < ANOTHER)
-            .min_by_key(|held| rank(held))?;
+            .filter(|(in_flight, delivered)| {
+                !delivered || distance(&in_flight.message) < MATCH_DISTANCE_LIMIT
+            })
+            .min_by_key(|candidate| rank(candidate))?;
         *delivered = true;
         Some(in_flight.clone())
     }

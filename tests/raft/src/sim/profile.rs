@@ -95,10 +95,10 @@ pub const PROFILES: [SimTest; 7] = [
 /// Benchmarks the simulator. Runs each simulation in the list `PROFILES` for `seeds` seeds, with three peers
 /// and with five, and prints the speeds.
 pub fn bench(seeds: u64) {
-    let sized = PROFILES.iter().map(|test| {
+    let sized_tests = PROFILES.iter().map(|test| {
         [&[3u64] as &[u64], &[5]].map(|nodes| {
             Box::new(SimTest { profile: test.profile.of(nodes), ..*test }) as Box<dyn Simulation>
         })
     });
-    harness::bench::print("peers", sized, seeds);
+    harness::bench::print("peers", sized_tests, seeds);
 }

@@ -38,7 +38,7 @@ impl World<'_> {
     /// example because its peer is down.
     fn execute_step(&mut self, step: &Step) -> Result<(), Stop> {
         let Some(i) = self.node_of_step(step) else { return Ok(()) };
-        let up = self.nodes[i].is_up();
+        let is_up = self.nodes[i].is_up();
         let incarnation = self.nodes[i].incarnation;
         match *step {
             Step::Start { .. } => self.start(i),
@@ -56,7 +56,7 @@ impl World<'_> {
                     Some(ScheduledCrash { io_calls_left: calls, down_ms: 0, surviving_writes: Some(keep) });
                 Ok(())
             }
-            _ if !up => Ok(()),
+            _ if !is_up => Ok(()),
             Step::Tick { times, .. } => {
                 for _ in 0..times.min(1_000) {
                     if self.nodes[i].is_up() {
@@ -88,13 +88,13 @@ impl World<'_> {
                 self.crash_keeping_writes(i, usize::try_from(keep).unwrap_or(usize::MAX));
                 Ok(())
             }
-            Step::Report { to, what, .. } => {
-                let what = match what {
+            Step::Report { to, what: report, .. } => {
+                let report = match report {
                     0 => Report::Unreachable,
                     1 => Report::SnapshotArrived,
                     _ => Report::SnapshotLost,
                 };
-                self.on_transport_report(i, incarnation, to, what)
+                self.on_transport_report(i, incarnation, to, report)
             }
             Step::Destroy { .. } => self.on_destroy(i),
             Step::Compact { .. } => self.compact_applied(i),
@@ -136,13 +136,15 @@ pub(super) fn count_down(after: &mut Option<u32>) -> Option<u64> {
 /// match. `step` is the `Step::Deliver` that holds the recorded message's fields. The score is 0 if they all
 /// match. Sender, receiver and type are not compared.
 fn message_distance(message: &Message, step: &Step) -> u64 {
-    let Step::Deliver { term, index, entries, reject, detail: wanted, .. } = *step else { return u64::MAX };
+    let Step::Deliver { term, index, entries, reject, detail: expected_detail, .. } = *step else {
+        return u64::MAX;
+    };
     let other_kind = u64::from(message.reject != reject || message.entries.is_empty() != (entries == 0));
     let count = (message.entries.len() as u64).abs_diff(entries);
-    let place = message.index.abs_diff(index).min(0xFFFF);
+    let index_distance = message.index.abs_diff(index).min(0xFFFF);
     let age = message.term.abs_diff(term).min(0xFFFF);
-    let details = distinguishing_field(message).abs_diff(wanted).min(0xFF);
-    (other_kind << 56) + (age << 40) + (place << 24) + (count.min(0xFFFF) << 8) + details
+    let details = distinguishing_field(message).abs_diff(expected_detail).min(0xFF);
+    (other_kind << 56) + (age << 40) + (index_distance << 24) + (count.min(0xFFFF) << 8) + details
 }
 
 /// Builds the record of the delivery of `message` from peer `from`. It holds the fields by which a replay of
@@ -177,12 +179,12 @@ mod tests {
     use super::super::swarm::draw_plan;
     use super::*;
 
-    fn end_of(world: &World<'_>) -> Vec<Option<Status>> {
+    fn final_state(world: &World<'_>) -> Vec<Option<Status>> {
         world.nodes.iter().map(|node| node.status()).collect()
     }
 
     #[test]
-    fn a_run_told_step_by_step_is_the_same_run() {
+    fn replaying_a_recorded_schedule_reaches_the_same_state() {
         // Reads are not part of a schedule.
         for test in PROFILES.iter().filter(|test| !test.profile.extensions) {
             for seed in 0..6 {
@@ -191,10 +193,10 @@ mod tests {
                 world.recorder = Some(Box::default());
                 world.run().expect("the reference passes");
                 let recorder = world.recorder.take().expect("put there above");
-                let told = Plan { schedule: compress(&recorder.steps), ..plan.clone() };
-                let mut again = World::new(test, &told, Layers::ALL);
-                again.run().expect("the reference passes");
-                assert_eq!(end_of(&world), end_of(&again), "{} seed {seed}", test.name);
+                let replay_plan = Plan { schedule: compress(&recorder.steps), ..plan.clone() };
+                let mut replayed = World::new(test, &replay_plan, Layers::ALL);
+                replayed.run().expect("the reference passes");
+                assert_eq!(final_state(&world), final_state(&replayed), "{} seed {seed}", test.name);
             }
         }
     }

@@ -140,13 +140,13 @@ impl Group<'_> {
     }
 
     #[track_caller]
-    fn change_voters(&mut self, what: &str, peer: u64, kind: ConfChangeType) {
+    fn change_voters(&mut self, description: &str, peer: u64, kind: ConfChangeType) {
         self.require_raw_nodes();
-        let adds = kind == ConfChangeType::AddNode;
+        let is_add = kind == ConfChangeType::AddNode;
         self.request_until(
-            what,
+            description,
             Group::current_leader,
-            |group, leader| group.host(*leader).conf_state().voters.contains(&peer) == adds,
+            |group, leader| group.host(*leader).conf_state().voters.contains(&peer) == is_add,
             |group, leader| {
                 group.checked(|world| world.propose_conf_change(*leader as usize - 1, peer, kind))
             },

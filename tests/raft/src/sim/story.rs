@@ -71,39 +71,39 @@ impl World<'_> {
 
     /// Adds the event `what` at peer `i` to the event log, if the run is being recorded. Pass `usize::MAX` as
     /// `i` for an event that belongs to no peer, such as the end of all faults.
-    pub fn log_event(&mut self, i: usize, what: LoggedEvent<'_>) {
-        self.log_input(i, what, None);
+    pub fn log_event(&mut self, i: usize, logged: LoggedEvent<'_>) {
+        self.log_input(i, logged, None);
     }
 
     /// Adds `what`, an input to peer `i`, to the event log if the run is being recorded. `before` is the
     /// peer's status before the input, so that the log can show what changed.
-    pub fn log_input(&mut self, i: usize, what: LoggedEvent<'_>, before: Option<Status>) {
+    pub fn log_input(&mut self, i: usize, logged: LoggedEvent<'_>, before: Option<Status>) {
         let Some(mut recorder) = self.recorder.take() else { return };
         let after = self.nodes.get(i).and_then(|node| node.status());
         let changes = before
             .zip(after)
             .map_or(String::new(), |(before, after)| describe_status_change(&before, &after));
         let changed = !changes.is_empty();
-        let (kind, text, weighty) = describe_event(what, changed);
+        let (kind, text, is_important) = describe_event(logged, changed);
         let event = self.build_event(i, kind, text + &changes, after);
-        recorder.push(event, weighty);
+        recorder.push(event, is_important);
         self.recorder = Some(recorder);
     }
 
     /// Adds the call that violated a rule or panicked to the recorded events. That call never returned, so it
     /// has no event yet.
     pub fn log_failed_call(&mut self) {
-        let doing = std::mem::take(&mut self.current_call);
-        let Some(i) = (doing.node as usize).checked_sub(1) else { return };
+        let call = std::mem::take(&mut self.current_call);
+        let Some(i) = (call.node as usize).checked_sub(1) else { return };
         if self.recorder.is_none() {
             return;
         }
-        let number = doing.message_number;
-        match &doing.message {
-            Some(message) if doing.call == "step" => {
+        let number = call.message_number;
+        match &call.message {
+            Some(message) if call.call == "step" => {
                 self.log_event(i, LoggedEvent::Receive { number, message })
             }
-            _ => match doing.call {
+            _ => match call.call {
                 "tick" => self.log_event(i, LoggedEvent::Tick),
                 "campaign" => self.log_event(i, LoggedEvent::Campaign),
                 _ => {}
@@ -149,8 +149,8 @@ fn last_entries(node: &super::node::Node, status: &Status) -> Vec<(u64, u64)> {
     (first..=status.last.index).filter_map(|index| Some((index, term(index)?))).collect()
 }
 
-fn describe_event(what: LoggedEvent<'_>, changed: bool) -> (EventKind, String, bool) {
-    match what {
+fn describe_event(logged: LoggedEvent<'_>, changed: bool) -> (EventKind, String, bool) {
+    match logged {
         LoggedEvent::Start => (EventKind::Start, "starts".to_owned(), true),
         LoggedEvent::Crash { lost } => {
             (EventKind::Crash, format!("crashes; {lost} unsynced writes are lost"), true)
@@ -164,31 +164,31 @@ fn describe_event(what: LoggedEvent<'_>, changed: bool) -> (EventKind, String, b
         LoggedEvent::Receive { number, message } => {
             let kind =
                 EventKind::Receive { message: number, from: message.from, name: message_type_name(message) };
-            let weighty = changed || may_change_hidden_state(message);
-            (kind, format!("receives from n{} {}", message.from, describe_contents(message)), weighty)
+            let is_important = changed || may_change_hidden_state(message);
+            (kind, format!("receives from n{} {}", message.from, describe_contents(message)), is_important)
         }
         LoggedEvent::Lose { number, to } => {
             (EventKind::Lose { message: number, to }, "the message is lost".to_owned(), false)
         }
         LoggedEvent::Propose { number, accepted } => {
-            let taken = if accepted { "accepts" } else { "rejects" };
-            (EventKind::Client, format!("{taken} command {number}"), accepted)
+            let outcome = if accepted { "accepts" } else { "rejects" };
+            (EventKind::Client, format!("{outcome} command {number}"), accepted)
         }
         LoggedEvent::Transfer { to } => {
             (EventKind::Client, format!("is asked to transfer leadership to n{to}"), changed)
         }
         LoggedEvent::Change { peer, add, accepted } => {
-            let (taken, verb) =
+            let (outcome, verb) =
                 (if accepted { "accepts" } else { "rejects" }, if add { "add" } else { "remove" });
-            (EventKind::Client, format!("{taken} the proposal to {verb} n{peer}"), accepted)
+            (EventKind::Client, format!("{outcome} the proposal to {verb} n{peer}"), accepted)
         }
-        LoggedEvent::Report { to, what } => {
-            let what = match what {
+        LoggedEvent::Report { to, what: report } => {
+            let outcome_text = match report {
                 Report::Unreachable => "cannot be reached",
                 Report::SnapshotArrived => "received the snapshot",
                 Report::SnapshotLost => "did not receive the snapshot",
             };
-            (EventKind::Client, format!("learns that n{to} {what}"), changed)
+            (EventKind::Client, format!("learns that n{to} {outcome_text}"), changed)
         }
         LoggedEvent::Write(ready) => (EventKind::Sync, describe_writes(ready), false),
         LoggedEvent::Sync => (EventKind::Sync, "syncs".to_owned(), false),
@@ -228,8 +228,11 @@ fn may_change_hidden_state(message: &Message) -> bool {
 
 fn describe_writes(ready: &Ready) -> String {
     let mut parts = Vec::new();
-    if let Some(hard) = &ready.hard_state {
-        parts.push(format!("term {}, vote {}, commit {}", hard.term, hard.vote, hard.commit));
+    if let Some(hard_state) = &ready.hard_state {
+        parts.push(format!(
+            "term {}, vote {}, commit {}",
+            hard_state.term, hard_state.vote, hard_state.commit
+        ));
     }
     if ready.snapshot.is_some() {
         parts.push("a snapshot".to_owned());

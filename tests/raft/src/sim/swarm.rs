@@ -22,15 +22,15 @@ const PAUSE: u64 = 3;
 pub fn draw_plan(test: &SimTest, seed: u64) -> Plan {
     let entity = rng::name(test.name);
     let mut rng = Rng::new(seed, entity);
-    let everything = rng.one_in(2);
-    let mut knobs = draw_knobs(&test.profile, &mut rng, everything);
+    let enable_all = rng.one_in(2);
+    let mut knobs = draw_knobs(&test.profile, &mut rng, enable_all);
     if Config::EXTENSIONS && test.profile.modes && !test.profile.extensions {
         draw_modes(&mut knobs, &test.profile, &mut Rng::new(seed, rng::mix(entity)));
     }
-    let mut faults = draw_faults(&knobs, &mut rng, everything);
+    let mut faults = draw_faults(&knobs, &mut rng, enable_all);
     let mut operations = draw_operations(&test.profile, &knobs, &mut rng);
     if test.profile.leases {
-        if !everything {
+        if !enable_all {
             // Other faults and membership changes would disrupt the scripted lease scenarios.
             faults.clear();
             operations.retain(|timed| matches!(timed.what, Operation::Propose { .. } | Operation::ReadIndex));
@@ -48,17 +48,17 @@ pub fn draw_plan(test: &SimTest, seed: u64) -> Plan {
     }
 }
 
-fn draw_knobs(profile: &Profile, rng: &mut Rng, everything: bool) -> Knobs {
-    let on = |rng: &mut Rng| everything || rng.one_in(2);
+fn draw_knobs(profile: &Profile, rng: &mut Rng, enable_all: bool) -> Knobs {
+    let draw_enabled = |rng: &mut Rng| enable_all || rng.one_in(2);
     let nodes = rng.pick(profile.nodes);
     let mut knobs = calm_knobs(nodes);
     knobs.chaos_ms = rng.range(1_000, 4_500);
     knobs.election_ticks = if rng.one_in(3) { rng.range(11, 20) as u32 } else { 10 };
     knobs.heartbeat_ticks = rng.range(1, 3) as u32;
-    if on(rng) {
+    if draw_enabled(rng) {
         knobs.max_message_bytes = rng.pick(&[0, 0, 1, 40, 100, 400, 1 << 20]);
     }
-    if on(rng) {
+    if draw_enabled(rng) {
         knobs.max_inflight_messages = rng.pick(&[1, 2, 3, 8, 64, 256]);
     }
     if knobs.max_message_bytes <= 100 {
@@ -66,11 +66,11 @@ fn draw_knobs(profile: &Profile, rng: &mut Rng, everything: bool) -> Knobs {
         // so limit the window.
         knobs.max_inflight_messages = knobs.max_inflight_messages.min(8);
     }
-    if on(rng) {
+    if draw_enabled(rng) {
         knobs.max_ready_bytes = rng.pick(&[1, 1, 50, 400, 16 << 20]);
     }
     knobs.aligned_ticks = rng.one_in(3);
-    if on(rng) && !knobs.aligned_ticks {
+    if draw_enabled(rng) && !knobs.aligned_ticks {
         knobs.tick_percent =
             (0..nodes).map(|_| rng.pick(&[50, 75, 90, 100, 100, 100, 110, 150, 200])).collect();
     }
@@ -79,22 +79,22 @@ fn draw_knobs(profile: &Profile, rng: &mut Rng, everything: bool) -> Knobs {
         knobs.delay_min_us = 1_000;
         knobs.delay_max_us = 1_000;
     }
-    if on(rng) {
+    if draw_enabled(rng) {
         knobs.slow_ppm = rng.pick(&[1_000, 5_000, 5_000, 20_000, 100_000]);
     }
-    if on(rng) {
+    if draw_enabled(rng) {
         knobs.loss_ppm = rng.range(1_000, 150_000) as u32;
     }
-    if on(rng) {
+    if draw_enabled(rng) {
         knobs.duplicate_ppm = rng.range(1_000, 200_000) as u32;
     }
-    if on(rng) {
+    if draw_enabled(rng) {
         knobs.slow_disk_ppm = rng.pick(&[10_000, 50_000, 200_000, 500_000]);
     }
-    if on(rng) {
+    if draw_enabled(rng) {
         knobs.slow_apply_ppm = rng.pick(&[10_000, 50_000, 200_000, 500_000]);
     }
-    if profile.snapshots && on(rng) {
+    if profile.snapshots && draw_enabled(rng) {
         knobs.compact_entries = rng.pick(&[4, 10, 30, 100]);
         knobs.compact_keep = rng.pick(&[0, 0, 1, 3, 10]);
     }
@@ -125,9 +125,9 @@ fn draw_lease_knobs(knobs: &mut Knobs, rng: &mut Rng) {
     knobs.slow_ppm = rng.pick(&[20_000, 100_000, 250_000]);
 }
 
-fn draw_faults(knobs: &Knobs, rng: &mut Rng, everything: bool) -> Vec<Timed<Fault>> {
-    let mut kinds: Vec<u64> = (0..FAULT_KINDS as u64).filter(|_| everything || rng.one_in(2)).collect();
-    let gap_ms = if everything { 300 } else { rng.range(60, 900) };
+fn draw_faults(knobs: &Knobs, rng: &mut Rng, enable_all: bool) -> Vec<Timed<Fault>> {
+    let mut kinds: Vec<u64> = (0..FAULT_KINDS as u64).filter(|_| enable_all || rng.one_in(2)).collect();
+    let gap_ms = if enable_all { 300 } else { rng.range(60, 900) };
     let mut faults = Vec::new();
     // A lease counts ticks, which a paused process misses. Tolerating pauses would require a real clock.
     kinds.retain(|kind| !(knobs.lease_reads && *kind == PAUSE));
@@ -148,8 +148,10 @@ fn draw_faults(knobs: &Knobs, rng: &mut Rng, everything: bool) -> Vec<Timed<Faul
 
 fn draw_fault(kind: u64, nodes: u64, rng: &mut Rng) -> Fault {
     let node = rng.range(1, nodes);
-    let long = rng.one_in(4);
-    let mut length = |short: u64, most: u64| if long { rng.range(short, most) } else { rng.range(10, short) };
+    let is_long = rng.one_in(4);
+    let mut length = |short_max_ms: u64, long_max_ms: u64| {
+        if is_long { rng.range(short_max_ms, long_max_ms) } else { rng.range(10, short_max_ms) }
+    };
     match kind {
         0 => Fault::Crash { node, down_ms: length(200, 900) },
         1 => Fault::CrashAtSeam { node, down_ms: length(200, 900), calls: rng.below(40) },
@@ -228,25 +230,25 @@ fn draw_stale_read_scenarios(
 ) {
     let mut start_ms = rng.range(100, 400);
     while start_ms + DRILL_MS < knobs.chaos_ms {
-        let former = rng.range(1, knobs.nodes);
-        let leader = 1 + (former + rng.below(knobs.nodes - 1)) % knobs.nodes;
+        let old_leader = rng.range(1, knobs.nodes);
+        let leader = 1 + (old_leader + rng.below(knobs.nodes - 1)) % knobs.nodes;
         let mut at = |after_ms: u64| (start_ms + after_ms) * 1_000 + rng.below(1_000);
-        operations.push(Timed { at_us: at(0), what: Operation::Transfer { to: former } });
+        operations.push(Timed { at_us: at(0), what: Operation::Transfer { to: old_leader } });
         operations.push(Timed { at_us: at(100), what: Operation::Transfer { to: leader } });
         let cut = |faults: &mut Vec<Timed<Fault>>, at_us, from, to| {
             faults.push(Timed { at_us, what: Fault::CutOneWay { from, to, for_ms: 400 } });
         };
-        let apart = at(140);
-        let deaf = at(0) + rng.range(220_000, 450_000);
-        for other in (1..=knobs.nodes).filter(|other| ![former, leader].contains(other)) {
-            cut(faults, apart, leader, other);
-            cut(faults, apart, other, leader);
+        let partition_at_us = at(140);
+        let inbound_cut_at_us = at(0) + rng.range(220_000, 450_000);
+        for other in (1..=knobs.nodes).filter(|other| ![old_leader, leader].contains(other)) {
+            cut(faults, partition_at_us, leader, other);
+            cut(faults, partition_at_us, other, leader);
             for _ in 0..12 {
-                let at_us = apart + rng.range(100_000, 400_000);
+                let at_us = partition_at_us + rng.range(100_000, 400_000);
                 faults.push(Timed { at_us, what: Fault::Campaign { node: other } });
             }
         }
-        cut(faults, deaf, former, leader);
+        cut(faults, inbound_cut_at_us, old_leader, leader);
         let quiet = (start_ms + 110) * 1_000..(start_ms + DRILL_MS) * 1_000;
         operations
             .retain(|timed| matches!(timed.what, Operation::ReadIndex) || !quiet.contains(&timed.at_us));
@@ -263,11 +265,11 @@ fn draw_stream(
     knobs: &Knobs,
     rng: &mut Rng,
     gap_ms: u64,
-    mut make: impl FnMut(&mut Rng) -> Operation,
+    mut draw_operation: impl FnMut(&mut Rng) -> Operation,
 ) {
     let mut at_us = rng.range(100_000, 400_000);
     while at_us < knobs.chaos_ms * 1_000 {
-        let what = make(rng);
+        let what = draw_operation(rng);
         operations.push(Timed { at_us, what });
         at_us += 1 + rng.below(2_000 * gap_ms);
     }
@@ -280,7 +282,7 @@ mod tests {
     use super::super::profile::PROFILES;
 
     #[test]
-    fn plans_make_sense() {
+    fn generated_plans_are_valid() {
         for test in &PROFILES {
             for seed in 0..200 {
                 let plan = proof::of_a_plan(test, seed);

@@ -79,17 +79,17 @@ mod tests {
     use super::SUITES;
 
     #[test]
-    fn the_list_is_sound() {
+    fn graded_test_list_is_well_formed() {
         proof::of_the_list(&SUITES);
     }
 
     #[test]
-    fn the_reference_passes_every_exact_test() {
+    fn reference_solution_passes_every_unit_test() {
         proof::of_exact_tests(&SUITES);
     }
 
     #[test]
-    fn the_reference_passes_a_run_of_every_simulation() {
+    fn reference_solution_passes_one_run_of_every_simulation() {
         proof::of_runs(&SUITES, 3);
     }
 }

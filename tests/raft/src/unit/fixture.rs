@@ -31,12 +31,12 @@ pub(super) const TIMEOUT_MAX: u32 = timeout_ticks_max(ELECTION);
 pub const HEARTBEAT: u32 = 3;
 /// The limit that stops endless loops in unit tests. A test fails if a peer returns this many `Ready`s in a
 /// row, or exchanges this many rounds of messages with its followers. No correct peer reaches it.
-const STORM: usize = 5_000;
+const ITERATIONS_MAX: usize = 5_000;
 
 /// > Creates a peer from the persisted state in `storage`.
 ///
 /// > A peer that is about to join a group starts with a membership that lacks it, or with an empty one.
-const STARTS: Scoped = Promise::new(
+const STARTS_FROM_STORAGE: Scoped = Promise::new(
     "raft::raft::Raft::new, 2a-election.md#start",
     "a peer starts from the state in its storage",
     "a store that restarts could not recover its peers",
@@ -44,14 +44,14 @@ const STARTS: Scoped = Promise::new(
 .needed();
 /// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
 /// > Each message and committed entry appears in exactly one `Ready`.
-const QUIET: Scoped = Promise::new(
+const BECOMES_IDLE: Scoped = Promise::new(
     "2a-rawnode.md#ready",
     "after an event, has_ready() becomes false once all of the event's output has been returned",
     "the store would spin on this peer forever",
 )
 .needed();
 /// > An idle group should exchange only heartbeats and their responses.
-const SETTLES: Scoped = Promise::new(
+const EXCHANGE_TERMINATES: Scoped = Promise::new(
     "§5.3, 2a-replication.md#flow-control",
     "on a network that delivers everything, an exchange of messages terminates",
     "peers that keep responding to each other saturate the network",
@@ -67,7 +67,7 @@ const CAMPAIGNS: Scoped = Promise::new(
 )
 .needed();
 /// > It wins with a majority of all voters, not merely of those that responded.
-const WINS: Scoped = Promise::new(
+const MAJORITY_ELECTS: Scoped = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "a candidate becomes leader once a majority, itself included, has granted its vote",
     "the group would have no leader",
@@ -222,10 +222,13 @@ impl Setup {
         disk.sync();
         let log: Vec<LogId> =
             (self.snapshot_id.index + 1..).zip(&self.log).map(|(i, &term)| at(i, term)).collect();
-        let hard = self.hard_state;
+        let hard_state = self.hard_state;
         let (id, log, members) =
             (self.config.id, msg::describe_log(&log), msg::describe_members(&self.members));
-        let state = format!("term {}, vote {}, commit {}, log {log}", hard.term, hard.vote, hard.commit);
+        let state = format!(
+            "term {}, vote {}, commit {}, log {log}",
+            hard_state.term, hard_state.vote, hard_state.commit
+        );
         story::note_start(id, format!("peer {id} of {members} starts: {state}"));
         let default = Setup::new(self.api, id, 0).seed(self.config.seed).config;
         story::note_options(&format!("peer {id}"), &self.config, &default);
@@ -260,7 +263,7 @@ impl Peer {
     fn open(api: CoreApi, config: Config, disk: Disk) -> Check<Peer> {
         let core = match Core::start(api, &config, disk) {
             Ok(core) => core,
-            Err(error) => return Err(STARTS.broken(format!("start failed: {error}"))),
+            Err(error) => return Err(STARTS_FROM_STORAGE.broken(format!("start failed: {error}"))),
         };
         let (applied, reads, outbox) = (Vec::new(), Vec::new(), Vec::new());
         Ok(Peer { core, applied, reads, answer: Ok(()), api, config, outbox })
@@ -332,14 +335,14 @@ impl Peer {
     /// Delivers a message to the peer and handles the resulting `Ready`s. Stores the result of `step` in
     /// `answer`.
     pub fn receive(&mut self, message: Message) -> Check {
-        let beats = matches!(message.msg_type(), MsgHeartbeat | MsgHeartbeatResponse);
+        let is_heartbeat = matches!(message.msg_type(), MsgHeartbeat | MsgHeartbeatResponse);
         let before = self.status();
         Peer::depends_on_steps_of(&before, &message);
         let sent_before = self.outbox.len();
         self.answer = self.call().step(message);
         self.handle_readys()?;
         let only_responds = self.outbox[sent_before..].iter().all(|sent| msg::is(sent, MsgHeartbeatResponse));
-        if beats && only_responds && self.status() == before {
+        if is_heartbeat && only_responds && self.status() == before {
             story::was_idle();
         }
         Ok(())
@@ -388,10 +391,11 @@ impl Peer {
         self.answer = self.call().campaign();
         self.handle_readys()?;
         let now = self.status();
-        let stands = matches!(now.role, Role::Candidate | Role::Leader) && now.term == before.term + 1;
+        let has_campaigned =
+            matches!(now.role, Role::Candidate | Role::Leader) && now.term == before.term + 1;
         ensure!(
             CAMPAIGNS,
-            stands,
+            has_campaigned,
             "the peer was told to campaign in term {}; now {}",
             before.term,
             self.describe()
@@ -411,7 +415,7 @@ impl Peer {
         }
         let won = self.role() == Role::Leader && self.term() == term;
         ensure!(
-            WINS,
+            MAJORITY_ELECTS,
             won,
             "peers {others:?} granted their votes for term {term}, but the candidate did not become its \
              leader; state now: {}",
@@ -470,20 +474,20 @@ impl Peer {
     /// Exchanges messages with `models`, minimal correct followers, until the peer sends nothing more.
     /// Messages to other peers are dropped.
     pub fn exchange_with(&mut self, models: &mut [ModelFollower]) -> Check {
-        for _ in 0..STORM {
+        for _ in 0..ITERATIONS_MAX {
             let sent = self.take_messages();
             if sent.is_empty() {
                 return Ok(());
             }
             for message in sent {
                 let Some(model) = models.iter_mut().find(|model| model.id == message.to) else { continue };
-                if let Some(answer) = model.answer(&message)? {
-                    self.receive(answer)?;
+                if let Some(response) = model.answer(&message)? {
+                    self.receive(response)?;
                 }
             }
         }
-        Err(SETTLES.broken(format!(
-            "peer {} and its followers still exchange messages after {STORM} rounds",
+        Err(EXCHANGE_TERMINATES.broken(format!(
+            "peer {} and its followers still exchange messages after {ITERATIONS_MAX} rounds",
             self.id()
         )))
     }
@@ -515,13 +519,13 @@ impl Peer {
 
     /// Persists, sends and applies one `Ready` after another until the peer has no work left.
     pub fn handle_readys(&mut self) -> Check {
-        for _ in 0..STORM {
+        for _ in 0..ITERATIONS_MAX {
             if !self.core.has_ready() {
                 return Ok(());
             }
             let ready = self.core.ready();
             logged::note_ready(self.id(), &ready);
-            let quiet = is_empty(&ready);
+            let is_idle = is_empty(&ready);
             self.persist_ready(&ready);
             self.outbox.extend(ready.messages.iter().cloned());
             self.reads.extend(ready.read_states.iter().cloned());
@@ -531,11 +535,12 @@ impl Peer {
                 self.core.advance_apply(applied);
             }
             // Without `RawNode`, only an empty `Ready` shows that no work is left.
-            if quiet && self.api == CoreApi::Bare {
+            if is_idle && self.api == CoreApi::Bare {
                 return Ok(());
             }
         }
-        Err(QUIET.broken(format!("peer {} still has a Ready after {STORM} Readys in a row", self.id())))
+        Err(BECOMES_IDLE
+            .broken(format!("peer {} still has a Ready after {ITERATIONS_MAX} Readys in a row", self.id())))
     }
 
     /// Persists and fsyncs the snapshot, entries and hard state of `ready`.
@@ -579,8 +584,12 @@ pub(super) fn allow_panic<T>(steps: impl FnOnce() -> T) -> Option<T> {
         Err(panic) => panic,
     };
     // In a replay, the harness raises the recorded panics.
-    let is_ours = panic.is_ours() && evidence::mode() != evidence::Mode::Read;
-    assert!(!is_ours && panic.not_implemented().is_none() && !panic.is_interruption(), "{}", panic.message);
+    let is_harness_panic = panic.is_ours() && evidence::mode() != evidence::Mode::Read;
+    assert!(
+        !is_harness_panic && panic.not_implemented().is_none() && !panic.is_interruption(),
+        "{}",
+        panic.message
+    );
     None
 }
 

@@ -41,14 +41,14 @@ impl LoggedCall<'_> {
     }
 
     pub fn propose_conf_change(self, change: &ConfChange) -> Result<()> {
-        let what = format!("is asked to propose {:?} {}", change.change_type(), change.node_id);
-        self.try_run(0, &what, |core| core.propose_conf_change(change))
+        let description = format!("is asked to propose {:?} {}", change.change_type(), change.node_id);
+        self.try_run(0, &description, |core| core.propose_conf_change(change))
     }
 
     pub fn apply_conf_change(self, index: Index, change: &ConfChange) -> ConfState {
         let id = self.id;
-        let what = format!("applies {:?} {} of entry {index}", change.change_type(), change.node_id);
-        let members = self.run(0, &what, |core| core.apply_conf_change(index, change));
+        let description = format!("applies {:?} {} of entry {index}", change.change_type(), change.node_id);
+        let members = self.run(0, &description, |core| core.apply_conf_change(index, change));
         story::note_effect(id, || format!("members {}", msg::describe_members(&members)));
         members
     }
@@ -64,8 +64,8 @@ impl LoggedCall<'_> {
     }
 
     pub fn report_snapshot(self, peer: PeerId, status: SnapshotStatus) {
-        let what = format!("gets the report {status:?} for its snapshot to {peer}");
-        self.run(0, &what, |core| core.report_snapshot(peer, status));
+        let description = format!("gets the report {status:?} for its snapshot to {peer}");
+        self.run(0, &description, |core| core.report_snapshot(peer, status));
     }
 
     pub fn report_unreachable(self, peer: PeerId) {
@@ -91,16 +91,21 @@ impl LoggedCall<'_> {
         self.run(0, &format!("is told that index {index} is applied"), |core| core.advance_apply(index));
     }
 
-    fn try_run(self, from: PeerId, what: &str, call: impl FnOnce(&mut Core) -> Result<()>) -> Result<()> {
+    fn try_run(
+        self,
+        from: PeerId,
+        description: &str,
+        call: impl FnOnce(&mut Core) -> Result<()>,
+    ) -> Result<()> {
         let id = self.id;
-        self.run(from, what, call).inspect_err(|error| note_error(id, error))
+        self.run(from, description, call).inspect_err(|error| note_error(id, error))
     }
 
-    fn run<T>(self, from: PeerId, what: &str, call: impl FnOnce(&mut Core) -> T) -> T {
+    fn run<T>(self, from: PeerId, description: &str, call: impl FnOnce(&mut Core) -> T) -> T {
         // A correct `status` may panic while the disk fails.
         let disk = self.core.storage();
         let before = (!disk.unreadable && !disk.terms_unreadable).then(|| self.core.status());
-        self.note(from, what);
+        self.note(from, description);
         let result = call(self.core);
         if let Some(before) = before {
             note_change(self.id, &before, &self.core.status());
@@ -108,8 +113,8 @@ impl LoggedCall<'_> {
         result
     }
 
-    fn note(&self, from: PeerId, what: &str) {
-        story::note_at(self.id, from, format!("peer {} {what}", self.id));
+    fn note(&self, from: PeerId, description: &str) {
+        story::note_at(self.id, from, format!("peer {} {description}", self.id));
     }
 }
 

@@ -62,9 +62,11 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn every_shared_promise_has_a_scope() {
+    fn every_shared_requirement_declares_its_scope() {
         let unit = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/unit");
-        let entries = [unit.join("situations"), unit].into_iter().flat_map(|of| fs::read_dir(of).unwrap());
+        let entries = [unit.join("situations"), unit]
+            .into_iter()
+            .flat_map(|directory| fs::read_dir(directory).unwrap());
         for file in entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()) {
             let is_unscoped = fs::read_to_string(&file).unwrap().contains(concat!(": Promise", " ="));
             assert!(!is_unscoped, "{}: end each promise with `needed` or `owned_by`", file.display());

@@ -23,7 +23,7 @@ const CONTIGUOUS: Scoped = Promise::new(
 ///
 /// > If two logs contain an entry with the same index and term, they are identical up to that entry (Log
 /// > Matching, §5.3).
-const SOUND_COMMIT: Scoped = Promise::new(
+const COMMITTED_ENTRIES_KEPT: Scoped = Promise::new(
     "§5.3, 2a-replication.md#invariants-to-keep-in-mind",
     "two logs that hold an entry of the same index and term are equal up to it, and what is committed is never replaced",
     "a committed entry would be lost",
@@ -108,8 +108,8 @@ impl ModelFollower {
         if index == self.snapshot_id.index {
             return Some(self.snapshot_id.term);
         }
-        let place = index.checked_sub(self.snapshot_id.index + 1)?;
-        self.log.get(place as usize).map(|entry| entry.term)
+        let offset = index.checked_sub(self.snapshot_id.index + 1)?;
+        self.log.get(offset as usize).map(|entry| entry.term)
     }
 
     /// Handles a message and returns the response, if any. Fails if no correct leader could have sent the
@@ -137,9 +137,9 @@ impl ModelFollower {
     }
 
     fn handle_vote_request(&mut self, message: &Message) -> Message {
-        let free = self.vote == 0 || self.vote == message.from;
+        let can_vote = self.vote == 0 || self.vote == message.from;
         let up_to_date = at(message.index, message.log_term) >= self.last();
-        if message.term == self.term && free && up_to_date {
+        if message.term == self.term && can_vote && up_to_date {
             self.vote = message.from;
             return msg::grant(self.id, message.from, self.term);
         }
@@ -162,10 +162,10 @@ impl ModelFollower {
             if self.term_at(entry.index) == Some(entry.term) {
                 continue;
             }
-            let safe = entry.index > self.commit;
+            let is_uncommitted = entry.index > self.commit;
             ensure!(
-                SOUND_COMMIT,
-                safe,
+                COMMITTED_ENTRIES_KEPT,
+                is_uncommitted,
                 "peer {} with commit index {} received an append that conflicts with a committed entry: {}",
                 self.id,
                 self.commit,

@@ -41,8 +41,8 @@ pub fn local(msg_type: MessageType, id: PeerId) -> Message {
 
 /// Builds a vote request from a candidate whose log ends at `last`.
 pub fn vote(from: PeerId, to: PeerId, term: Term, last: LogId) -> Message {
-    let asked = message(MessageType::MsgRequestVote, from, to, term);
-    Message { index: last.index, log_term: last.term, ..asked }
+    let request = message(MessageType::MsgRequestVote, from, to, term);
+    Message { index: last.index, log_term: last.term, ..request }
 }
 
 /// Builds a response that grants a vote.
@@ -67,9 +67,9 @@ pub fn heartbeat_ok(from: PeerId, to: PeerId, term: Term) -> Message {
 
 /// Builds an append whose entries have the given terms and follow `prev`.
 pub fn append(from: PeerId, to: PeerId, term: Term, prev: LogId, terms: &[Term], commit: Index) -> Message {
-    let carried = entries(prev.index + 1, terms);
+    let new_entries = entries(prev.index + 1, terms);
     let sent = message(MessageType::MsgAppend, from, to, term);
-    Message { index: prev.index, log_term: prev.term, entries: carried, commit, ..sent }
+    Message { index: prev.index, log_term: prev.term, entries: new_entries, commit, ..sent }
 }
 
 /// Builds a response that acknowledges the leader's log up to `index`.
@@ -80,8 +80,8 @@ pub fn append_ok(from: PeerId, to: PeerId, term: Term, index: Index) -> Message 
 /// Builds a response in which `from` rejects an append, because it has no matching entry at the append's
 /// previous index, `index`. `hint` tells the leader the last entry at which their logs may match.
 pub fn append_reject(from: PeerId, to: PeerId, term: Term, index: Index, hint: LogId) -> Message {
-    let answer = append_ok(from, to, term, index);
-    Message { reject: true, reject_hint: hint.index, log_term: hint.term, ..answer }
+    let response = append_ok(from, to, term, index);
+    Message { reject: true, reject_hint: hint.index, log_term: hint.term, ..response }
 }
 
 /// Builds a snapshot that covers the log up to `at` and has the given membership.

@@ -11,10 +11,10 @@ use super::{Check, Promise, Scoped, ensure, msg, story};
 
 /// Maximum number of deliveries while a test waits for the group to become idle. The test fails beyond it,
 /// and no correct group reaches it.
-const STORM: usize = 20_000;
+const DELIVERIES_MAX: usize = 20_000;
 
 /// > An idle group should exchange only heartbeats and their responses.
-const SETTLES: Scoped = Promise::new(
+const EXCHANGE_TERMINATES: Scoped = Promise::new(
     "§5.2, §5.3, 2a-replication.md#flow-control",
     "on a network that delivers everything, an exchange of messages terminates",
     "peers that keep responding to each other saturate the network",
@@ -23,7 +23,7 @@ const SETTLES: Scoped = Promise::new(
 /// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
 ///
 /// > It wins with a majority of all voters, not merely of those that responded.
-const LEADS: Scoped = Promise::new(
+const MAJORITY_ELECTS: Scoped = Promise::new(
     "§5.2, 2a-election.md#roles, 2a-election.md#campaign",
     "a candidate that reaches a majority of peers with logs no newer than its own becomes leader, and the others follow it",
     "the group would have no leader",
@@ -100,7 +100,7 @@ impl Net {
     /// snapshot to its sender, as a transport does.
     pub fn settle(&mut self) -> Check {
         let mut wire: std::collections::VecDeque<Message> = self.collect().into();
-        for _ in 0..STORM {
+        for _ in 0..DELIVERIES_MAX {
             let Some(message) = wire.pop_front() else { return Ok(()) };
             let (from, to, kind) = (message.from, message.to, message.msg_type());
             if let Some(peer) = self.peers.get_mut(&to) {
@@ -112,7 +112,8 @@ impl Net {
             }
             wire.extend(self.collect());
         }
-        Err(SETTLES.broken(format!("the group is still exchanging messages after {STORM} deliveries")))
+        Err(EXCHANGE_TERMINATES
+            .broken(format!("the group is still exchanging messages after {DELIVERIES_MAX} deliveries")))
     }
 
     /// Takes the messages that all peers have sent, and returns those that the network does not drop.
@@ -122,11 +123,11 @@ impl Net {
         for message in sent.iter().filter(|message| message.msg_type() == MessageType::MsgAppend) {
             *self.sent.entries.entry(message.to).or_default() += message.entries.len();
         }
-        let passes = |message: &Message| {
+        let is_deliverable = |message: &Message| {
             !self.cut_links.contains(&(message.from, message.to))
                 && !self.dropped_types.contains(&message.msg_type())
         };
-        let (passed, dropped): (Vec<Message>, Vec<Message>) = sent.into_iter().partition(passes);
+        let (delivered, dropped): (Vec<Message>, Vec<Message>) = sent.into_iter().partition(is_deliverable);
         for message in dropped {
             story::note_at(
                 message.to,
@@ -137,7 +138,7 @@ impl Net {
                 story::was_idle();
             }
         }
-        passed
+        delivered
     }
 
     /// Ticks every peer once, then delivers all messages.
@@ -181,7 +182,7 @@ impl Net {
     fn ensure_is_leader(&mut self, id: PeerId) -> Check {
         let status = self.peer(id).status();
         ensure!(
-            LEADS,
+            MAJORITY_ELECTS,
             status.role == Role::Leader,
             "the candidate did not win its campaign; state now: {}",
             self.peer(id).describe()
@@ -204,8 +205,8 @@ impl Net {
 
     /// Returns the ids of the peers whose role is leader.
     pub fn leaders(&self) -> Vec<PeerId> {
-        let leads = |peer: &&Peer| peer.role() == Role::Leader;
-        self.peers.values().filter(leads).map(Peer::id).collect()
+        let is_leader = |peer: &&Peer| peer.role() == Role::Leader;
+        self.peers.values().filter(is_leader).map(Peer::id).collect()
     }
 
     /// Returns the commit index of each peer, in id order.

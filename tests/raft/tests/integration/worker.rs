@@ -9,15 +9,15 @@ use verdict::channel::{Channel, Key};
 use verdict::{Job, Layers, Record, Run};
 
 fn start(job: &Job) -> (Child, Channel<UnixStream>) {
-    let (ours, theirs) = UnixStream::pair().expect("a socketpair");
+    let (parent_socket, child_socket) = UnixStream::pair().expect("a socketpair");
     let mut command = Command::new(env!("CARGO_BIN_EXE_raft-worker"));
-    let child = command.stdin(Stdio::from(OwnedFd::from(theirs))).spawn().expect("the worker starts");
-    let mut channel = Channel::open(ours, Key::new([7; 32])).expect("the worker listens");
+    let child = command.stdin(Stdio::from(OwnedFd::from(child_socket))).spawn().expect("the worker starts");
+    let mut channel = Channel::open(parent_socket, Key::new([7; 32])).expect("the worker listens");
     channel.send(job).expect("the worker listens");
     (child, channel)
 }
 
-fn answers(job: &Job) -> Vec<Record> {
+fn run_job(job: &Job) -> Vec<Record> {
     let (mut child, mut channel) = start(job);
     let mut records = Vec::new();
     loop {
@@ -46,15 +46,15 @@ fn run(test: &str, first: u64, count: u64) -> Run {
 }
 
 #[test]
-fn lists_the_tests_of_a_part() {
-    let records = answers(&Job::List { part: "2ab".to_owned() });
+fn worker_lists_the_tests_of_a_part() {
+    let records = run_job(&Job::List { part: "2ab".to_owned() });
     let [Record::Tests(tests)] = records.as_slice() else { panic!("{records:?}") };
     assert!(tests.iter().all(|test| test.name.starts_with("2ab::")) && tests.len() > 10);
 }
 
 #[test]
-fn runs_seeds_and_names_each_before_it_runs() {
-    let records = answers(&Job::Run(run("2ac::ready_of_three", 5, 3)));
+fn worker_reports_each_seed_before_running_it() {
+    let records = run_job(&Job::Run(run("2ac::ready_of_three", 5, 3)));
     let seeds: Vec<u64> = records
         .iter()
         .filter_map(|record| match record {
@@ -69,25 +69,25 @@ fn runs_seeds_and_names_each_before_it_runs() {
 #[test]
 fn two_processes_have_the_same_trace_hash() {
     let hash = || {
-        let records = answers(&Job::Run(run("2ab::replication_of_three", 0, 1)));
+        let records = run_job(&Job::Run(run("2ab::replication_of_three", 0, 1)));
         records.into_iter().find_map(|record| match record {
             Record::TraceHash { hash, .. } => Some(hash),
             _ => None,
         })
     };
-    let once = hash();
-    assert!(once.is_some() && once == hash());
+    let first_hash = hash();
+    assert!(first_hash.is_some() && first_hash == hash());
 }
 
 #[test]
-fn sends_the_trace_that_is_asked_for() {
-    let records = answers(&Job::Run(Run { trace: true, ..run("2aa::elections_of_three", 1, 1) }));
+fn worker_sends_a_trace_on_request() {
+    let records = run_job(&Job::Run(Run { trace: true, ..run("2aa::elections_of_three", 1, 1) }));
     assert!(records.iter().any(|record| matches!(record, Record::Trace(trace) if trace.events.len() > 50)));
 }
 
 #[test]
-fn an_exact_test_passes() {
-    let records = answers(&Job::Run(run("2aa::starts_as_follower", 0, 1)));
+fn worker_reports_a_passing_unit_test() {
+    let records = run_job(&Job::Run(run("2aa::starts_as_follower", 0, 1)));
     assert!(matches!(records.last(), Some(Record::Passed { .. })), "{records:?}");
 }
 
@@ -95,27 +95,27 @@ fn an_exact_test_passes() {
 /// first process records the values that the code under test returns. `spoil` may then tamper with that
 /// recording. The second process uses the recording in place of the code. Returns the result messages of both
 /// processes.
-fn judged(run: &Run, spoil: impl FnOnce(&mut Vec<u8>)) -> (Vec<Record>, Vec<Record>) {
+fn run_and_verify(run: &Run, tamper: impl FnOnce(&mut Vec<u8>)) -> (Vec<Record>, Vec<Record>) {
     let run = Run { evidence: true, ..run.clone() };
-    let mut first = answers(&Job::Run(run.clone()));
+    let mut first = run_job(&Job::Run(run.clone()));
     let Some(Record::Evidence(mut evidence)) = first.pop() else { panic!("no evidence: {first:?}") };
-    spoil(&mut evidence.0);
+    tamper(&mut evidence.0);
     println!("{}: {evidence:?}", run.test);
-    (first, answers(&Job::Judge { run, evidence }))
+    (first, run_job(&Job::Judge { run, evidence }))
 }
 
 #[test]
-fn a_run_is_judged_by_the_answers_alone() {
+fn run_is_verified_from_recorded_return_values_alone() {
     for test in
         ["2aa::starts_as_follower", "2ab::replication_of_three", "2ac::ready_of_three", "2ac::ready_walks"]
     {
         let run = run(test, 0, 1);
-        let (first, again) = judged(&run, |_| {});
-        assert_eq!(format!("{first:?}"), format!("{again:?}"), "{test}");
-        assert!(matches!(again.last(), Some(Record::Passed { .. })), "{again:?}");
-        for spoil in [Vec::clear, |evidence: &mut Vec<u8>| evidence.truncate(evidence.len() / 2)] {
-            let (_, again) = judged(&run, spoil);
-            assert!(!again.iter().any(|record| matches!(record, Record::Passed { .. })), "{again:?}");
+        let (first, verified) = run_and_verify(&run, |_| {});
+        assert_eq!(format!("{first:?}"), format!("{verified:?}"), "{test}");
+        assert!(matches!(verified.last(), Some(Record::Passed { .. })), "{verified:?}");
+        for tamper in [Vec::clear, |evidence: &mut Vec<u8>| evidence.truncate(evidence.len() / 2)] {
+            let (_, verified) = run_and_verify(&run, tamper);
+            assert!(!verified.iter().any(|record| matches!(record, Record::Passed { .. })), "{verified:?}");
         }
     }
 }

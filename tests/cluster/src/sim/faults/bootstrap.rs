@@ -48,13 +48,13 @@ pub fn cuts() -> Vec<Cut> {
 /// # Errors
 /// A description of the rule violation or panic.
 pub fn play(plan: &Plan, cut: Cut) -> Result<(), String> {
-    let told = |panic: Panic| format!("{cut:?}: panic at {}: {}", panic.place, panic.message);
+    let describe_panic = |panic: Panic| format!("{cut:?}: panic at {}: {}", panic.place, panic.message);
     let mut world = World::new(plan, Layers::ALL);
     world.bootstrap_cut = Some(cut);
-    match panics::catch(|| world.run()).map_err(told)? {
+    match panics::catch(|| world.run()).map_err(describe_panic)? {
         Ok(()) => Ok(()),
         Err(Wrong::Broken(violation)) => Err(format!("{cut:?}: {}: {}", violation.rule.id, violation.seen)),
-        Err(Wrong::Panicked(panic, _)) => Err(told(panic)),
+        Err(Wrong::Panicked(panic, _)) => Err(describe_panic(panic)),
     }
 }
 
@@ -77,9 +77,9 @@ pub fn disks_after(cut: Cut, store: u64, region: &Region) -> Disks {
 /// Runs a bootstrap that crashes after `calls` disk operations. Returns the disks, and whether it was
 /// interrupted.
 fn interrupted_bootstrap(store: u64, region: &Region, calls: u64) -> (Disks, bool) {
-    let fuse = Arc::new(CrashAfterOps { op_count: AtomicU64::new(0), ops_allowed: calls });
-    let disks = Disks::default().bootstrap(store, region, fuse.clone());
-    (disks.expect("the disks are empty and working"), fuse.op_count.load(Ordering::Relaxed) > calls)
+    let gate = Arc::new(CrashAfterOps { op_count: AtomicU64::new(0), ops_allowed: calls });
+    let disks = Disks::default().bootstrap(store, region, gate.clone());
+    (disks.expect("the disks are empty and working"), gate.op_count.load(Ordering::Relaxed) > calls)
 }
 
 /// A fault injection hook that simulates a crash by discarding every disk operation after the first `calls`.
@@ -90,8 +90,8 @@ struct CrashAfterOps {
 
 impl CrashAfterOps {
     fn admit_op(&self) -> Passage {
-        let passes = self.op_count.fetch_add(1, Ordering::Relaxed) < self.ops_allowed;
-        if passes { Passage::Open } else { Passage::Shut }
+        let is_allowed = self.op_count.fetch_add(1, Ordering::Relaxed) < self.ops_allowed;
+        if is_allowed { Passage::Open } else { Passage::Shut }
     }
 }
 
@@ -119,13 +119,13 @@ mod tests {
     use crate::sim::scenarios::profile::PROFILES;
 
     #[test]
-    fn a_cluster_comes_up_wherever_the_power_went_in_its_bootstrap() {
+    fn cluster_starts_after_a_power_loss_at_any_point_of_bootstrap() {
         let plan = PROFILES[0].draw_plan(1);
         let cuts = cuts();
         assert_eq!(cuts.len(), 16, "ten calls, five of them syncs of one batch");
         for cut in cuts {
-            if let Err(why) = play(&plan, cut) {
-                panic!("{why}");
+            if let Err(error) = play(&plan, cut) {
+                panic!("{error}");
             }
         }
     }

@@ -30,8 +30,8 @@ impl World<'_> {
             }
             Fault::CrashLeader { down_ms } => {
                 // Half of the leaders lose their power as well.
-                let power = self.noise.below(Stream::Fuse, index as u64, 1, 2) == 0;
-                self.leader().into_iter().for_each(|i| self.crash_store(i, power, down_ms));
+                let loses_power = self.noise.below(Stream::Fuse, index as u64, 1, 2) == 0;
+                self.leader().into_iter().for_each(|i| self.crash_store(i, loses_power, down_ms));
             }
             Fault::Pause { node, for_ms } => {
                 if let Some(i) = at(node).filter(|i| self.stores[*i].is_up()) {
@@ -132,7 +132,7 @@ impl World<'_> {
     /// Ticks store `i` for twice the base election timeout, so that all of its election timers expire.
     fn force_election_timeouts(&mut self, i: usize) -> Result<(), Wrong> {
         for _ in 0..2 * self.plan.knobs.election_ticks {
-            self.run_at_store(i, "tick", |running| running.router.tick())?;
+            self.run_at_store(i, "tick", |process| process.router.tick())?;
         }
         Ok(())
     }
@@ -147,21 +147,21 @@ impl World<'_> {
                 (0..nodes).map(|from| (from, leader)).collect()
             }
             (Fault::Store(StoreFault::Rival { nth, .. }), Some(leader)) => {
-                let rival = (leader + 1 + nth % (nodes - 1)) % nodes;
-                vec![(leader, rival), (rival, leader)]
+                let challenger = (leader + 1 + nth % (nodes - 1)) % nodes;
+                vec![(leader, challenger), (challenger, leader)]
             }
             (Fault::Partition { side, .. }, _) => across(0..nodes, |at| side >> at & 1 == 1),
             _ => Vec::new(),
         }
     }
 
-    fn schedule_fault_end(&mut self, for_ms: u64, what: End) {
-        self.queue.push(self.now + for_ms * 1_000, Event::End(what));
+    fn schedule_fault_end(&mut self, for_ms: u64, fault_end: End) {
+        self.queue.push(self.now + for_ms * 1_000, Event::End(fault_end));
     }
 
     /// Ends a fault.
-    pub fn on_fault_end(&mut self, what: End) -> Result<(), Wrong> {
-        match what {
+    pub fn on_fault_end(&mut self, fault_end: End) -> Result<(), Wrong> {
+        match fault_end {
             End::Down { store, life } => {
                 if self.stores[store].incarnation == life {
                     return self.start(store);

@@ -46,8 +46,9 @@ impl Restores {
     /// Returns an empty `Restores`, which tracks backups and data loss during a run. Returns `None` if no
     /// fault in `plan` loses or restores a data directory.
     pub fn for_plan(plan: &Plan) -> Option<Restores> {
-        let is_ours = |fault: &Timed<Fault>| matches!(fault.what, Fault::Store(StoreFault::Restore(_)));
-        plan.faults.iter().any(is_ours).then(Restores::default)
+        let is_restore_fault =
+            |fault: &Timed<Fault>| matches!(fault.what, Fault::Store(StoreFault::Restore(_)));
+        plan.faults.iter().any(is_restore_fault).then(Restores::default)
     }
 }
 
@@ -77,12 +78,12 @@ impl World<'_> {
     }
 
     /// Crashes a store briefly, and runs `act` on its disks while it is down.
-    fn with_stopped_store(&mut self, node: u64, act: impl FnOnce(&mut Restores, usize, &mut Disks)) {
+    fn with_stopped_store(&mut self, node: u64, action: impl FnOnce(&mut Restores, usize, &mut Disks)) {
         let Some(i) = (node as usize).checked_sub(1).filter(|i| *i < self.stores.len()) else { return };
         self.crash_store(i, false, 20);
         if let (Some(restores), Some(disks)) = (&mut self.restores, &mut self.stores[i].disks) {
             restores.close_guard(i, disks);
-            act(restores, i, disks);
+            action(restores, i, disks);
         }
     }
 
@@ -143,11 +144,11 @@ impl Restores {
     /// store was restored from an old backup. This function copies them to the store's `disks`, so that the
     /// store finds them at its next start.
     fn close_guard(&mut self, i: usize, disks: &mut Disks) {
-        let Some((_, private)) = self.guards.remove(&i) else { return };
+        let Some((_, guard_engine)) = self.guards.remove(&i) else { return };
         let mut batch = WriteBatch::new();
         for key in [keys::store_progress_key(), keys::scheduler_limits_key(), keys::scheduler_decisions_key()]
         {
-            if let Ok(Some(value)) = private.get(Cf::Raft, &key) {
+            if let Ok(Some(value)) = guard_engine.get(Cf::Raft, &key) {
                 batch.put(Cf::Raft, key, value);
             }
         }
@@ -197,12 +198,12 @@ mod tests {
     fn play(plan: &Plan, is_unguarded: bool) -> (bool, usize) {
         let mut world = World::new(plan, Layers::ALL);
         world.restores.as_mut().unwrap().is_unguarded = is_unguarded;
-        let passes = panics::catch(|| world.run().is_ok()).unwrap_or(false);
-        (passes, world.stores.iter().filter(|store| store.is_lost).count())
+        let has_passed = panics::catch(|| world.run().is_ok()).unwrap_or(false);
+        (has_passed, world.stores.iter().filter(|store| store.is_lost).count())
     }
 
     #[test]
-    fn each_fault_does_harm_without_the_guard_and_none_with_it() {
+    fn each_restore_fault_fails_the_run_only_without_the_guard() {
         type IsOfKind = fn(RestoreFault) -> bool;
         let kinds: [(IsOfKind, usize); 3] = [
             (|fault| matches!(fault, RestoreFault::CopyScheduler | RestoreFault::RestoreScheduler), 0),
@@ -216,13 +217,13 @@ mod tests {
             ),
         ];
         for (kind, (is_of_kind, rejected)) in kinds.into_iter().enumerate() {
-            let is_alone = |plan: &Plan| {
+            let has_only_this_kind = |plan: &Plan| {
                 plan.faults.iter().all(|fault| match fault.what {
                     Fault::Store(StoreFault::Restore(fault)) => is_of_kind(fault),
                     _ => true,
                 })
             };
-            let mut plans = (0..200).map(|seed| RESTORES.draw_plan(seed)).filter(is_alone);
+            let mut plans = (0..200).map(|seed| RESTORES.draw_plan(seed)).filter(has_only_this_kind);
             let harmful =
                 plans.find(|plan| !play(plan, true).0).unwrap_or_else(|| panic!("kind {kind} is harmless"));
             assert_eq!(play(&harmful, false), (true, rejected), "kind {kind}");

@@ -197,14 +197,14 @@ impl SimCluster {
         }
     }
 
-    pub fn wait_until(&mut self, what: &str, is_done: impl Fn(&SimCluster) -> bool) {
+    pub fn wait_until(&mut self, description: &str, is_done: impl Fn(&SimCluster) -> bool) {
         for _ in 0..STEPS_MAX {
             if is_done(self) {
                 return;
             }
             self.step();
         }
-        panic!("timed out waiting until {what}");
+        panic!("timed out waiting until {description}");
     }
 
     fn contact_scheduler(&mut self, store_id: u64) {
@@ -297,10 +297,10 @@ impl SimCluster {
         let Some((region, leader)) = self.route(key) else { return Ok(false) };
         let Some(response) = self.send(&region, leader, get) else { return Ok(false) };
         let value = response.responses[0].get.clone().unwrap_or_default().value;
-        let found: u64 = String::from_utf8_lossy(&value).parse().unwrap_or_default();
+        let stored: u64 = String::from_utf8_lossy(&value).parse().unwrap_or_default();
         match self.acknowledged.get(key) {
-            Some(last) if found < *last => Err(format!(
-                "store {} returns write {found} of {key:?}, but write {last} was acknowledged",
+            Some(last) if stored < *last => Err(format!(
+                "store {} returns write {stored} of {key:?}, but write {last} was acknowledged",
                 leader.store_id
             )),
             _ => Ok(true),

@@ -21,15 +21,15 @@ use proto::recoverypb::ForceCommit;
 
 use self::cluster::{KEYS, SimCluster, header};
 
-const LOST: [u64; 2] = [2, 3];
-const SURVIVING: [u64; 3] = [1, 4, 5];
+const LOST_STORES: [u64; 2] = [2, 3];
+const SURVIVING_STORES: [u64; 3] = [1, 4, 5];
 
 /// Runs the story with `seed`. A careless administrator confirms the missing stores without checking that no
 /// lost store has reported, which amounts to trusting a majority.
 ///
 /// # Errors
 /// A read was stale, or an acknowledged write was lost.
-fn run(seed: u64, is_careless: bool) -> Result<(), String> {
+fn run(seed: u64, trusts_lost_stores: bool) -> Result<(), String> {
     let mut cluster = SimCluster::new(seed);
     cluster.write_all_keys()?;
     cluster.switch_off(1);
@@ -37,7 +37,7 @@ fn run(seed: u64, is_careless: bool) -> Result<(), String> {
     cluster.write_all_keys()?;
     let abandoned = cluster.scheduler_disk();
 
-    LOST.into_iter().for_each(|id| cluster.switch_off(id));
+    LOST_STORES.into_iter().for_each(|id| cluster.switch_off(id));
     cluster.switch_on(1, 0);
     if cluster.rng.one_in(2) {
         cluster.rebuild_scheduler(None);
@@ -51,10 +51,10 @@ fn run(seed: u64, is_careless: bool) -> Result<(), String> {
 
     let disk = cluster.rng.one_in(3).then_some(abandoned);
     cluster.rebuild_scheduler(disk);
-    rebuild(&mut cluster, is_careless)?;
-    SURVIVING.into_iter().for_each(|id| cluster.switch_on(id, 0));
+    rebuild(&mut cluster, trusts_lost_stores)?;
+    SURVIVING_STORES.into_iter().for_each(|id| cluster.switch_on(id, 0));
     cluster.wait_until("the lost stores are tombstones", |cluster| {
-        LOST.iter().all(|id| cluster.scheduler.is_tombstone(*id))
+        LOST_STORES.iter().all(|id| cluster.scheduler.is_tombstone(*id))
     });
     KEYS.into_iter().try_for_each(|key| cluster.retry(|cluster| cluster.read(key)))
 }
@@ -63,9 +63,9 @@ fn run(seed: u64, is_careless: bool) -> Result<(), String> {
 /// does.
 fn recover(cluster: &mut SimCluster) {
     cluster.step();
-    cluster.scheduler.confirm_missing(&LOST).expect("store 1 has listed the lost stores");
+    cluster.scheduler.confirm_missing(&LOST_STORES).expect("store 1 has listed the lost stores");
     cluster.wait_until("store 1 runs", |cluster| cluster.replicas(1).is_some());
-    cluster.scheduler.declare_lost(&LOST).expect("store 1 is left");
+    cluster.scheduler.declare_lost(&LOST_STORES).expect("store 1 is left");
     loop {
         cluster.step();
         let replicas = cluster.replicas(1).expect("store 1 runs");
@@ -73,15 +73,20 @@ fn recover(cluster: &mut SimCluster) {
         let mut is_recovered = true;
         for replica in listed {
             let region = replica.region.clone().unwrap_or_default();
-            let Some(lost) = region.peers.iter().find(|peer| LOST.contains(&peer.store_id)) else { continue };
-            let own: Peer = replica.peer.unwrap_or_default();
-            let removal = ChangePeer { change_type: ConfChangeType::RemoveNode, peer: *lost };
-            let removal =
-                Command::new(header(&region, own), CommandBody::Admin(AdminCommand::ChangePeer(removal)));
+            let Some(lost_peer) = region.peers.iter().find(|peer| LOST_STORES.contains(&peer.store_id))
+            else {
+                continue;
+            };
+            let local_peer: Peer = replica.peer.unwrap_or_default();
+            let removal = ChangePeer { change_type: ConfChangeType::RemoveNode, peer: *lost_peer };
+            let removal = Command::new(
+                header(&region, local_peer),
+                CommandBody::Admin(AdminCommand::ChangePeer(removal)),
+            );
             let command = removal.ok().filter(|_| replica.applied_index == replica.last_index);
             let command = command.map(|command| command.to_request());
             cluster.scheduler.forget_regions(std::slice::from_ref(&region));
-            let commit = ForceCommit { term: replica.term + 1, leader: Some(*lost), command };
+            let commit = ForceCommit { term: replica.term + 1, leader: Some(*lost_peer), command };
             replicas.commit(&replica, commit).expect("the command is a membership change");
             is_recovered = false;
         }
@@ -92,13 +97,13 @@ fn recover(cluster: &mut SimCluster) {
 }
 
 /// Lets all five stores report to the rebuilt scheduler at random times, under random restarts and requests.
-fn rebuild(cluster: &mut SimCluster, is_careless: bool) -> Result<(), String> {
-    for id in LOST {
+fn rebuild(cluster: &mut SimCluster, trusts_lost_stores: bool) -> Result<(), String> {
+    for id in LOST_STORES {
         let delay_ms = cluster.rng.pick(&[0, 0, 0, 2_000, 9_000]);
         cluster.switch_on(id, delay_ms);
     }
     let late_ms = cluster.rng.pick(&[0, 4_000, 4_000, 12_000]);
-    for id in SURVIVING {
+    for id in SURVIVING_STORES {
         if cluster.rng.one_in(3) {
             cluster.switch_off(id);
         }
@@ -106,7 +111,7 @@ fn rebuild(cluster: &mut SimCluster, is_careless: bool) -> Result<(), String> {
         cluster.switch_on(id, delay_ms);
     }
     if cluster.rng.one_in(3) {
-        let missing = cluster.rng.pick(&SURVIVING);
+        let missing = cluster.rng.pick(&SURVIVING_STORES);
         cluster.switch_off(missing);
     }
     for _ in 0..late_ms / cluster::STEP_MS + 16 {
@@ -118,7 +123,7 @@ fn rebuild(cluster: &mut SimCluster, is_careless: bool) -> Result<(), String> {
             2 => cluster.split(key),
             3..=5 => {
                 let Some(status) = cluster.scheduler.rebuild_status() else { continue };
-                if is_careless || !status.reported.iter().any(|id| LOST.contains(id)) {
+                if trusts_lost_stores || !status.reported.iter().any(|id| LOST_STORES.contains(id)) {
                     cluster.scheduler.confirm_missing(&status.awaited).expect("the stores are known");
                 }
             }
@@ -130,7 +135,7 @@ fn rebuild(cluster: &mut SimCluster, is_careless: bool) -> Result<(), String> {
 }
 
 #[test]
-fn a_rebuild_with_lost_stores_present_loses_nothing() {
+fn rebuild_loses_no_writes_when_lost_stores_are_still_running() {
     let runs = std::env::var("RUNS").map_or(100, |runs| runs.parse().expect("RUNS is a number"));
     for seed in 0..runs {
         assert_eq!(run(seed, false), Ok(()), "seed {seed}");

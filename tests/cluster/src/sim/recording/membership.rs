@@ -31,10 +31,10 @@ impl World<'_> {
         let comment = match self.peer_status(i, region_id) {
             None => format!("has no peer for messages from peer {from} to peer {to}"),
             Some(status) => {
-                let own = status.peer.id;
-                if to > own {
-                    self.add_notice(own, format!("a message for the newer peer {to}"));
-                } else if to == own && message.is_tombstone {
+                let local_peer_id = status.peer.id;
+                if to > local_peer_id {
+                    self.add_notice(local_peer_id, format!("a message for the newer peer {to}"));
+                } else if to == local_peer_id && message.is_tombstone {
                     let source = format!("a tombstone message from peer {from}");
                     self.add_removal_notice(
                         i,
@@ -43,7 +43,7 @@ impl World<'_> {
                         message.region_epoch.unwrap_or_default().conf_ver,
                     );
                 }
-                describe_filter(message, own, &status.region)?
+                describe_filter(message, local_peer_id, &status.region)?
             }
         };
         let is_first = self.recording.membership.comments.insert((i, region_id, comment.clone()));
@@ -70,8 +70,11 @@ impl World<'_> {
 
     fn add_removal_notice(&mut self, i: usize, region_id: u64, source: &str, conf_ver: u64) {
         let Some(status) = self.peer_status(i, region_id) else { return };
-        let own = status.region.region_epoch.unwrap_or_default().conf_ver;
-        self.add_notice(status.peer.id, format!("{source} (conf_ver {conf_ver}, its own was {own})"));
+        let local_conf_ver = status.region.region_epoch.unwrap_or_default().conf_ver;
+        self.add_notice(
+            status.peer.id,
+            format!("{source} (conf_ver {conf_ver}, its own was {local_conf_ver})"),
+        );
     }
 
     fn add_notice(&mut self, peer_id: u64, notice: String) {
@@ -84,25 +87,29 @@ impl World<'_> {
 
 /// Describes what the message filter of the peer `own`, which knows `region`, must do with `message`. Returns
 /// `None` if the recipient is right and the sender's membership raises no question.
-fn describe_filter(message: &RaftMessage, own: u64, region: &Region) -> Option<String> {
+fn describe_filter(message: &RaftMessage, local_peer_id: u64, region: &Region) -> Option<String> {
     let [from, to] = [message.from_peer, message.to_peer].map(|peer| peer.unwrap_or_default().id);
-    if to != own {
-        return Some(format!("must drop messages from peer {from} to peer {to}, because its peer is {own}"));
+    if to != local_peer_id {
+        return Some(format!(
+            "must drop messages from peer {from} to peer {to}, because its peer is {local_peer_id}"
+        ));
     }
     if message.message.is_none() || region.peers.is_empty() || region.peers.iter().any(|peer| peer.id == from)
     {
         return None;
     }
-    let [theirs, ours] = [message.region_epoch, region.region_epoch].map(Option::unwrap_or_default);
-    let is_stale = theirs.conf_ver < ours.conf_ver || theirs.version < ours.version;
+    let [message_epoch, local_epoch] =
+        [message.region_epoch, region.region_epoch].map(Option::unwrap_or_default);
+    let is_stale =
+        message_epoch.conf_ver < local_epoch.conf_ver || message_epoch.version < local_epoch.version;
     Some(format!(
         "must {} messages from peer {from}, which it does not know as a member: they have conf_ver {} and \
          version {}, and its own are {} and {}",
         if is_stale { "drop" } else { "accept" },
-        theirs.conf_ver,
-        theirs.version,
-        ours.conf_ver,
-        ours.version
+        message_epoch.conf_ver,
+        message_epoch.version,
+        local_epoch.conf_ver,
+        local_epoch.version
     ))
 }
 
@@ -113,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filtered_message_is_described_with_the_ids_and_epochs_that_decide() {
+    fn description_of_a_filtered_message_has_its_peer_ids_and_epochs() {
         let epoch = |conf_ver| Some(RegionEpoch { conf_ver, version: 1 });
         let peers = vec![Peer::voter(11, 1), Peer::voter(12, 2)];
         let region = Region { peers, region_epoch: epoch(4), ..Region::default() };

@@ -97,8 +97,8 @@ impl World<'_> {
                 is_stuck: rule.is_some_and(|rule| rule.strength == Strength::Liveness),
                 concerns_clients: rule.is_some_and(|rule| rule.layer == "history"),
             };
-            let past = recorder.past(failure.node);
-            region_log::select(recorder.events_mut(), &past, &self.recording.admin_events, &failure)
+            let earlier_events = recorder.past(failure.node);
+            region_log::select(recorder.events_mut(), &earlier_events, &self.recording.admin_events, &failure)
         };
         recorder.event_log = Some(lines);
     }

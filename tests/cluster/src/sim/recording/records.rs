@@ -9,7 +9,7 @@ use crate::check::records::Records;
 use crate::check::words::{shorten_timestamps, timestamp};
 
 /// The number of newest write records of a key that are always shown.
-const NEWEST: usize = 2;
+const NEWEST_WRITES_SHOWN: usize = 2;
 /// The maximum number of characters that are shown of a value.
 const VALUE_LETTERS: usize = 32;
 
@@ -31,8 +31,8 @@ pub fn changed_transactions(before: &Records, after: &Records) -> BTreeSet<u64> 
 }
 
 fn changed_writes<'a>(before: &'a Records, after: &'a Records) -> impl Iterator<Item = (&'a u64, &'a Write)> {
-    let all = before.writes.iter().chain(&after.writes);
-    all.filter(|(ts, _)| before.writes.get(ts) != after.writes.get(ts))
+    let all_writes = before.writes.iter().chain(&after.writes);
+    all_writes.filter(|(ts, _)| before.writes.get(ts) != after.writes.get(ts))
 }
 
 /// Formats the records of `key` before and after a request that concerns the transaction `start_ts`.
@@ -40,12 +40,12 @@ fn changed_writes<'a>(before: &'a Records, after: &'a Records) -> impl Iterator<
 /// A key can have hundreds of write records, so only these are shown: the newest ones, the changed ones, the
 /// transaction's own, and the one that the transaction must read.
 pub fn describe(key: &[u8], before: &Records, after: &Records, start_ts: u64) -> KeyRecords {
-    let mut shown: BTreeSet<u64> = before.writes.keys().rev().take(NEWEST).copied().collect();
+    let mut shown: BTreeSet<u64> = before.writes.keys().rev().take(NEWEST_WRITES_SHOWN).copied().collect();
     shown.extend(changed_writes(before, after).map(|(ts, _)| *ts));
     let has_value = |(_, write): &(&u64, &Write)| matches!(write.kind, Kind::Put | Kind::Delete);
     let visible = before.writes.range(..=start_ts).rev().find(has_value);
-    let own = before.writes.iter().find(|(_, write)| write.start_ts == start_ts);
-    shown.extend(visible.into_iter().chain(own).map(|(ts, _)| *ts));
+    let txn_write = before.writes.iter().find(|(_, write)| write.start_ts == start_ts);
+    shown.extend(visible.into_iter().chain(txn_write).map(|(ts, _)| *ts));
     KeyRecords {
         key: key.escape_ascii().to_string(),
         before: describe_records(before, &shown),

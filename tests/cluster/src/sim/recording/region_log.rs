@@ -29,39 +29,39 @@ pub struct Failure<'a> {
 /// `admin` those of the admin events, each with its regions.
 pub fn select(
     events: &[Event],
-    past: &[usize],
+    earlier_events: &[usize],
     admin: &[(usize, Vec<u64>)],
     failure: &Failure<'_>,
 ) -> Vec<String> {
     let regions = mentioned_region_ids(failure.description);
     let is_named = |region: &u64| regions.is_empty() || regions.contains(region);
-    let is_at_fault = |event: &Event| failure.node == 0 || event.node == failure.node;
+    let is_on_failing_node = |event: &Event| failure.node == 0 || event.node == failure.node;
     let is_relevant = |at: &usize| match &events[*at] {
         Event { region: 0, kind: EventKind::Client, .. } => regions.is_empty() || failure.concerns_clients,
-        event if event.region == 0 => is_at_fault(event),
+        event if event.region == 0 => is_on_failing_node(event),
         event => is_named(&event.region),
     };
-    let mut past: Vec<usize> = past.iter().copied().filter(is_relevant).rev().collect();
-    past.dedup_by_key(|at| (events[*at].node, &events[*at].text));
-    let mut recent: BTreeSet<usize> = past.into_iter().take(RECENT_LINES).collect();
+    let mut earlier_events: Vec<usize> = earlier_events.iter().copied().filter(is_relevant).rev().collect();
+    earlier_events.dedup_by_key(|at| (events[*at].node, &events[*at].text));
+    let mut recent: BTreeSet<usize> = earlier_events.into_iter().take(RECENT_LINES).collect();
     let first_recent = recent.first().copied().unwrap_or(events.len());
     if failure.is_stuck {
         let is_active = |at: &usize| {
-            is_at_fault(&events[*at]) && !matches!(events[*at].kind, EventKind::Tick | EventKind::Sync)
+            is_on_failing_node(&events[*at]) && !matches!(events[*at].kind, EventKind::Tick | EventKind::Sync)
         };
         recent.extend((0..events.len()).rev().filter(is_relevant).filter(is_active).take(FINAL_LINES));
     }
     // Replicas repeat each other. Of the other stores, keep only the first that reaches each state.
     let mut first_stores = BTreeMap::new();
     let mut earlier = Vec::new();
-    for (at, concerned) in admin {
+    for (at, affected_regions) in admin {
         let event = &events[*at];
         let is_new = *first_stores.entry(&event.text).or_insert(event.node) == event.node
             || matches!(event.kind, EventKind::Client);
-        let is_shown = if concerned.is_empty() {
+        let is_shown = if affected_regions.is_empty() {
             event.node == failure.node
         } else {
-            concerned.iter().any(is_named) && (is_new || event.node == failure.node)
+            affected_regions.iter().any(is_named) && (is_new || event.node == failure.node)
         };
         if is_shown && *at < first_recent {
             earlier.push(*at);
@@ -69,16 +69,17 @@ pub fn select(
             recent.insert(*at);
         }
     }
-    let of = match &regions[..] {
+    let regions_text = match &regions[..] {
         [] => "all regions".to_owned(),
         [region] => format!("region {region}"),
         _ => format!("the regions {regions:?}"),
     };
-    let mut lines = format_section(events, &format!("earlier changes of {of}"), &earlier, ADMIN_LINES);
+    let mut lines =
+        format_section(events, &format!("earlier changes of {regions_text}"), &earlier, ADMIN_LINES);
     let recent = Vec::from_iter(recent);
     lines.extend(format_section(
         events,
-        &format!("the last events of {of}"),
+        &format!("the last events of {regions_text}"),
         &recent,
         ADMIN_LINES + RECENT_LINES,
     ));
@@ -86,8 +87,8 @@ pub fn select(
 }
 
 /// Formats the last `most` of the events at the positions `selected`, below the heading `title`.
-fn format_section(events: &[Event], title: &str, selected: &[usize], most: usize) -> Vec<String> {
-    let omitted = selected.len().saturating_sub(most);
+fn format_section(events: &[Event], title: &str, selected: &[usize], lines_max: usize) -> Vec<String> {
+    let omitted = selected.len().saturating_sub(lines_max);
     let heading = match omitted {
         _ if selected.is_empty() => return Vec::new(),
         0 => format!("... {title}:"),
@@ -98,8 +99,8 @@ fn format_section(events: &[Event], title: &str, selected: &[usize], most: usize
 
 /// Returns the ids that follow the word `region` in the description of a violation. The description of a
 /// cluster that makes no progress ends with the state of all peers, which is ignored.
-fn mentioned_region_ids(seen: &str) -> Vec<u64> {
-    let cause = seen.split(" virtual ms").next().unwrap_or(seen).to_lowercase();
+fn mentioned_region_ids(violation_text: &str) -> Vec<u64> {
+    let cause = violation_text.split(" virtual ms").next().unwrap_or(violation_text).to_lowercase();
     let id = |rest: &str| rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok();
     Vec::from_iter(cause.split("region ").skip(1).filter_map(id).collect::<BTreeSet<u64>>())
 }
@@ -121,8 +122,9 @@ mod tests {
                 event(3, 8 + n % 2, &format!("{} {n}", ["commit", "other region"][n as usize % 2]))
             }));
         let admin = [(0, vec![8]), (1, vec![8]), (2, vec![8]), (3, vec![9])];
-        let seen = "Region 8 is stuck for 900 virtual ms: region 9: n3 is leader";
-        let failure = Failure { description: seen, node: 3, is_stuck: false, concerns_clients: false };
+        let violation_text = "Region 8 is stuck for 900 virtual ms: region 9: n3 is leader";
+        let failure =
+            Failure { description: violation_text, node: 3, is_stuck: false, concerns_clients: false };
         let log = select(&events, &Vec::from_iter(0..events.len()), &admin, &failure).join("\n");
         assert!(log.contains("n1  added") && log.contains("n3  added") && !log.contains("n2"), "{log}");
         assert!(!log.contains("other region"), "{log}");

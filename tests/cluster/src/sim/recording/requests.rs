@@ -59,12 +59,12 @@ fn rpc(function: &'static str, start_ts: u64, keys: Vec<Bytes>, arguments: Strin
 }
 
 fn describe_read(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
-    if let Some((get, found)) = decode::<GetRequest>(sent, response) {
-        let value = if found.not_found { "not found".to_owned() } else { describe_value(&found.value) };
-        let (arguments, response) = (get.key.escape_ascii().to_string(), errors_or(&found.error, &value));
+    if let Some((get, decoded)) = decode::<GetRequest>(sent, response) {
+        let value = if decoded.not_found { "not found".to_owned() } else { describe_value(&decoded.value) };
+        let (arguments, response) = (get.key.escape_ascii().to_string(), errors_or(&decoded.error, &value));
         return Some(rpc("get", get.version, vec![get.key], arguments, response));
     }
-    let (scan, found) = decode::<ScanRequest>(sent, response)?;
+    let (scan, decoded) = decode::<ScanRequest>(sent, response)?;
     let is_scanned = |key: &Bytes| {
         (&scan.start_key..&scan.end_key).contains(&key)
             && check_key_in_region(&encode_key(key), &sent.region).is_ok()
@@ -76,9 +76,9 @@ fn describe_read(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
             &format!("{} = {}", pair.key.escape_ascii(), describe_value(&pair.value)),
         )
     };
-    let pairs = format!("[{}]", join(found.pairs.iter().map(pair)));
+    let pairs = format!("[{}]", join(decoded.pairs.iter().map(pair)));
     let arguments = format!("{}..{}", scan.start_key.escape_ascii(), scan.end_key.escape_ascii());
-    Some(rpc("scan", scan.version, keys, arguments, errors_or(&found.error, &pairs)))
+    Some(rpc("scan", scan.version, keys, arguments, errors_or(&decoded.error, &pairs)))
 }
 
 fn describe_commit_phase(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
@@ -90,8 +90,8 @@ fn describe_commit_phase(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
         let (mutations, primary) = (join(prewrite.mutations.iter().map(mutation)), &prewrite.primary_lock);
         let arguments =
             format!("{mutations}; primary {}, TTL {} ms", primary.escape_ascii(), prewrite.lock_ttl);
-        let done = FullPrewriteResponse::decode(response).unwrap_or_default();
-        let success = match done.one_pc_commit_ts {
+        let decoded = FullPrewriteResponse::decode(response).unwrap_or_default();
+        let success = match decoded.one_pc_commit_ts {
             0 => "ok".to_owned(),
             commit_ts => format!("committed at {}", timestamp(commit_ts)),
         };
@@ -101,12 +101,12 @@ fn describe_commit_phase(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
             prewrite.start_version,
             keys,
             arguments,
-            errors_or(&done.errors, &success),
+            errors_or(&decoded.errors, &success),
         ));
     }
-    let (commit, done) = decode::<CommitRequest>(sent, response)?;
+    let (commit, decoded) = decode::<CommitRequest>(sent, response)?;
     let arguments = format!("{} at {}", format_keys(&commit.keys), timestamp(commit.commit_version));
-    Some(rpc("commit", commit.start_version, commit.keys, arguments, errors_or(&done.error, "ok")))
+    Some(rpc("commit", commit.start_version, commit.keys, arguments, errors_or(&decoded.error, "ok")))
 }
 
 fn describe_recovery(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
@@ -121,22 +121,22 @@ fn describe_recovery(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
         let response = errors_or(&status.error, &describe_status(&status));
         return Some(rpc("check_txn_status", check.lock_ts, vec![check.primary_key], arguments, response));
     }
-    if let Some((resolve, done)) = decode::<ResolveLockRequest>(sent, response) {
+    if let Some((resolve, decoded)) = decode::<ResolveLockRequest>(sent, response) {
         let outcome = match resolve.commit_version {
             0 => "roll back".to_owned(),
             commit_ts => format!("commit at {}", timestamp(commit_ts)),
         };
-        let (start_ts, response) = (resolve.start_version, errors_or(&done.error, "ok"));
+        let (start_ts, response) = (resolve.start_version, errors_or(&decoded.error, "ok"));
         let arguments = format!("txn {}, {}: {outcome}", timestamp(start_ts), format_keys(&resolve.keys));
         return Some(rpc("resolve_lock", start_ts, resolve.keys, arguments, response));
     }
-    let (rollback, done) = decode::<BatchRollbackRequest>(sent, response)?;
-    let (arguments, response) = (format_keys(&rollback.keys), errors_or(&done.error, "ok"));
+    let (rollback, decoded) = decode::<BatchRollbackRequest>(sent, response)?;
+    let (arguments, response) = (format_keys(&rollback.keys), errors_or(&decoded.error, "ok"));
     Some(rpc("batch_rollback", rollback.start_version, rollback.keys, arguments, response))
 }
 
 fn describe_pessimistic(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
-    if let Some((lock, done)) = decode::<PessimisticLockRequest>(sent, response) {
+    if let Some((lock, decoded)) = decode::<PessimisticLockRequest>(sent, response) {
         let keys: Vec<Bytes> = lock.mutations.into_iter().map(|mutation| mutation.key).collect();
         let arguments = format!("{} at {}", format_keys(&keys), timestamp(lock.for_update_ts));
         return Some(rpc(
@@ -144,17 +144,17 @@ fn describe_pessimistic(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
             lock.start_version,
             keys,
             arguments,
-            errors_or(&done.errors, "ok"),
+            errors_or(&decoded.errors, "ok"),
         ));
     }
-    let (unlock, done) = decode::<PessimisticRollbackRequest>(sent, response)?;
+    let (unlock, decoded) = decode::<PessimisticRollbackRequest>(sent, response)?;
     let arguments = format!("txn {}, {}", timestamp(unlock.start_version), format_keys(&unlock.keys));
     Some(rpc(
         "pessimistic_rollback",
         unlock.start_version,
         unlock.keys,
         arguments,
-        errors_or(&done.errors, "ok"),
+        errors_or(&decoded.errors, "ok"),
     ))
 }
 

@@ -56,9 +56,9 @@ impl Mentioned<'_> {
             return resolves_other || (candidate.step.is_read && has_key);
         }
         let is_named = |transaction: &String| is_named(transaction) && self.reader != Some(transaction);
-        let decides = !candidate.step.is_read && keys.iter().any(|records| self.shows_key(records));
+        let changes_shown_key = !candidate.step.is_read && keys.iter().any(|records| self.shows_key(records));
         (is_named(transaction) || affected.iter().any(is_named))
-            && (has_key || is_end || resolves_other || decides)
+            && (has_key || is_end || resolves_other || changes_shown_key)
     }
 
     fn is_changed_by(&self, candidate: &Candidate<'_>) -> bool {
@@ -72,18 +72,19 @@ pub fn select(
     events: &[Event],
     steps: &BTreeMap<usize, Step>,
     primaries: &BTreeMap<String, String>,
-    seen: &str,
+    violation_text: &str,
 ) -> Vec<String> {
-    let words: BTreeSet<&str> = seen
+    let words: BTreeSet<&str> = violation_text
         .split(|letter: char| !letter.is_alphanumeric() && letter != '.')
         .map(|word| word.trim_matches('.'))
         .collect();
     let transactions = primaries.iter().filter(|(start_ts, _)| words.contains(start_ts.as_str()));
     let keys =
         (0..transactions::TXN_KEY_COUNT).map(|number| transactions::key(number).escape_ascii().to_string());
-    let reader = seen.strip_prefix("transaction ").and_then(|rest| Some(rest.split_once(" read ")?.0));
+    let reader =
+        violation_text.strip_prefix("transaction ").and_then(|rest| Some(rest.split_once(" read ")?.0));
     let writers = transactions.clone().filter(|(start_ts, _)| reader != Some(start_ts));
-    let named = Mentioned {
+    let mentioned = Mentioned {
         keys: keys.filter(|key| words.contains(key.as_str())).collect(),
         reader,
         transactions: transactions.map(|(start_ts, _)| start_ts.as_str()).collect(),
@@ -95,12 +96,13 @@ pub fn select(
         let EventKind::Transaction(details) = &event.kind else { continue };
         candidates.push(Candidate { event, details, step });
         // The records are checked at the end of the run, but the violation happened at this entry.
-        if seen.starts_with(&format!("entry {} of region {},", details.entry, event.region)) {
+        if violation_text.starts_with(&format!("entry {} of region {},", details.entry, event.region)) {
             break;
         }
     }
-    let (chosen, omitted) = choose_candidates(&candidates, &named);
-    let subjects = named.keys.iter().cloned().chain(named.transactions.iter().map(|ts| format!("txn {ts}")));
+    let (chosen, omitted) = choose_candidates(&candidates, &mentioned);
+    let subjects =
+        mentioned.keys.iter().cloned().chain(mentioned.transactions.iter().map(|ts| format!("txn {ts}")));
     let subjects = subjects.collect::<Vec<_>>().join(", ");
     let mut lines = vec![match omitted {
         _ if subjects.is_empty() => "... the last requests of all transactions:".to_owned(),
@@ -109,7 +111,7 @@ pub fn select(
     }];
     let mut shown = BTreeMap::new();
     for at in chosen {
-        lines.extend(describe(&candidates[at], &named, &mut shown));
+        lines.extend(describe(&candidates[at], &mentioned, &mut shown));
     }
     lines
 }
@@ -118,7 +120,7 @@ pub fn select(
 ///
 /// The requests of the named transactions have priority. The remaining lines go to the writes of other
 /// transactions that changed the named keys in the meantime.
-fn choose_candidates(candidates: &[Candidate<'_>], named: &Mentioned<'_>) -> (BTreeSet<usize>, usize) {
+fn choose_candidates(candidates: &[Candidate<'_>], mentioned: &Mentioned<'_>) -> (BTreeSet<usize>, usize) {
     let mut signatures = BTreeSet::new();
     let is_last_attempt = |at: &usize| {
         let signature = &candidates[*at].step.signature;
@@ -126,9 +128,9 @@ fn choose_candidates(candidates: &[Candidate<'_>], named: &Mentioned<'_>) -> (BT
     };
     let newest_first = (0..candidates.len()).rev();
     let involved: Vec<usize> =
-        newest_first.filter(|at| named.is_involved(&candidates[*at])).filter(is_last_attempt).collect();
+        newest_first.filter(|at| mentioned.is_involved(&candidates[*at])).filter(is_last_attempt).collect();
     let span = involved.last().zip(involved.first()).map_or(0..0, |(first, last)| *first..*last);
-    let others = span.rev().filter(|at| !involved.contains(at) && named.is_changed_by(&candidates[*at]));
+    let others = span.rev().filter(|at| !involved.contains(at) && mentioned.is_changed_by(&candidates[*at]));
     let relevant: Vec<usize> = involved.iter().copied().chain(others).collect();
     (relevant.iter().copied().take(REQUESTS_MAX).collect(), relevant.len().saturating_sub(REQUESTS_MAX))
 }
@@ -137,15 +139,15 @@ fn choose_candidates(candidates: &[Candidate<'_>], named: &Mentioned<'_>) -> (BT
 /// key, so that a step that changes nothing does not repeat them.
 fn describe<'a>(
     candidate: &Candidate<'a>,
-    named: &Mentioned<'_>,
+    mentioned: &Mentioned<'_>,
     shown: &mut BTreeMap<&'a str, &'a str>,
 ) -> Vec<String> {
     let mut lines = vec![told(candidate.event)];
     let prefix = format!("{:12}  n{}    ", "", candidate.event.node);
-    let is_read = candidate.step.is_read && !named.keys.is_empty();
+    let is_read = candidate.step.is_read && !mentioned.keys.is_empty();
     for records in &candidate.details.keys {
         let KeyRecords { key, before, after } = records;
-        if !named.shows_key(records) || (is_read && !named.has_key(records)) {
+        if !mentioned.shows_key(records) || (is_read && !mentioned.has_key(records)) {
             continue;
         }
         let is_known = shown.insert(key, after) == Some(before);
@@ -165,7 +167,7 @@ mod tests {
 
     /// Returns the event log for `seen`. Each request is given as its transaction, its key, and the key's
     /// records before and after it. Its position in `requests` is its log index.
-    fn log(seen: &str, requests: &[(&str, &str, &str, &str)]) -> Vec<String> {
+    fn log(violation_text: &str, requests: &[(&str, &str, &str, &str)]) -> Vec<String> {
         let (mut events, mut steps, mut primaries) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         for (at, &(transaction, key, before, after)) in requests.iter().enumerate() {
             let keys = vec![KeyRecords { key: key.into(), before: before.into(), after: after.into() }];
@@ -182,12 +184,12 @@ mod tests {
             steps.insert(at, Step { is_read: before == after, signature });
             primaries.entry(transaction.to_owned()).or_insert(key.to_owned());
         }
-        let lines = select(&events, &steps, &primaries, seen);
+        let lines = select(&events, &steps, &primaries, violation_text);
         lines.iter().filter_map(|line| Some(line.split_once("n1")?.1.trim().to_owned())).collect()
     }
 
     #[test]
-    fn a_wrong_read_shows_the_writer_the_read_and_the_writes_between_them() {
+    fn log_of_a_wrong_read_shows_the_writer_the_reader_and_intervening_writes() {
         let requests = [
             ("5.1", "t001", "a", "b"),
             ("15.1", "t002", "a", "b"),

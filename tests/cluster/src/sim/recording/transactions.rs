@@ -103,8 +103,8 @@ impl World<'_> {
             return;
         }
         if let Err(reply) = answer {
-            let why = if let Reply::Open(why) = reply { why } else { "the connection broke" };
-            rpc.response = format!("the outcome is unknown: {}", shorten_timestamps(why));
+            let reason = if let Reply::Open(reason) = reply { reason } else { "the connection broke" };
+            rpc.response = format!("the outcome is unknown: {}", shorten_timestamps(reason));
         }
         self.record_entries(i, command);
         let effect = command.and_then(|command| self.recording.transactions.effects.remove(&command));

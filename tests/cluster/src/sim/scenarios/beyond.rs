@@ -43,10 +43,10 @@ pub fn draw_extra_features(plan: &mut Plan, rng: &mut Rng) {
 /// Randomly chooses the number of pollers (the threads that run a store's state machines), and how often and
 /// for how long a poller pauses in the middle of processing a batch.
 pub fn draw_pollers(knobs: &mut Knobs, rng: &mut Rng) {
-    let beyond = &mut knobs.store.beyond;
-    beyond.pollers = rng.range(1, 3);
-    beyond.split_ppm = rng.pick(&[20_000, 200_000, 1_000_000]);
-    beyond.split_us = rng.pick(&[100, 1_000, 5_000, 20_000]);
+    let extra_knobs = &mut knobs.store.beyond;
+    extra_knobs.pollers = rng.range(1, 3);
+    extra_knobs.split_ppm = rng.pick(&[20_000, 200_000, 1_000_000]);
+    extra_knobs.split_us = rng.pick(&[100, 1_000, 5_000, 20_000]);
 }
 
 /// Gives each store a random tick rate and a random clock speed, to simulate clock drift.
@@ -95,11 +95,11 @@ fn draw_slow_span(knobs: &Knobs, rng: &mut Rng) -> Timed<Fault> {
 }
 
 /// Schedules the fault `what` for `at_ms` milliseconds into the run.
-pub fn add_fault_at(at_ms: u64, what: Fault) -> Timed<Fault> {
-    Timed { at_us: at_ms * 1_000, what }
+pub fn add_fault_at(at_ms: u64, fault: Fault) -> Timed<Fault> {
+    Timed { at_us: at_ms * 1_000, what: fault }
 }
 
 /// Adds the liveness requirement `what` to `plan`, to be checked `at_ms` milliseconds into the run.
-pub fn add_liveness_demand(plan: &mut Plan, at_ms: u64, what: Demand) {
-    plan.knobs.store.beyond.demands.push(Timed { at_us: at_ms * 1_000, what });
+pub fn add_liveness_demand(plan: &mut Plan, at_ms: u64, demand: Demand) {
+    plan.knobs.store.beyond.demands.push(Timed { at_us: at_ms * 1_000, what: demand });
 }

@@ -63,7 +63,7 @@ mod tests {
     use super::super::profile::{PROFILES, REGIONS};
 
     #[test]
-    fn plans_make_sense() {
+    fn generated_plans_are_valid() {
         for test in PROFILES.iter().chain([&REGIONS]) {
             for seed in 0..100 {
                 let plan = proof::of_a_plan(test, seed);

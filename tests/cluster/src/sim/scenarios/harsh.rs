@@ -12,7 +12,7 @@ use crate::sim::world::limits::BYTE_LIMITS;
 
 /// The size limit, in bytes, that these runs set for one Raft log entry and for all entries in one Raft
 /// message. Every request that the simulated clients send fits within it.
-const PIECE_BYTES: u64 = 4_000;
+const CHUNK_BYTES: u64 = 4_000;
 
 /// Makes the simulated run `plan` harder, as far as the settings of `test` allow. Sets low size limits, for
 /// example for log entries and Raft messages. Also schedules scheduler restarts and the permanent loss of one
@@ -28,7 +28,7 @@ pub fn draw_stress_settings(test: &StoreTest, seed: u64, plan: &mut Plan) {
     // MVCC garbage collection proposes entries that exceed these limits.
     if !test.profile.transactions {
         plan.knobs.store.value_bytes = rng.pick(&[100, 1_500, 3_000]);
-        plan.knobs.store.chunk_bytes = plan.knobs.store.chunk_bytes.max(PIECE_BYTES);
+        plan.knobs.store.chunk_bytes = plan.knobs.store.chunk_bytes.max(CHUNK_BYTES);
         plan.knobs.store.beyond.held_bytes_max = 0;
         draw_byte_limits(plan, &mut rng);
     }
@@ -43,9 +43,9 @@ pub fn draw_stress_settings(test: &StoreTest, seed: u64, plan: &mut Plan) {
 }
 
 fn draw_byte_limits(plan: &mut Plan, rng: &mut Rng) {
-    plan.knobs.max_message_bytes = plan.knobs.max_message_bytes.min(PIECE_BYTES);
+    plan.knobs.max_message_bytes = plan.knobs.max_message_bytes.min(CHUNK_BYTES);
     let limits = &mut plan.knobs.store.beyond.limits;
-    limits.insert("raft_entry_bytes_max".to_owned(), PIECE_BYTES);
+    limits.insert("raft_entry_bytes_max".to_owned(), CHUNK_BYTES);
     for limit in BYTE_LIMITS {
         if rng.one_in(2) {
             limits.insert(limit.name.to_owned(), rng.pick(limit.candidate_values));
@@ -71,8 +71,8 @@ fn prepare_replacement(plan: &mut Plan, at_us: u64) {
     plan.operations.retain(|timed| {
         !matches!(timed.what, Operation::Region(RegionAct { change: RegionChange::Member { .. }, .. }))
     });
-    let not_yet = Fault::Crash { node: plan.knobs.nodes, down_ms: at_us / 1_000 };
-    plan.faults.insert(0, Timed { at_us: 0, what: not_yet });
+    let late_start = Fault::Crash { node: plan.knobs.nodes, down_ms: at_us / 1_000 };
+    plan.faults.insert(0, Timed { at_us: 0, what: late_start });
 }
 
 /// Adds faults to `plan` that lose data directories or restore them from old copies. At most one store loses
@@ -85,20 +85,20 @@ pub fn draw_restores(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let node = rng.range(1, 3);
     let part = rng.pick(&[RestoredPart::Raftdb, RestoredPart::Kvdb, RestoredPart::Both, RestoredPart::Both]);
     let database = rng.pick(&[RestoredPart::Raftdb, RestoredPart::Kvdb]);
-    let of_store = match rng.below(3) {
+    let store_faults = match rng.below(3) {
         0 => vec![RestoreFault::LoseStore { node, part: database }],
         _ => vec![RestoreFault::CopyStore { node }, RestoreFault::RestoreStore { node, part }],
     };
-    let of_scheduler = match rng.below(3) {
+    let scheduler_faults = match rng.below(3) {
         0 => vec![RestoreFault::RebuildScheduler],
         _ => vec![RestoreFault::CopyScheduler, RestoreFault::RestoreScheduler],
     };
     // The scheduler's faults come first. If it forgot a store's start before another store had a copy of
     // that, nobody could tell that the store's older directory is outdated.
     let (faults, times) = match rng.below(3) {
-        0 => (of_store, vec![times[0], times[2]]),
-        1 => (of_scheduler, vec![times[0], times[2]]),
-        _ => ([of_scheduler, of_store].concat(), times),
+        0 => (store_faults, vec![times[0], times[2]]),
+        1 => (scheduler_faults, vec![times[0], times[2]]),
+        _ => ([scheduler_faults, store_faults].concat(), times),
     };
     prepare_replacement(plan, rng.below(chaos_us));
     // Graded runs never probe before a membership change, and real stores always do.

@@ -76,29 +76,29 @@ fn election_us(plan: &Plan) -> u64 {
 /// follower campaigns, and then isolate the leader. Returns their total duration in microseconds.
 fn add_rival_candidate(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     let election_us = election_us(plan);
-    let alone_us = rng.range(election_us, 3 * election_us);
+    let isolated_us = rng.range(election_us, 3 * election_us);
     let cut_us = rng.range(election_us, 2 * election_us);
-    let for_ms = (alone_us + cut_us) / 1_000;
+    let for_ms = (isolated_us + cut_us) / 1_000;
     let nth = rng.below(plan.knobs.nodes - 1);
     if !rng.one_in(4) {
         // Drop writes in this period: a follower that lacks an entry could not be elected.
-        plan.operations.retain(|timed| !writes_within(timed, (at_us - QUIET_US, at_us + alone_us)));
+        plan.operations.retain(|timed| !writes_within(timed, (at_us - WRITE_PAUSE_US, at_us + isolated_us)));
     }
     add_fault(plan, at_us, Fault::Store(StoreFault::Rival { nth, for_ms }));
-    add_fault(plan, at_us + alone_us, Fault::IsolateLeader { for_ms: cut_us / 1_000 });
+    add_fault(plan, at_us + isolated_us, Fault::IsolateLeader { for_ms: cut_us / 1_000 });
     let ppm = rng.pick(&[100_000, 500_000, 1_000_000]);
     let late_us = rng.below(plan.knobs.delay_max_us);
     add_fault(
         plan,
-        at_us + alone_us + late_us,
+        at_us + isolated_us + late_us,
         Fault::Store(StoreFault::Strays { ppm, for_ms: cut_us / 1_000 }),
     );
-    alone_us + cut_us
+    isolated_us + cut_us
 }
 
 /// How long client writes pause before a follower is cut off from the leader, in microseconds. The scenario
 /// wants that follower to be elected next, which it could not be if it had missed a write.
-const QUIET_US: u64 = 10_000;
+const WRITE_PAUSE_US: u64 = 10_000;
 
 fn writes_within(timed: &Timed<Operation>, (from_us, until_us): (u64, u64)) -> bool {
     let Operation::Client(ClientRequest { request: Request::Put { .. }, .. }) = timed.what else {
@@ -117,19 +117,22 @@ fn add_transfer_faults(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     if rng.one_in(2) {
         beyond::add_transfer(plan, rng, at_us + 1);
     }
-    let deaf_us = rng.range(1, 4 * plan.knobs.delay_max_us);
+    let drop_delay_us = rng.range(1, 4 * plan.knobs.delay_max_us);
     let for_us = rng.range(election_us(plan) / 2, 2 * election_us(plan));
-    add_fault(plan, at_us + deaf_us, Fault::Store(StoreFault::DeafLeader { for_ms: for_us / 1_000 }));
-    deaf_us + for_us
+    add_fault(plan, at_us + drop_delay_us, Fault::Store(StoreFault::DeafLeader { for_ms: for_us / 1_000 }));
+    drop_delay_us + for_us
 }
 
 /// Isolates the leader, or drops all messages to it. Returns the duration in microseconds.
 fn isolate_leader(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     let for_us = rng.range(election_us(plan) / 2, 4 * election_us(plan));
     let for_ms = for_us / 1_000;
-    let deaf = rng.one_in(2);
-    let fault =
-        if deaf { Fault::Store(StoreFault::DeafLeader { for_ms }) } else { Fault::IsolateLeader { for_ms } };
+    let drops_inbound_only = rng.one_in(2);
+    let fault = if drops_inbound_only {
+        Fault::Store(StoreFault::DeafLeader { for_ms })
+    } else {
+        Fault::IsolateLeader { for_ms }
+    };
     add_fault(plan, at_us, fault);
     for_us
 }
@@ -140,8 +143,8 @@ fn add_random_fault(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     0
 }
 
-fn add_fault(plan: &mut Plan, at_us: u64, what: Fault) {
-    plan.faults.push(Timed { at_us, what });
+fn add_fault(plan: &mut Plan, at_us: u64, fault: Fault) {
+    plan.faults.push(Timed { at_us, what: fault });
 }
 
 /// Generates random client requests for the test of lease reads. Half of the clients mostly read, and the
@@ -182,10 +185,10 @@ mod tests {
     /// The test compares the fastest tick rate of any store, which times elections, with the slowest clock,
     /// which times leases.
     #[test]
-    fn clocks_differ_no_more_than_a_lease_allows() {
+    fn clock_skew_stays_within_the_lease_bound() {
         let extensions = PROFILES.iter().filter(|test| test.profile.extensions);
         for test in extensions.chain([&LEASES]) {
-            let mut furthest = 100;
+            let mut skew_percent_max = 100;
             for seed in 0..200 {
                 let plan = proof::of_a_plan(test, seed);
                 if !uses_leases(plan.knobs.store.read_mode) {
@@ -194,9 +197,9 @@ mod tests {
                 let slowest = plan.knobs.store.beyond.clock_percent.iter().max().expect("a clock");
                 let fastest = plan.knobs.tick_percent.iter().min().expect("a store");
                 assert!(slowest * 10 <= fastest * 11, "{} seed {seed}: {slowest} {fastest}", test.name);
-                furthest = furthest.max(slowest * 100 / fastest);
+                skew_percent_max = skew_percent_max.max(slowest * 100 / fastest);
             }
-            assert_eq!(furthest, 109, "{}: the bound is not tried", test.name);
+            assert_eq!(skew_percent_max, 109, "{}: the bound is not tried", test.name);
         }
     }
 }

@@ -8,10 +8,10 @@ use super::beyond::{self, add_fault_at, add_liveness_demand};
 
 /// The longest time that clients may go without a response while a minority of stores is faulty, measured in
 /// election timeouts. It allows for several tied elections, and for a client that waits for a deposed leader.
-const ELECTIONS_WITHOUT_ANSWER: u64 = 20;
+const OUTAGE_ELECTION_TIMEOUTS_MAX: u64 = 20;
 
 fn gap_ms(plan: &Plan) -> u64 {
-    ELECTIONS_WITHOUT_ANSWER * u64::from(plan.knobs.election_ticks) * 10
+    OUTAGE_ELECTION_TIMEOUTS_MAX * u64::from(plan.knobs.election_ticks) * 10
 }
 
 /// Makes one random store slow for a long time, and requires that clients are still served.
@@ -34,7 +34,7 @@ pub fn script_slow_store(plan: &mut Plan, rng: &mut Rng) {
         _ => StoreFault::SlowDisk { node, write_ms: rng.pick(&[200, 400, 1_500]), for_ms },
     };
     plan.faults = vec![add_fault_at(since_ms, Fault::Store(fault))];
-    plan.operations = steady_workload(plan, (50, since_ms + for_ms), 20, |turn| turn % 3 > 0);
+    plan.operations = steady_workload(plan, (50, since_ms + for_ms), 20, |sequence| sequence % 3 > 0);
     // A client that waits only for the slow store would show nothing about the other stores.
     plan.knobs.store.beyond.impatient_ms = 600;
     for timed in &mut plan.operations {
@@ -60,16 +60,18 @@ pub fn script_one_way_faults(plan: &mut Plan, rng: &mut Rng) {
     let knobs = &mut plan.knobs.store.beyond;
     (knobs.regions.replicas, knobs.regions.scheduler_loss_ppm, knobs.impatient_ms) = (nodes, 0, 300);
     plan.operations.retain(|timed| timed.at_us < IDLE_MS / 2 * 1_000);
-    for turn in 0..nodes {
-        let since_ms = IDLE_MS + turn * (IDLE_MS + for_ms);
-        let (node, can_send) = (1 + (first + turn) % nodes, rng.one_in(4));
+    for step in 0..nodes {
+        let since_ms = IDLE_MS + step * (IDLE_MS + for_ms);
+        let (node, can_send) = (1 + (first + step) % nodes, rng.one_in(4));
         for other in (1..=nodes).filter(|other| *other != node) {
             let (from, to) = if can_send { (other, node) } else { (node, other) };
             plan.faults.push(add_fault_at(since_ms, Fault::CutOneWay { from, to, for_ms }));
         }
         // All puts have one key, so that no other region can meet the demand.
         let key = rng.below(plan.knobs.store.keys);
-        for mut timed in steady_workload(plan, (since_ms + 10, since_ms + for_ms), 150, |turn| turn % 3 > 0) {
+        for mut timed in
+            steady_workload(plan, (since_ms + 10, since_ms + for_ms), 150, |sequence| sequence % 3 > 0)
+        {
             if let Operation::Client(ClientRequest { request: Request::Put { key: put }, .. }) =
                 &mut timed.what
             {
@@ -86,7 +88,7 @@ pub fn script_one_way_faults(plan: &mut Plan, rng: &mut Rng) {
 /// a large snapshot. Sending the snapshot takes so long that normal log compaction would meanwhile delete the
 /// entries that follow it. The store catches up only if the leader retains those entries.
 pub fn script_store_down_under_writes(plan: &mut Plan) {
-    let (back_ms, by_ms) = (2_500, 9_500);
+    let (heal_ms, by_ms) = (2_500, 9_500);
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = by_ms + 100;
     knobs.compact_entries = 20;
@@ -98,10 +100,10 @@ pub fn script_store_down_under_writes(plan: &mut Plan) {
     knobs.store.chunk_bytes = 1_000;
     knobs.store.beyond.piece_us = 60_000;
     knobs.store.beyond.held_bytes_max = 1 << 20;
-    plan.faults = vec![add_fault_at(1_000, Fault::Partition { side: 0b001, for_ms: back_ms - 1_000 })];
+    plan.faults = vec![add_fault_at(1_000, Fault::Partition { side: 0b001, for_ms: heal_ms - 1_000 })];
     plan.operations = steady_workload(plan, (50, by_ms), 30, |_| true);
     let caught_up =
-        Demand::CaughtUp { node: 1, since_ms: back_ms, lag_entries: 100, snapshots_max: SNAPSHOTS_MAX };
+        Demand::CaughtUp { node: 1, since_ms: heal_ms, lag_entries: 100, snapshots_max: SNAPSHOTS_MAX };
     add_liveness_demand(plan, by_ms, caught_up);
 }
 
@@ -124,7 +126,7 @@ pub fn script_full_disk(plan: &mut Plan, rng: &mut Rng) {
     let (node, room_bytes) = (rng.range(1, knobs.nodes), rng.range(RESERVE_BYTES / 2, 2 * RESERVE_BYTES));
     plan.faults =
         vec![add_fault_at(full_ms, Fault::Store(StoreFault::FullDisk { node, room_bytes, for_ms }))];
-    plan.operations = steady_workload(plan, (50, end_ms), 20, |turn| turn % 2 > 0);
+    plan.operations = steady_workload(plan, (50, end_ms), 20, |sequence| sequence % 2 > 0);
     let gap_ms = gap_ms(plan);
     add_liveness_demand(plan, full_ms + for_ms, Demand::Served { since_ms: full_ms, gap_ms, reads: true });
     add_liveness_demand(plan, end_ms, Demand::Running { since_ms: full_ms });
@@ -192,9 +194,9 @@ fn steady_workload(
     let mut operations = Vec::new();
     for (nth, at_ms) in (from_ms..until_ms).step_by(gap_ms).enumerate() {
         for client in 1..=clients {
-            let turn = nth as u64 + client;
+            let sequence = nth as u64 + client;
             let key = (nth as u64 * clients + client) % keys;
-            let request = if writes(turn) { Request::Put { key } } else { Request::Get { key } };
+            let request = if writes(sequence) { Request::Put { key } } else { Request::Get { key } };
             let what = ClientRequest { client, request, oddity: Oddity::None };
             operations.push(Timed { at_us: at_ms * 1_000 + client * 700, what: Operation::Client(what) });
         }

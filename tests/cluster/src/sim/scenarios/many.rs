@@ -23,9 +23,9 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let mut limit = |name: &str, value: u64| _ = knobs.beyond.limits.insert(name.to_owned(), value);
     limit("leader_missing_ticks", rng.range(50, 200));
     if rng.one_in(2) {
-        let most = rng.pick(&[100, 300, 1_000]);
-        limit("region_bytes_max", most);
-        limit("region_split_bytes", most / 2);
+        let max = rng.pick(&[100, 300, 1_000]);
+        limit("region_bytes_max", max);
+        limit("region_split_bytes", max / 2);
         limit("split_check_ticks", rng.range(2, 20));
     }
     if test.profile.extensions && rng.one_in(3) {
@@ -40,13 +40,13 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
 
 /// The number of crash points per store in the scenario that tries a power loss at each disk operation
 /// ([`sweep`]). Crash point `n` is a power loss after `n` disk operations.
-const BOUNDARIES: u64 = 1_200;
+const CRASH_POINTS: u64 = 1_200;
 /// The number of stores in the scenario that tries a power loss at each disk operation ([`sweep`]).
 const STORES: u64 = 4;
 /// The number of runs needed to test a power loss at every crash point of every store. A crash point is a
 /// number of disk operations after which power fails. Each run has its own seed and tests one crash point of
 /// one store.
-pub const SWEEP: u64 = STORES * BOUNDARIES;
+pub const SWEEP: u64 = STORES * CRASH_POINTS;
 
 /// Fills `plan` with a short fixed scenario in which regions split, and peers are added, removed and
 /// replaced. One store loses power during the scenario. `seed` selects that store, and the number of disk
@@ -69,13 +69,13 @@ pub fn sweep(seed: u64, plan: &mut Plan) {
     };
     knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 50);
     // Spread consecutive seeds across the script, so that a few seeds sample all of it.
-    let calls = seed / STORES * 193 % BOUNDARIES;
+    let calls = seed / STORES * 193 % CRASH_POINTS;
     let cut = StoreFault::PowerLossAtWrite { node: 1 + seed % STORES, calls, down_ms: 60 };
     plan.faults = vec![Timed { at_us: 0, what: Fault::Store(cut) }];
     plan.operations = steady(plan, 2_100, 25);
     let split = |place, right_derive| RegionChange::Split { place, more: 0, right_derive };
     let member = |store, learner| RegionChange::Member { store, learner };
-    let acts = [
+    let changes = [
         (250, 3, split(SplitPlace::Key, false)),
         (400, 0, member(4, false)),
         (550, 5, member(4, true)),
@@ -87,7 +87,7 @@ pub fn sweep(seed: u64, plan: &mut Plan) {
         (1_600, 5, member(3, true)),
         (1_800, 4, split(SplitPlace::Key, true)),
     ];
-    for (at_ms, key, change) in acts {
+    for (at_ms, key, change) in changes {
         let what = Operation::Region(RegionAct { key, change });
         plan.operations.push(Timed { at_us: at_ms * 1_000, what });
     }
@@ -99,9 +99,9 @@ fn draw_region_operations(regions: Regions, plan: &mut Plan, rng: &mut Rng) {
     let gap_ms = rng.pick(&[30, 100, 300]);
     let mut at_us = rng.range(200_000, 500_000);
     while at_us < plan.knobs.chaos_ms * 1_000 {
-        let act =
+        let action =
             RegionAct { key: rng.below(plan.knobs.store.keys), change: draw_change(regions, plan, rng) };
-        plan.operations.push(Timed { at_us, what: Operation::Region(act) });
+        plan.operations.push(Timed { at_us, what: Operation::Region(action) });
         // Sometimes issue two changes at once, so that they race.
         at_us += if rng.one_in(5) { 1 } else { 1_000 + rng.below(2_000 * gap_ms) };
     }
@@ -145,7 +145,7 @@ mod tests {
     use crate::suite::soak;
 
     #[test]
-    fn sweeps_meet_every_boundary_and_fill_the_empty_store() {
+    fn region_power_loss_sweeps_cover_every_disk_operation() {
         for name in ["region_sweep", "replacement_sweep"] {
             let test = soak::TESTS.iter().find(|test| test.name == name).unwrap();
             let Body::Simulation(sweep, _) = test.body else { panic!("{name}") };
@@ -155,7 +155,7 @@ mod tests {
             let mut world = World::new(&plan, Layers::ALL);
             world.run().expect("the reference passes");
             let calls = &world.disk_op_counts;
-            assert!(calls.iter().all(|calls| (20..=BOUNDARIES).contains(calls)), "{name}: {calls:?}");
+            assert!(calls.iter().all(|calls| (20..=CRASH_POINTS).contains(calls)), "{name}: {calls:?}");
         }
     }
 }

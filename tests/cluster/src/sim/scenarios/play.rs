@@ -38,7 +38,7 @@ impl Simulation for StoreTest {
     }
 
     fn calmer(&self) -> &'static [Calmer] {
-        STORE_CALMER
+        STORE_KNOB_SIMPLIFIERS
     }
 
     fn simpler(&self, operation: &Operation) -> Option<Operation> {
@@ -125,25 +125,31 @@ impl World<'_> {
 
 /// The simplifications that are tried when a failing run is minimized. Each resets some of the run's settings
 /// to their fault-free values.
-const STORE_CALMER: &[Calmer] = &[
-    |knobs, calm| CALMER.iter().for_each(|calmer| calmer(knobs, calm)),
-    |knobs, calm| knobs.store.snapshot_loss_ppm = calm.store.snapshot_loss_ppm,
-    |knobs, calm| (knobs.loss_ppm, knobs.duplicate_ppm) = (calm.loss_ppm, calm.duplicate_ppm),
-    |knobs, calm| knobs.slow_ppm = calm.slow_ppm,
-    |knobs, calm| (knobs.slow_disk_ppm, knobs.slow_apply_ppm) = (calm.slow_disk_ppm, calm.slow_apply_ppm),
-    |knobs, calm| knobs.tick_percent.clone_from(&calm.tick_percent),
-    |knobs, calm| {
-        knobs.max_message_bytes = calm.max_message_bytes;
-        knobs.max_inflight_messages = calm.max_inflight_messages;
+const STORE_KNOB_SIMPLIFIERS: &[Calmer] = &[
+    |knobs, fault_free| CALMER.iter().for_each(|simplify| simplify(knobs, fault_free)),
+    |knobs, fault_free| knobs.store.snapshot_loss_ppm = fault_free.store.snapshot_loss_ppm,
+    |knobs, fault_free| {
+        (knobs.loss_ppm, knobs.duplicate_ppm) = (fault_free.loss_ppm, fault_free.duplicate_ppm);
     },
-    |knobs, calm| (knobs.store.poll_us, knobs.store.task_us) = (calm.store.poll_us, calm.store.task_us),
-    |knobs, calm| {
-        knobs.store.messages_per_round = calm.store.messages_per_round;
-        knobs.store.batch_size_max = calm.store.batch_size_max;
-        knobs.store.entry_cache_bytes = calm.store.entry_cache_bytes;
+    |knobs, fault_free| knobs.slow_ppm = fault_free.slow_ppm,
+    |knobs, fault_free| {
+        (knobs.slow_disk_ppm, knobs.slow_apply_ppm) = (fault_free.slow_disk_ppm, fault_free.slow_apply_ppm);
     },
-    |knobs, calm| {
-        (knobs.delay_min_us, knobs.delay_max_us) = (calm.delay_min_us, calm.delay_max_us);
-        knobs.aligned_ticks = calm.aligned_ticks;
+    |knobs, fault_free| knobs.tick_percent.clone_from(&fault_free.tick_percent),
+    |knobs, fault_free| {
+        knobs.max_message_bytes = fault_free.max_message_bytes;
+        knobs.max_inflight_messages = fault_free.max_inflight_messages;
+    },
+    |knobs, fault_free| {
+        (knobs.store.poll_us, knobs.store.task_us) = (fault_free.store.poll_us, fault_free.store.task_us);
+    },
+    |knobs, fault_free| {
+        knobs.store.messages_per_round = fault_free.store.messages_per_round;
+        knobs.store.batch_size_max = fault_free.store.batch_size_max;
+        knobs.store.entry_cache_bytes = fault_free.store.entry_cache_bytes;
+    },
+    |knobs, fault_free| {
+        (knobs.delay_min_us, knobs.delay_max_us) = (fault_free.delay_min_us, fault_free.delay_max_us);
+        knobs.aligned_ticks = fault_free.aligned_ticks;
     },
 ];

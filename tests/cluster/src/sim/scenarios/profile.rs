@@ -288,10 +288,10 @@ pub static FLOOD: StoreTest = StoreTest::new("soak::flood", Profile::beyond(Stor
 /// Prints how many simulated seconds the simulator runs per CPU second, for six representative tests. Each
 /// test runs with `seeds` seeds, on three and on five stores.
 pub fn bench(seeds: u64) {
-    let sized = PROFILES[..4].iter().chain([&REGIONS, &TRANSACTIONS]).map(|test| {
+    let sized_tests = PROFILES[..4].iter().chain([&REGIONS, &TRANSACTIONS]).map(|test| {
         [&[3u64] as &[u64], &[5]].map(|stores| {
             Box::new(StoreTest::new(test.name, test.profile.stores(stores))) as Box<dyn Simulation>
         })
     });
-    harness::bench::print("stores", sized, seeds);
+    harness::bench::print("stores", sized_tests, seeds);
 }

@@ -46,25 +46,27 @@ const SECTIONS: &[(&str, &[&str], &[&str])] = &[
 const PERSISTENCE: &[&str] = &[SAVE, LOG, READY];
 
 /// The sections that list, for each rule, the functions of a part that typically violate it.
-const SUSPECTS: &[(&str, &str)] =
+const DEBUGGING_SECTIONS: &[(&str, &str)] =
     &[("3b", "3b-regions.md#from-a-rule-to-a-function"), ("4c", "4c-recovery.md#from-a-rule-to-a-function")];
 
 /// Returns the sections to read after a run of `test` has violated the rule with the id `rule`, separated by
 /// commas. Returns `None` if the chapter of the test's part has no fitting section.
 pub fn book_sections_for(test: &StoreTest, rule: &str) -> Option<String> {
     let (part, _) = test.name.split_once("::")?;
-    let row = SECTIONS.iter().find(|(of, rules, _)| *of == part && rules.contains(&rule));
-    let is_of_raft = raft_tests::check::rules::RULES.iter().any(|known| known.id == rule);
-    let sections = row.map(|(.., sections)| *sections).or(is_of_raft.then_some(PERSISTENCE))?;
+    let row = SECTIONS.iter().find(|(row_part, rules, _)| *row_part == part && rules.contains(&rule));
+    let is_raft_rule = raft_tests::check::rules::RULES.iter().any(|known| known.id == rule);
+    let sections = row.map(|(.., sections)| *sections).or(is_raft_rule.then_some(PERSISTENCE))?;
     // A test that only splits regions cannot fail because of a membership change, and the reverse.
-    let possible = |section: &&'static str| match (test.profile.regions, *section) {
+    let is_applicable = |section: &&'static str| match (test.profile.regions, *section) {
         (Regions::Splits, MEMBERS | STALE_PEERS) => SPLIT,
         (Regions::Members, SPLIT) => MEMBERS,
         (_, section) => section,
     };
-    let mut sections: Vec<&str> = sections.iter().map(possible).collect();
+    let mut sections: Vec<&str> = sections.iter().map(is_applicable).collect();
     sections.dedup();
-    sections.extend(SUSPECTS.iter().filter(|(of, _)| *of == part).map(|(_, section)| *section));
+    sections.extend(
+        DEBUGGING_SECTIONS.iter().filter(|(row_part, _)| *row_part == part).map(|(_, section)| *section),
+    );
     Some(sections.join(", "))
 }
 
@@ -75,21 +77,27 @@ mod tests {
 
     #[test]
     fn a_report_names_the_sections_that_its_test_exercises() {
-        let of = |name, regions, rule| {
+        let sections_of = |name, regions, rule| {
             book_sections_for(&StoreTest::new(name, Profile::CALM.regions(regions)), rule)
         };
-        assert_eq!(of("3b::splits", Regions::Splits, "SL1"), Some(format!("{SPLIT}, {}", SUSPECTS[0].1)));
-        assert_eq!(of("3b::members", Regions::Members, "S12"), Some(format!("{MEMBERS}, {}", SUSPECTS[0].1)));
-        assert_eq!(of("2c-store::chaos", Regions::One, "SL1").as_deref(), Some(INSTALL));
-        assert_eq!(of("2b::chaos", Regions::One, "SL1"), None);
-        assert_eq!(of("2b::chaos", Regions::One, "R7"), Some(PERSISTENCE.join(", ")));
+        assert_eq!(
+            sections_of("3b::splits", Regions::Splits, "SL1"),
+            Some(format!("{SPLIT}, {}", DEBUGGING_SECTIONS[0].1))
+        );
+        assert_eq!(
+            sections_of("3b::members", Regions::Members, "S12"),
+            Some(format!("{MEMBERS}, {}", DEBUGGING_SECTIONS[0].1))
+        );
+        assert_eq!(sections_of("2c-store::chaos", Regions::One, "SL1").as_deref(), Some(INSTALL));
+        assert_eq!(sections_of("2b::chaos", Regions::One, "SL1"), None);
+        assert_eq!(sections_of("2b::chaos", Regions::One, "R7"), Some(PERSISTENCE.join(", ")));
     }
 
     #[test]
     fn every_section_and_rule_exists() {
         let book = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src");
         let topics = SECTIONS.iter().flat_map(|(.., sections)| *sections).chain(PERSISTENCE);
-        for section in topics.chain(SUSPECTS.iter().map(|(_, section)| section)) {
+        for section in topics.chain(DEBUGGING_SECTIONS.iter().map(|(_, section)| section)) {
             let (page, anchor) = section.split_once('#').unwrap();
             let page = std::fs::read_to_string(book.join(page)).unwrap().to_lowercase();
             assert!(page.contains(&format!("# {}\n", anchor.replace('-', " "))), "{section}");

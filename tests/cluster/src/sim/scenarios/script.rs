@@ -28,7 +28,7 @@ pub fn tell(profile: &Profile, seed: u64, plan: &mut Plan) {
 
 /// The longest time that may pass without a successful write while a majority is healthy, in milliseconds. It
 /// allows for several elections, and for clients to find the new leader.
-const UNSERVED_MS: u64 = 900;
+const WRITE_OUTAGE_MS_MAX: u64 = 900;
 
 /// Fills `plan`, the script of a simulated run, with two network partitions, one after the other. The first
 /// isolates the leader. The second separates two of the five stores from the rest. Clients send requests
@@ -46,7 +46,7 @@ fn script_partitions(plan: &mut Plan) {
         beyond::add_liveness_demand(
             plan,
             until_ms,
-            Demand::Served { since_ms, gap_ms: UNSERVED_MS, reads: false },
+            Demand::Served { since_ms, gap_ms: WRITE_OUTAGE_MS_MAX, reads: false },
         );
     }
     plan.operations = steady(plan, 3_100, 25);
@@ -103,19 +103,19 @@ fn is_in_idle_period(timed: &Timed<Operation>) -> bool {
 
 /// The number of crash points that `script_power_loss_sweep` tries on each store. Each is a power loss after
 /// a different number of disk operations.
-const BOUNDARIES: u64 = 750;
+const CRASH_POINTS: u64 = 750;
 /// The number of simulated runs for each combination of store and fail point. A fail point is a named place
 /// in the code at which a test can cut the power. The first run cuts it the first time that the store gets
 /// there, the second run the second time, and so on.
-const NAMED_PASSES: u64 = 60;
+const RUNS_PER_FAIL_POINT: u64 = 60;
 /// The number of runs needed to test a power loss at every crash point of all three stores. A crash point is
-/// a number of disk operations after which power fails, and each store has `BOUNDARIES` of them. Each run
+/// a number of disk operations after which power fails, and each store has `CRASH_POINTS` of them. Each run
 /// tests one.
-pub const SWEEP: u64 = 3 * BOUNDARIES;
+pub const SWEEP: u64 = 3 * CRASH_POINTS;
 /// The number of runs needed to test a power loss at every fail point of all three stores. A fail point is a
-/// named place in the code. Each one gets `NAMED_PASSES` runs per store: one cuts the power on the store's
-/// first visit to that place, one on its second visit, and so on.
-pub const NAMED: u64 = 3 * FailPoint::ALL.len() as u64 * NAMED_PASSES;
+/// named place in the code. Each one gets `RUNS_PER_FAIL_POINT` runs per store: one cuts the power on the
+/// store's first visit to that place, one on its second visit, and so on.
+pub const NAMED: u64 = 3 * FailPoint::ALL.len() as u64 * RUNS_PER_FAIL_POINT;
 
 /// Fills `plan` with a short fixed scenario in which one of three stores loses power. `seed` selects that
 /// store, and the number of disk operations after which its power fails. If `snapshots` is set, logs are
@@ -123,7 +123,7 @@ pub const NAMED: u64 = 3 * FailPoint::ALL.len() as u64 * NAMED_PASSES;
 fn script_power_loss_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     let store = 1 + seed % 3;
     // Spread consecutive seeds across the script, so that a few seeds sample all of it.
-    let calls = seed / 3 * 193 % BOUNDARIES;
+    let calls = seed / 3 * 193 % CRASH_POINTS;
     plan.knobs.chaos_ms = 1_400;
     if snapshots {
         plan.knobs.compact_entries = 3;
@@ -148,14 +148,16 @@ fn script_power_loss_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
 fn script_fail_point_crashes(seed: u64, plan: &mut Plan) {
     script_power_loss_sweep(true, 0, plan);
     let point = FailPoint::ALL[(seed / 3) as usize % FailPoint::ALL.len()];
-    let passes = seed / (3 * FailPoint::ALL.len() as u64) % NAMED_PASSES;
-    power_loss_at(plan, 1 + seed % 3, point, passes);
+    let skipped_hits = seed / (3 * FailPoint::ALL.len() as u64) % RUNS_PER_FAIL_POINT;
+    power_loss_at(plan, 1 + seed % 3, point, skipped_hits);
     plan.noise = 1 + seed / NAMED;
 }
 
-fn power_loss_at(plan: &mut Plan, node: u64, point: FailPoint, passes: u64) {
-    plan.faults[0] =
-        add_fault_at(0, Fault::Store(StoreFault::PowerLossAt { node, point, passes, down_ms: 60 }));
+fn power_loss_at(plan: &mut Plan, node: u64, point: FailPoint, skipped_hits: u64) {
+    plan.faults[0] = add_fault_at(
+        0,
+        Fault::Store(StoreFault::PowerLossAt { node, point, passes: skipped_hits, down_ms: 60 }),
+    );
 }
 
 #[cfg(test)]
@@ -173,15 +175,17 @@ mod tests {
     };
 
     #[test]
-    fn a_store_gets_over_a_power_loss_at_every_named_place() {
+    fn store_recovers_from_a_power_loss_at_every_fail_point() {
         for point in FailPoint::ALL {
             let mut losses = 0;
-            for (node, passes) in (1..=3).flat_map(|node| [0, 1, 2, 9, 40].map(|passes| (node, passes))) {
+            for (node, skipped_hits) in
+                (1..=3).flat_map(|node| [0, 1, 2, 9, 40].map(|skipped_hits| (node, skipped_hits)))
+            {
                 let mut plan = draw_plan(&SCRIPTED, 0);
-                power_loss_at(&mut plan, node, point, passes);
+                power_loss_at(&mut plan, node, point, skipped_hits);
                 let mut world = World::new(&plan, Layers::ALL);
-                let ended = world.run();
-                assert!(ended.is_ok(), "{} at n{node} after {passes}: {ended:?}", point.name());
+                let result = world.run();
+                assert!(result.is_ok(), "{} at n{node} after {skipped_hits}: {result:?}", point.name());
                 losses += usize::from(world.stores[node as usize - 1].incarnation > 1);
             }
             println!("{}: {losses} of 15 came to it", point.name());
@@ -190,14 +194,14 @@ mod tests {
     }
 
     #[test]
-    fn the_sweep_meets_every_boundary_and_has_a_snapshot_in_it() {
+    fn power_loss_sweep_covers_every_disk_operation_and_a_snapshot() {
         let mut plan = draw_plan(&SCRIPTED, 0);
         plan.faults.remove(0);
         let mut world = World::new(&plan, Layers::ALL);
         world.run().expect("the reference passes");
         println!("calls to the disks: {:?}; snapshots: {}", world.disk_op_counts, world.transfers.len());
         assert!(
-            world.disk_op_counts.iter().all(|calls| (200..=BOUNDARIES).contains(calls)),
+            world.disk_op_counts.iter().all(|calls| (200..=CRASH_POINTS).contains(calls)),
             "{:?}",
             world.disk_op_counts
         );

@@ -31,8 +31,8 @@ pub fn draw_transactions(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if test.profile.extensions && !test.profile.pessimistic && rng.one_in(3) {
         // Convert all transactions, because a list reveals its writers only if every write appends.
         for timed in &mut plan.operations {
-            if let Operation::Txn(act) = &mut timed.what {
-                (act.appends, act.removes) = (true, 0);
+            if let Operation::Txn(txn) = &mut timed.what {
+                (txn.appends, txn.removes) = (true, 0);
             }
         }
     }
@@ -41,8 +41,8 @@ pub fn draw_transactions(test: &StoreTest, seed: u64, plan: &mut Plan) {
         plan.knobs.store.beyond.tellers += 1;
         let (ttl_ms, gap_ms) = (rng.pick(&[1, 10, 60]), rng.range(15, 120));
         for at_us in (100_000..plan.knobs.chaos_ms * 1_000).step_by(gap_ms as usize * 1_000) {
-            let act = TxnAct { client: clients + 1, ttl_ms, collects: true, ..NOTHING };
-            plan.operations.push(Timed { at_us, what: Operation::Txn(act) });
+            let txn = TxnAct { client: clients + 1, ttl_ms, collects: true, ..NOTHING };
+            plan.operations.push(Timed { at_us, what: Operation::Txn(txn) });
         }
     }
     // Skip this in `soak::transactions`, whose regression seeds must keep their plans.
@@ -66,10 +66,10 @@ pub fn draw_transactions(test: &StoreTest, seed: u64, plan: &mut Plan) {
 fn draw_client_behavior(plan: &mut Plan, rng: &mut Rng) {
     let is_bank = rng.one_in(3);
     for timed in &mut plan.operations {
-        if let Operation::Txn(act) = &mut timed.what {
-            act.pays = is_bank && !act.appends && !act.collects;
-            act.is_long = rng.one_in(4);
-            act.skew_percent = rng.pick(&[0, 0, 10, -10, -90]);
+        if let Operation::Txn(txn) = &mut timed.what {
+            txn.pays = is_bank && !txn.appends && !txn.collects;
+            txn.is_long = rng.one_in(4);
+            txn.skew_percent = rng.pick(&[0, 0, 10, -10, -90]);
         }
     }
 }
@@ -79,14 +79,14 @@ fn draw_client_behavior(plan: &mut Plan, rng: &mut Rng) {
 /// writing it.
 fn draw_pessimistic_locks(plan: &mut Plan, rng: &mut Rng) {
     for timed in &mut plan.operations {
-        if let Operation::Txn(act) = &mut timed.what
-            && !act.collects
+        if let Operation::Txn(txn) = &mut timed.what
+            && !txn.collects
             && !rng.one_in(3)
         {
-            act.locks = if rng.one_in(3) {
+            txn.locks = if rng.one_in(3) {
                 rng.below(1 << TXN_KEY_COUNT) & rng.below(1 << TXN_KEY_COUNT)
             } else {
-                act.writes
+                txn.writes
             };
         }
     }
@@ -95,22 +95,22 @@ fn draw_pessimistic_locks(plan: &mut Plan, rng: &mut Rng) {
 /// Makes about four fifths of the transactions in `plan` try one-phase commit.
 fn draw_one_phase(plan: &mut Plan, rng: &mut Rng) {
     for timed in &mut plan.operations {
-        if let Operation::Txn(act) = &mut timed.what {
-            act.one_phase = !rng.one_in(5);
+        if let Operation::Txn(txn) = &mut timed.what {
+            txn.one_phase = !rng.one_in(5);
         }
     }
 }
 
 fn draw_transaction(client: u64, ttl_ms: u64, rng: &mut Rng) -> TxnAct {
-    let some = |rng: &mut Rng, most: u64| {
-        (0..rng.below(most + 1)).fold(0, |set, _| set | 1 << rng.below(TXN_KEY_COUNT))
+    let draw_key_mask = |rng: &mut Rng, keys_max: u64| {
+        (0..rng.below(keys_max + 1)).fold(0, |set, _| set | 1 << rng.below(TXN_KEY_COUNT))
     };
     TxnAct {
         client,
-        reads: some(rng, 3),
+        reads: draw_key_mask(rng, 3),
         scans: rng.one_in(5),
-        writes: some(rng, 4),
-        removes: if rng.one_in(3) { some(rng, 2) } else { 0 },
+        writes: draw_key_mask(rng, 4),
+        removes: if rng.one_in(3) { draw_key_mask(rng, 2) } else { 0 },
         ttl_ms,
         dies_after: if rng.one_in(6) { rng.range(1, 12) } else { 0 },
         ..NOTHING

@@ -118,9 +118,9 @@ impl Client {
     /// Returns the range that remains to be scanned after `answer`, if any.
     fn remaining_range_after(&self, answer: &Answer) -> Option<Range> {
         let Answer::Pairs(pairs) = answer else { return None };
-        let rest = self.current_request.as_ref()?.remaining_range.clone()?;
-        let limit = rest.limit.checked_sub(pairs.len()).filter(|left| *left > 0)?;
-        Some(Range { limit, ..rest })
+        let remaining = self.current_request.as_ref()?.remaining_range.clone()?;
+        let limit = remaining.limit.checked_sub(pairs.len()).filter(|pairs_left| *pairs_left > 0)?;
+        Some(Range { limit, ..remaining })
     }
 }
 
@@ -128,21 +128,21 @@ impl Clients {
     /// Creates the clients of the raw key-value API, each with the requests that `plan` schedules for it.
     pub fn new(plan: &Plan) -> Clients {
         let clients = plan.knobs.store.clients.max(1);
-        let mut all: Vec<Client> = (0..clients)
-            .map(|at| Client {
-                history_id: at + 1,
-                presumed_leader: (at % plan.knobs.nodes) as usize,
-                routing: Routing::new(plan, at),
+        let mut new_clients: Vec<Client> = (0..clients)
+            .map(|client_index| Client {
+                history_id: client_index + 1,
+                presumed_leader: (client_index % plan.knobs.nodes) as usize,
+                routing: Routing::new(plan, client_index),
                 ..Client::default()
             })
             .collect();
         for timed in &plan.operations {
             if let Operation::Client(request) = timed.what {
-                let at = (request.client.max(1) - 1) % clients;
-                all[at as usize].planned_requests.push_back((timed.at_us, request));
+                let client_index = (request.client.max(1) - 1) % clients;
+                new_clients[client_index as usize].planned_requests.push_back((timed.at_us, request));
             }
         }
-        Clients { all, ..Clients::default() }
+        Clients { all: new_clients, ..Clients::default() }
     }
 
     /// Discards every request that the simulated clients have queued but not yet sent. Requests in progress
@@ -169,8 +169,8 @@ impl Clients {
     /// Describes what the client at index `at` is waiting for. Returns the client's id, its current request,
     /// and the index of the store that it believes to be the leader. Returns `None` if the client has no
     /// request in progress.
-    pub fn describe_pending_request(&self, at: usize) -> Option<(u64, &Call, usize)> {
-        let client = &self.all[at];
+    pub fn describe_pending_request(&self, client_index: usize) -> Option<(u64, &Call, usize)> {
+        let client = &self.all[client_index];
         client
             .current_request
             .as_ref()
@@ -186,59 +186,59 @@ impl Clients {
 
 impl World<'_> {
     /// Starts the next request of the client at position `at`, or retries its current one.
-    pub fn on_client_ready(&mut self, at: usize) -> Result<(), Wrong> {
-        let client = &mut self.clients.all[at];
+    pub fn on_client_ready(&mut self, client_index: usize) -> Result<(), Wrong> {
+        let client = &mut self.clients.all[client_index];
         if client.current_request.is_none() {
             let Some(&(not_before, request)) = client.planned_requests.front() else { return Ok(()) };
             if not_before > self.now {
-                self.queue.push(not_before, Event::Ask { client: at });
+                self.queue.push(not_before, Event::Ask { client: client_index });
                 return Ok(());
             }
             client.planned_requests.pop_front();
-            self.begin_request(at, request);
+            self.begin_request(client_index, request);
         }
-        self.send_attempt(at);
+        self.send_attempt(client_index);
         Ok(())
     }
 
     /// Appends `request` to the planned requests of the client at position `at`.
-    pub fn add_request(&mut self, at: usize, request: Request) {
-        let client = &mut self.clients.all[at];
-        let request = ClientRequest { client: at as u64 + 1, request, oddity: Oddity::None };
+    pub fn add_request(&mut self, client_index: usize, request: Request) {
+        let client = &mut self.clients.all[client_index];
+        let request = ClientRequest { client: client_index as u64 + 1, request, oddity: Oddity::None };
         client.planned_requests.push_back((self.now, request));
         if client.current_request.is_none() && client.planned_requests.len() == 1 {
-            self.queue.push(self.now, Event::Ask { client: at });
+            self.queue.push(self.now, Event::Ask { client: client_index });
         }
     }
 
-    fn begin_request(&mut self, at: usize, request: ClientRequest) {
+    fn begin_request(&mut self, client_index: usize, request: ClientRequest) {
         self.clients.value_count += 1;
-        let client = &self.clients.all[at];
+        let client = &self.clients.all[client_index];
         let knobs = &self.plan.knobs.store;
         let value = request::unique_value(client.history_id, self.clients.value_count, knobs.value_bytes);
         let call = request::build_call(&request.request, &client.last_seen_values, value);
-        self.begin_call(at, request, call);
+        self.begin_call(client_index, request, call);
     }
 
-    fn begin_call(&mut self, at: usize, request: ClientRequest, call: Call) {
-        let client = &mut self.clients.all[at];
+    fn begin_call(&mut self, client_index: usize, request: ClientRequest, call: Call) {
+        let client = &mut self.clients.all[client_index];
         let knobs = &self.plan.knobs.store;
         client.request_count += 1;
         let number = client.request_count;
         let has_short_timeout = knobs.beyond.impatient_ms > 0 && !self.phases.is_healed();
         let timeout_ms = if has_short_timeout { knobs.beyond.impatient_ms } else { knobs.timeout_ms };
         let timeout = self.now + timeout_ms * 1_000;
-        self.queue.push(timeout, Event::Timeout { client: at, request: number });
+        self.queue.push(timeout, Event::Timeout { client: client_index, request: number });
         let invoked = self.now;
-        let (wanted, rest) = (call.clone(), None);
+        let (whole_call, remaining) = (call.clone(), None);
         // Other clients write the same keys, so a repeated write would not be linearizable.
         let retry = Retry::new(!request::is_write(&call), false);
         client.current_request = Some(PendingRequest {
             number,
             request,
-            whole_call: wanted,
+            whole_call,
             call,
-            remaining_range: rest,
+            remaining_range: remaining,
             invoked_at: invoked,
             attempt_count: 0,
             retry,
@@ -247,42 +247,43 @@ impl World<'_> {
     }
 
     /// Sends the client's current request to a store.
-    fn send_attempt(&mut self, at: usize) {
+    fn send_attempt(&mut self, client_index: usize) {
         let stores = self.stores.len() as u64;
-        let delay_us = self.client_random_below(at, DELAY_US_MAX);
-        let any = self.client_random_below(at, stores) as usize;
-        let Some(current) = &self.clients.all[at].current_request else { return };
+        let delay_us = self.client_random_below(client_index, DELAY_US_MAX);
+        let random_store = self.client_random_below(client_index, stores) as usize;
+        let Some(current) = &self.clients.all[client_index].current_request else { return };
         if current.attempt.is_some() {
             return;
         }
         let oddity = if current.attempt_count == 0 { current.request.oddity } else { Oddity::None };
         let mut route = None;
         if self.scheduler.is_some() {
-            let Some(found) = self.route_request(at) else { return };
-            self.clients.all[at].presumed_leader = found.peer.store_id as usize - 1;
-            route = Some(found);
+            let Some(routed) = self.route_request(client_index) else { return };
+            self.clients.all[client_index].presumed_leader = routed.peer.store_id as usize - 1;
+            route = Some(routed);
         }
-        let client = &mut self.clients.all[at];
+        let client = &mut self.clients.all[client_index];
         let Some(current) = &mut client.current_request else { return };
         current.attempt_count += 1;
-        let store = if oddity == Oddity::AnyStore { any } else { client.presumed_leader };
+        let store = if oddity == Oddity::AnyStore { random_store } else { client.presumed_leader };
         let number = self.clients.attempts.len();
         current.attempt = Some(number);
         let call = current.call.clone();
         let attempt_count = current.attempt_count;
-        let attempt = Attempt { client: at, store, store_incarnation: 0, oddity, route, call, reply: None };
+        let attempt =
+            Attempt { client: client_index, store, store_incarnation: 0, oddity, route, call, reply: None };
         self.clients.attempts.push(attempt);
         self.queue.push(self.now + 1 + delay_us, Event::Arrive { attempt: number });
         if attempt_count == 1 {
-            self.log_client_event(at, None);
+            self.log_client_event(client_index, None);
         }
     }
 
     /// Returns the region and peer to which a client sends its request, and limits a scan to that region. If
     /// the client's region cache has no entry, asks the scheduler and returns `None`.
-    fn route_request(&mut self, at: usize) -> Option<Route> {
+    fn route_request(&mut self, client_index: usize) -> Option<Route> {
         let Client { current_request: current, routing: Routing { cache, .. }, .. } =
-            &mut self.clients.all[at];
+            &mut self.clients.all[client_index];
         let current = current.as_mut()?;
         let (key, below) = scan::routing_key(&current.whole_call);
         let route = if below {
@@ -295,21 +296,24 @@ impl World<'_> {
                 (current.call, current.remaining_range) =
                     scan::clip_to_region(&current.whole_call, &route.region)
             }
-            None => self.send_scheduler_msg(SchedulerMsg::Where { client: at, key, below }),
+            None => self.send_scheduler_msg(SchedulerMsg::Where { client: client_index, key, below }),
         }
         route
     }
 
     /// Stores the result of a region lookup at the scheduler in the client's region cache, and lets the
     /// client retry.
-    pub fn on_region_located(&mut self, at: usize, info: Option<RegionInfo>) {
-        let routing = &mut self.clients.all[at].routing;
+    pub fn on_region_located(&mut self, client_index: usize, info: Option<RegionInfo>) {
+        let routing = &mut self.clients.all[client_index].routing;
         // The scheduler learns of the halves of a split one by one, and of their leaders after an election.
         let is_usable = info.as_ref().is_some_and(|info| info.leader.is_some() || !routing.uses_real_policy);
         if let Some(info) = info {
             routing.cache.insert(info.region, info.leader);
         }
-        self.queue.push(self.now + if is_usable { 1 } else { LOOKUP_RETRY_US }, Event::Ask { client: at });
+        self.queue.push(
+            self.now + if is_usable { 1 } else { LOOKUP_RETRY_US },
+            Event::Ask { client: client_index },
+        );
     }
 
     /// Passes a client's request to the store's handlers, or fails it if the store is down.
@@ -323,8 +327,8 @@ impl World<'_> {
         let call = self.clients.attempts[attempt].call.clone();
         let context = self.request_context(attempt);
         let io_hooks = self.io_hooks(store);
-        self.run_at_store(store, "handles a client request", |running| {
-            request::dispatch_to_service(&running.service, &call, context, io_hooks, attempt);
+        self.run_at_store(store, "handles a client request", |process| {
+            request::dispatch_to_service(&process.service, &call, context, io_hooks, attempt);
         })
     }
 
@@ -340,10 +344,13 @@ impl World<'_> {
         }
         let addressed_store =
             if oddity == Oddity::OtherStore { (store + 1) % self.stores.len() } else { store };
-        let on_store = region.peers.iter().find(|peer| peer.store_id == addressed_store as u64 + 1).copied();
+        let peer_on_store =
+            region.peers.iter().find(|peer| peer.store_id == addressed_store as u64 + 1).copied();
         let peer: Option<Peer> = match route {
-            Some(route) => on_store.or(Some(Peer { store_id: addressed_store as u64 + 1, ..route.peer })),
-            None => on_store,
+            Some(route) => {
+                peer_on_store.or(Some(Peer { store_id: addressed_store as u64 + 1, ..route.peer }))
+            }
+            None => peer_on_store,
         };
         Context { region_id: region.id, region_epoch: region.region_epoch, peer, term: 0 }
     }
@@ -360,16 +367,16 @@ impl World<'_> {
     /// Reports a broken connection to each client that is still waiting for a response from the crashed
     /// `store`. Only requests that the store accepted in `incarnation` (its start count) are affected.
     pub fn break_connections(&mut self, store: usize, incarnation: u64) {
-        for at in 0..self.clients.all.len() {
+        for client_index in 0..self.clients.all.len() {
             let Some(attempt) =
-                self.clients.all[at].current_request.as_ref().and_then(|current| current.attempt)
+                self.clients.all[client_index].current_request.as_ref().and_then(|current| current.attempt)
             else {
                 continue;
             };
             let Attempt { store: to, store_incarnation: accepted_incarnation, ref reply, .. } =
                 self.clients.attempts[attempt];
             if to == store && accepted_incarnation == incarnation && reply.is_none() {
-                let delay_us = self.client_random_below(at, DISCONNECT_DELAY_US_MAX);
+                let delay_us = self.client_random_below(client_index, DISCONNECT_DELAY_US_MAX);
                 self.schedule_reply(attempt, delay_us, Reply::Broken);
             }
         }
@@ -377,9 +384,10 @@ impl World<'_> {
 
     /// Handles a response at its client, which finishes or retries the request.
     pub fn on_client_response(&mut self, attempt: usize) -> Result<(), Wrong> {
-        let Attempt { client: at, store, ref mut reply, ref route, .. } = self.clients.attempts[attempt];
+        let Attempt { client: client_index, store, ref mut reply, ref route, .. } =
+            self.clients.attempts[attempt];
         let reply = reply.take().unwrap_or(Reply::Broken);
-        let client = &mut self.clients.all[at];
+        let client = &mut self.clients.all[client_index];
         let Some(current) =
             client.current_request.as_mut().filter(|current| current.attempt == Some(attempt))
         else {
@@ -389,20 +397,20 @@ impl World<'_> {
         if let Reply::Answer(answer) = reply {
             client.presumed_leader = store;
             self.check_outdated_scan(attempt)?;
-            self.complete_request(at, answer);
+            self.complete_request(client_index, answer);
             return Ok(());
         }
         let (node, is_from_store) = (store as u64 + 1, reply != Reply::Broken);
         let failure =
             client.routing.on_failure(route.as_ref(), node, reply, !request::is_write(&current.call));
-        if let Failure::Unknown(why) = &failure
+        if let Failure::Unknown(reason) = &failure
             && is_from_store
             && current.invoked_at >= self.phases.serving_since_us
             && self.layers.liveness
         {
             let seen = format!(
                 "{} failed with an error that leaves its outcome unknown, although all stores are running \
-                 and every message arrives: {why:?}",
+                 and every message arrives: {reason:?}",
                 current.call
             );
             return Err(Violation { rule: &laws::ANSWERS, node, seen }.into());
@@ -410,8 +418,8 @@ impl World<'_> {
         let attempt_count = current.attempt_count;
         match current.retry.on_failure(&failure.clone().into()) {
             Some(backoff) => self.schedule_retry(attempt, &failure, attempt_count, backoff),
-            None if current.retry.may_have_effect() => self.end_request(at, Outcome::Unknown),
-            None => self.end_request(at, Outcome::Failed),
+            None if current.retry.may_have_effect() => self.end_request(client_index, Outcome::Unknown),
+            None => self.end_request(client_index, Outcome::Failed),
         }
         Ok(())
     }
@@ -431,14 +439,18 @@ impl World<'_> {
 
     /// Completes the current request of the client at index `at` with the successful response `answer`. If
     /// the request is a scan that extends into the next region, the client goes on to scan that region.
-    fn complete_request(&mut self, at: usize, answer: Answer) {
-        let client = &self.clients.all[at];
-        let rest = client
+    fn complete_request(&mut self, client_index: usize, answer: Answer) {
+        let client = &self.clients.all[client_index];
+        let remaining = client
             .remaining_range_after(&answer)
             .zip(client.current_request.as_ref().map(|current| current.request));
-        self.end_request(at, Outcome::Ok(answer));
-        if let Some((range, request)) = rest {
-            self.begin_call(at, ClientRequest { oddity: Oddity::None, ..request }, Call::Scan(range));
+        self.end_request(client_index, Outcome::Ok(answer));
+        if let Some((range, request)) = remaining {
+            self.begin_call(
+                client_index,
+                ClientRequest { oddity: Oddity::None, ..request },
+                Call::Scan(range),
+            );
         }
     }
 
@@ -448,7 +460,7 @@ impl World<'_> {
     /// A client that imitates the real gRPC client waits for `backoff`. Other clients wait for a random time,
     /// which can grow with `attempt_count`.
     fn schedule_retry(&mut self, attempt: usize, failure: &Failure, attempt_count: u64, backoff: Duration) {
-        let Attempt { client: at, store: from, .. } = self.clients.attempts[attempt];
+        let Attempt { client: client_index, store: from, .. } = self.clients.attempts[attempt];
         let leader = if let Failure::NotLeader(leader) = failure { Some(leader.store_id) } else { None };
         let has_short_timeout = self.plan.knobs.store.beyond.impatient_ms > 0 && !self.phases.is_healed();
         let max_us = if has_short_timeout {
@@ -456,22 +468,23 @@ impl World<'_> {
         } else {
             BACKOFF_US_MAX * attempt_count.clamp(1, 10)
         };
-        let jitter_us = self.client_random_below(at, max_us);
+        let jitter_us = self.client_random_below(client_index, max_us);
         let stores = self.stores.len();
-        let told = leader.map(|id| id as usize).filter(|id| (1..=stores).contains(id)).map(|id| id - 1);
-        let client = &mut self.clients.all[at];
-        client.presumed_leader = told.filter(|to| *to != from).unwrap_or((from + 1) % stores);
+        let hinted_leader =
+            leader.map(|id| id as usize).filter(|id| (1..=stores).contains(id)).map(|id| id - 1);
+        let client = &mut self.clients.all[client_index];
+        client.presumed_leader = hinted_leader.filter(|to| *to != from).unwrap_or((from + 1) % stores);
         let wait_us = if client.routing.uses_real_policy {
             backoff.as_micros() as u64
         } else {
             BACKOFF_US_MIN + jitter_us
         };
-        self.queue.push(self.now + wait_us, Event::Ask { client: at });
+        self.queue.push(self.now + wait_us, Event::Ask { client: client_index });
     }
 
     /// Gives up the client's request number `request`, if it is still in progress.
-    pub fn on_timeout(&mut self, at: usize, request: u64) {
-        let client = &self.clients.all[at];
+    pub fn on_timeout(&mut self, client_index: usize, request: u64) {
+        let client = &self.clients.all[client_index];
         let Some(current) = client.current_request.as_ref().filter(|current| current.number == request)
         else {
             return;
@@ -480,9 +493,9 @@ impl World<'_> {
             let call = format!("client {}: {}", client.history_id, current.call);
             self.clients.timed_out_requests.push(call);
         }
-        let open = current.attempt.is_some() && request::is_write(&current.call);
+        let is_write_in_flight = current.attempt.is_some() && request::is_write(&current.call);
         if let Some(attempt) = current.attempt.map(|attempt| &self.clients.attempts[attempt]) {
-            let client = &mut self.clients.all[at];
+            let client = &mut self.clients.all[client_index];
             if let Some(route) = &attempt.route {
                 client.routing.on_timeout(route);
             } else if !raft::Config::EXTENSIONS {
@@ -491,13 +504,13 @@ impl World<'_> {
                 client.presumed_leader = (attempt.store + self.stores.len() / 2) % self.stores.len();
             }
         }
-        self.end_request(at, if open { Outcome::Unknown } else { Outcome::Failed });
+        self.end_request(client_index, if is_write_in_flight { Outcome::Unknown } else { Outcome::Failed });
     }
 
-    fn end_request(&mut self, at: usize, outcome: Outcome) {
-        self.log_client_event(at, Some(&outcome));
+    fn end_request(&mut self, client_index: usize, outcome: Outcome) {
+        self.log_client_event(client_index, Some(&outcome));
         let clients = self.clients.all.len() as u64;
-        let client = &mut self.clients.all[at];
+        let client = &mut self.clients.all[client_index];
         let Some(current) = client.current_request.take() else { return };
         if let Outcome::Ok(answer) = &outcome {
             remember_seen_value(
@@ -513,7 +526,7 @@ impl World<'_> {
         }
         let PendingRequest { call, invoked_at: invoked, .. } = current;
         self.clients.history.push(Done { client: history_id, call, invoked, returned: self.now, outcome });
-        self.queue.push(self.now + 1, Event::Ask { client: at });
+        self.queue.push(self.now + 1, Event::Ask { client: client_index });
     }
 
     /// Records the requests that are in progress at the end of the run with an unknown outcome.
@@ -528,15 +541,15 @@ impl World<'_> {
         }
     }
 
-    fn client_random_below(&mut self, at: usize, below: u64) -> u64 {
-        let client = &mut self.clients.all[at];
+    fn client_random_below(&mut self, client_index: usize, bound: u64) -> u64 {
+        let client = &mut self.clients.all[client_index];
         client.draw_count += 1;
-        self.noise.below(Stream::Client, at as u64, client.draw_count, below)
+        self.noise.below(Stream::Client, client_index as u64, client.draw_count, bound)
     }
 }
 
 fn remember_seen_value(
-    seen: &mut BTreeMap<u64, Option<bytes::Bytes>>,
+    last_seen_values: &mut BTreeMap<u64, Option<bytes::Bytes>>,
     request: &Request,
     call: &Call,
     answer: &Answer,
@@ -555,5 +568,5 @@ fn remember_seen_value(
         (_, Answer::Swapped { previous, .. }) => previous.clone(),
         _ => None,
     };
-    seen.insert(key, value);
+    last_seen_values.insert(key, value);
 }

@@ -36,9 +36,9 @@ pub struct SafePoint {
 /// Acts as the client that drives garbage collection. It resolves the locks of transactions that started more
 /// than `act.ttl_ms` milliseconds ago. Then it advances the GC safe point to a timestamp before which all
 /// transactions have ended.
-pub async fn run(mut link: SimLink, act: TxnAct) {
+pub async fn run(mut link: SimLink, txn_plan: TxnAct) {
     let Ok(now) = link.timestamp().await else { return };
-    let target_ts = time::at_ms(time::physical_ms(now).saturating_sub(act.ttl_ms));
+    let target_ts = time::at_ms(time::physical_ms(now).saturating_sub(txn_plan.ttl_ms));
     if let Ok(safe_point) = resolve_locks(&mut link, target_ts).await {
         link.advance_safe_point(safe_point).await;
     }
@@ -71,11 +71,11 @@ impl World<'_> {
         let SafePoint { current, previous, .. } = self.txn_clients.safe_point;
         let mut leaders = self.peer_statuses(store);
         leaders.retain(|peer| peer.raft.role == Role::Leader && previous > 0);
-        self.run_at_store(store, "runs garbage collection", |running| {
-            running.service.set_safe_point(current);
+        self.run_at_store(store, "runs garbage collection", |process| {
+            process.service.set_safe_point(current);
             for peer in &leaders {
                 // A failed collection is repeated at the next safe point.
-                running.service.collect_garbage(peer, previous, Box::new(|_| {}));
+                process.service.collect_garbage(peer, previous, Box::new(|_| {}));
             }
         })
     }

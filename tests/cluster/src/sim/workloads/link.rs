@@ -149,8 +149,8 @@ impl SimLink {
     }
 }
 
-fn unknown_outcome(why: &str) -> RpcError {
-    RpcError { may_have_effect: true, is_refused: false, why: why.to_owned() }
+fn unknown_outcome(reason: &str) -> RpcError {
+    RpcError { may_have_effect: true, is_refused: false, why: reason.to_owned() }
 }
 
 /// Returns the function that executes `call` on a store.

@@ -37,13 +37,13 @@ pub fn unique_value(client: u64, number: u64, bytes: u64) -> Bytes {
 /// Converts a generated `request`, which names its keys by number, into a call with real keys and values.
 /// `value` is the value to write. `seen` maps each key number to the last value that the client saw, which a
 /// compare-and-swap uses as its expected value.
-pub fn build_call(request: &Request, seen: &BTreeMap<u64, Option<Bytes>>, value: Bytes) -> Call {
+pub fn build_call(request: &Request, last_seen_values: &BTreeMap<u64, Option<Bytes>>, value: Bytes) -> Call {
     match *request {
         Request::Get { key } => Call::Get { key: data_key(key) },
         Request::Put { key } => Call::Put { key: data_key(key), value },
         Request::Delete { key } => Call::Delete { key: data_key(key) },
         Request::Cas { key } => {
-            let expected = seen.get(&key).cloned().flatten();
+            let expected = last_seen_values.get(&key).cloned().flatten();
             Call::Cas { key: data_key(key), expected, value }
         }
         Request::Scan { from, to, limit, reverse } => {
@@ -80,9 +80,9 @@ pub fn dispatch_to_service(
             let request = RawGetRequest { context, key: key.clone(), cf: cf.name().to_owned() };
             service.raw_get(
                 request,
-                reply_callback(io_hooks, attempt, |got: RawGetResponse| {
-                    let value = (!got.not_found).then_some(got.value);
-                    (got.region_error, got.error, Answer::Value(value))
+                reply_callback(io_hooks, attempt, |response: RawGetResponse| {
+                    let value = (!response.not_found).then_some(response.value);
+                    (response.region_error, response.error, Answer::Value(value))
                 }),
             );
         }
@@ -91,8 +91,8 @@ pub fn dispatch_to_service(
             let request = RawPutRequest { context, key: key.clone(), value: value.clone(), cf, ttl: 0 };
             service.raw_put(
                 request,
-                reply_callback(io_hooks, attempt, |got: RawPutResponse| {
-                    (got.region_error, got.error, Answer::Done)
+                reply_callback(io_hooks, attempt, |response: RawPutResponse| {
+                    (response.region_error, response.error, Answer::Done)
                 }),
             );
         }
@@ -100,8 +100,8 @@ pub fn dispatch_to_service(
             let request = RawDeleteRequest { context, key: key.clone(), cf: cf.name().to_owned() };
             service.raw_delete(
                 request,
-                reply_callback(io_hooks, attempt, |got: RawDeleteResponse| {
-                    (got.region_error, got.error, Answer::Done)
+                reply_callback(io_hooks, attempt, |response: RawDeleteResponse| {
+                    (response.region_error, response.error, Answer::Done)
                 }),
             );
         }
@@ -116,9 +116,13 @@ pub fn dispatch_to_service(
             };
             service.raw_compare_and_swap(
                 request,
-                reply_callback(io_hooks, attempt, |got: RawCasResponse| {
-                    let previous = (!got.previous_not_exist).then_some(got.previous_value);
-                    (got.region_error, got.error, Answer::Swapped { done: got.succeed, previous })
+                reply_callback(io_hooks, attempt, |response: RawCasResponse| {
+                    let previous = (!response.previous_not_exist).then_some(response.previous_value);
+                    (
+                        response.region_error,
+                        response.error,
+                        Answer::Swapped { done: response.succeed, previous },
+                    )
                 }),
             );
         }
@@ -147,9 +151,9 @@ fn dispatch_scan(
     };
     service.raw_scan(
         request,
-        reply_callback(io_hooks, attempt, |got: RawScanResponse| {
-            let pairs = got.kvs.into_iter().map(|KvPair { key, value, .. }| (key, value));
-            (got.region_error, String::new(), Answer::Pairs(pairs.collect()))
+        reply_callback(io_hooks, attempt, |response: RawScanResponse| {
+            let pairs = response.kvs.into_iter().map(|KvPair { key, value, .. }| (key, value));
+            (response.region_error, String::new(), Answer::Pairs(pairs.collect()))
         }),
     );
 }

@@ -24,8 +24,8 @@ impl World<'_> {
     /// Starts the admin operation at position `index` in the run's list of scheduled operations: a leader
     /// transfer, a split or a membership change.
     pub fn on_operation(&mut self, index: usize) -> Result<(), Wrong> {
-        if let Operation::Region(act) = self.plan.operations[index].what {
-            return self.change_region(act);
+        if let Operation::Region(action) = self.plan.operations[index].what {
+            return self.change_region(action);
         }
         let Operation::Transfer { to } = self.plan.operations[index].what else { return Ok(()) };
         let Some(i) = self.leader().filter(|i| self.stores[*i].pause_count == 0 && !self.phases.is_healed())
@@ -38,17 +38,17 @@ impl World<'_> {
             return Ok(());
         };
         self.log_event(i, LoggedEvent::Transfer { to });
-        self.run_at_store(i, "handles a leader transfer request", |running| {
-            running.router.send_command(command)
+        self.run_at_store(i, "handles a leader transfer request", |process| {
+            process.router.send_command(command)
         })
     }
 
     /// Sends the region change `act`, such as a split or a membership change, to the region's leader, if the
     /// scheduler knows one. The leader may reject it, because the scheduler's information can be stale.
-    pub fn change_region(&mut self, act: RegionAct) -> Result<(), Wrong> {
+    pub fn change_region(&mut self, action: RegionAct) -> Result<(), Wrong> {
         // A shrunk plan may name a store that it no longer has. A voter there could never respond.
         let is_absent =
-            matches!(act.change, RegionChange::Member { store, .. } if store > self.plan.knobs.nodes);
+            matches!(action.change, RegionChange::Member { store, .. } if store > self.plan.knobs.nodes);
         if self.phases.is_healed() || is_absent {
             return Ok(());
         }
@@ -56,10 +56,10 @@ impl World<'_> {
         if !scheduler.call(|core| core.has_recovered(self.now / 1_000)) {
             return Ok(());
         }
-        let Some(info) = scheduler.call(|core| core.find_region(&stored_key(act.key), false)) else {
+        let Some(info) = scheduler.call(|core| core.find_region(&stored_key(action.key), false)) else {
             return Ok(());
         };
-        let Some((leader, admin)) = info.leader.zip(admin_command_for(scheduler, &info, act)) else {
+        let Some((leader, admin)) = info.leader.zip(admin_command_for(scheduler, &info, action)) else {
             return Ok(());
         };
         self.send_admin_to_leader(&info.region, leader, admin)
@@ -85,9 +85,9 @@ impl World<'_> {
         if let Some(description) = description.filter(|_| is_watched) {
             self.record_admin_command(i, region.id, description);
         }
-        let seam = self.io_hooks(i);
-        self.run_at_store(i, "handles an admin command", |running| {
-            running.router.send_command(if is_watched { seam.observe_command(command) } else { command });
+        let io_hooks = self.io_hooks(i);
+        self.run_at_store(i, "handles an admin command", |process| {
+            process.router.send_command(if is_watched { io_hooks.observe_command(command) } else { command });
         })
     }
 }
@@ -105,16 +105,20 @@ fn admin_request_for(region: &Region, peer: Option<Peer>, admin: AdminCommand) -
     Some(RaftCommand { command, guard_term: 0, callback: Callback::none() })
 }
 
-fn admin_command_for(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Option<AdminCommand> {
+fn admin_command_for(
+    scheduler: &mut Scheduler,
+    info: &RegionInfo,
+    action: RegionAct,
+) -> Option<AdminCommand> {
     let region = &info.region;
-    let on = |store: u64| region.peers.iter().find(|peer| peer.store_id == store).copied();
-    match act.change {
+    let peer_on = |store: u64| region.peers.iter().find(|peer| peer.store_id == store).copied();
+    match action.change {
         RegionChange::Split { place, more, right_derive } => {
-            let keys = split_keys(region, act.key, place, more);
+            let keys = split_keys(region, action.key, place, more);
             scheduler.call(|core| core.alloc_split_ids(region, keys, right_derive)).map(AdminCommand::Split)
         }
         RegionChange::Member { store, learner } => {
-            let (change_type, peer) = match on(store) {
+            let (change_type, peer) = match peer_on(store) {
                 None if learner => {
                     (ConfChangeType::AddLearnerNode, Peer::learner(scheduler.call(Core::alloc_id), store))
                 }
@@ -124,7 +128,7 @@ fn admin_command_for(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAc
             };
             Some(AdminCommand::ChangePeer(ChangePeer { change_type, peer }))
         }
-        RegionChange::Transfer { store } => on(store).map(|to| AdminCommand::TransferLeader { to }),
+        RegionChange::Transfer { store } => peer_on(store).map(|to| AdminCommand::TransferLeader { to }),
     }
 }
 
@@ -132,14 +136,14 @@ fn admin_command_for(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAc
 ///
 /// `place` selects the first split key: that key itself, the position just after it, or the region's start or
 /// end. The remaining split keys are the keys numbered `key + 1` to `key + more`.
-fn split_keys(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
+fn split_keys(region: &Region, key: u64, place: SplitPlace, extra_keys: u64) -> Vec<Bytes> {
     let mut keys = vec![match place {
         SplitPlace::Key => stored_key(key),
         SplitPlace::Behind => [&stored_key(key)[..], &[0]].concat().into(),
         SplitPlace::Start => region.start_key.clone(),
         SplitPlace::End => region.end_key.clone(),
     }];
-    keys.extend((key + 1..=key + more).map(stored_key));
+    keys.extend((key + 1..=key + extra_keys).map(stored_key));
     keys
 }
 

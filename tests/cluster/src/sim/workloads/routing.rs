@@ -35,11 +35,15 @@ pub struct Routing {
 
 impl Routing {
     /// Returns an empty region cache and the retry policy for the client at index `at`.
-    pub fn new(plan: &Plan, at: u64) -> Routing {
+    pub fn new(plan: &Plan, client_index: u64) -> Routing {
         let uses_real_policy = plan.test.starts_with("soak::shipped_");
         let cache =
             if uses_real_policy { RegionCache::default() } else { RegionCache::new(CachePolicy::ProbePeers) };
-        Routing { cache, uses_real_policy, caches_epoch_errors: uses_real_policy || at.is_multiple_of(2) }
+        Routing {
+            cache,
+            uses_real_policy,
+            caches_epoch_errors: uses_real_policy || client_index.is_multiple_of(2),
+        }
     }
 
     /// Classifies the error `reply` that a request got from store `store_id`, so that the caller can decide
@@ -58,12 +62,12 @@ impl Routing {
                 Failure::Unknown(error.message)
             }
             Reply::RegionError(error) => match Failure::of_region_error(*error, store_id) {
-                Failure::Rejected(why) if !self.uses_real_policy => Failure::NoEffect(why),
+                Failure::Rejected(reason) if !self.uses_real_policy => Failure::NoEffect(reason),
                 Failure::RegionChanged(_) if !self.caches_epoch_errors => Failure::RegionChanged(Vec::new()),
                 failure => failure,
             },
             Reply::Unreachable => Failure::NoEffect("the store is down".to_owned()),
-            Reply::Open(why) => Failure::Unknown(why),
+            Reply::Open(reason) => Failure::Unknown(reason),
             Reply::Broken | Reply::Answer(_) => Failure::Unknown("the connection broke".to_owned()),
         };
         let keeps_region =

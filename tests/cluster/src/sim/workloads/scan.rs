@@ -22,19 +22,19 @@ pub fn routing_key(call: &Call) -> (Bytes, bool) {
 /// Splits `call` into the part that `region` can serve and the range that remains for other regions.
 pub fn clip_to_region(call: &Call, region: &Region) -> (Call, Option<Range>) {
     let Call::Scan(range) = call else { return (call.clone(), None) };
-    let (mut here, mut rest) = (range.clone(), range.clone());
-    let is_whole = if range.reverse {
-        here.start = range.start.clone().max(region.start_key.clone());
-        rest.end = here.start.clone();
-        here.start == range.start
+    let (mut in_region, mut remaining) = (range.clone(), range.clone());
+    let is_within_region = if range.reverse {
+        in_region.start = range.start.clone().max(region.start_key.clone());
+        remaining.end = in_region.start.clone();
+        in_region.start == range.start
     } else if region.end_key.is_empty() || range.end <= region.end_key {
         true
     } else {
-        here.end = region.end_key.clone();
-        rest.start = here.end.clone();
+        in_region.end = region.end_key.clone();
+        remaining.start = in_region.end.clone();
         false
     };
-    (Call::Scan(here), (!is_whole).then_some(rest))
+    (Call::Scan(in_region), (!is_within_region).then_some(remaining))
 }
 
 #[cfg(test)]
@@ -52,15 +52,15 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_goes_on_where_its_region_ends() {
+    fn scan_continues_from_the_region_boundary() {
         let cut = |range: Range, region: Region| match clip_to_region(&Call::Scan(range), &region) {
-            (Call::Scan(here), rest) => (here, rest),
+            (Call::Scan(in_region), remaining) => (in_region, remaining),
             other => panic!("{other:?}"),
         };
-        let whole = scan("d", "m", false);
-        assert_eq!(cut(whole.clone(), region("", "")), (whole.clone(), None));
-        assert_eq!(cut(whole.clone(), region("a", "m")), (whole.clone(), None));
-        assert_eq!(cut(whole, region("a", "f")), (scan("d", "f", false), Some(scan("f", "m", false))));
+        let full_scan = scan("d", "m", false);
+        assert_eq!(cut(full_scan.clone(), region("", "")), (full_scan.clone(), None));
+        assert_eq!(cut(full_scan.clone(), region("a", "m")), (full_scan.clone(), None));
+        assert_eq!(cut(full_scan, region("a", "f")), (scan("d", "f", false), Some(scan("f", "m", false))));
         assert_eq!(cut(scan("d", "m", true), region("", "m")), (scan("d", "m", true), None));
         assert_eq!(
             cut(scan("d", "m", true), region("f", "")),

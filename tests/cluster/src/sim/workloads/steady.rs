@@ -10,12 +10,12 @@ pub fn steady(plan: &Plan, until_ms: u64, gap_ms: u64) -> Vec<Timed<Operation>> 
     let mut operations = Vec::new();
     for (nth, at_ms) in (100..until_ms).step_by(gap_ms as usize).enumerate() {
         for client in 1..=clients {
-            let turn = nth as u64 + client;
-            let key = turn * 7 % keys;
-            let request = match turn % 6 {
+            let sequence = nth as u64 + client;
+            let key = sequence * 7 % keys;
+            let request = match sequence % 6 {
                 0 | 3 => Request::Get { key },
                 5 => Request::Cas { key },
-                4 if turn.is_multiple_of(4) => Request::Delete { key },
+                4 if sequence.is_multiple_of(4) => Request::Delete { key },
                 4 => Request::Scan { from: 0, to: keys, limit: keys, reverse: false },
                 _ => Request::Put { key },
             };

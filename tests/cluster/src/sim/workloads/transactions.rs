@@ -77,9 +77,9 @@ pub type SharedTxnRecord = Arc<Mutex<TxnRecord>>;
 /// Runs one simulated transaction with the real client code. `act` describes what the transaction does, and
 /// `link` is its connection to the simulated cluster. Its reads, writes and outcome are recorded in
 /// `record`, so that they can be checked later.
-pub async fn run(mut link: SimLink, act: TxnAct, record: SharedTxnRecord) {
-    link.lock().skew_percent = act.skew_percent;
-    let reported = execute_transaction(&mut link, act, &record).await;
+pub async fn run(mut link: SimLink, txn_plan: TxnAct, record: SharedTxnRecord) {
+    link.lock().skew_percent = txn_plan.skew_percent;
+    let reported = execute_transaction(&mut link, txn_plan, &record).await;
     record.lock().expect("no panic poisons this lock").reported = match reported {
         Ok(commit_ts) => ReportedOutcome::Committed(commit_ts),
         Err(Error::Unknown(_)) => ReportedOutcome::Nothing,
@@ -89,7 +89,7 @@ pub async fn run(mut link: SimLink, act: TxnAct, record: SharedTxnRecord) {
 
 async fn execute_transaction(
     link: &mut SimLink,
-    act: TxnAct,
+    txn_plan: TxnAct,
     record: &SharedTxnRecord,
 ) -> kv::client::Result<u64> {
     let update_seen =
@@ -98,26 +98,26 @@ async fn execute_transaction(
     let mut txn = Transaction::begin(link).await?;
     let start_ts = txn.start_ts();
     update_seen(&|seen| seen.start_ts = start_ts);
-    txn.set_lock_ttl(act.ttl_ms);
-    txn.set_one_phase_commit(act.one_phase);
-    read_keys(&mut txn, keys_in_mask(act.reads).collect(), uses_real_policy, record).await?;
-    if act.scans {
+    txn.set_lock_ttl(txn_plan.ttl_ms);
+    txn.set_one_phase_commit(txn_plan.one_phase);
+    read_keys(&mut txn, keys_in_mask(txn_plan.reads).collect(), uses_real_policy, record).await?;
+    if txn_plan.scans {
         let pairs = txn.scan(&key(0), &key(TXN_KEY_COUNT), TXN_KEY_COUNT as usize + 1).await?;
         let pairs: BTreeMap<Bytes, Bytes> = pairs.into_iter().collect();
         // Record missing keys as absent. Also record any unexpected keys that the scan returned.
-        let all = keys_in_mask(u64::MAX).chain(pairs.keys().cloned());
+        let all_keys = keys_in_mask(u64::MAX).chain(pairs.keys().cloned());
         let reads: Vec<(Bytes, Option<Bytes>)> =
-            all.map(|key| (key.clone(), pairs.get(&key).cloned())).collect();
+            all_keys.map(|key| (key.clone(), pairs.get(&key).cloned())).collect();
         let mut record = record.lock().expect("no panic poisons this lock");
         record.scanned = record.seen.reads.len()..record.seen.reads.len() + reads.len();
         record.seen.reads.extend(reads);
     }
-    let locked = lock_keys(&mut txn, act, record).await?;
+    let locked = lock_keys(&mut txn, txn_plan, record).await?;
     let mut writes = BTreeMap::new();
-    let width = if act.is_long { SHORT_VALUE_BYTES_MAX + 1 } else { 0 };
-    for (nth, key) in keys_in_mask(act.writes).enumerate() {
-        let is_removed = keys_in_mask(act.removes).any(|removed| removed == key);
-        let value = if act.appends || act.pays {
+    let width = if txn_plan.is_long { SHORT_VALUE_BYTES_MAX + 1 } else { 0 };
+    for (nth, key) in keys_in_mask(txn_plan.writes).enumerate() {
+        let is_removed = keys_in_mask(txn_plan.removes).any(|removed| removed == key);
+        let value = if txn_plan.appends || txn_plan.pays {
             let found = match locked.get(&key) {
                 Some(found) => found.clone(),
                 None => {
@@ -126,9 +126,9 @@ async fn execute_transaction(
                     found
                 }
             };
-            let balance_change = if nth == 0 { 1 - i64::from(act.writes.count_ones()) } else { 1 };
+            let balance_change = if nth == 0 { 1 - i64::from(txn_plan.writes.count_ones()) } else { 1 };
             let found = found.as_ref();
-            Some(if act.pays {
+            Some(if txn_plan.pays {
                 (isolation::balance(found) + balance_change).to_string()
             } else {
                 append_txn_id(found, start_ts)
@@ -179,14 +179,14 @@ async fn read_keys(
 /// so a deadlock ends when one of its locks expires.
 async fn lock_keys(
     txn: &mut Transaction<'_, SimLink>,
-    act: TxnAct,
+    txn_plan: TxnAct,
     record: &SharedTxnRecord,
 ) -> kv::client::Result<BTreeMap<Bytes, Option<Bytes>>> {
-    let (mut wanted, mut locked) = (Vec::from_iter(keys_in_mask(act.locks)), BTreeMap::new());
-    if act.client.is_multiple_of(2) {
-        wanted.reverse();
+    let (mut keys_to_lock, mut locked) = (Vec::from_iter(keys_in_mask(txn_plan.locks)), BTreeMap::new());
+    if txn_plan.client.is_multiple_of(2) {
+        keys_to_lock.reverse();
     }
-    for key in wanted {
+    for key in keys_to_lock {
         let found = txn.get_for_update(&key).await?;
         let read = (txn.for_update_ts(), found.clone());
         record.lock().expect("no panic poisons this lock").seen.locked.insert(key.clone(), read);
@@ -234,7 +234,7 @@ impl World<'_> {
 
     fn check_transaction_rules(&self) -> Result<(), Violation> {
         let log = self.lock_shared().checker.log();
-        let one_phase = self.has_transaction(|act| act.one_phase);
+        let one_phase = self.has_transaction(|txn_plan| txn_plan.one_phase);
         records::check(log.iter().filter(|entry| changes_txn_keys(entry)), one_phase)?;
         let (mut history, commits) = (Vec::new(), committed_writes(&log));
         for record in &self.txn_clients.records {
@@ -248,7 +248,7 @@ impl World<'_> {
         let final_reads = history.last().map(|seen| &seen.reads[..]).unwrap_or_default();
         let found =
             final_reads.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
-        if self.has_transaction(|act| act.appends) {
+        if self.has_transaction(|txn_plan| txn_plan.appends) {
             cycles::check(&self.append_history())?;
         }
         let source = |transaction: usize, read: usize| {
@@ -256,7 +256,7 @@ impl World<'_> {
             if record.scanned.contains(&read) { "a scan" } else { "a get" }.to_owned()
         };
         harness::isolation::check_with_sources(&history, &source).map_err(isolation::to_violation)?;
-        if self.has_transaction(|act| act.pays) {
+        if self.has_transaction(|txn_plan| txn_plan.pays) {
             isolation::check_sums(&history, TXN_KEY_COUNT as usize)?;
         }
         isolation::check_end(&history, &found).map_err(|violation| {
@@ -267,8 +267,8 @@ impl World<'_> {
         })
     }
 
-    fn has_transaction(&self, is_wanted: impl Fn(&TxnAct) -> bool) -> bool {
-        self.plan.operations.iter().any(|timed| matches!(&timed.what, Operation::Txn(act) if is_wanted(act)))
+    fn has_transaction(&self, predicate: impl Fn(&TxnAct) -> bool) -> bool {
+        self.plan.operations.iter().any(|timed| matches!(&timed.what, Operation::Txn(act) if predicate(act)))
     }
 
     /// Returns one `Appender` record per transaction, with its start timestamp, the values that it read, and

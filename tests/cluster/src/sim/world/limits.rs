@@ -41,7 +41,7 @@ pub const BYTE_LIMITS: &[Limit] = &[
 /// Store configuration options that are never chosen at random, such as the maximum size of a log entry. A
 /// test scenario that needs one of them sets it to a fixed value.
 #[rustfmt::skip]
-const OF_STORIES: &[Limit] = &[
+const SCENARIO_LIMITS: &[Limit] = &[
     Limit { name: "raft_entry_bytes_max", candidate_values: &[], setter: |config, value| config.raft_entry_bytes_max = value },
     Limit { name: "raft_log_bytes_max", candidate_values: &[], setter: |config, value| config.raft_log_bytes_max = value },
     Limit { name: "change_peer_probe_ticks", candidate_values: &[], setter: |config, value| config.change_peer_probe_ticks = value as u32 },
@@ -50,7 +50,7 @@ const OF_STORIES: &[Limit] = &[
 
 /// The limits that matter only when regions split and move.
 #[rustfmt::skip]
-const OF_REGIONS: &[Limit] = &[
+const REGION_LIMITS: &[Limit] = &[
     Limit { name: "region_bytes_max", candidate_values: &[100, 300, 1_000], setter: |config, value| config.region_bytes_max = value },
     Limit { name: "region_split_bytes", candidate_values: &[50, 150, 500], setter: |config, value| config.region_split_bytes = value },
     Limit { name: "split_check_ticks", candidate_values: &[2, 5, 20], setter: |config, value| config.split_check_ticks = value as u32 },
@@ -61,8 +61,10 @@ const OF_REGIONS: &[Limit] = &[
 
 /// Sets the limit `name` to `value`. Unknown names are ignored.
 pub fn set_limit(config: &mut RaftStoreConfig, name: &str, value: u64) {
-    if let Some(limit) =
-        [LIMITS, BYTE_LIMITS, OF_STORIES, OF_REGIONS].into_iter().flatten().find(|limit| limit.name == name)
+    if let Some(limit) = [LIMITS, BYTE_LIMITS, SCENARIO_LIMITS, REGION_LIMITS]
+        .into_iter()
+        .flatten()
+        .find(|limit| limit.name == name)
     {
         (limit.setter)(config, value);
     }

@@ -34,18 +34,19 @@ impl Machine {
     /// The error with which the store fails to start.
     pub fn start(
         disks: Disks,
-        seam: IoHooks,
+        io_hooks: IoHooks,
         start: impl FnOnce(Engines) -> kv::raftstore::Result<Box<StoreProcess>>,
     ) -> Result<Machine, String> {
         let open = |disk: Disk, db| {
-            Arc::new(SimEngine::open(disk, Arc::new(DiskHooks { io_hooks: seam.clone(), db })))
+            Arc::new(SimEngine::open(disk, Arc::new(DiskHooks { io_hooks: io_hooks.clone(), db })))
         };
         let (raft, kv) = (open(disks.raft, Db::Raft), open(disks.kv, Db::Kv));
         let engines = Engines { raft: raft.clone(), kv: kv.clone() };
-        let mut running = None;
-        let start = || start(engines).map(|started| running = Some(started)).map_err(|why| why.to_string());
-        witness::watch(start, &|side_effect| replay_side_effect(side_effect, &seam, [&raft, &kv]))?;
-        Ok(Machine { raft, kv, io_hooks: seam, process: running })
+        let mut process = None;
+        let start =
+            || start(engines).map(|started| process = Some(started)).map_err(|error| error.to_string());
+        witness::watch(start, &|side_effect| replay_side_effect(side_effect, &io_hooks, [&raft, &kv]))?;
+        Ok(Machine { raft, kv, io_hooks, process })
     }
 
     /// Runs `act` on this simulated store, and returns its result.
@@ -53,10 +54,10 @@ impl Machine {
     /// During grading, the result is recorded, along with the store's disk writes, messages and other output.
     /// The grader then repeats the run in a second process that lacks the student's code, and uses the
     /// recording in place of `act`.
-    pub fn call<T: Evidence>(&mut self, act: impl FnOnce(&mut StoreProcess) -> T) -> T {
-        let Machine { raft, kv, io_hooks: seam, process: running } = self;
-        let act = || act(running.as_mut().expect("the verifier must not run the code under test"));
-        witness::watch(act, &|side_effect| replay_side_effect(side_effect, seam, [raft, kv]))
+    pub fn call<T: Evidence>(&mut self, action: impl FnOnce(&mut StoreProcess) -> T) -> T {
+        let Machine { raft, kv, io_hooks, process } = self;
+        let action = || action(process.as_mut().expect("the verifier must not run the code under test"));
+        witness::watch(action, &|side_effect| replay_side_effect(side_effect, io_hooks, [raft, kv]))
     }
 
     /// Shuts down this simulated store, and returns its two disks for a later restart.
@@ -69,24 +70,26 @@ impl Machine {
 /// grader uses this to repeat a run without the student's code.
 ///
 /// Errors from the action are ignored, because the recording already contains the store's reaction to them.
-fn replay_side_effect(side_effect: SideEffect, seam: &IoHooks, engines: [&SimEngine; 2]) {
+fn replay_side_effect(side_effect: SideEffect, io_hooks: &IoHooks, engines: [&SimEngine; 2]) {
     match side_effect {
         SideEffect::Write(db, batch) => _ = engines[db as usize].write(batch),
         SideEffect::Sync(db) => _ = engines[db as usize].sync(),
-        SideEffect::Grow(bytes) => _ = seam.has_room(bytes),
-        SideEffect::Change => _ = seam.before_change(),
-        SideEffect::File(file, event) => seam.on_file(file, event),
-        SideEffect::Send(message) => seam.send(message),
-        SideEffect::Tell(event) => seam.on_event(event),
-        SideEffect::Show(peer) => seam.on_peer(peer),
-        SideEffect::Membership(region, membership) => seam.on_raft_membership(region, &|| membership.clone()),
-        SideEffect::ComeBy(place) => seam.on_fail_point(place),
-        SideEffect::AskSplit(region, leader, keys) => seam.ask_split(region, leader, keys),
-        SideEffect::Validate(region, peer) => seam.validate_peer(region, peer),
-        SideEffect::AskTimestamp(request) => seam.request_timestamp(request),
-        SideEffect::Command(request) => _ = seam.on_command(request),
-        SideEffect::Result(id, result) => seam.on_result(id, result.as_ref().ok_or(Dropped)),
-        SideEffect::Answer(attempt, reply) => seam.queue_raw_response(attempt, reply),
-        SideEffect::Serve(slot, answer) => seam.serve(slot, answer),
+        SideEffect::Grow(bytes) => _ = io_hooks.has_room(bytes),
+        SideEffect::Change => _ = io_hooks.before_change(),
+        SideEffect::File(file, event) => io_hooks.on_file(file, event),
+        SideEffect::Send(message) => io_hooks.send(message),
+        SideEffect::Tell(event) => io_hooks.on_event(event),
+        SideEffect::Show(peer) => io_hooks.on_peer(peer),
+        SideEffect::Membership(region, membership) => {
+            io_hooks.on_raft_membership(region, &|| membership.clone());
+        }
+        SideEffect::ComeBy(fail_point) => io_hooks.on_fail_point(fail_point),
+        SideEffect::AskSplit(region, leader, keys) => io_hooks.ask_split(region, leader, keys),
+        SideEffect::Validate(region, peer) => io_hooks.validate_peer(region, peer),
+        SideEffect::AskTimestamp(request) => io_hooks.request_timestamp(request),
+        SideEffect::Command(request) => _ = io_hooks.on_command(request),
+        SideEffect::Result(id, result) => io_hooks.on_result(id, result.as_ref().ok_or(Dropped)),
+        SideEffect::Answer(attempt, reply) => io_hooks.queue_raw_response(attempt, reply),
+        SideEffect::Serve(slot, answer) => io_hooks.serve(slot, answer),
     }
 }

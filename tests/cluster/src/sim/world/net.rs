@@ -48,14 +48,14 @@ pub struct Net {
 
 impl Net {
     /// Returns a network with the given link conditions. `weighs` enables counting the bytes in flight.
-    pub fn new(noise: Noise, conditions: LinkConditions, weighs: bool) -> Net {
+    pub fn new(noise: Noise, conditions: LinkConditions, tracks_bytes: bool) -> Net {
         let links = Links::new(noise, conditions);
         Net {
             links,
             in_flight: Slab::default(),
             sent_count: 0,
             bytes_in_flight: vec![0; MOST_PEERS],
-            tracks_bytes: weighs,
+            tracks_bytes,
         }
     }
 

@@ -9,41 +9,41 @@ use kv::service::TimestampOracle;
 
 use super::seam::IoHooks;
 
-type Done = Box<dyn FnOnce(Option<u64>) + Send>;
+type TimestampCallback = Box<dyn FnOnce(Option<u64>) + Send>;
 
 /// A store's timestamp oracle in the simulation. It sends each timestamp request to the simulated scheduler,
 /// and keeps the request's callback until the response arrives or the request times out.
 pub struct SimOracle {
     io_hooks: IoHooks,
     request_count: AtomicU64,
-    callbacks: Mutex<BTreeMap<u64, Done>>,
+    callbacks: Mutex<BTreeMap<u64, TimestampCallback>>,
 }
 
 impl SimOracle {
     /// Creates the timestamp oracle of one store. It sends its requests through `seam`, that store's
     /// connection to the simulation.
-    pub fn new(seam: IoHooks) -> SimOracle {
-        SimOracle { io_hooks: seam, request_count: AtomicU64::new(0), callbacks: Mutex::default() }
+    pub fn new(io_hooks: IoHooks) -> SimOracle {
+        SimOracle { io_hooks, request_count: AtomicU64::new(0), callbacks: Mutex::default() }
     }
 
     /// Completes the timestamp request with the number `request`, by passing `ts` to its callback. `ts` is
     /// `None` if the request has timed out. Does nothing if the request is already complete.
     pub fn respond(&self, request: u64, ts: Option<u64>) {
-        let done = self.lock_callbacks().remove(&request);
-        if let Some(done) = done {
-            done(ts);
+        let callback = self.lock_callbacks().remove(&request);
+        if let Some(callback) = callback {
+            callback(ts);
         }
     }
 
-    fn lock_callbacks(&self) -> MutexGuard<'_, BTreeMap<u64, Done>> {
+    fn lock_callbacks(&self) -> MutexGuard<'_, BTreeMap<u64, TimestampCallback>> {
         self.callbacks.lock().expect("no code under test runs under this lock")
     }
 }
 
 impl TimestampOracle for SimOracle {
-    fn timestamp(&self, done: Done) {
+    fn timestamp(&self, callback: TimestampCallback) {
         let request = self.request_count.fetch_add(1, Ordering::Relaxed);
-        self.lock_callbacks().insert(request, done);
+        self.lock_callbacks().insert(request, callback);
         self.io_hooks.request_timestamp(request);
     }
 }

@@ -128,28 +128,28 @@ impl StoreProcess {
         store: u64,
         engines: Engines,
         directory: &Directory,
-        seam: &IoHooks,
+        io_hooks: &IoHooks,
         (config, mode): (RaftStoreConfig, Mode),
         clock: Arc<ManualClock>,
     ) -> Result<Box<StoreProcess>> {
         let placement: Arc<dyn Placement> =
-            if mode.has_scheduler { Arc::new(seam.clone()) } else { Arc::new(NoPlacement) };
+            if mode.has_scheduler { Arc::new(io_hooks.clone()) } else { Arc::new(NoPlacement) };
         let store = StoreBuilder {
             config,
             store: proto::metapb::Store { id: store, ..proto::metapb::Store::default() },
             engines,
-            snap_files: Arc::new(SimFiles::open(directory.clone(), Arc::new(seam.clone()))),
-            transport: Arc::new(seam.clone()),
+            snap_files: Arc::new(SimFiles::open(directory.clone(), Arc::new(io_hooks.clone()))),
+            transport: Arc::new(io_hooks.clone()),
             placement,
             clock: clock.clone(),
-            observer: Arc::new(seam.clone()),
+            observer: Arc::new(io_hooks.clone()),
         };
         let store = store.start_manual()?;
         let router = store.router();
         let commands: Box<dyn Commands> =
             if mode.has_local_reads { Box::new(store.local_reader()) } else { Box::new(router.clone()) };
-        let commands = WatchedCommands { io_hooks: seam.clone(), commands };
-        let oracle = Arc::new(SimOracle::new(seam.clone()));
+        let commands = WatchedCommands { io_hooks: io_hooks.clone(), commands };
+        let oracle = Arc::new(SimOracle::new(io_hooks.clone()));
         let service =
             KvService::new(Arc::new(RaftStorage::new(Arc::new(commands)))).with_oracle(oracle.clone());
         Ok(Box::new(StoreProcess {

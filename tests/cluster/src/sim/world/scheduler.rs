@@ -21,11 +21,11 @@ use crate::sim::World;
 use crate::witness::{Evidence, Tested, call};
 
 /// The time after which a client retries a lost region lookup, in microseconds.
-const AGAIN_US: u64 = 30_000;
+const LOST_LOOKUP_RETRY_US: u64 = 30_000;
 /// The time after which a store's request for a commit timestamp times out, in microseconds.
 const COMMIT_TS_TIMEOUT_US: u64 = 60_000;
 /// The maximum delay of a scheduler message after the faults have ended, in microseconds.
-const CALM_US: u64 = 2_000;
+const FAULT_FREE_DELAY_US_MAX: u64 = 2_000;
 
 /// The scheduler core and its messages in flight.
 pub struct Scheduler {
@@ -54,8 +54,8 @@ impl Scheduler {
     ///
     /// During grading, the result is also recorded. The grader then repeats the run in a second process that
     /// lacks the student's code. There, this method skips `act` and returns the recorded result.
-    pub fn call<T: Evidence>(&mut self, act: impl FnOnce(&mut Core) -> T) -> T {
-        self.core.call_mut(act)
+    pub fn call<T: Evidence>(&mut self, action: impl FnOnce(&mut Core) -> T) -> T {
+        self.core.call_mut(action)
     }
 
     /// Returns all regions that the scheduler knows, in key order.
@@ -80,7 +80,7 @@ impl World<'_> {
     /// Sends a message to or from the scheduler. Does nothing in a run without a scheduler.
     pub fn send_scheduler_msg(&mut self, message: SchedulerMsg) {
         let (knobs, noise) = (&self.plan.knobs.store.beyond.regions, self.noise);
-        let is_calm = self.phases.is_healed();
+        let is_healed = self.phases.is_healed();
         let Some(scheduler) = &mut self.scheduler else { return };
         if let SchedulerMsg::AskCommitTs { from: to, request } = message {
             let slot = scheduler.in_flight.hold(SchedulerMsg::CommitTs { to, request, ts: None });
@@ -88,11 +88,12 @@ impl World<'_> {
         }
         scheduler.draw_count += 1;
         let draw = 2 * scheduler.draw_count;
-        let most = if is_calm { knobs.scheduler_us.min(CALM_US) } else { knobs.scheduler_us };
-        let after_us = 1 + noise.below(Stream::Scheduler, 0, draw, most + 1);
-        if !is_calm && noise.chance(Stream::Scheduler, 0, draw + 1, knobs.scheduler_loss_ppm) {
+        let delay_max_us =
+            if is_healed { knobs.scheduler_us.min(FAULT_FREE_DELAY_US_MAX) } else { knobs.scheduler_us };
+        let after_us = 1 + noise.below(Stream::Scheduler, 0, draw, delay_max_us + 1);
+        if !is_healed && noise.chance(Stream::Scheduler, 0, draw + 1, knobs.scheduler_loss_ppm) {
             if let SchedulerMsg::Where { client, .. } | SchedulerMsg::There { client, .. } = message {
-                self.queue.push(self.now + after_us + AGAIN_US, Event::Ask { client });
+                self.queue.push(self.now + after_us + LOST_LOOKUP_RETRY_US, Event::Ask { client });
             }
             return;
         }
@@ -109,27 +110,27 @@ impl World<'_> {
                 if self.is_running(to) {
                     self.record_automatic_split(to.store, &region, &split);
                 }
-                self.run_at_process(to, "handles the new ids for a split", |running| {
-                    let refused = running.router.split_region(
+                self.run_at_process(to, "handles the new ids for a split", |process| {
+                    let rejection = process.router.split_region(
                         &region,
                         leader,
                         split,
                         kv::raftstore::msg::Callback::none(),
                     );
-                    refused.expect("the split keys are valid, because the store chose them itself");
+                    rejection.expect("the split keys are valid, because the store chose them itself");
                 })
             }
             SchedulerMsg::Gone { to, region_id, peer_id, since } => {
                 if self.is_running(to) {
                     self.record_removal_by_scheduler(to.store, (region_id, peer_id), since.conf_ver);
                 }
-                self.run_at_process(to, "handles the scheduler's notice that a peer was removed", |running| {
-                    running.router.report_peer_removed(region_id, peer_id, since);
+                self.run_at_process(to, "handles the scheduler's notice that a peer was removed", |process| {
+                    process.router.report_peer_removed(region_id, peer_id, since);
                 })
             }
             SchedulerMsg::CommitTs { to, request, ts } => {
-                self.run_at_process(to, "handles a commit timestamp", |running| {
-                    running.oracle.respond(request, ts)
+                self.run_at_process(to, "handles a commit timestamp", |process| {
+                    process.oracle.respond(request, ts);
                 })
             }
             SchedulerMsg::There { client, info } => {
@@ -154,8 +155,8 @@ impl World<'_> {
                 };
                 self.send_admin_to_leader(&region, leader, admin)
             }
-            question => {
-                let reply = scheduler.call(|core| core.handle(question, self.now / 1_000));
+            other_request => {
+                let reply = scheduler.call(|core| core.handle(other_request, self.now / 1_000));
                 reply.into_iter().for_each(|reply| self.send_scheduler_msg(reply));
                 Ok(())
             }
@@ -170,9 +171,9 @@ impl World<'_> {
         &mut self,
         to: Process,
         call: &'static str,
-        act: impl FnOnce(&mut StoreProcess),
+        action: impl FnOnce(&mut StoreProcess),
     ) -> Result<(), Wrong> {
-        if self.is_running(to) { self.run_at_store(to.store, call, act) } else { Ok(()) }
+        if self.is_running(to) { self.run_at_store(to.store, call, action) } else { Ok(()) }
     }
 
     /// Sends the periodic heartbeats of store `i`, and schedules the next ones.
@@ -197,8 +198,8 @@ impl World<'_> {
             return Ok(());
         }
         let peers = self.peer_statuses(i);
-        self.run_at_store(i, "wakes the peers that have no leader", |running| {
-            peers.iter().for_each(|peer| running.router.wake_if_leaderless(&peer.region, &leaderless));
+        self.run_at_store(i, "wakes the peers that have no leader", |process| {
+            peers.iter().for_each(|peer| process.router.wake_if_leaderless(&peer.region, &leaderless));
         })
     }
 

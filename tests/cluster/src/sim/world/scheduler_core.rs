@@ -31,7 +31,7 @@ const DISK: u64 = 1 << 30;
 /// they are a minority. That is safe because these runs never declare a store lost.
 const CONFIRM_AFTER_MS: u64 = 1_000;
 /// Scheduler options with very short timeouts, so that it acts within a simulated run.
-const HASTY: Options = Options {
+const SHORT_TIMEOUT_OPTIONS: Options = Options {
     is_manual: false,
     repairs: true,
     balances_regions: true,
@@ -48,19 +48,19 @@ const HASTY: Options = Options {
 
 /// Returns the scheduler's options in a run with the settings `knobs`.
 pub fn options(knobs: &RegionKnobs) -> Options {
-    Options { is_manual: !knobs.places, ..HASTY }
+    Options { is_manual: !knobs.places, ..SHORT_TIMEOUT_OPTIONS }
 }
 
 /// The scheduler's persisted key-value pairs.
-type Saved = BTreeMap<Vec<u8>, Vec<u8>>;
+type PersistedPairs = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A simulated scheduler: the real scheduler's decision logic (`Cluster`), and a simulated disk on which it
 /// persists its state.
 pub struct Core {
     cluster: Cluster,
-    disk: Saved,
+    disk: PersistedPairs,
     /// A backup of the scheduler's disk, if one was taken.
-    backup: Option<Saved>,
+    backup: Option<PersistedPairs>,
     /// The time at which the scheduler last started from a backup or from an empty disk, in milliseconds.
     restored_ms: Option<u64>,
     /// The options with which the scheduler starts and restarts.
@@ -86,7 +86,7 @@ impl Core {
         (1..FIRST_ID).for_each(|_| _ = cluster.alloc_id());
         let options = options(knobs);
         cluster.set_options(options);
-        let disk = Saved::new();
+        let disk = PersistedPairs::new();
         let mut core = Core {
             cluster,
             disk,
@@ -147,10 +147,10 @@ impl Core {
 
     /// Restarts the scheduler from an empty disk.
     pub fn rebuild(&mut self, now_ms: u64) {
-        self.restart_from(Saved::new(), now_ms);
+        self.restart_from(PersistedPairs::new(), now_ms);
     }
 
-    fn restart_from(&mut self, disk: Saved, now_ms: u64) {
+    fn restart_from(&mut self, disk: PersistedPairs, now_ms: u64) {
         (self.disk, self.restored_ms) = (disk, Some(now_ms));
         self.load();
     }
@@ -213,8 +213,8 @@ impl Core {
             }
             SchedulerMsg::Alive { store_id } => {
                 let stats = StoreStats { store_id, capacity: DISK, available: DISK, ..StoreStats::default() };
-                let told = self.cluster.store_heartbeat(stats, now_ms);
-                told.expect("all stores have registered");
+                let response = self.cluster.store_heartbeat(stats, now_ms);
+                response.expect("all stores have registered");
                 self.cluster.balance(now_ms);
                 None
             }
@@ -223,9 +223,9 @@ impl Core {
                 Some(SchedulerMsg::SplitIds { to, region, leader, split })
             }
             SchedulerMsg::IsMember { from: to, region_id, peer } => {
-                let known = &self.cluster.region(region_id).ok()?.region;
-                let since = known.region_epoch.unwrap_or_default();
-                let is_member = known.peers.iter().any(|member| member.id == peer.id);
+                let known_region = &self.cluster.region(region_id).ok()?.region;
+                let since = known_region.region_epoch.unwrap_or_default();
+                let is_member = known_region.peers.iter().any(|member| member.id == peer.id);
                 (!is_member).then_some(SchedulerMsg::Gone { to, region_id, peer_id: peer.id, since })
             }
             SchedulerMsg::Where { client, key, below } => {
@@ -252,8 +252,8 @@ impl Core {
 
     fn alloc_timestamp(&mut self, now_ms: u64) -> Option<u64> {
         let time_ms = self.time_ms(now_ms);
-        let stamp = self.cluster.timestamp(1, time_ms).ok()?;
-        Some(((stamp.physical as u64) << LOGICAL_BITS) + stamp.logical as u64)
+        let timestamp = self.cluster.timestamp(1, time_ms).ok()?;
+        Some(((timestamp.physical as u64) << LOGICAL_BITS) + timestamp.logical as u64)
     }
 
     /// Allocates ids for the new regions and peers of a split of `region` at `keys`, and returns the split

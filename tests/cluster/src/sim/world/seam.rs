@@ -35,7 +35,7 @@ use crate::files::FileGate;
 use crate::witness::note;
 
 /// The maximum duration of a slow sync, in microseconds.
-const SLOW_MOST_US: u64 = 30_000;
+const SLOW_SYNC_US_MAX: u64 = 30_000;
 
 /// A side effect of a store that the simulation still has to process.
 #[derive(Debug)]
@@ -181,13 +181,13 @@ impl Shared {
 
     /// Resets the fault injection state of `store` when it starts. `life` is its new incarnation (start
     /// count).
-    pub fn begin_incarnation(&mut self, store: usize, life: u64) {
-        let StoreFaults { sync_count: syncs, free_disk_bytes: room, .. } = self.stores[store];
+    pub fn begin_incarnation(&mut self, store: usize, incarnation: u64) {
+        let StoreFaults { sync_count: syncs, free_disk_bytes: free_bytes, .. } = self.stores[store];
         self.stores[store] = StoreFaults {
-            incarnation: life,
+            incarnation,
             is_up: true,
             sync_count: syncs,
-            free_disk_bytes: room,
+            free_disk_bytes: free_bytes,
             ..StoreFaults::default()
         };
     }
@@ -197,29 +197,29 @@ impl Shared {
     pub fn begin_event(&mut self, store: usize) -> bool {
         self.side_effect_count = 0;
         self.last_result = None;
-        let seam = &mut self.stores[store];
-        seam.stall_us = 0;
-        seam.crash_countdown.is_some()
-            || seam.disk_crash_countdown.is_some()
-            || seam.crash_fail_point.is_some()
-            || seam.has_crashed_mid_call
+        let faults = &mut self.stores[store];
+        faults.stall_us = 0;
+        faults.crash_countdown.is_some()
+            || faults.disk_crash_countdown.is_some()
+            || faults.crash_fail_point.is_some()
+            || faults.has_crashed_mid_call
     }
 
     /// Returns whether the I/O of incarnation `life` of `store` still takes effect: the store is running, and
     /// has not crashed or restarted since.
-    fn is_live_incarnation(&self, store: usize, life: u64) -> bool {
-        let seam = &self.stores[store];
-        seam.incarnation == life && seam.is_up && !seam.has_crashed_mid_call
+    fn is_live_incarnation(&self, store: usize, incarnation: u64) -> bool {
+        let faults = &self.stores[store];
+        faults.incarnation == incarnation && faults.is_up && !faults.has_crashed_mid_call
     }
 
-    fn admit_side_effect(&mut self, store: usize, life: u64) -> bool {
-        if !self.is_live_incarnation(store, life) {
+    fn admit_side_effect(&mut self, store: usize, incarnation: u64) -> bool {
+        if !self.is_live_incarnation(store, incarnation) {
             return false;
         }
-        let seam = &mut self.stores[store];
-        match &mut seam.crash_countdown {
+        let faults = &mut self.stores[store];
+        match &mut faults.crash_countdown {
             Some(0) => {
-                seam.has_crashed_mid_call = true;
+                faults.has_crashed_mid_call = true;
                 return false;
             }
             Some(calls) => *calls -= 1,
@@ -229,21 +229,21 @@ impl Shared {
         true
     }
 
-    fn admit_disk_op(&mut self, store: usize, life: u64) -> Passage {
-        if !self.admit_side_effect(store, life) {
+    fn admit_disk_op(&mut self, store: usize, incarnation: u64) -> Passage {
+        if !self.admit_side_effect(store, incarnation) {
             return Passage::Shut;
         }
-        let seam = &mut self.stores[store];
-        match &mut seam.disk_crash_countdown {
+        let faults = &mut self.stores[store];
+        match &mut faults.disk_crash_countdown {
             Some(0) => {
-                seam.has_crashed_mid_call = true;
+                faults.has_crashed_mid_call = true;
                 return Passage::Shut;
             }
             Some(calls) => *calls -= 1,
             None => {}
         }
-        seam.disk_op_count += 1;
-        match &mut seam.disk_failure_countdown {
+        faults.disk_op_count += 1;
+        match &mut faults.disk_failure_countdown {
             Some(0) => Passage::Fails,
             Some(calls) => {
                 *calls -= 1;
@@ -257,36 +257,36 @@ impl Shared {
     ///
     /// `life` is how often the store had been started when the calling code began to run. If the store has
     /// crashed since then, this function does nothing and returns `true`.
-    fn reserve_disk_space(&mut self, store: usize, life: u64, bytes: impl FnOnce() -> u64) -> bool {
-        if !self.is_live_incarnation(store, life) {
+    fn reserve_disk_space(&mut self, store: usize, incarnation: u64, bytes: impl FnOnce() -> u64) -> bool {
+        if !self.is_live_incarnation(store, incarnation) {
             return true;
         }
-        let Some(room) = self.stores[store].free_disk_bytes else { return true };
-        let left = room.checked_sub(bytes());
-        self.stores[store].free_disk_bytes = left.or(Some(room));
-        left.is_some()
+        let Some(free_bytes) = self.stores[store].free_disk_bytes else { return true };
+        let remaining = free_bytes.checked_sub(bytes());
+        self.stores[store].free_disk_bytes = remaining.or(Some(free_bytes));
+        remaining.is_some()
     }
 
     /// Notes that `store` has reached the fail point `name` in its code, and crashes the store if a crash is
     /// due there.
-    fn on_fail_point(&mut self, store: usize, life: u64, name: &str) {
-        if !self.is_live_incarnation(store, life) {
+    fn on_fail_point(&mut self, store: usize, incarnation: u64, name: &str) {
+        if !self.is_live_incarnation(store, incarnation) {
             return;
         }
-        let seam = &mut self.stores[store];
-        match &mut seam.crash_fail_point {
-            Some((point, 0)) if point.name() == name => seam.has_crashed_mid_call = true,
-            Some((point, passes)) if point.name() == name => *passes -= 1,
+        let faults = &mut self.stores[store];
+        match &mut faults.crash_fail_point {
+            Some((point, 0)) if point.name() == name => faults.has_crashed_mid_call = true,
+            Some((point, hits_left)) if point.name() == name => *hits_left -= 1,
             _ => {}
         }
     }
 
     fn on_sync(&mut self, store: usize, unsynced: usize) {
-        let seam = &mut self.stores[store];
-        seam.sync_count += 1;
-        let (id, counter) = (store as u64 + 1, seam.sync_count);
+        let faults = &mut self.stores[store];
+        faults.sync_count += 1;
+        let (id, counter) = (store as u64 + 1, faults.sync_count);
         if unsynced > 0 && self.noise.chance(Stream::Disk, id, counter * 2, self.slow_disk_ppm) {
-            seam.stall_us += 1 + self.noise.below(Stream::Disk, id, counter * 2 + 1, SLOW_MOST_US);
+            faults.stall_us += 1 + self.noise.below(Stream::Disk, id, counter * 2 + 1, SLOW_SYNC_US_MAX);
         }
     }
 
@@ -300,8 +300,8 @@ impl IoHooks {
     /// Creates the object that intercepts the disk and network operations of the store with index `store`.
     /// `life` is how often that store has been started. The object ignores all operations once the store has
     /// crashed or stopped.
-    pub fn new(shared: Arc<Mutex<Shared>>, store: usize, life: u64) -> IoHooks {
-        IoHooks { shared, store, incarnation: life }
+    pub fn new(shared: Arc<Mutex<Shared>>, store: usize, incarnation: u64) -> IoHooks {
+        IoHooks { shared, store, incarnation }
     }
 
     /// Locks and returns the state that the simulation shares among all stores to record their I/O and inject
@@ -356,13 +356,13 @@ impl Gate for DiskHooks {
     fn has_room(&self, batch: &WriteBatch) -> bool {
         // Record the write here, because every write calls this hook first.
         note(|| SideEffect::Write(self.db, batch.clone()));
-        let IoHooks { store, incarnation: life, .. } = self.io_hooks;
-        self.io_hooks.lock().reserve_disk_space(store, life, || batch_bytes(batch))
+        let IoHooks { store, incarnation, .. } = self.io_hooks;
+        self.io_hooks.lock().reserve_disk_space(store, incarnation, || batch_bytes(batch))
     }
 
     fn before_write(&self) -> Passage {
-        let IoHooks { store, incarnation: life, .. } = self.io_hooks;
-        self.io_hooks.lock().admit_disk_op(store, life)
+        let IoHooks { store, incarnation, .. } = self.io_hooks;
+        self.io_hooks.lock().admit_disk_op(store, incarnation)
     }
 
     fn on_write(&self, batch: &WriteBatch) {
@@ -373,13 +373,13 @@ impl Gate for DiskHooks {
 
     fn before_sync(&self, unsynced: usize) -> Passage {
         note(|| SideEffect::Sync(self.db));
-        let IoHooks { store, incarnation: life, .. } = self.io_hooks;
+        let IoHooks { store, incarnation, .. } = self.io_hooks;
         let mut shared = self.io_hooks.lock();
-        let passage = shared.admit_disk_op(store, life);
-        if passage == Passage::Open {
+        let admission = shared.admit_disk_op(store, incarnation);
+        if admission == Passage::Open {
             shared.on_sync(store, unsynced);
         }
-        passage
+        admission
     }
 
     fn on_sync(&self) {
@@ -414,10 +414,10 @@ impl Observer for IoHooks {
         if !shared.is_live_incarnation(self.store, self.incarnation) {
             return;
         }
-        let seam = &mut shared.stores[self.store];
+        let faults = &mut shared.stores[self.store];
         match &event {
-            StoreEvent::Fatal { reason } => seam.fatal_error = Some(reason.clone()),
-            StoreEvent::PeerDestroyed { region_id, .. } => _ = seam.peer_statuses.remove(region_id),
+            StoreEvent::Fatal { reason } => faults.fatal_error = Some(reason.clone()),
+            StoreEvent::PeerDestroyed { region_id, .. } => _ = faults.peer_statuses.remove(region_id),
             StoreEvent::Deserted { region_id } => shared.checker.on_deserted(self.id(), *region_id),
             _ => {}
         }
@@ -443,11 +443,11 @@ impl Observer for IoHooks {
         let membership = membership();
         note(|| SideEffect::Membership(region_id, membership.clone()));
         let Shared { checker, stores, .. } = &mut *self.lock();
-        let seam = &mut stores[self.store];
-        if let Some(status) = seam.peer_statuses.get(&region_id) {
+        let faults = &mut stores[self.store];
+        if let Some(status) = faults.peer_statuses.get(&region_id) {
             checker.on_raft_membership(self.id(), status, &membership);
         }
-        seam.memberships.insert(region_id, membership);
+        faults.memberships.insert(region_id, membership);
     }
 
     fn on_fail_point(&self, name: &'static str) {
@@ -495,9 +495,9 @@ impl IoHooks {
         let Some(id) = self.on_command(command.command.to_request()) else { return command };
         let RaftCommand { mut command, guard_term, callback } = command;
         command.header.uuid = observe::stamp(id);
-        let seam = self.clone();
+        let io_hooks = self.clone();
         let callback = Callback::new(move |result| {
-            seam.on_result(id, result.as_ref().map_err(|dropped| *dropped));
+            io_hooks.on_result(id, result.as_ref().map_err(|dropped| *dropped));
             if let Ok(result) = result {
                 callback.invoke(result);
             }

@@ -112,23 +112,23 @@ impl World<'_> {
 
     /// Adds an event at store `i` to the event log, if the run produces one. Pass `usize::MAX` for an event
     /// that belongs to no store.
-    pub fn log_event(&mut self, i: usize, what: LoggedEvent<'_>) {
+    pub fn log_event(&mut self, i: usize, logged: LoggedEvent<'_>) {
         if self.recorder.is_none() {
             return;
         }
-        let (kind, mut text, mut weighty) = describe_event(what);
-        let mut regions = what.admin_regions();
-        if let LoggedEvent::Event(StoreEvent::PeerDestroyed { region_id, peer_id }) = what {
+        let (kind, mut text, mut is_important) = describe_event(logged);
+        let mut regions = logged.admin_regions();
+        if let LoggedEvent::Event(StoreEvent::PeerDestroyed { region_id, peer_id }) = logged {
             text = format!("{text}: {}", self.describe_destruction(*region_id, *peer_id));
-        } else if let LoggedEvent::Receive { message, .. } = what
+        } else if let LoggedEvent::Receive { message, .. } = logged
             && let Some((comment, is_first)) = self.record_unusual_message(i, message)
         {
             text = format!("{text}; the store {comment}");
             if is_first {
-                (weighty, regions) = (true, Some(vec![message.region_id]));
+                (is_important, regions) = (true, Some(vec![message.region_id]));
             }
         }
-        let at = self.record_event((i, what.region()), kind, text, weighty);
+        let at = self.record_event((i, logged.region()), kind, text, is_important);
         self.recording.admin_events.extend(at.zip(regions));
     }
 
@@ -159,11 +159,11 @@ impl World<'_> {
 
     /// Adds a line about the client at index `at` to the event log: the `outcome` of its current request, or
     /// that it sends the request if `outcome` is `None`.
-    pub fn log_client_event(&mut self, at: usize, outcome: Option<&Outcome>) {
+    pub fn log_client_event(&mut self, client_index: usize, outcome: Option<&Outcome>) {
         if self.recorder.is_none() {
             return;
         }
-        let Some((name, call, store)) = self.clients.describe_pending_request(at) else { return };
+        let Some((name, call, store)) = self.clients.describe_pending_request(client_index) else { return };
         let text = match outcome {
             None => format!("client {name} sends to n{}: {call}", store + 1),
             Some(Outcome::Ok(answer)) => format!("client {name} receives: {call} → {answer}"),
@@ -193,25 +193,25 @@ impl World<'_> {
         place: (usize, u64),
         kind: EventKind,
         text: String,
-        weighty: bool,
+        is_important: bool,
     ) -> Option<usize> {
         let event = self.recorder.is_some().then(|| self.build_event(place, kind, text))?;
         let recorder = self.recorder.as_mut()?;
-        recorder.push(event, weighty);
+        recorder.push(event, is_important);
         Some(recorder.events_mut().len() - 1)
     }
 
     fn build_event(&self, (i, region): (usize, u64), kind: EventKind, text: String) -> Event {
         let store = self.stores.get(i);
         let node = store.map_or(0, |store| store.id);
-        let shown = if region == 0 { self.region.id } else { region };
-        let status = store.and_then(|_| self.peer_status(i, shown));
+        let shown_region = if region == 0 { self.region.id } else { region };
+        let status = store.and_then(|_| self.peer_status(i, shown_region));
         let status =
             status.map(|peer| Status { vote: words::store_of(&peer.region, peer.raft.vote), ..peer.raft });
         let machine = store.and_then(|store| store.machine.as_ref());
-        let durable = machine.map_or(0, |machine| durable_index(machine, shown));
-        let log =
-            machine.map_or(Vec::new(), |machine| last_entries(machine, shown, &status.unwrap_or_default()));
+        let durable = machine.map_or(0, |machine| durable_index(machine, shown_region));
+        let log = machine
+            .map_or(Vec::new(), |machine| last_entries(machine, shown_region, &status.unwrap_or_default()));
         Event { durable, log, ..with_status(record::event(self.now, (node, region), kind, text), status) }
     }
 }
@@ -231,8 +231,8 @@ fn last_entries(machine: &Machine, region: u64, status: &Status) -> Vec<(u64, u6
     (first..=last).filter_map(|index| Some((index, term(index)?))).collect()
 }
 
-fn describe_event(what: LoggedEvent<'_>) -> (EventKind, String, bool) {
-    match what {
+fn describe_event(logged: LoggedEvent<'_>) -> (EventKind, String, bool) {
+    match logged {
         LoggedEvent::Start => (EventKind::Start, "starts".to_owned(), true),
         LoggedEvent::Crash { power: false, .. } => (EventKind::Crash, "crashes".to_owned(), true),
         LoggedEvent::Crash { raft, kv, .. } => {
@@ -254,13 +254,17 @@ fn describe_event(what: LoggedEvent<'_>) -> (EventKind, String, bool) {
         LoggedEvent::Lose { number, to } => {
             (EventKind::Lose { message: number, to }, format!("the message to n{to} is lost"), false)
         }
-        LoggedEvent::Report { peer, what } => {
-            let what = match what {
+        LoggedEvent::Report { peer, what: report } => {
+            let outcome_text = match report {
                 Report::Unreachable => "cannot be reached",
                 Report::SnapshotArrived => "received the snapshot",
                 Report::SnapshotLost => "did not receive the snapshot",
             };
-            (EventKind::Tick, format!("learns that {} {what}", peer_name(peer)), what != "cannot be reached")
+            (
+                EventKind::Tick,
+                format!("learns that {} {outcome_text}", peer_name(peer)),
+                outcome_text != "cannot be reached",
+            )
         }
         LoggedEvent::Sync(db) => (EventKind::Sync, format!("syncs {}", db.name()), false),
         LoggedEvent::Event(event) => (EventKind::Tick, describe_store_event(event), true),
@@ -377,8 +381,8 @@ fn describe_status_change(before: &PeerStatus, after: &PeerStatus) -> String {
         changes.push(format!("log truncated at {}", truncated(after)));
     }
     if before.applying_snapshot != after.applying_snapshot {
-        let what = if after.applying_snapshot { "begins to install" } else { "has installed" };
-        changes.push(format!("{what} a snapshot"));
+        let verb = if after.applying_snapshot { "begins to install" } else { "has installed" };
+        changes.push(format!("{verb} a snapshot"));
     }
     changes.join(", ")
 }

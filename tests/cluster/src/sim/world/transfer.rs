@@ -17,7 +17,7 @@ use crate::sim::World;
 
 /// The default maximum delay between two chunks of a snapshot file that one store sends to another, in
 /// microseconds.
-const PIECE_US: u64 = 1_000;
+const CHUNK_DELAY_US: u64 = 1_000;
 
 /// A snapshot transfer in progress.
 pub struct Transfer {
@@ -40,21 +40,21 @@ impl World<'_> {
     /// the snapshot's Raft message, `in_flight`, to the receiver, which sees that message only after the
     /// whole file.
     pub fn begin_transfer(&mut self, in_flight: InFlight) -> Result<(), Wrong> {
-        let InFlight { from, to, sender_incarnation: life, .. } = in_flight;
+        let InFlight { from, to, sender_incarnation: incarnation, .. } = in_flight;
         let snapshot = in_flight.message.message.as_ref().and_then(|message| message.snapshot.clone());
-        let alive = self.stores[from].incarnation == life && self.stores[from].is_up();
+        let is_sender_up = self.stores[from].incarnation == incarnation && self.stores[from].is_up();
         let number = self.transfers.len();
-        let pieces = match snapshot.filter(|_| alive) {
+        let chunks = match snapshot.filter(|_| is_sender_up) {
             Some(snapshot) => self.open_snapshot_streams(number, (from, to), &snapshot)?,
             None => None,
         };
-        let Some(pieces) = pieces else {
+        let Some(chunks) = chunks else {
             self.fail_transfer(number, &in_flight);
             return Ok(());
         };
         let transfer = Transfer {
             message: in_flight,
-            chunks: pieces.into(),
+            chunks: chunks.into(),
             receiver_incarnation: self.stores[to].incarnation,
             chunks_sent: 0,
         };
@@ -75,18 +75,18 @@ impl World<'_> {
     ) -> Result<Option<Vec<Bytes>>, Wrong> {
         let Ok(key) = SnapKey::of(snapshot) else { return Ok(None) };
         let chunk = self.plan.knobs.store.chunk_bytes.max(1) as usize;
-        let pieces = self.call_store(from, "opens a snapshot for sending", |running| {
-            let mut sender = running.store.snap_manager().open_for_sending(&key).ok()?;
-            let pieces: Vec<Bytes> = std::iter::from_fn(|| sender.next_chunk(chunk).ok()?).collect();
-            running.outgoing_snapshots.insert(number, sender);
-            Some(pieces)
+        let chunks = self.call_store(from, "opens a snapshot for sending", |process| {
+            let mut sender = process.store.snap_manager().open_for_sending(&key).ok()?;
+            let chunks: Vec<Bytes> = std::iter::from_fn(|| sender.next_chunk(chunk).ok()?).collect();
+            process.outgoing_snapshots.insert(number, sender);
+            Some(chunks)
         })?;
-        let Some(pieces) = pieces.flatten() else { return Ok(None) };
-        let is_taken = self.call_store(to, "begins to receive a snapshot", |running| {
-            let receiver = running.store.snap_manager().begin_receiving(snapshot);
-            receiver.map(|receiver| running.incoming_snapshots.insert(number, receiver)).is_ok()
+        let Some(chunks) = chunks.flatten() else { return Ok(None) };
+        let is_accepted = self.call_store(to, "begins to receive a snapshot", |process| {
+            let receiver = process.store.snap_manager().begin_receiving(snapshot);
+            receiver.map(|receiver| process.incoming_snapshots.insert(number, receiver)).is_ok()
         })?;
-        Ok((is_taken == Some(true)).then_some(pieces))
+        Ok((is_accepted == Some(true)).then_some(chunks))
     }
 
     /// Ends the snapshot transfer `number` by dropping the sending store's and the receiving store's handles
@@ -94,10 +94,10 @@ impl World<'_> {
     fn close_snapshot_streams(&mut self, number: usize, in_flight: &InFlight) {
         for i in [in_flight.from, in_flight.to] {
             if let Some(machine) = &mut self.stores[i].machine {
-                machine.call(|running| {
+                machine.call(|process| {
                     drop((
-                        running.outgoing_snapshots.remove(&number),
-                        running.incoming_snapshots.remove(&number),
+                        process.outgoing_snapshots.remove(&number),
+                        process.incoming_snapshots.remove(&number),
                     ))
                 });
             }
@@ -124,32 +124,32 @@ impl World<'_> {
         {
             return self.abort_transfer(number, &transfer.message);
         }
-        let Some(piece) = transfer.chunks.pop_front() else {
+        let Some(chunk) = transfer.chunks.pop_front() else {
             return self.end_transfer(number, transfer.message);
         };
-        let is_taken = self.call_store(to, "receives a snapshot chunk", |running| {
-            running
+        let is_accepted = self.call_store(to, "receives a snapshot chunk", |process| {
+            process
                 .incoming_snapshots
                 .get_mut(&number)
-                .is_some_and(|receiver| receiver.append(&piece).is_ok())
+                .is_some_and(|receiver| receiver.append(&chunk).is_ok())
         })?;
-        if is_taken != Some(true) {
+        if is_accepted != Some(true) {
             return self.abort_transfer(number, &transfer.message);
         }
-        let most = if self.plan.knobs.store.beyond.piece_us > 0 && !self.phases.is_healed() {
+        let delay_max_us = if self.plan.knobs.store.beyond.piece_us > 0 && !self.phases.is_healed() {
             self.plan.knobs.store.beyond.piece_us
         } else {
-            PIECE_US
+            CHUNK_DELAY_US
         };
-        let wait = 1 + self.noise.below(Stream::Delay, 1_000 + id, draw, most);
+        let wait = 1 + self.noise.below(Stream::Delay, 1_000 + id, draw, delay_max_us);
         self.transfers[number] = Some(transfer);
         self.queue.push(self.now + wait, Event::Piece { transfer: number });
         Ok(())
     }
 
     fn end_transfer(&mut self, number: usize, in_flight: InFlight) -> Result<(), Wrong> {
-        let has_arrived = self.call_store(in_flight.to, "finishes receiving a snapshot", |running| {
-            running.incoming_snapshots.remove(&number).is_some_and(|receiver| receiver.finish().is_ok())
+        let has_arrived = self.call_store(in_flight.to, "finishes receiving a snapshot", |process| {
+            process.incoming_snapshots.remove(&number).is_some_and(|receiver| receiver.finish().is_ok())
         })?;
         if has_arrived != Some(true) {
             self.fail_transfer(number, &in_flight);
@@ -163,8 +163,8 @@ impl World<'_> {
     /// Aborts the snapshot transfer with the id `number`, and makes the receiving store discard its partial
     /// file. `in_flight` is the Raft message that carries the snapshot.
     fn abort_transfer(&mut self, number: usize, in_flight: &InFlight) -> Result<(), Wrong> {
-        self.run_at_store(in_flight.to, "discards a partly received snapshot", |running| {
-            drop(running.incoming_snapshots.remove(&number))
+        self.run_at_store(in_flight.to, "discards a partly received snapshot", |process| {
+            drop(process.incoming_snapshots.remove(&number))
         })?;
         self.fail_transfer(number, in_flight);
         Ok(())
@@ -180,8 +180,9 @@ impl World<'_> {
     /// Aborts all transfers to and from store `i`, which has crashed.
     pub fn abort_transfers_of(&mut self, i: usize) {
         for number in 0..self.transfers.len() {
-            let ends = |transfer: &mut Transfer| transfer.message.to == i || transfer.message.from == i;
-            if let Some(transfer) = self.transfers[number].take_if(ends) {
+            let involves_store =
+                |transfer: &mut Transfer| transfer.message.to == i || transfer.message.from == i;
+            if let Some(transfer) = self.transfers[number].take_if(involves_store) {
                 self.fail_transfer(number, &transfer.message);
             }
         }

@@ -27,11 +27,11 @@ use crate::sim::{World, read_modes};
 use crate::witness::Evidence;
 
 /// The maximum delay that is injected before an iteration of a slow apply poller, in microseconds.
-const SLOW_MOST_US: u64 = 30_000;
+const SLOW_APPLY_US_MAX: u64 = 30_000;
 /// The maximum scheduling delay of a poller after the faults have ended, in microseconds.
-const CALM_POLL_US: u64 = 100;
+const FAULT_FREE_POLL_US: u64 = 100;
 /// The maximum scheduling delay of a worker after the faults have ended, in microseconds.
-const CALM_TASK_US: u64 = 5_000;
+const FAULT_FREE_TASK_US: u64 = 5_000;
 /// The maximum delay before the transport reports a message's outcome, in microseconds.
 const REPORT_US: u64 = 3_000;
 
@@ -45,15 +45,15 @@ impl World<'_> {
         let Some(disks) = store.disks.take() else { return Ok(()) };
         store.incarnation += 1;
         store.is_work_scheduled = [false; Duty::ALL.len()];
-        let (id, life, directory) = (store.id, store.incarnation, store.snapshot_dir.clone());
+        let (id, incarnation, directory) = (store.id, store.incarnation, store.snapshot_dir.clone());
         {
             let mut shared = self.lock_shared();
-            shared.begin_incarnation(i, life);
+            shared.begin_incarnation(i, incarnation);
             shared.checker.on_time(self.now);
             shared.checker.on_open(id, &disks.raft.image(), &disks.kv.image());
         }
-        let seam = self.io_hooks(i);
-        let config = config(&self.plan.knobs, self.noise.draw(Stream::Timeout, id, life));
+        let io_hooks = self.io_hooks(i);
+        let config = config(&self.plan.knobs, self.noise.draw(Stream::Timeout, id, incarnation));
         let mode = Mode {
             has_local_reads: self.plan.knobs.store.read_mode == read_modes::LOCAL_LEASE,
             has_scheduler: self.scheduler.is_some(),
@@ -62,18 +62,21 @@ impl World<'_> {
         clock.set(self.local_time(i));
         self.current_call.node = id;
         "start".clone_into(&mut self.current_call.call);
-        let started = Machine::start(disks, seam.clone(), |engines| {
-            let running = StoreProcess::start(id, engines, &directory, &seam, (config, mode), clock)?;
+        let started = Machine::start(disks, io_hooks.clone(), |engines| {
+            let process = StoreProcess::start(id, engines, &directory, &io_hooks, (config, mode), clock)?;
             // A real store fetches the GC safe point before it serves requests.
-            running.service.set_safe_point(self.txn_clients.safe_point.current);
-            Ok(running)
+            process.service.set_safe_point(self.txn_clients.safe_point.current);
+            Ok(process)
         });
-        let refused =
-            |why| Violation { rule: &laws::STARTS, node: id, seen: format!("n{id} did not start: {why}") };
-        self.stores[i].machine = Some(started.map_err(refused)?);
+        let start_violation = |error| Violation {
+            rule: &laws::STARTS,
+            node: id,
+            seen: format!("n{id} did not start: {error}"),
+        };
+        self.stores[i].machine = Some(started.map_err(start_violation)?);
         self.log_event(i, LoggedEvent::Start);
         self.after_store_call(i)?;
-        self.hash_event(i, 1, life);
+        self.hash_event(i, 1, incarnation);
         Ok(())
     }
 
@@ -83,9 +86,9 @@ impl World<'_> {
         &mut self,
         i: usize,
         call: &'static str,
-        act: impl FnOnce(&mut StoreProcess),
+        action: impl FnOnce(&mut StoreProcess),
     ) -> Result<(), Wrong> {
-        self.call_store(i, call, act).map(drop)
+        self.call_store(i, call, action).map(drop)
     }
 
     /// Runs `act` on store `i`, processes its side effects, and returns its result. Returns `None` if the
@@ -94,33 +97,33 @@ impl World<'_> {
         &mut self,
         i: usize,
         call: &'static str,
-        act: impl FnOnce(&mut StoreProcess) -> T,
+        action: impl FnOnce(&mut StoreProcess) -> T,
     ) -> Result<Option<T>, Wrong> {
         let Some(mut machine) = self.stores[i].machine.take() else { return Ok(None) };
         self.current_call.node = self.stores[i].id;
         call.clone_into(&mut self.current_call.call);
-        let may_die = {
+        let may_crash = {
             let mut shared = self.lock_shared();
             shared.checker.on_time(self.now);
             shared.begin_event(i)
         };
         let now = self.local_time(i);
-        let ask = || {
-            machine.call(|running| {
-                running.clock.set(now);
-                act(running)
+        let invoke = || {
+            machine.call(|process| {
+                process.clock.set(now);
+                action(process)
             })
         };
-        let answer = if may_die { panics::catch(ask) } else { Ok(ask()) };
+        let result = if may_crash { panics::catch(invoke) } else { Ok(invoke()) };
         self.stores[i].machine = Some(machine);
-        let answer = match answer {
+        let result = match result {
             Err(panic) if !self.lock_shared().stores[i].has_crashed_mid_call => {
                 return Err(Wrong::Panicked(panic, self.current_call.clone()));
             }
-            answer => answer.ok(),
+            result => result.ok(),
         };
         self.after_store_call(i)?;
-        Ok(answer.filter(|_| self.stores[i].is_up()))
+        Ok(result.filter(|_| self.stores[i].is_up()))
     }
 
     /// Returns the time on the clock of store `i`, which may run faster or slower than virtual time.
@@ -132,34 +135,34 @@ impl World<'_> {
     /// messages that it sent. If the store crashed or hit a fatal error during the call, takes it down.
     /// Otherwise, schedules its pending work.
     fn after_store_call(&mut self, i: usize) -> Result<(), Wrong> {
-        let (effects, stall_us, zombie, fatal, failed) = {
+        let (effects, stall_us, has_crashed, fatal, failed) = {
             let mut shared = self.lock_shared();
             if let Some(violation) = shared.checker.violation().filter(|_| self.layers.invariants) {
                 return Err(violation.clone().into());
             }
             let effects = std::mem::take(&mut shared.effects);
-            let seam = &shared.stores[i];
+            let faults = &shared.stores[i];
             (
                 effects,
-                seam.stall_us,
-                seam.has_crashed_mid_call,
-                seam.fatal_error.clone(),
-                seam.has_disk_failed,
+                faults.stall_us,
+                faults.has_crashed_mid_call,
+                faults.fatal_error.clone(),
+                faults.has_disk_failed,
             )
         };
         for (stall_us, effect) in effects {
             self.on_effect(i, stall_us, effect)?;
         }
         self.record_changes(i);
-        if !zombie && self.layers.invariants {
+        if !has_crashed && self.layers.invariants {
             check_fail_stop(i, failed, fatal.as_deref())?;
         }
-        if zombie || fatal.is_some() {
+        if has_crashed || fatal.is_some() {
             if fatal.is_some() {
                 self.stores[i].stopped_at = Some(self.now);
             }
             let down_ms = self.stores[i].down_ms;
-            self.crash_store(i, zombie, down_ms);
+            self.crash_store(i, has_crashed, down_ms);
             return Ok(());
         }
         if stall_us > 0 {
@@ -205,15 +208,15 @@ impl World<'_> {
     /// Schedules a work event for each poller and worker of store `i` that has work.
     fn schedule_store_work(&mut self, i: usize) {
         let Some(machine) = &mut self.stores[i].machine else { return };
-        let waiting = machine.call(|running| running.store.has_jobs());
+        let waiting = machine.call(|process| process.store.has_jobs());
         for duty in Duty::ALL {
-            let due = &mut self.stores[i].is_work_scheduled[duty as usize];
-            if !waiting[duty as usize] || std::mem::replace(due, true) {
+            let is_scheduled = &mut self.stores[i].is_work_scheduled[duty as usize];
+            if !waiting[duty as usize] || std::mem::replace(is_scheduled, true) {
                 continue;
             }
             let wait = self.draw_scheduling_delay(i, duty);
-            let life = self.stores[i].incarnation;
-            self.queue.push(self.now + wait, Event::Work { store: i, life, duty });
+            let incarnation = self.stores[i].incarnation;
+            self.queue.push(self.now + wait, Event::Work { store: i, life: incarnation, duty });
         }
     }
 
@@ -222,25 +225,25 @@ impl World<'_> {
         let knobs = &self.plan.knobs;
         // Cap the delays once the faults end. A store that handles one message every two milliseconds would
         // never catch up, through no fault of the code under test.
-        let (usual, calm) = match duty {
-            Duty::Raft | Duty::Apply => (knobs.store.poll_us, CALM_POLL_US),
-            Duty::Snapshot | Duty::Region | Duty::RaftLogGc => (knobs.store.task_us, CALM_TASK_US),
+        let (normal_us, fault_free_us) = match duty {
+            Duty::Raft | Duty::Apply => (knobs.store.poll_us, FAULT_FREE_POLL_US),
+            Duty::Snapshot | Duty::Region | Duty::RaftLogGc => (knobs.store.task_us, FAULT_FREE_TASK_US),
         };
-        let most = if self.has_slow_threads { usual } else { usual.min(calm) };
-        let slow = if duty == Duty::Apply && self.has_slow_threads { knobs.slow_apply_ppm } else { 0 };
+        let delay_max_us = if self.has_slow_threads { normal_us } else { normal_us.min(fault_free_us) };
+        let slow_ppm = if duty == Duty::Apply && self.has_slow_threads { knobs.slow_apply_ppm } else { 0 };
         if duty == Duty::Apply && self.stores[i].slow_apply_us > 0 {
             return self.stores[i].slow_apply_us;
         }
-        if most == 0 && slow == 0 {
+        if delay_max_us == 0 && slow_ppm == 0 {
             return 0;
         }
         let store = &mut self.stores[i];
         store.draw_count += 1;
         let (entity, counter) = (store.id << 8 | duty as u64, store.draw_count);
-        if self.noise.chance(Stream::Apply, entity, 2 * counter, slow) {
-            return 1 + self.noise.below(Stream::Apply, entity, 2 * counter + 1, SLOW_MOST_US);
+        if self.noise.chance(Stream::Apply, entity, 2 * counter, slow_ppm) {
+            return 1 + self.noise.below(Stream::Apply, entity, 2 * counter + 1, SLOW_APPLY_US_MAX);
         }
-        self.noise.below(Stream::Apply, entity, 2 * counter + 1, most + 1)
+        self.noise.below(Stream::Apply, entity, 2 * counter + 1, delay_max_us + 1)
     }
 
     /// Runs one iteration of a poller, or one task of a background worker, on store `i`. `duty` selects the
@@ -248,8 +251,8 @@ impl World<'_> {
     ///
     /// `life` is how often the store had been started when this work was scheduled. If the store has crashed
     /// since, nothing happens.
-    pub fn on_work(&mut self, i: usize, life: u64, duty: Duty) -> Result<(), Wrong> {
-        if self.stores[i].incarnation != life || !self.stores[i].is_up() {
+    pub fn on_work(&mut self, i: usize, incarnation: u64, duty: Duty) -> Result<(), Wrong> {
+        if self.stores[i].incarnation != incarnation || !self.stores[i].is_up() {
             return Ok(());
         }
         self.stores[i].is_work_scheduled[duty as usize] = false;
@@ -263,17 +266,17 @@ impl World<'_> {
             Duty::Region => "runs a task of the region worker",
             Duty::RaftLogGc => "runs the tasks of the log GC worker",
         };
-        let held_us = self.draw_mid_round_pause(i, duty);
-        let open = self.call_store(i, call, |running| {
-            let round = running.run_thread(duty, |ready| choose_fsms(ready, noise, id, draw))?;
-            if held_us > 0 {
+        let pause_us = self.draw_mid_round_pause(i, duty);
+        let open_round = self.call_store(i, call, |process| {
+            let round = process.run_thread(duty, |ready| choose_fsms(ready, noise, id, draw))?;
+            if pause_us > 0 {
                 return Some(round);
             }
-            running.store.finish(round);
+            process.store.finish(round);
             None
         })?;
-        if let Some(round) = open.flatten() {
-            self.queue.push(self.now + held_us, Event::Finish { store: i, life, round });
+        if let Some(round) = open_round.flatten() {
+            self.queue.push(self.now + pause_us, Event::Finish { store: i, life: incarnation, round });
         }
         self.log_thread_work(i, duty, before);
         self.hash_event(i, 2 + duty as u64, 0);
@@ -283,9 +286,9 @@ impl World<'_> {
     /// Returns a random time, in microseconds, for which a poller is suspended in the middle of an iteration
     /// while other events happen. 0 means that the iteration runs without interruption.
     fn draw_mid_round_pause(&mut self, i: usize, duty: Duty) -> u64 {
-        let beyond = &self.plan.knobs.store.beyond;
+        let extra_knobs = &self.plan.knobs.store.beyond;
         let slow_us = if duty == Duty::Raft { self.stores[i].slow_write_us } else { 0 };
-        if (beyond.split_ppm == 0 && slow_us == 0) || !self.has_slow_threads {
+        if (extra_knobs.split_ppm == 0 && slow_us == 0) || !self.has_slow_threads {
             return 0;
         }
         if !matches!(duty, Duty::Raft | Duty::Apply) {
@@ -297,10 +300,10 @@ impl World<'_> {
         if slow_us > 0 {
             return slow_us / 2 + 1 + self.noise.below(Stream::Split, entity, counter, slow_us);
         }
-        if !self.noise.chance(Stream::Split, entity, counter, beyond.split_ppm) {
+        if !self.noise.chance(Stream::Split, entity, counter, extra_knobs.split_ppm) {
             return 0;
         }
-        1 + self.noise.below(Stream::Split, entity, counter + 1, beyond.split_us)
+        1 + self.noise.below(Stream::Split, entity, counter + 1, extra_knobs.split_us)
     }
 
     /// Finishes `round`, a poller iteration on store `i` that the simulation had paused before its disk
@@ -308,8 +311,8 @@ impl World<'_> {
     ///
     /// `life` is how often the store had been started when the iteration began. If the store has crashed
     /// since, nothing happens.
-    pub fn finish_paused_round(&mut self, i: usize, life: u64, round: OpenRound) -> Result<(), Wrong> {
-        if self.stores[i].incarnation != life || !self.stores[i].is_up() {
+    pub fn finish_paused_round(&mut self, i: usize, incarnation: u64, round: OpenRound) -> Result<(), Wrong> {
+        if self.stores[i].incarnation != incarnation || !self.stores[i].is_up() {
             return Ok(());
         }
         let (duty, call) = match round {
@@ -317,7 +320,7 @@ impl World<'_> {
             OpenRound::Apply(_) => (Duty::Apply, "finishes a round of an apply poller"),
         };
         let before = self.statuses_if_recording(i);
-        self.run_at_store(i, call, |running| running.store.finish(round))?;
+        self.run_at_store(i, call, |process| process.store.finish(round))?;
         self.log_thread_work(i, duty, before);
         self.hash_event(i, 9, duty as u64);
         self.count_poll_round(i)
@@ -330,7 +333,7 @@ impl World<'_> {
             return Ok(());
         }
         self.stores[i].busy_rounds = 0;
-        self.run_at_store(i, "tick", |running| running.router.tick())
+        self.run_at_store(i, "tick", |process| process.router.tick())
     }
 
     fn send(&mut self, i: usize, stall_us: u64, message: RaftMessage) -> Result<(), Wrong> {
@@ -341,12 +344,12 @@ impl World<'_> {
         let number = self.net.sent_count;
         let to = message.to_peer.as_ref().map_or(0, |peer| peer.store_id);
         self.log_event(i, LoggedEvent::Send { number, message: &message });
-        let known = (1..=self.stores.len() as u64).contains(&to);
-        let position = if known { to as usize - 1 } else { 0 };
-        let life = self.stores[i].incarnation;
-        let in_flight = InFlight { message, from: i, sender_incarnation: life, to: position, number };
+        let is_known_store = (1..=self.stores.len() as u64).contains(&to);
+        let position = if is_known_store { to as usize - 1 } else { 0 };
+        let incarnation = self.stores[i].incarnation;
+        let in_flight = InFlight { message, from: i, sender_incarnation: incarnation, to: position, number };
         self.redeliver_old_message(&in_flight);
-        let lost = if known {
+        let lost = if is_known_store {
             self.net.send(self.now + stall_us, in_flight, &mut self.queue)
         } else {
             Some(in_flight)
@@ -386,26 +389,29 @@ impl World<'_> {
         self.log_event(i, LoggedEvent::Receive { number, message: &message });
         // A message for another store is dropped before it reaches the router.
         let Ok(message) = PeerMessage::parse(message, self.stores[i].id) else { return Ok(()) };
-        self.run_at_store(i, "receives a Raft message", |running| running.router.send_raft_message(message))
+        self.run_at_store(i, "receives a Raft message", |process| process.router.send_raft_message(message))
     }
 
     /// Reports a lost message to its sender: always for a snapshot, and one time in four otherwise.
     pub fn report_lost_message(&mut self, in_flight: &InFlight) {
         let snapshot = in_flight.has_snapshot();
-        let what = if snapshot { Report::SnapshotLost } else { Report::Unreachable };
+        let report = if snapshot { Report::SnapshotLost } else { Report::Unreachable };
         let from = in_flight.from as u64;
         if snapshot || self.noise.below(Stream::Report, from, in_flight.number, 4) == 0 {
-            self.schedule_report(in_flight, what);
+            self.schedule_report(in_flight, report);
         }
     }
 
     /// Schedules the notification that tells the sender of a message whether the transport delivered it.
-    pub fn schedule_report(&mut self, in_flight: &InFlight, what: Report) {
-        let InFlight { ref message, from, sender_incarnation: life, number, .. } = *in_flight;
+    pub fn schedule_report(&mut self, in_flight: &InFlight, report: Report) {
+        let InFlight { ref message, from, sender_incarnation: incarnation, number, .. } = *in_flight;
         let delay = 1 + self.noise.below(Stream::Report, from as u64 + 100, number, REPORT_US);
         let peer = message.to_peer.as_ref().map_or(0, |peer| peer.id);
         let region = message.region_id;
-        self.queue.push(self.now + delay, Event::Report { store: from, life, region, peer, what });
+        self.queue.push(
+            self.now + delay,
+            Event::Report { store: from, life: incarnation, region, peer, what: report },
+        );
     }
 
     /// Tells store `i` what happened to a message that it sent to `peer` of `region`. For example, `what` may
@@ -416,39 +422,39 @@ impl World<'_> {
     pub fn on_transport_report(
         &mut self,
         i: usize,
-        life: u64,
+        incarnation: u64,
         (region, peer): (u64, u64),
-        what: Report,
+        report: Report,
     ) -> Result<(), Wrong> {
-        if self.stores[i].incarnation != life || !self.stores[i].is_up() {
+        if self.stores[i].incarnation != incarnation || !self.stores[i].is_up() {
             return Ok(());
         }
-        self.log_event(i, LoggedEvent::Report { peer, what });
-        self.run_at_store(i, "handles a transport report", |running| match what {
-            Report::Unreachable => running.router.report_unreachable(region, peer),
-            Report::SnapshotArrived => running.router.report_snapshot(region, peer, SnapshotStatus::Finish),
-            Report::SnapshotLost => running.router.report_snapshot(region, peer, SnapshotStatus::Failure),
+        self.log_event(i, LoggedEvent::Report { peer, what: report });
+        self.run_at_store(i, "handles a transport report", |process| match report {
+            Report::Unreachable => process.router.report_unreachable(region, peer),
+            Report::SnapshotArrived => process.router.report_snapshot(region, peer, SnapshotStatus::Finish),
+            Report::SnapshotLost => process.router.report_snapshot(region, peer, SnapshotStatus::Failure),
         })
     }
 
     /// Crashes store `i`, with a power loss if `power` is set, and schedules its restart `down_ms`
     /// milliseconds later.
-    pub fn crash_store(&mut self, i: usize, power: bool, down_ms: u64) {
+    pub fn crash_store(&mut self, i: usize, loses_power: bool, down_ms: u64) {
         let Some(machine) = self.stores[i].machine.take() else { return };
-        let (id, life) = (self.stores[i].id, self.stores[i].incarnation);
+        let (id, incarnation) = (self.stores[i].id, self.stores[i].incarnation);
         {
             let mut shared = self.lock_shared();
-            let seam = &mut shared.stores[i];
-            seam.is_up = false;
+            let faults = &mut shared.stores[i];
+            faults.is_up = false;
             shared.checker.on_time(self.now);
             shared.checker.on_stop(id);
         }
         let failed = self.lock_shared().stores[i].has_disk_failed;
         let mut disks = machine.stop();
         let mut lost = [0, 0];
-        if power || failed {
+        if loses_power || failed {
             let keep = |entity, unsynced: usize| {
-                self.noise.below(Stream::Keep, entity, life, unsynced as u64 + 1) as usize
+                self.noise.below(Stream::Keep, entity, incarnation, unsynced as u64 + 1) as usize
             };
             for (at, disk) in [&mut disks.raft, &mut disks.kv].into_iter().enumerate() {
                 let unsynced = disk.unsynced();
@@ -457,20 +463,21 @@ impl World<'_> {
                 lost[at] = unsynced - keep;
             }
             let (noise, mut draws) = (self.noise, 0);
-            self.stores[i].snapshot_dir.lose_power(|below| {
+            self.stores[i].snapshot_dir.lose_power(|bound| {
                 draws += 1;
-                noise.below(Stream::Keep, 1_000 + id, life << 16 | draws, below)
+                noise.below(Stream::Keep, 1_000 + id, incarnation << 16 | draws, bound)
             });
         }
         self.stores[i].disks = Some(disks);
         self.stores[i].pause_count = 0;
         self.drop_backlog(i);
         self.abort_transfers_of(i);
-        self.break_connections(i, life);
-        self.log_event(i, LoggedEvent::Crash { power: power || failed, raft: lost[0], kv: lost[1] });
+        self.break_connections(i, incarnation);
+        self.log_event(i, LoggedEvent::Crash { power: loses_power || failed, raft: lost[0], kv: lost[1] });
         self.record_crash(i);
         self.hash_event(i, 8, (lost[0] << 16 | lost[1]) as u64);
-        self.queue.push(self.now + down_ms.max(1) * 1_000, Event::End(End::Down { store: i, life }));
+        self.queue
+            .push(self.now + down_ms.max(1) * 1_000, Event::End(End::Down { store: i, life: incarnation }));
     }
 
     /// Drops the events deferred for a paused store that has crashed. Senders are notified as for any other
@@ -508,6 +515,6 @@ fn choose_fsms(ready: Vec<Address>, noise: rng::Noise, id: u64, draw: u64) -> Ve
     if ready.len() < 2 || noise.below(Stream::Busy, id, draw, 4) > 0 {
         return ready;
     }
-    let one = noise.below(Stream::Busy, id + 100, draw, ready.len() as u64) as usize;
-    vec![ready[one]]
+    let chosen = noise.below(Stream::Busy, id + 100, draw, ready.len() as u64) as usize;
+    vec![ready[chosen]]
 }

@@ -24,8 +24,8 @@ pub fn check_commit_advance(
     let index = view.now.commit.min(history.commit());
     let Some(committed) = history.committed_entry(index) else { return Ok(()) };
     let term = view.log.term(index);
-    let below = index < view.log.base_index();
-    settings.ensure(below || term == Some(committed.term), &STATE_MACHINE_SAFETY, id, || {
+    let is_compacted = index < view.log.base_index();
+    settings.ensure(is_compacted || term == Some(committed.term), &STATE_MACHINE_SAFETY, id, || {
         format!(
             "Peer {id} commits index {index} with an entry of term {}, but the group has committed an entry \
              of term {} there",
@@ -66,8 +66,8 @@ pub fn check_applied_entry(
 ) -> Verdict {
     record_committed_up_to(settings, history, nodes, id, at.index, nodes[id as usize].now.term)?;
     let Some(committed) = history.committed_entry(at.index) else { return Ok(()) };
-    let same = committed.term == at.term && committed.prefix_digest == digest;
-    settings.ensure(same, &STATE_MACHINE_SAFETY, id, || {
+    let is_same_entry = committed.term == at.term && committed.prefix_digest == digest;
+    settings.ensure(is_same_entry, &STATE_MACHINE_SAFETY, id, || {
         format!(
             "Peer {id} applies an entry of term {} at index {}, but the group has committed {}",
             at.term,

@@ -18,12 +18,13 @@ pub fn check_one_pending_conf_change(
         return Ok(());
     }
     for entry in &ready.entries {
-        let own = entry.entry_type() == EntryType::EntryConfChange && entry.term == view.now.term;
-        if !own || entry.data.is_empty() {
+        let is_current_term_change =
+            entry.entry_type() == EntryType::EntryConfChange && entry.term == view.now.term;
+        if !is_current_term_change || entry.data.is_empty() {
             continue;
         }
-        let waits = |&&index: &&u64| view.now.applied < index && index < entry.index;
-        let pending = view.conf_changes.iter().find(waits);
+        let is_earlier_pending = |&&index: &&u64| view.now.applied < index && index < entry.index;
+        let pending = view.conf_changes.iter().find(is_earlier_pending);
         settings.ensure(pending.is_none(), &ONE_CONF_CHANGE, id, || {
             format!(
                 "Peer {id} appends a membership change at index {}, but the change at index {} is not \

@@ -29,14 +29,15 @@ pub fn check_durable_before_send(
     if disk.term > message.term {
         return Ok(());
     }
-    let needed = match kind {
+    let required_vote = match kind {
         MsgRequestVoteResponse if !message.reject => message.to,
         MsgAppend | MsgHeartbeat | MsgSnapshot | MsgTimeoutNow => id,
         _ => disk.vote,
     };
-    settings.ensure(disk.vote == needed, &VOTE_DURABLE, id, || {
+    settings.ensure(disk.vote == required_vote, &VOTE_DURABLE, id, || {
         format!(
-            "Peer {id} sends {}, which depends on its vote for {needed}, but the vote on its disk is {} (0: none)",
+            "Peer {id} sends {}, which depends on its vote for {required_vote}, but the vote on its disk is \
+             {} (0: none)",
             describe_message(message),
             disk.vote
         )
@@ -50,14 +51,20 @@ pub fn check_durable_before_send(
     else {
         return Ok(());
     };
-    settings.ensure(view.durable.contains_entry(LogId { term, index: message.index }), &ENTRIES_DURABLE, id, || {
-        let found = match view.durable.term(message.index) {
-            Some(other) => format!("has an entry of term {other} at that index"),
-            None => format!("ends at index {}", view.durable.last_index()),
-        };
-        format!(
-            "Peer {id} sends {}, but its disk does not hold that entry of term {term}: the log on disk {found}",
-            describe_message(message)
-        )
-    })
+    settings.ensure(
+        view.durable.contains_entry(LogId { term, index: message.index }),
+        &ENTRIES_DURABLE,
+        id,
+        || {
+            let disk_text = match view.durable.term(message.index) {
+                Some(other) => format!("has an entry of term {other} at that index"),
+                None => format!("ends at index {}", view.durable.last_index()),
+            };
+            format!(
+                "Peer {id} sends {}, but its disk does not hold that entry of term {term}: the log on disk \
+             {disk_text}",
+                describe_message(message)
+            )
+        },
+    )
 }

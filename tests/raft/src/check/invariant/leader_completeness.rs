@@ -15,12 +15,12 @@ pub fn check_leader_completeness(
     let index = history.commit_before_term(view.now.term);
     let Some(committed) = history.committed_entry(index) else { return Ok(()) };
     let term = view.log.term(index);
-    let below = index < view.log.base_index();
-    settings.ensure(below || term == Some(committed.term), &LEADER_COMPLETENESS, id, || {
-        let holds = term.map_or("nothing".to_owned(), |term| format!("an entry of term {term}"));
+    let is_compacted = index < view.log.base_index();
+    settings.ensure(is_compacted || term == Some(committed.term), &LEADER_COMPLETENESS, id, || {
+        let entry_text = term.map_or("nothing".to_owned(), |term| format!("an entry of term {term}"));
         format!(
-            "Peer {id} has become leader of term {} and holds {holds} at index {index}. An entry of term {} \
-             was committed at that index, in term {} or earlier",
+            "Peer {id} has become leader of term {} and holds {entry_text} at index {index}. An entry of \
+             term {} was committed at that index, in term {} or earlier",
             view.now.term, committed.term, committed.commit_term
         )
     })

@@ -7,7 +7,7 @@ use crate::core::Input;
 
 /// Number of election timeouts that must all have the same length before the checker reports them as not
 /// random. Even with only eight possible lengths, that happens by chance in fewer than one run in 10¹⁴.
-const ENOUGH: u32 = 16;
+const SAMPLES_MIN: u32 = 16;
 
 /// The election timeouts seen in one run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,11 +22,11 @@ impl ObservedTimeouts {
     /// campaign. Does nothing unless the checker knows exactly when the timer was last reset.
     pub fn record_timeout(&mut self, case: &Transition<'_>) {
         let timers = &case.view.timers;
-        let ran_out = matches!(case.input, Input::Tick)
+        let timed_out = matches!(case.input, Input::Tick)
             && matches!(case.post.role, Role::Candidate)
             && case.post.term > case.pre.term
             && timers.since_required_reset == timers.since_allowed_reset;
-        if !ran_out {
+        if !timed_out {
             return;
         }
         if self.count == 0 {
@@ -39,9 +39,9 @@ impl ObservedTimeouts {
     /// Returns whether the election timeouts observed in this run look randomized, and the failure message to
     /// report if they do not.
     pub fn check_randomized(&self) -> (bool, String) {
-        let fixed = self.count >= ENOUGH && self.all_equal;
+        let is_constant = self.count >= SAMPLES_MIN && self.all_equal;
         (
-            !fixed,
+            !is_constant,
             format!(
                 "All {} campaigns of the run began exactly {} ticks after the election timer started, so \
                  the timeout is not random",

@@ -10,9 +10,10 @@ use super::{PeerView, RuleSettings, Verdict};
 /// read was requested.
 pub fn check_read_states(settings: &RuleSettings, view: &mut PeerView, id: u64, ready: &Ready) -> Verdict {
     for state in &ready.read_states {
-        let asked = view.reads.iter().position(|(context, _)| context.as_slice() == state.context.as_ref());
-        let Some(asked) = asked else { continue };
-        let (_, committed) = view.reads.remove(asked);
+        let request_position =
+            view.reads.iter().position(|(context, _)| context.as_slice() == state.context.as_ref());
+        let Some(request_position) = request_position else { continue };
+        let (_, committed) = view.reads.remove(request_position);
         settings.ensure(state.index >= committed, &READ_FRESH, id, || {
             format!(
                 "Peer {id} confirms a read at index {}, but index {committed} was already committed when \

@@ -21,8 +21,9 @@ pub fn check_recovered_state(
     core: &Core,
 ) -> Verdict {
     let (disk, last) = (view.ready_record.hard_state, view.log.last_id());
-    let ensure = |holds: bool, seen: String| {
-        settings.ensure(holds, &RESTART, id, || format!("{seen}. After the start: {}", describe_status(post)))
+    let ensure = |condition: bool, seen: String| {
+        settings
+            .ensure(condition, &RESTART, id, || format!("{seen}. After the start: {}", describe_status(post)))
     };
     ensure(post.id == id, format!("Config::id is {id}, but Status::id is {}", post.id))?;
     ensure(
@@ -62,8 +63,11 @@ pub fn check_recovered_state(
             group.voters, group.learners, view.group.voters, view.group.learners
         )
     })?;
-    let spoken = history.max_sent_terms.get(id);
-    settings.ensure(post.term >= spoken, &TERM_MONOTONIC, id, || {
-        format!("Peer {id} starts in term {}, but has already sent messages of term {spoken}", post.term)
+    let max_sent_term = history.max_sent_terms.get(id);
+    settings.ensure(post.term >= max_sent_term, &TERM_MONOTONIC, id, || {
+        format!(
+            "Peer {id} starts in term {}, but has already sent messages of term {max_sent_term}",
+            post.term
+        )
     })
 }

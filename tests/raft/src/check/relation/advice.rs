@@ -52,10 +52,10 @@ pub fn check_responses(settings: &RuleSettings, view: &PeerView, id: u64, findin
 
 fn check_free_vote_is_granted(case: &Transition<'_>, request: &Message, findings: &mut Vec<Violation>) {
     let (pre, post) = (case.pre, case.post);
-    let asked = request.term == post.term && post.role == Role::Follower;
-    let free = post.vote == NONE && post.leader_id == NONE;
+    let is_current_follower = request.term == post.term && post.role == Role::Follower;
+    let can_vote = post.vote == NONE && post.leader_id == NONE;
     let up_to_date = (request.log_term, request.index) >= (pre.last.term, pre.last.index);
-    if asked && free && up_to_date {
+    if is_current_follower && can_vote && up_to_date {
         record_advisory(findings, &rules::GIVE_FREE_VOTE, case.id, || {
             case.describe_failure("The peer could have granted its vote, but did not")
         });
@@ -68,9 +68,9 @@ fn check_append_is_accepted(case: &Transition<'_>, append: &Message, findings: &
         return;
     }
     // A follower may treat an append that starts below its commit index as stale.
-    let held = append.index >= case.pre.commit
+    let has_prev_entry = append.index >= case.pre.commit
         && had_entry(case, LogId { term: append.log_term, index: append.index });
-    if held
+    if has_prev_entry
         && case.log_change == Change::None
         && first_conflict_index(case, append).is_some_and(|first| first > case.pre.commit)
     {

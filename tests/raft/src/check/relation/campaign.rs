@@ -25,11 +25,14 @@ pub fn check_campaign(settings: &RuleSettings, case: &Transition<'_>) -> Verdict
             ))
         },
     )?;
-    let asked = matches!(case.input, Input::Campaign) && case.pre.role != Role::Leader;
-    let stands = started_campaign(case.pre, case.post) || case.post.role == Role::PreCandidate;
-    settings.ensure(!asked || stands || may_ignore_hup(settings, case), &rules::CAMPAIGNS, case.id, || {
-        case.describe_failure("The peer was told to campaign and did not, although nothing prevents it")
-    })
+    let is_requested = matches!(case.input, Input::Campaign) && case.pre.role != Role::Leader;
+    let is_campaigning = started_campaign(case.pre, case.post) || case.post.role == Role::PreCandidate;
+    settings.ensure(
+        !is_requested || is_campaigning || may_ignore_hup(settings, case),
+        &rules::CAMPAIGNS,
+        case.id,
+        || case.describe_failure("The peer was told to campaign and did not, although nothing prevents it"),
+    )
 }
 
 /// Returns whether the peer started a campaign, by becoming a candidate in a new term or by requesting
@@ -50,11 +53,11 @@ fn started_campaign(pre: &Status, post: &Status) -> bool {
 /// - it has a committed membership change to apply.
 fn may_ignore_hup(settings: &RuleSettings, case: &Transition<'_>) -> bool {
     let view = case.view;
-    let busy = view.ready_record.is_outstanding
+    let has_pending_ready = view.ready_record.is_outstanding
         || view.ready_record.snapshot.is_some()
         || view.ready_record.unstable_from.1 != CLEAN;
     settings.check_quorum
         || !view.group.voters.contains(case.id)
-        || busy
+        || has_pending_ready
         || view.unapplied_conf_change().is_some()
 }

@@ -61,7 +61,7 @@ impl<'a> Transition<'a> {
 
     /// Builds a failure message from the description `what`, the input that the peer was handling, and the
     /// peer's status before and after that input.
-    pub fn describe_failure(&self, what: &str) -> String {
+    pub fn describe_failure(&self, problem: &str) -> String {
         let call = match self.input {
             Input::Start => "start".to_owned(),
             Input::Tick => "tick".to_owned(),
@@ -85,7 +85,7 @@ impl<'a> Transition<'a> {
             Input::AdvanceApply(index) => format!("advance_apply {index}"),
         };
         format!(
-            "{what}. Call: {call}. Before: {}. After: {}",
+            "{problem}. Call: {call}. Before: {}. After: {}",
             describe_status(self.pre),
             describe_status(self.post)
         )
@@ -95,8 +95,8 @@ impl<'a> Transition<'a> {
     /// as a message or a tick. This is true if it is the leader now. It is also true if that input made it
     /// step down within the same term.
     pub fn acted_as_leader(&self) -> bool {
-        let led = self.pre.role == Role::Leader && self.pre.term == self.post.term;
-        led || self.post.role == Role::Leader
+        let was_leader = self.pre.role == Role::Leader && self.pre.term == self.post.term;
+        was_leader || self.post.role == Role::Leader
     }
 }
 

@@ -25,9 +25,9 @@ pub fn check_commit(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
 fn check_leader_commit(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let commit = case.post.commit;
     // A peer that became leader in this call has no acknowledgements yet.
-    let fresh = case.pre.role != Role::Leader || case.pre.term != case.post.term;
+    let is_new_leader = case.pre.role != Role::Leader || case.pre.term != case.post.term;
     let quorum = |voters: PeerSet| {
-        let others = if fresh {
+        let others = if is_new_leader {
             PeerSet::default()
         } else {
             case.view.leader_record.acked.peers_with_at_least(commit, voters)
@@ -71,8 +71,8 @@ fn check_follower_commit(settings: &RuleSettings, case: &Transition<'_>) -> Verd
     } else if let Some(read) = case.current_term_message(MessageType::MsgReadIndexResp) {
         // A read index is committed, and an entry of the leader's term there proves that the logs match.
         if case.view.log.term(read.index) == Some(read.term) { read.index } else { 0 }
-    } else if let Some(told) = commit_from_vote_message(case) {
-        told
+    } else if let Some(sender_commit) = commit_from_vote_message(case) {
+        sender_commit
     } else {
         matched.unwrap_or(0)
     };
@@ -102,8 +102,9 @@ fn commit_from_vote_message(case: &Transition<'_>) -> Option<u64> {
     use MessageType::{MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse};
     let votes = [MsgRequestVote, MsgRequestVoteResponse, MsgRequestPreVote, MsgRequestPreVoteResponse];
     let message = case.message().filter(|message| votes.contains(&message.msg_type()))?;
-    let holds = message.commit_term > 0 && case.view.log.term(message.commit) == Some(message.commit_term);
-    holds.then_some(message.commit)
+    let has_entry =
+        message.commit_term > 0 && case.view.log.term(message.commit) == Some(message.commit_term);
+    has_entry.then_some(message.commit)
 }
 
 /// Checks that a leader's match index for a follower does not exceed what that follower has

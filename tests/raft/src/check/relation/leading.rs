@@ -62,15 +62,15 @@ pub fn check_idle_leader(
     if status.commit == status.last.index || !view.leader_record.has_just_ticked {
         return Ok(());
     }
-    let held = |voter: u64| match voter == id {
+    let match_index = |voter: u64| match voter == id {
         true => status.last.index,
         false => core.progress(voter).map_or(0, |progress| progress.matched),
     };
-    let mut matched: Vec<Index> = view.group.voters.iter().map(held).collect();
+    let mut matched: Vec<Index> = view.group.voters.iter().map(match_index).collect();
     matched.sort_unstable_by(|a, b| b.cmp(a));
     let index = matched.get(matched.len() / 2).copied().unwrap_or(0);
-    let waits = index > status.commit && core.log_term(index) == Some(status.term);
-    settings.ensure(!waits, &rules::COMMITS, id, || {
+    let is_committable = index > status.commit && core.log_term(index) == Some(status.term);
+    settings.ensure(!is_committable, &rules::COMMITS, id, || {
         format!(
             "Peer {id} knows that a majority of the voters {} holds entry {index}, which is of its term, \
              but has not committed it at its next tick: {}",
@@ -84,13 +84,14 @@ fn check_contacts_members(settings: &RuleSettings, view: &PeerView, id: u64) -> 
     if !view.is_leader() {
         return Ok(());
     }
-    let most = u64::from(settings.heartbeat_ticks);
+    let ticks_max = u64::from(settings.heartbeat_ticks);
     let mut members = view.group.members().without(id).iter();
-    let forgotten = members.find(|&member| view.leader_record.ticks_since_sent.get(member) > most);
-    settings.ensure(forgotten.is_none(), &rules::MEMBERS_HEAR, id, || {
-        let member = forgotten.unwrap_or_default();
+    let uncontacted = members.find(|&member| view.leader_record.ticks_since_sent.get(member) > ticks_max);
+    settings.ensure(uncontacted.is_none(), &rules::MEMBERS_HEAR, id, || {
+        let member = uncontacted.unwrap_or_default();
         format!(
-            "The leader {id} has sent member {member} neither heartbeat nor append for {} ticks; heartbeat_ticks is {most}",
+            "The leader {id} has sent member {member} neither heartbeat nor append for {} ticks; \
+             heartbeat_ticks is {ticks_max}",
             view.leader_record.ticks_since_sent.get(member)
         )
     })

@@ -89,13 +89,13 @@ fn check_follower_append(
              conflict must be deleted, but the log still ends at {last}"
         ))
     })?;
-    let wrong = append.entries.iter().filter(|entry| (first..=last).contains(&entry.index));
-    let wrong = wrong.into_iter().find(|entry| case.core.log_term(entry.index) != Some(entry.term));
-    settings.ensure(wrong.is_none(), &rules::LOG_OWNED, case.id, || {
-        let (index, term) = wrong.map_or((0, 0), |entry| (entry.index, entry.term));
-        let found = describe_entry(index, case.core.log_term(index));
+    let mismatch = append.entries.iter().filter(|entry| (first..=last).contains(&entry.index));
+    let mismatch = mismatch.into_iter().find(|entry| case.core.log_term(entry.index) != Some(entry.term));
+    settings.ensure(mismatch.is_none(), &rules::LOG_OWNED, case.id, || {
+        let (index, term) = mismatch.map_or((0, 0), |entry| (entry.index, entry.term));
+        let entry_text = describe_entry(index, case.core.log_term(index));
         case.describe_failure(&format!(
-            "The append has the entry {index}@{term}, but afterwards the log has {found}"
+            "The append has the entry {index}@{term}, but afterwards the log has {entry_text}"
         ))
     })
 }

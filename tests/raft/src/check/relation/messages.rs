@@ -24,36 +24,36 @@ pub fn check_messages(
 ) -> Verdict {
     // A follower may forward proposals. The host drops them, as a network could.
     for message in ready.messages.iter().filter(|message| message.msg_type() != MessageType::MsgPropose) {
-        let mut says = SentMessage { settings, view, id, message };
-        says.check_well_formed()?;
+        let mut sent = SentMessage { settings, view, id, message };
+        sent.check_well_formed()?;
         match message.msg_type() {
             MessageType::MsgAppend => {
-                says.check_sender_is_leader()?;
-                says.check_append(history)?;
+                sent.check_sender_is_leader()?;
+                sent.check_append(history)?;
             }
             MessageType::MsgHeartbeat => {
-                says.check_sender_is_leader()?;
-                says.check_heartbeat()?;
+                sent.check_sender_is_leader()?;
+                sent.check_heartbeat()?;
             }
             MessageType::MsgSnapshot => {
-                says.check_sender_is_leader()?;
-                says.check_snapshot(history)?;
+                sent.check_sender_is_leader()?;
+                sent.check_snapshot(history)?;
             }
             MessageType::MsgTimeoutNow => {
-                says.check_sender_is_leader()?;
-                says.check_timeout_now()?;
+                sent.check_sender_is_leader()?;
+                sent.check_timeout_now()?;
             }
             MessageType::MsgRequestVote => {
-                says.check_vote_request()?;
+                sent.check_vote_request()?;
                 if !view.group.voters.contains(id) {
                     record_advisory(findings, &rules::VOTERS_CAMPAIGN, id, || {
-                        says.describe_failure("A peer that is not a voter campaigned")
+                        sent.describe_failure("A peer that is not a voter campaigned")
                     });
                 }
             }
-            MessageType::MsgRequestVoteResponse => says.check_vote_response()?,
-            MessageType::MsgAppendResponse => says.check_append_response()?,
-            MessageType::MsgTransferLeader => says.check_transfer_request()?,
+            MessageType::MsgRequestVoteResponse => sent.check_vote_response()?,
+            MessageType::MsgAppendResponse => sent.check_append_response()?,
+            MessageType::MsgTransferLeader => sent.check_transfer_request()?,
             _ => {}
         }
     }
@@ -69,13 +69,13 @@ struct SentMessage<'a> {
 }
 
 impl SentMessage<'_> {
-    fn ensure(&self, holds: bool, rule: &'static Rule, seen: impl FnOnce() -> String) -> Verdict {
-        self.settings.ensure(holds, rule, self.id, || self.describe_failure(&seen()))
+    fn ensure(&self, condition: bool, rule: &'static Rule, describe: impl FnOnce() -> String) -> Verdict {
+        self.settings.ensure(condition, rule, self.id, || self.describe_failure(&describe()))
     }
 
-    fn describe_failure(&self, what: &str) -> String {
+    fn describe_failure(&self, problem: &str) -> String {
         let SentMessage { view, message, .. } = self;
-        format!("{what}. Message: {}. Sender: {}", describe_message(message), describe_status(&view.now))
+        format!("{problem}. Message: {}. Sender: {}", describe_message(message), describe_status(&view.now))
     }
 
     /// Returns whether the message has the sender's current term, rather than being left over from an earlier
@@ -90,16 +90,16 @@ impl SentMessage<'_> {
         let kind = message.msg_type();
         let local = matches!(kind, MsgHup | MsgBeat | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum);
         self.ensure(!local, &rules::MESSAGE_FORM, || "The peer sent a local message type".to_owned())?;
-        let passed_on = matches!(kind, MsgTransferLeader | MsgReadIndex);
-        let addressed = message.to != 0 && message.to != id && (message.from == id || passed_on);
+        let is_forwarded = matches!(kind, MsgTransferLeader | MsgReadIndex);
+        let addressed = message.to != 0 && message.to != id && (message.from == id || is_forwarded);
         self.ensure(addressed, &rules::MESSAGE_FORM, || {
             format!("A message of peer {id} must have `from` = {id}, and another peer's id in `to`")
         })?;
         // Pre-vote requests and grants carry the next term, and a forwarded message may carry no term.
-        let other_term = passed_on || matches!(kind, MsgRequestPreVote | MsgRequestPreVoteResponse);
-        let was_in =
+        let other_term = is_forwarded || matches!(kind, MsgRequestPreVote | MsgRequestPreVoteResponse);
+        let is_known_term =
             message.term != 0 && (self.has_current_term() || view.term_record(message.term).is_some());
-        self.ensure(other_term || was_in, &rules::MESSAGE_FORM, || {
+        self.ensure(other_term || is_known_term, &rules::MESSAGE_FORM, || {
             format!(
                 "The message has term {}, but the sender has not been in that term since it started",
                 message.term
@@ -115,20 +115,24 @@ impl SentMessage<'_> {
 
     fn check_sender_is_leader(&self) -> Verdict {
         let Message { term, .. } = *self.message;
-        let leads = self.view.leader_record.term == term && term != 0;
+        let is_leader = self.view.leader_record.term == term && term != 0;
         // A peer may have led several terms since the last `Ready`, so consult its per-term history.
-        let led = || {
-            self.view.term_record(term).is_some_and(|note| note.last_id_at_campaign.is_some())
+        let campaigned_in_term = || {
+            self.view.term_record(term).is_some_and(|record| record.last_id_at_campaign.is_some())
                 && self.view.now.term > term
         };
-        self.ensure(leads || led(), &rules::LEADER_ONLY, || format!("The sender does not lead term {term}"))
+        self.ensure(is_leader || campaigned_in_term(), &rules::LEADER_ONLY, || {
+            format!("The sender does not lead term {term}")
+        })
     }
 
     fn check_append(&self, history: &mut GroupHistory) -> Verdict {
         let SentMessage { view, message, .. } = *self;
         let rule = &rules::APPEND_HONEST;
-        let own = message.commit <= view.now.commit;
-        self.ensure(own, rule, || "The message's commit index is beyond the sender's own".to_owned())?;
+        let is_commit_valid = message.commit <= view.now.commit;
+        self.ensure(is_commit_valid, rule, || {
+            "The message's commit index is beyond the sender's own".to_owned()
+        })?;
         for (entry, index) in message.entries.iter().zip(message.index + 1..) {
             self.ensure(entry.index == index && entry.term <= message.term, rule, || {
                 format!(
@@ -140,9 +144,9 @@ impl SentMessage<'_> {
         }
         let prev = LogId { term: message.log_term, index: message.index };
         if self.has_current_term() {
-            let known = view.log.term(prev.index);
-            let below = prev.index < view.log.base_index();
-            self.ensure(below || known == Some(prev.term), rule, || match known {
+            let prev_term = view.log.term(prev.index);
+            let is_compacted = prev.index < view.log.base_index();
+            self.ensure(is_compacted || prev_term == Some(prev.term), rule, || match prev_term {
                 Some(term) => format!(
                     "The append's `log_term` is wrong: the sender's entry at index {} has term {term}",
                     prev.index
@@ -156,8 +160,8 @@ impl SentMessage<'_> {
         let Some(mut digest) = history.prefix_digest(prev.index, prev.term) else { return Ok(()) };
         for entry in &message.entries {
             digest = chain(digest, entry);
-            let known = history.record_prefix_digest(entry.index, entry.term, digest);
-            self.ensure(known, rule, || {
+            let recorded_digest = history.record_prefix_digest(entry.index, entry.term, digest);
+            self.ensure(recorded_digest, rule, || {
                 format!(
                     "The message's entry at index {} differs from the entry in the sender's log",
                     entry.index
@@ -169,8 +173,8 @@ impl SentMessage<'_> {
 
     fn check_heartbeat(&self) -> Verdict {
         let SentMessage { view, message, .. } = *self;
-        let own = message.commit <= view.now.commit;
-        self.ensure(own, &rules::APPEND_HONEST, || {
+        let is_commit_valid = message.commit <= view.now.commit;
+        self.ensure(is_commit_valid, &rules::APPEND_HONEST, || {
             "The message's commit index is beyond the sender's own".to_owned()
         })?;
         if view.leader_record.term != message.term {
@@ -194,13 +198,13 @@ impl SentMessage<'_> {
         };
         let id = snapshot_id(snapshot);
         let committed = history.committed_entry(id.index);
-        let sound = committed.is_none_or(|entry| {
+        let matches_committed = committed.is_none_or(|entry| {
             entry.term == id.term && snapshot_digest(snapshot) == Some(entry.prefix_digest)
         });
         self.ensure((1..=view.now.commit).contains(&id.index), &rules::SNAPSHOT_SOUND, || {
             format!("The snapshot's index {} is not between 1 and the sender's commit index", id.index)
         })?;
-        self.ensure(sound, &rules::SNAPSHOT_SOUND, || {
+        self.ensure(matches_committed, &rules::SNAPSHOT_SOUND, || {
             format!("The snapshot {}", describe_invalid_snapshot(id, committed.map_or(0, |entry| entry.term)))
         })
     }
@@ -222,14 +226,14 @@ impl SentMessage<'_> {
 
     fn check_vote_request(&self) -> Verdict {
         let SentMessage { view, message, .. } = *self;
-        let note = view.term_record(message.term);
-        let Some(last) = note.and_then(|note| note.last_id_at_campaign) else {
+        let record = view.term_record(message.term);
+        let Some(last) = record.and_then(|record| record.last_id_at_campaign) else {
             return self.ensure(false, &rules::REQUEST_HONEST, || {
                 format!("The sender is not a candidate in term {}", message.term)
             });
         };
-        let honest = (message.index, message.log_term) == (last.index, last.term);
-        self.ensure(honest, &rules::REQUEST_HONEST, || {
+        let names_last_entry = (message.index, message.log_term) == (last.index, last.term);
+        self.ensure(names_last_entry, &rules::REQUEST_HONEST, || {
             format!(
                 "The vote request names the wrong last entry: the log ended with {}@{} (index@term) when \
                  the sender campaigned",
@@ -243,7 +247,7 @@ impl SentMessage<'_> {
         if message.reject {
             return Ok(());
         }
-        let vote = view.term_record(message.term).map_or(0, |note| note.vote);
+        let vote = view.term_record(message.term).map_or(0, |record| record.vote);
         self.ensure(vote == message.to, &rules::ONE_VOTE, || {
             format!(
                 "The message grants the vote of term {} to {}, but the peer voted for {vote}",
@@ -257,12 +261,12 @@ impl SentMessage<'_> {
         if message.reject {
             return Ok(());
         }
-        let proved =
-            view.term_record(message.term).map_or(0, |note| note.proven_match_index).max(view.now.commit);
-        self.ensure(message.index <= proved, &rules::ACK_PROVED, || {
+        let proven_match =
+            view.term_record(message.term).map_or(0, |record| record.proven_match_index).max(view.now.commit);
+        self.ensure(message.index <= proven_match, &rules::ACK_PROVED, || {
             format!(
                 "The sender acknowledges too much: its log (last index {}) is known to match the log of the \
-                 leader of term {} only up to index {proved}",
+                 leader of term {} only up to index {proven_match}",
                 view.now.last.index, message.term
             )
         })

@@ -79,8 +79,8 @@ fn may_require_action(input: Input<'_>) -> bool {
 
 fn check_stale_message(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let stale = case.message().is_some_and(|message| message.term != 0 && message.term < case.pre.term);
-    let holds = !stale || (case.pre == case.post && case.log_change == Change::None);
-    settings.ensure(holds, &rules::STALE_IGNORED, case.id, || {
+    let is_legal = !stale || (case.pre == case.post && case.log_change == Change::None);
+    settings.ensure(is_legal, &rules::STALE_IGNORED, case.id, || {
         case.describe_failure("A message of an older term changed the peer's state")
     })
 }
@@ -90,9 +90,10 @@ fn check_conf_change(settings: &RuleSettings, case: &Transition<'_>) -> Verdict 
     let (before, after) = (case.pre_group, case.view.group);
     // If a snapshot arrived after the entry was returned for applying, its membership already includes this
     // change.
-    let is_overtaken = index < case.pre.first_index;
-    let holds = if is_overtaken { after == before } else { is_result_of_conf_change(before, change, after) };
-    settings.ensure(holds, &rules::ONE_CONF_CHANGE, case.id, || {
+    let is_in_snapshot = index < case.pre.first_index;
+    let is_legal =
+        if is_in_snapshot { after == before } else { is_result_of_conf_change(before, change, after) };
+    settings.ensure(is_legal, &rules::ONE_CONF_CHANGE, case.id, || {
         case.describe_failure(&format!(
             "The membership changed in a way that this call does not allow. The voters were {} and the \
              learners {}; now they are {} and {}",
@@ -114,8 +115,8 @@ fn is_result_of_conf_change(before: Group, change: &ConfChange, after: Group) ->
         }
         ConfChangeType::RemoveNode => {
             // A peer may refuse to remove the last voter.
-            let is_refused = voters == PeerSet::default().with(peer) && after == before;
-            is_refused || after == Group { voters: voters.without(peer), learners: learners.without(peer) }
+            let is_rejected = voters == PeerSet::default().with(peer) && after == before;
+            is_rejected || after == Group { voters: voters.without(peer), learners: learners.without(peer) }
         }
         ConfChangeType::AddLearnerNode => {
             let demoted = Group { voters: voters.without(peer), learners: learners.with(peer) };
@@ -130,8 +131,8 @@ fn check_proposal(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
         return Ok(());
     }
     if case.is_rejected {
-        let untouched = case.pre == case.post && case.log_change == Change::None;
-        settings.ensure(untouched, &rules::PROPOSAL, case.id, || {
+        let is_unchanged = case.pre == case.post && case.log_change == Change::None;
+        settings.ensure(is_unchanged, &rules::PROPOSAL, case.id, || {
             case.describe_failure("A rejected proposal changed the peer's state")
         })?;
         return settings.ensure(!must_accept_proposal(case), &rules::PROPOSAL, case.id, || {
@@ -148,14 +149,15 @@ fn check_proposal(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
 /// Returns whether the peer has no legal reason to reject the proposal.
 fn must_accept_proposal(case: &Transition<'_>) -> bool {
     let (pre, view) = (case.pre, case.view);
-    let serves = pre.role == Role::Leader && pre.transferee == NONE && view.group.voters.contains(case.id);
-    let Input::ProposeConfChange(change) = case.input else { return serves };
+    let is_active_leader =
+        pre.role == Role::Leader && pre.transferee == NONE && view.group.voters.contains(case.id);
+    let Input::ProposeConfChange(change) = case.input else { return is_active_leader };
     // Entries that no `Ready` has returned yet may contain another change. A new leader may also wait until
     // an entry of its own term is applied.
-    let known =
+    let has_applied_in_term =
         view.ready_record.unstable_from.1 == CLEAN && case.core.log_term(pre.applied) == Some(pre.term);
     let pending = view.conf_changes.iter().any(|&index| index > pre.applied);
     let demotes =
         change.change_type() == ConfChangeType::AddLearnerNode && view.group.voters.contains(change.node_id);
-    serves && known && !pending && !demotes
+    is_active_leader && has_applied_in_term && !pending && !demotes
 }

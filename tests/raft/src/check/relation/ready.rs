@@ -12,7 +12,7 @@ use crate::disk::{chain, snapshot_digest, snapshot_id};
 
 /// The role and leader that the application assumes for a peer until a `Ready` reports them: a follower
 /// without a leader.
-const START: SoftState = SoftState { leader_id: NONE, role: Role::Follower };
+const INITIAL_SOFT_STATE: SoftState = SoftState { leader_id: NONE, role: Role::Follower };
 
 fn hard_state(status: &Status) -> HardState {
     HardState { term: status.term, vote: status.vote, commit: status.commit }
@@ -22,44 +22,48 @@ fn soft_state(status: &Status) -> SoftState {
     SoftState { leader_id: status.leader_id, role: status.role }
 }
 
-fn ensure(settings: &RuleSettings, holds: bool, id: u64, seen: impl FnOnce() -> String) -> Verdict {
-    settings.ensure(holds, &rules::READY, id, || format!("Peer {id}: {}", seen()))
+fn ensure(settings: &RuleSettings, condition: bool, id: u64, describe: impl FnOnce() -> String) -> Verdict {
+    settings.ensure(condition, &rules::READY, id, || format!("Peer {id}: {}", describe()))
 }
 
 /// Checks that no work is pending when `has_ready()` returns false.
 pub fn check_no_pending_work(settings: &RuleSettings, view: &PeerView, id: u64, status: &Status) -> Verdict {
-    let handed = &view.ready_record;
-    if handed.is_outstanding {
+    let reported = &view.ready_record;
+    if reported.is_outstanding {
         return Ok(());
     }
-    let unsaid = |what: &str| format!("has_ready() is false, although {what}");
+    let describe_missing = |reason: &str| format!("has_ready() is false, although {reason}");
     let hard = hard_state(status);
-    let vote_changed = (hard.term, hard.vote) != (handed.hard_state.term, handed.hard_state.vote);
-    let changed = vote_changed || (hard.commit != handed.hard_state.commit && !handed.is_first_ready);
+    let vote_changed = (hard.term, hard.vote) != (reported.hard_state.term, reported.hard_state.vote);
+    let changed = vote_changed || (hard.commit != reported.hard_state.commit && !reported.is_first_ready);
     ensure(settings, !changed, id, || {
-        unsaid(&format!(
+        describe_missing(&format!(
             "the hard state (term, vote and commit index) changed from {:?} to {hard:?}",
-            handed.hard_state
+            reported.hard_state
         ))
     })?;
     let soft = soft_state(status);
-    let known = handed.soft_state.unwrap_or(START);
-    ensure(settings, soft == known, id, || {
-        unsaid(&format!("the soft state (leader and role) changed from {known:?} to {soft:?}"))
+    let last_soft_state = reported.soft_state.unwrap_or(INITIAL_SOFT_STATE);
+    ensure(settings, soft == last_soft_state, id, || {
+        describe_missing(&format!(
+            "the soft state (leader and role) changed from {last_soft_state:?} to {soft:?}"
+        ))
     })?;
-    ensure(settings, handed.snapshot.is_none(), id, || unsaid("a snapshot waits to be installed"))?;
-    ensure(settings, handed.unstable_from.1 == CLEAN, id, || {
-        unsaid(&format!(
+    ensure(settings, reported.snapshot.is_none(), id, || {
+        describe_missing("a snapshot waits to be installed")
+    })?;
+    ensure(settings, reported.unstable_from.1 == CLEAN, id, || {
+        describe_missing(&format!(
             "the entries from index {} on have not been returned for persisting",
-            handed.unstable_from.1
+            reported.unstable_from.1
         ))
     })?;
     // A core may hold back committed entries until the earlier ones are applied.
-    let pending = status.commit > handed.committed && status.applied == handed.committed;
+    let pending = status.commit > reported.committed && status.applied == reported.committed;
     ensure(settings, !pending, id, || {
-        unsaid(&format!(
+        describe_missing(&format!(
             "entries up to index {} are committed, but were returned for applying only up to {}",
-            status.commit, handed.committed
+            status.commit, reported.committed
         ))
     })
 }
@@ -74,42 +78,43 @@ pub fn check_soft_and_hard_state(
     ready: &Ready,
     findings: &mut Vec<Violation>,
 ) -> Verdict {
-    let handed = &mut view.ready_record;
-    ensure(settings, !handed.is_outstanding, id, || {
+    let reported = &mut view.ready_record;
+    ensure(settings, !reported.is_outstanding, id, || {
         "two Readys are outstanding at once (a bug in the test harness)".to_owned()
     })?;
     let (hard, soft) = (hard_state(&view.now), soft_state(&view.now));
-    let before = handed.hard_state;
+    let before = reported.hard_state;
     let vote_changed = (hard.term, hard.vote) != (before.term, before.vote);
     let changed = hard != before;
     // At the start, the commit index may be that of the snapshot rather than the one on disk.
-    let spoken = match ready.hard_state {
-        Some(said) => said == hard,
-        None => !changed || (handed.is_first_ready && !vote_changed),
+    let is_reported = match ready.hard_state {
+        Some(in_ready) => in_ready == hard,
+        None => !changed || (reported.is_first_ready && !vote_changed),
     };
-    ensure(settings, spoken, id, || {
+    ensure(settings, is_reported, id, || {
         format!(
             "The Ready's hard_state is {:?}, but should be {:?}: the last reported one was {before:?}",
             ready.hard_state,
             changed.then_some(hard)
         )
     })?;
-    handed.hard_state = hard;
-    let known = handed.soft_state.unwrap_or(START);
-    let spoken = match ready.soft_state {
-        Some(said) => said == soft,
-        None => soft == known,
+    reported.hard_state = hard;
+    let last_soft_state = reported.soft_state.unwrap_or(INITIAL_SOFT_STATE);
+    let is_reported = match ready.soft_state {
+        Some(in_ready) => in_ready == soft,
+        None => soft == last_soft_state,
     };
-    ensure(settings, spoken, id, || {
+    ensure(settings, is_reported, id, || {
         format!(
-            "The Ready's soft_state is {:?}, but should be {:?}: the last reported one was {known:?}",
+            "The Ready's soft_state is {:?}, but should be {:?}: the last reported one was \
+             {last_soft_state:?}",
             ready.soft_state,
-            (soft != known).then_some(soft)
+            (soft != last_soft_state).then_some(soft)
         )
     })?;
-    handed.soft_state = Some(soft);
-    let needed = vote_changed || !ready.entries.is_empty() || ready.snapshot.is_some();
-    settings.ensure(ready.must_sync || !needed, &rules::MUST_SYNC, id, || {
+    reported.soft_state = Some(soft);
+    let needs_sync = vote_changed || !ready.entries.is_empty() || ready.snapshot.is_some();
+    settings.ensure(ready.must_sync || !needs_sync, &rules::MUST_SYNC, id, || {
         format!(
             "Peer {id}: must_sync is false, although the Ready needs an fsync (term or vote changed: \
              {vote_changed}; {} entries; a snapshot: {})",
@@ -117,13 +122,13 @@ pub fn check_soft_and_hard_state(
             ready.snapshot.is_some()
         )
     })?;
-    if ready.must_sync && !needed {
+    if ready.must_sync && !needs_sync {
         record_advisory(findings, &rules::SYNC_NEEDED, id, || {
             format!("Peer {id} sets must_sync, although at most the commit index has changed")
         });
     }
-    let reports_start = handed.is_first_ready && (ready.hard_state.is_some() || ready.soft_state.is_some());
-    let idle = !changed && soft == known && !reports_start && ready.snapshot.is_none();
+    let reports_start = reported.is_first_ready && (ready.hard_state.is_some() || ready.soft_state.is_some());
+    let idle = !changed && soft == last_soft_state && !reports_start && ready.snapshot.is_none();
     let idle = idle && ready.entries.is_empty() && ready.messages.is_empty();
     let idle = idle && ready.committed_entries.is_empty() && ready.read_states.is_empty();
     ensure(settings, !idle, id, || {
@@ -135,25 +140,25 @@ pub fn check_soft_and_hard_state(
 /// snapshot is pending.
 pub fn check_snapshot(settings: &RuleSettings, view: &mut PeerView, id: u64, ready: &Ready) -> Verdict {
     let expected = view.ready_record.snapshot.take();
-    let said = ready.snapshot.as_ref().map(snapshot_id);
-    ensure(settings, said == expected, id, || match (said, expected) {
-        (None, Some(at)) => {
+    let ready_snapshot_id = ready.snapshot.as_ref().map(snapshot_id);
+    ensure(settings, ready_snapshot_id == expected, id, || match (ready_snapshot_id, expected) {
+        (None, Some(snapshot_at)) => {
             format!(
                 "the snapshot at {}@{} (index@term) was accepted, but is not in the Ready",
-                at.index, at.term
+                snapshot_at.index, snapshot_at.term
             )
         }
-        (Some(at), None) => {
+        (Some(snapshot_at), None) => {
             format!(
                 "the Ready has a snapshot at {}@{} (index@term), although none is pending",
-                at.index, at.term
+                snapshot_at.index, snapshot_at.term
             )
         }
-        _ => format!("the Ready has the snapshot {said:?}, but {expected:?} was accepted"),
+        _ => format!("the Ready has the snapshot {ready_snapshot_id:?}, but {expected:?} was accepted"),
     })?;
     let chain = view.log.prefix_digest(view.log.base_index());
-    let same = ready.snapshot.as_ref().is_none_or(|snapshot| snapshot_digest(snapshot) == chain);
-    settings.ensure(same, &rules::SNAPSHOT_SOUND, id, || {
+    let digest_matches = ready.snapshot.as_ref().is_none_or(|snapshot| snapshot_digest(snapshot) == chain);
+    settings.ensure(digest_matches, &rules::SNAPSHOT_SOUND, id, || {
         format!("Peer {id}: the snapshot's data is not what was received")
     })
 }
@@ -206,8 +211,8 @@ pub fn check_entries(
         if let Some(before) = digest {
             let after = chain(before, entry);
             view.log.set_prefix_digest(index, after);
-            let known = history.record_prefix_digest(index, entry.term, after);
-            settings.ensure(known, &rules::LOG_MATCHING, id, || {
+            let recorded_digest = history.record_prefix_digest(index, entry.term, after);
+            settings.ensure(recorded_digest, &rules::LOG_MATCHING, id, || {
                 format!(
                     "Peer {id} has an entry at index {index} of term {}, but its log up to there differs \
                      from another log with the same index and term",
@@ -256,11 +261,11 @@ pub fn check_committed_entries(
         })?;
         let at = LogId { term: entry.term, index: entry.index };
         let before = view.log.prefix_digest(next - 1).or_else(|| view.log.prefix_digest(next).map(|_| 0));
-        let same = match (before, view.log.prefix_digest(next)) {
+        let digest_matches = match (before, view.log.prefix_digest(next)) {
             (Some(before), Some(after)) if next > view.log.base_index() => chain(before, entry) == after,
             _ => view.log.term(next).is_none_or(|term| term == at.term),
         };
-        ensure(settings, same, id, || {
+        ensure(settings, digest_matches, id, || {
             let difference = match view.log.term(next) {
                 Some(term) if term != at.term => format!("which has term {term}"),
                 _ => "which has other data".to_owned(),

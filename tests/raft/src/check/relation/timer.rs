@@ -9,7 +9,7 @@ use crate::check::view::PeerView;
 use crate::core::Input;
 
 /// A tick count larger than any run's. It marks an election timer whose last reset the checker does not know.
-const LONG_AGO: u32 = u32::MAX / 2;
+const UNKNOWN_RESET_TICKS: u32 = u32::MAX / 2;
 
 /// Returns the longest election timeout that the rules and the tests accept. The convention is at most
 /// `2 * election_ticks`.
@@ -34,8 +34,8 @@ pub fn check_election_timer(settings: &RuleSettings, case: &Transition<'_>) -> V
             ))
         });
     }
-    let waits = matches!(post.role, Role::Follower | Role::Candidate) && is_promotable(case.view, post);
-    settings.ensure(!waits || timers.since_allowed_reset <= high, &rules::ELECTION_TIMER, case.id, || {
+    let is_waiting = matches!(post.role, Role::Follower | Role::Candidate) && is_promotable(case.view, post);
+    settings.ensure(!is_waiting || timers.since_allowed_reset <= high, &rules::ELECTION_TIMER, case.id, || {
         case.describe_failure(&format!(
             "The peer has not campaigned for {} ticks, and nothing happened that would restart its timer; election_ticks is {low}",
             timers.since_allowed_reset
@@ -62,28 +62,28 @@ pub fn update_timers(view: &mut PeerView, input: Input<'_>, pre: &Status, post: 
     let changed =
         (pre.term, pre.role, pre.leader_id, pre.vote) != (post.term, post.role, post.leader_id, post.vote);
     let mut reset = false;
-    let mut excuse = changed;
+    let mut may_reset = changed;
     match input {
         Input::Tick => reset = started_campaign(pre, post),
         // A pre-vote that the caller requested is not an election, so the timer may keep running.
         Input::Campaign => reset = started_campaign(pre, post) && post.role == Role::Candidate,
         Input::Step(message) => {
-            let of_leader =
+            let is_from_leader =
                 message.term == post.term && message.from == post.leader_id && post.role == Role::Follower;
             let kind = message.msg_type();
             match kind {
                 MessageType::MsgHeartbeat | MessageType::MsgAppend => {
-                    let followed = pre.role == Role::Follower
+                    let has_same_leader = pre.role == Role::Follower
                         && (pre.term, pre.leader_id) == (post.term, post.leader_id);
-                    reset = of_leader && followed;
-                    excuse |= of_leader;
+                    reset = is_from_leader && has_same_leader;
+                    may_reset |= is_from_leader;
                 }
                 MessageType::MsgRequestVote => {
-                    excuse |= message.term == post.term && post.vote == message.from;
+                    may_reset |= message.term == post.term && post.vote == message.from;
                 }
                 // These messages can start a campaign without any tick.
-                MessageType::MsgTimeoutNow | MessageType::MsgRequestPreVoteResponse => excuse = true,
-                _ => excuse |= of_leader,
+                MessageType::MsgTimeoutNow | MessageType::MsgRequestPreVoteResponse => may_reset = true,
+                _ => may_reset |= is_from_leader,
             }
         }
         _ => {}
@@ -93,9 +93,9 @@ pub fn update_timers(view: &mut PeerView, input: Input<'_>, pre: &Status, post: 
         timers.since_required_reset = 0;
     } else if pre.role == Role::Leader && post.role != Role::Leader {
         // A leader's election timer is stopped or serves another purpose.
-        timers.since_required_reset = LONG_AGO;
+        timers.since_required_reset = UNKNOWN_RESET_TICKS;
     }
-    if excuse || reset || !is_promotable(view, post) {
+    if may_reset || reset || !is_promotable(view, post) {
         view.timers.since_allowed_reset = 0;
     }
 }

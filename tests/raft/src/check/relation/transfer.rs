@@ -17,8 +17,8 @@ pub fn check_transfer(settings: &RuleSettings, case: &Transition<'_>) -> Verdict
     if target == NONE {
         return Ok(());
     }
-    let ensure = |holds: bool, seen: &str| {
-        settings.ensure(holds, &rules::TRANSFER, case.id, || {
+    let ensure = |condition: bool, seen: &str| {
+        settings.ensure(condition, &rules::TRANSFER, case.id, || {
             case.describe_failure(&format!("The leader transfer to {target} {seen}"))
         })
     };
@@ -60,8 +60,8 @@ fn check_transferee_change(settings: &RuleSettings, case: &Transition<'_>) -> Ve
     }
     if let Some(requested) = requested_transferee(case.input, case.pre.term) {
         let started = if requested != case.id && voters.contains(requested) { requested } else { NONE };
-        let holds = after == started || (before != NONE && after == before);
-        return settings.ensure(holds, &rules::TRANSFER, case.id, || {
+        let is_legal = after == started || (before != NONE && after == before);
+        return settings.ensure(is_legal, &rules::TRANSFER, case.id, || {
             case.describe_failure(&format!(
                 "The transfer target was {before} (0: none). After a request to transfer to {requested}, it is \
                  {after} instead of {started}; the voters are {voters}"

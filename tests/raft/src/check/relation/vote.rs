@@ -14,15 +14,15 @@ pub fn check_vote(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     if (pre.term, pre.vote) == (post.term, post.vote) {
         return Ok(());
     }
-    let given = pre.term == post.term && pre.vote != NONE;
-    settings.ensure(!given, &rules::ONE_VOTE, case.id, || {
-        let whom = if post.vote == NONE {
+    let had_voted = pre.term == post.term && pre.vote != NONE;
+    settings.ensure(!had_voted, &rules::ONE_VOTE, case.id, || {
+        let change_text = if post.vote == NONE {
             "was withdrawn".to_owned()
         } else {
             format!("was also granted to {}", post.vote)
         };
         case.describe_failure(&format!(
-            "The vote of term {}, which was granted to {}, {whom}",
+            "The vote of term {}, which was granted to {}, {change_text}",
             post.term, pre.vote
         ))
     })?;

@@ -17,9 +17,9 @@ const FIRST_START: Promise = Promise::new(
 pub fn starts_as_follower() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     let (status, sent) = (peer.status(), peer.take_messages());
-    let fresh =
+    let is_initial_state =
         status.role == Role::Follower && (status.term, status.vote, status.leader_id) == (0, NONE, NONE);
-    ensure!(FIRST_START, fresh, "{}", peer.describe());
+    ensure!(FIRST_START, is_initial_state, "{}", peer.describe());
     ensure!(FIRST_START, sent.is_empty(), "the peer sent {}", msg::describe_all(&sent));
     Ok(())
 }
@@ -27,7 +27,7 @@ pub fn starts_as_follower() -> Check {
 /// > A peer that restarts is also a follower, with the term and the vote that it had persisted.
 ///
 /// > A peer grants at most one vote per term, first come, first served (§5.2).
-const RESTORES: Promise = Promise::new(
+const RESTORES_TERM_AND_VOTE: Promise = Promise::new(
     "§5.2, figure 2, 2a-election.md#start, 2a-election.md#votes",
     "currentTerm and votedFor are persistent: a restarted peer has the term and the vote that are on its \
      disk",
@@ -38,18 +38,18 @@ const RESTORES: Promise = Promise::new(
 pub fn restart_keeps_term_and_vote() -> Check {
     let mut peer = Setup::bare(1, 3).hard(5, 2, 0).start()?;
     let status = peer.status();
-    ensure!(RESTORES, status.role == Role::Follower, "after a restart {}", peer.describe());
+    ensure!(RESTORES_TERM_AND_VOTE, status.role == Role::Follower, "after a restart {}", peer.describe());
     ensure!(
-        RESTORES,
+        RESTORES_TERM_AND_VOTE,
         (status.term, status.vote) == (5, 2),
         "the disk holds term 5 and a vote for 2, but {}",
         peer.describe()
     );
     peer.receive(msg::vote(3, 1, 5, msg::at(0, 0)))?;
     let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-    let granted = sent.iter().any(|answer| !answer.reject);
+    let granted = sent.iter().any(|response| !response.reject);
     ensure!(
-        RESTORES,
+        RESTORES_TERM_AND_VOTE,
         !granted,
         "the peer voted for candidate 2 before the restart, and then sent {}",
         msg::describe_all(&sent)
@@ -80,7 +80,7 @@ pub fn vote_survives_a_crash() -> Check {
     let mut peer = peer.restart()?;
     peer.receive(msg::vote(3, 1, 4, msg::at(0, 0)))?;
     let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-    let granted = sent.iter().any(|answer| !answer.reject);
+    let granted = sent.iter().any(|response| !response.reject);
     ensure!(
         VOTE_STORED,
         !granted,
@@ -113,17 +113,17 @@ pub fn campaign_asks_everybody() -> Check {
         let mut peer = Setup::bare(1, voters).hard(6, 2, 0).start()?;
         peer.campaign()?;
         let (status, sent) = (peer.status(), peer.take_messages_of_type(MsgRequestVote));
-        let stands =
+        let is_candidate =
             status.role == Role::Candidate && (status.term, status.vote, status.leader_id) == (7, 1, NONE);
-        ensure!(CAMPAIGN, stands, "the peer campaigned while in term 6; now {}", peer.describe());
-        let mut asked: Vec<PeerId> = sent.iter().map(|request| request.to).collect();
-        asked.sort_unstable();
-        asked.dedup();
+        ensure!(CAMPAIGN, is_candidate, "the peer campaigned while in term 6; now {}", peer.describe());
+        let mut recipients: Vec<PeerId> = sent.iter().map(|request| request.to).collect();
+        recipients.sort_unstable();
+        recipients.dedup();
         let expected: Vec<PeerId> = (2..=voters).collect();
         ensure!(
             CAMPAIGN,
-            asked == expected,
-            "peer 1 of {voters} requested votes from {asked:?} instead of {expected:?}"
+            recipients == expected,
+            "peer 1 of {voters} requested votes from {recipients:?} instead of {expected:?}"
         );
         let own_term = sent.iter().all(|request| request.term == 7 && request.from == 1);
         ensure!(CAMPAIGN, own_term, "candidate 1 of term 7 sent {}", msg::describe_all(&sent));
@@ -155,8 +155,8 @@ fn role_after_votes(voters: u64, granted: u64) -> Check<Role> {
 pub fn majority_wins() -> Check {
     for voters in 1..=7 {
         for granted in 0..voters {
-            let wins = granted + 1 > voters / 2;
-            let expected = if wins { Role::Leader } else { Role::Candidate };
+            let should_win = granted + 1 > voters / 2;
+            let expected = if should_win { Role::Leader } else { Role::Candidate };
             let role = role_after_votes(voters, granted)?;
             let votes = granted + 1;
             ensure!(
@@ -171,7 +171,7 @@ pub fn majority_wins() -> Check {
 }
 
 /// > In a group of one, its own vote is a majority.
-const ALONE: Promise = Promise::new(
+const SINGLE_VOTER_WINS: Promise = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "a peer that is alone in its group is a majority: it becomes leader as soon as it campaigns",
     "a group of one could never serve clients",
@@ -182,16 +182,16 @@ pub fn single_peer_leads_at_once() -> Check {
     let mut peer = Setup::bare(1, 1).start()?;
     peer.tick_until_campaign()?;
     let status = peer.status();
-    let leads = status.role == Role::Leader && (status.term, status.leader_id) == (1, 1);
+    let is_leader = status.role == Role::Leader && (status.term, status.leader_id) == (1, 1);
     ensure!(
-        ALONE,
-        leads,
+        SINGLE_VOTER_WINS,
+        is_leader,
         "the only voter's election timeout passed, so it should lead term 1; state now: {}",
         peer.describe()
     );
     let sent = peer.take_messages();
     ensure!(
-        ALONE,
+        SINGLE_VOTER_WINS,
         sent.is_empty(),
         "the group has no other member, but the peer sent {}",
         msg::describe_all(&sent)
@@ -200,7 +200,7 @@ pub fn single_peer_leads_at_once() -> Check {
 }
 
 /// > It wins with a majority of all voters, not merely of those that responded.
-const REFUSED: Promise = Promise::new(
+const REJECTIONS_DO_NOT_COUNT: Promise = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "a rejected vote does not count for the candidate, whatever the number of responses",
     "two leaders could be elected in one term",
@@ -214,16 +214,21 @@ pub fn refusals_do_not_count() -> Check {
     for voter in [2, 3, 4, 5] {
         peer.receive(msg::refuse(voter, 1, 1))?;
         let ok = peer.role() != Role::Leader && peer.term() == 1 && peer.status().leader_id == NONE;
-        ensure!(REFUSED, ok, "voter {voter} rejected the vote request; state now: {}", peer.describe());
+        ensure!(
+            REJECTIONS_DO_NOT_COUNT,
+            ok,
+            "voter {voter} rejected the vote request; state now: {}",
+            peer.describe()
+        );
     }
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaign()?;
-    let answers = [msg::refuse(2, 1, 1), msg::grant(3, 1, 1), msg::refuse(4, 1, 1)];
-    for answer in answers {
-        peer.receive(answer)?;
+    let responses = [msg::refuse(2, 1, 1), msg::grant(3, 1, 1), msg::refuse(4, 1, 1)];
+    for response in responses {
+        peer.receive(response)?;
     }
     ensure!(
-        REFUSED,
+        REJECTIONS_DO_NOT_COUNT,
         peer.role() != Role::Leader,
         "the candidate has only 2 of 5 votes, and must not lead; state now: {}",
         peer.describe()
@@ -234,7 +239,7 @@ pub fn refusals_do_not_count() -> Check {
 /// > A single rejection does not end the campaign while a majority is still possible.
 ///
 /// > It wins with a majority of all voters, not merely of those that responded.
-const GOES_ON: Promise = Promise::new(
+const WINS_DESPITE_REJECTION: Promise = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "one rejection does not lose an election: a candidate wins as soon as a majority has granted its vote",
     "a single peer that voted for another candidate could prevent any leader from being elected",
@@ -249,17 +254,17 @@ pub fn refusal_is_no_defeat() -> Check {
         for first_grants in [0, 1] {
             let mut peer = Setup::bare(1, voters).start()?;
             peer.campaign()?;
-            let refusals = voters - majority;
+            let rejections = voters - majority;
             for (nth, voter) in (2..=voters).enumerate() {
-                let refuses = (first_grants..first_grants + refusals).contains(&(nth as u64));
-                let answer = if refuses { msg::refuse(voter, 1, 1) } else { msg::grant(voter, 1, 1) };
-                peer.receive(answer)?;
+                let rejects = (first_grants..first_grants + rejections).contains(&(nth as u64));
+                let response = if rejects { msg::refuse(voter, 1, 1) } else { msg::grant(voter, 1, 1) };
+                peer.receive(response)?;
             }
-            let leads = peer.role() == Role::Leader && peer.term() == 1;
+            let is_leader = peer.role() == Role::Leader && peer.term() == 1;
             ensure!(
-                GOES_ON,
-                leads,
-                "{refusals} of {voters} voters rejected the request, and all others granted their votes; \
+                WINS_DESPITE_REJECTION,
+                is_leader,
+                "{rejections} of {voters} voters rejected the request, and all others granted their votes; \
                  state now: {}",
                 peer.describe()
             );
@@ -269,7 +274,7 @@ pub fn refusal_is_no_defeat() -> Check {
 }
 
 /// > Each voter counts once, even if its response is duplicated.
-const ONE_EACH: Promise = Promise::new(
+const GRANT_COUNTS_ONCE: Promise = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "each member has one vote in a term: the same grant received twice counts once",
     "the network may deliver a message twice; a candidate would lead without a majority",
@@ -283,14 +288,14 @@ pub fn repeated_grant_counts_once() -> Check {
         peer.receive(msg::grant(2, 1, 1))?;
     }
     ensure!(
-        ONE_EACH,
+        GRANT_COUNTS_ONCE,
         peer.role() == Role::Candidate,
         "the same vote from peer 2 arrived three times, in a group of 5; state now: {}",
         peer.describe()
     );
     peer.receive(msg::grant(3, 1, 1))?;
     ensure!(
-        ONE_EACH,
+        GRANT_COUNTS_ONCE,
         peer.role() == Role::Leader,
         "peers 2 and 3 granted their votes, in a group of 5; state now: {}",
         peer.describe()
@@ -299,7 +304,7 @@ pub fn repeated_grant_counts_once() -> Check {
 }
 
 /// > A peer that is not a voter of the group never campaigns, and its vote is not counted.
-const STRANGERS: Promise = Promise::new(
+const ONLY_MEMBERS_VOTE: Promise = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "only members of the group have a vote",
     "removed peers could elect a leader without a majority of the group",
@@ -309,11 +314,11 @@ const STRANGERS: Promise = Promise::new(
 pub fn strangers_have_no_vote() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaign()?;
-    for stranger in [7, 8, 9] {
-        peer.receive(msg::grant(stranger, 1, 1))?;
+    for non_member in [7, 8, 9] {
+        peer.receive(msg::grant(non_member, 1, 1))?;
     }
     ensure!(
-        STRANGERS,
+        ONLY_MEMBERS_VOTE,
         peer.role() == Role::Candidate,
         "the non-members 7, 8 and 9 granted their votes, but the members are 1 to 3; state now: {}",
         peer.describe()
@@ -338,10 +343,10 @@ pub fn non_member_never_campaigns() -> Check {
         peer.answer = peer.call().campaign();
         peer.handle_readys()?;
         let status = peer.status();
-        let quiet = status.role == Role::Follower && status.term == 0;
+        let is_still_follower = status.role == Role::Follower && status.term == 0;
         ensure!(
             NOT_A_MEMBER,
-            quiet,
+            is_still_follower,
             "the members are {voters:?}, and the non-member got 60 ticks, and was then told to campaign; state now: {}",
             peer.describe()
         );
@@ -360,7 +365,7 @@ pub fn non_member_never_campaigns() -> Check {
 ///
 /// > To campaign, a peer enters the next term, votes for itself, and sends a vote request to every other
 /// > voter.
-const AGAIN: Promise = Promise::new(
+const RETRIES_ELECTION: Promise = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "a candidate that neither wins nor learns of a winner times out, and starts a new election in the next \
      term",
@@ -375,24 +380,29 @@ pub fn candidate_tries_again() -> Check {
     for term in 2..5 {
         peer.tick_until_campaign()?;
         let status = peer.status();
-        let stands = status.role == Role::Candidate && (status.term, status.vote) == (term, 1);
+        let is_candidate = status.role == Role::Candidate && (status.term, status.vote) == (term, 1);
         ensure!(
-            AGAIN,
-            stands,
+            RETRIES_ELECTION,
+            is_candidate,
             "the campaign of term {} got no responses; state now: {}",
             term - 1,
             peer.describe()
         );
-        let asked = peer.take_messages_of_type(MsgRequestVote);
-        let all =
-            [2, 3].iter().all(|to| asked.iter().any(|request| request.to == *to && request.term == term));
-        ensure!(AGAIN, all, "in its campaign of term {term}, the peer sent {}", msg::describe_all(&asked));
+        let requests = peer.take_messages_of_type(MsgRequestVote);
+        let asks_all_voters =
+            [2, 3].iter().all(|to| requests.iter().any(|request| request.to == *to && request.term == term));
+        ensure!(
+            RETRIES_ELECTION,
+            asks_all_voters,
+            "in its campaign of term {term}, the peer sent {}",
+            msg::describe_all(&requests)
+        );
     }
     Ok(())
 }
 
 /// > Only votes of the current term count.
-const FRESH_VOTES: Promise = Promise::new(
+const OLD_VOTES_DO_NOT_COUNT: Promise = Promise::new(
     "§5.2, 2a-election.md#campaign",
     "votes count for one election: those of an earlier term say nothing about the current one",
     "a candidate would lead without a majority in its term, perhaps beside another leader",
@@ -406,7 +416,12 @@ pub fn late_grant_is_not_counted() -> Check {
     peer.campaign()?;
     peer.receive(msg::grant(2, 1, 1))?;
     let ok = peer.role() == Role::Candidate && peer.term() == 2;
-    ensure!(FRESH_VOTES, ok, "a vote granted in term 1 arrived late; state now: {}", peer.describe());
+    ensure!(
+        OLD_VOTES_DO_NOT_COUNT,
+        ok,
+        "a vote granted in term 1 arrived late; state now: {}",
+        peer.describe()
+    );
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaign()?;
     peer.receive(msg::grant(2, 1, 1))?;
@@ -414,7 +429,7 @@ pub fn late_grant_is_not_counted() -> Check {
     peer.receive(msg::grant(3, 1, 2))?;
     let ok = peer.role() == Role::Candidate;
     ensure!(
-        FRESH_VOTES,
+        OLD_VOTES_DO_NOT_COUNT,
         ok,
         "of 5 members, voter 2 granted its vote in term 1 and voter 3 in term 2; state now: {}",
         peer.describe()

@@ -43,7 +43,7 @@ pub fn undisturbed_campaign_wins() -> Check {
 /// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
 ///
 /// > A later campaign has a higher term, so the old leader steps down.
-const CHANGES: Promise = Promise::new(
+const LEADER_CHANGES: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "a peer that campaigns in the next term is elected, and the previous leader steps down",
     "a group could not replace a failed leader",
@@ -55,10 +55,10 @@ pub fn leadership_changes_hands() -> Check {
     for (campaign, id) in [1, 2, 3, 1, 2, 3].into_iter().enumerate() {
         net.campaign(id)?;
         net.run_heartbeats(id, 2)?;
-        let right = all_follow(&net, id) && net.peers[&id].term() == campaign as u64 + 1;
+        let is_elected = all_follow(&net, id) && net.peers[&id].term() == campaign as u64 + 1;
         ensure!(
-            CHANGES,
-            right,
+            LEADER_CHANGES,
+            is_elected,
             "in election {}, peer {id} campaigned; state now: {}",
             campaign + 1,
             net.describe()
@@ -79,7 +79,7 @@ const QUORUM: Promise = Promise::new(
 /// Tests that a candidate wins if and only if it can reach a majority. The test runs a campaign in groups in
 /// which some peers are partitioned away.
 pub fn majority_must_be_reachable() -> Check {
-    for (n, isolated, wins) in
+    for (n, isolated, should_win) in
         [(3, 1, true), (3, 2, false), (4, 1, true), (4, 2, false), (5, 2, true), (5, 3, false)]
     {
         let mut net = Net::bare(n)?;
@@ -87,10 +87,10 @@ pub fn majority_must_be_reachable() -> Check {
             net.isolate(id);
         }
         net.campaign(1)?;
-        let leads = net.leaders() == [1];
+        let is_leader = net.leaders() == [1];
         ensure!(
             QUORUM,
-            leads == wins,
+            is_leader == should_win,
             "peer 1 of {n} campaigned, {isolated} were cut off; state now: {}",
             net.describe()
         );
@@ -99,7 +99,7 @@ pub fn majority_must_be_reachable() -> Check {
 }
 
 /// > If votes are split or lost, the term has no leader, and a later campaign elects one.
-const SPLIT: Promise = Promise::new(
+const SPLIT_VOTE: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "a split vote elects no leader in that term, and a later term elects one",
     "the group would have two leaders, or none forever",
@@ -117,7 +117,7 @@ pub fn split_vote_elects_nobody() -> Check {
     // each other.
     net.settle()?;
     ensure!(
-        SPLIT,
+        SPLIT_VOTE,
         net.leaders().is_empty(),
         "in term 1, voter 3 voted for candidate 1 and voter 4 for candidate 2; state now: {}",
         net.describe()
@@ -125,12 +125,17 @@ pub fn split_vote_elects_nobody() -> Check {
     net.heal();
     net.elect(1)?;
     net.run_heartbeats(1, 2)?;
-    ensure!(SPLIT, all_follow(&net, 1), "then candidate 1 campaigned again; state now: {}", net.describe());
+    ensure!(
+        SPLIT_VOTE,
+        all_follow(&net, 1),
+        "then candidate 1 campaigned again; state now: {}",
+        net.describe()
+    );
     Ok(())
 }
 
 /// > Of two candidates in the same term, at most one wins, and the other then follows it.
-const RIVALS: Promise = Promise::new(
+const ONE_WINNER_PER_TERM: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "two candidates of one term: at most one of them wins, and the other follows it",
     "there would be two leaders in one term",
@@ -145,7 +150,7 @@ pub fn rivals_settle_on_one() -> Check {
     net.peer(3).campaign()?;
     net.settle()?;
     ensure!(
-        RIVALS,
+        ONE_WINNER_PER_TERM,
         net.leaders().len() == 1,
         "candidates 1 and 3 campaigned in the same term, and voter 2 had the deciding vote; state now: {}",
         net.describe()
@@ -154,7 +159,7 @@ pub fn rivals_settle_on_one() -> Check {
     net.heal();
     net.run_heartbeats(leader, 2)?;
     ensure!(
-        RIVALS,
+        ONE_WINNER_PER_TERM,
         all_follow(&net, leader),
         "the partition healed, and leader {leader} sent heartbeats; state now: {}",
         net.describe()
@@ -163,7 +168,7 @@ pub fn rivals_settle_on_one() -> Check {
 }
 
 /// > If votes are split or lost, the term has no leader, and a later campaign elects one.
-const LOST_ANSWERS: Promise = Promise::new(
+const LOST_VOTES: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "lost votes elect no leader, and do not block the next election",
     "one lost message would cost the group its leader forever",
@@ -176,25 +181,20 @@ pub fn lost_votes_are_made_up_for() -> Check {
     net.drop_kind(MsgRequestVoteResponse);
     net.campaign(1)?;
     ensure!(
-        LOST_ANSWERS,
+        LOST_VOTES,
         net.leaders().is_empty(),
         "all vote responses to candidate 1 were lost; state now: {}",
         net.describe()
     );
     net.heal();
     net.elect(1)?;
-    ensure!(
-        LOST_ANSWERS,
-        net.leaders() == [1],
-        "candidate 1 campaigned again; state now: {}",
-        net.describe()
-    );
+    ensure!(LOST_VOTES, net.leaders() == [1], "candidate 1 campaigned again; state now: {}", net.describe());
     Ok(())
 }
 
 /// > With the election timer and the heartbeat timer, a group of connected peers elects a leader on its own,
 /// > and keeps it.
-const ALIVE: Promise = Promise::new(
+const ELECTS_STABLE_LEADER: Promise = Promise::new(
     "§5.2, §5.6, 2a-election.md#timers",
     "a fully connected group elects a leader within a few election timeouts, and keeps it",
     "the group would be unavailable some or all of the time",
@@ -211,7 +211,7 @@ pub fn group_elects_and_keeps_a_leader() -> Check {
             ticks += 1;
         }
         ensure!(
-            ALIVE,
+            ELECTS_STABLE_LEADER,
             net.leaders().len() == 1,
             "a group of {n} peers ran for {ticks} ticks; state now: {}",
             net.describe()
@@ -221,10 +221,10 @@ pub fn group_elects_and_keeps_a_leader() -> Check {
         for _ in 0..10 * ELECTION {
             net.tick()?;
         }
-        let kept = all_follow(&net, leader) && net.peers[&leader].term() == term;
+        let is_leader_stable = all_follow(&net, leader) && net.peers[&leader].term() == term;
         ensure!(
-            ALIVE,
-            kept,
+            ELECTS_STABLE_LEADER,
+            is_leader_stable,
             "leader {leader} led term {term}; after {} more ticks without faults: {}",
             10 * ELECTION,
             net.describe()

@@ -13,7 +13,7 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 /// > To campaign, a peer becomes a `PreCandidate`, keeps its term and vote, and sends `MsgRequestPreVote`
 /// > with the next term. Its election timer restarts, as for any campaign.
-const ROUNDS: Promise = Promise::new(
+const ONE_PRE_VOTE_PER_TIMEOUT: Promise = Promise::new(
     "§5.2, thesis §9.6, 2a-extensions.md#pre-vote",
     "after a failed campaign, a peer waits a full election timeout before it retries, even if it only \
      requests pre-votes",
@@ -34,19 +34,19 @@ fn check_unanswered_pre_votes(seed: u64) -> Check {
     for now in 1..=timeouts * ELECTION {
         peer.tick(1)?;
         if !peer.take_messages_of_type(MsgRequestPreVote).is_empty() {
-            let waited = now - std::mem::replace(&mut last_at, now);
+            let elapsed_ticks = now - std::mem::replace(&mut last_at, now);
             ensure!(
-                ROUNDS,
-                waited >= ELECTION,
-                "the peer requested pre-votes after {waited} ticks; election_ticks is {ELECTION}"
+                ONE_PRE_VOTE_PER_TIMEOUT,
+                elapsed_ticks >= ELECTION,
+                "the peer requested pre-votes after {elapsed_ticks} ticks; election_ticks is {ELECTION}"
             );
             rounds += 1;
         }
     }
-    let right = (timeouts * ELECTION / TIMEOUT_MAX..=timeouts).contains(&rounds) && peer.term() == 0;
+    let is_rate_valid = (timeouts * ELECTION / TIMEOUT_MAX..=timeouts).contains(&rounds) && peer.term() == 0;
     ensure!(
-        ROUNDS,
-        right,
+        ONE_PRE_VOTE_PER_TIMEOUT,
+        is_rate_valid,
         "the peer requested pre-votes {rounds} times in {timeouts} election timeouts without responses; \
          state now: {}",
         peer.describe()
@@ -59,7 +59,7 @@ fn check_unanswered_pre_votes(seed: u64) -> Check {
 ///
 /// > A pre-candidate that receives a message from the leader of its term becomes a follower, and ignores
 /// > later pre-votes.
-const YIELDS: Promise = Promise::new(
+const PRE_CANDIDATE_STEPS_DOWN: Promise = Promise::new(
     "§5.2, thesis §9.6, 2a-extensions.md#pre-vote",
     "a pre-candidate that receives a message from the leader of its term becomes a follower and stops \
      counting pre-votes",
@@ -71,15 +71,21 @@ const YIELDS: Promise = Promise::new(
 pub fn pre_candidate_follows_the_leader() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::PreVote).hard(1, 3, 0).start()?;
     peer.tick(TIMEOUT_MAX)?;
-    let asked = peer.role() == Role::PreCandidate && peer.term() == 1;
-    ensure!(YIELDS, asked, "{} ticks passed without a message; state now: {}", TIMEOUT_MAX, peer.describe());
+    let is_pre_candidate = peer.role() == Role::PreCandidate && peer.term() == 1;
+    ensure!(
+        PRE_CANDIDATE_STEPS_DOWN,
+        is_pre_candidate,
+        "{} ticks passed without a message; state now: {}",
+        TIMEOUT_MAX,
+        peer.describe()
+    );
     peer.receive(msg::heartbeat(3, 1, 1, 0))?;
     peer.receive(msg::message(MessageType::MsgRequestPreVoteResponse, 2, 1, 2))?;
     let status = peer.status();
-    let follows = status.role == Role::Follower && (status.term, status.leader_id) == (1, 3);
+    let is_follower = status.role == Role::Follower && (status.term, status.leader_id) == (1, 3);
     ensure!(
-        YIELDS,
-        follows,
+        PRE_CANDIDATE_STEPS_DOWN,
+        is_follower,
         "then the peer received a heartbeat from leader 3, and a late pre-vote; state now: {}",
         peer.describe()
     );
@@ -87,7 +93,7 @@ pub fn pre_candidate_follows_the_leader() -> Check {
 }
 
 /// > A new leader has a full `election_ticks` until its first check.
-const FULL_TIME: Promise = Promise::new(
+const WAITS_FULL_TIMEOUT: Promise = Promise::new(
     "§5.2, thesis §6.2, 2a-extensions.md#check-quorum",
     "with check-quorum, a new leader waits a full election timeout before it steps down for lack of \
      responses",
@@ -105,18 +111,18 @@ const STEPS_DOWN: Promise = Promise::new(
 /// Tests that a new leader's timer restarts when it wins, even if it wins late in its campaign, so that
 /// check-quorum gives it a full election timeout, and that it then steps down.
 pub fn new_leader_has_its_full_time() -> Check {
-    for waited in [0, ELECTION / 2, ELECTION - 1] {
+    for elapsed_ticks in [0, ELECTION / 2, ELECTION - 1] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
         peer.campaign()?;
-        peer.tick(waited)?;
+        peer.tick(elapsed_ticks)?;
         peer.receive(msg::grant(2, 1, 1))?;
         peer.tick(ELECTION - 1)?;
-        let leads = peer.role() == Role::Leader && peer.term() == 1;
+        let is_leader = peer.role() == Role::Leader && peer.term() == 1;
         let ticks = ELECTION - 1;
         ensure!(
-            FULL_TIME,
-            leads,
-            "the leader was elected {waited} ticks after its campaign began; {ticks} ticks later, {}",
+            WAITS_FULL_TIMEOUT,
+            is_leader,
+            "the leader was elected {elapsed_ticks} ticks after its campaign began; {ticks} ticks later, {}",
             peer.describe()
         );
         peer.tick(ELECTION + 1)?;
@@ -144,33 +150,33 @@ const CONTEXT: Promise = Promise::new(
 /// of sending.
 pub fn heartbeats_carry_their_context() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::Leases).leader()?;
-    let mut seen = BTreeSet::new();
+    let mut used_contexts = BTreeSet::new();
     for tick in 1..=3 * HEARTBEAT {
         peer.tick(1)?;
-        let beats = peer.take_messages_of_type(MsgHeartbeat);
-        let contexts: BTreeSet<Bytes> = beats.into_iter().map(|beat| beat.context).collect();
-        let one = contexts.len() <= 1 && !contexts.contains(&b""[..]);
+        let heartbeats = peer.take_messages_of_type(MsgHeartbeat);
+        let contexts: BTreeSet<Bytes> = heartbeats.into_iter().map(|heartbeat| heartbeat.context).collect();
+        let has_one_context = contexts.len() <= 1 && !contexts.contains(&b""[..]);
         ensure!(
             CONTEXT,
-            one,
+            has_one_context,
             "with leases enabled, the heartbeats of tick {tick} should share one non-empty context, but \
              have the contexts {contexts:?}"
         );
-        let news = contexts.is_disjoint(&seen);
+        let is_new_context = contexts.is_disjoint(&used_contexts);
         ensure!(
             CONTEXT,
-            news,
+            is_new_context,
             "the heartbeats of tick {tick} reuse the context of earlier heartbeats: {contexts:?}"
         );
-        seen.extend(contexts);
+        used_contexts.extend(contexts);
     }
-    ensure!(CONTEXT, !seen.is_empty(), "the leader sent no heartbeat for {} ticks", 3 * HEARTBEAT);
+    ensure!(CONTEXT, !used_contexts.is_empty(), "the leader sent no heartbeat for {} ticks", 3 * HEARTBEAT);
     higher_term_keeps_leader_lease()
 }
 
 /// > For `election_ticks` after a message from a leader, a peer neither grants a vote nor campaigns, even if
 /// > it sees higher terms meanwhile (thesis §4.2.3).
-const BOUND: Promise = Promise::new(
+const NO_VOTE_DURING_LEASE: Promise = Promise::new(
     "thesis §4.2.3, §6.4.1, 2a-extensions.md#check-quorum",
     "with check-quorum, a peer grants no vote within election_ticks of a leader's message, even if it \
      learns of higher terms meanwhile",
@@ -181,17 +187,17 @@ const BOUND: Promise = Promise::new(
 /// leader. The leader's lease depends on this promise. The test first sends the peer a message with a higher
 /// term, because entering a new term must not cancel the promise.
 fn higher_term_keeps_leader_lease() -> Check {
-    for waited in [0, ELECTION - 1] {
+    for elapsed_ticks in [0, ELECTION - 1] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
         peer.receive(msg::heartbeat(3, 1, 1, 0))?;
         peer.receive(msg::refuse(2, 1, 5))?;
-        peer.tick(waited)?;
+        peer.tick(elapsed_ticks)?;
         peer.receive(msg::vote(2, 1, 6, msg::at(0, 0)))?;
         ensure!(
-            BOUND,
+            NO_VOTE_DURING_LEASE,
             peer.status().vote != 2,
-            "the peer received a message from leader 3, then one of term 5, and {waited} ticks later a vote \
-             request from candidate 2; state now: {}",
+            "the peer received a message from leader 3, then one of term 5, and {elapsed_ticks} ticks later \
+             a vote request from candidate 2; state now: {}",
             peer.describe()
         );
     }
@@ -199,7 +205,7 @@ fn higher_term_keeps_leader_lease() -> Check {
 }
 
 /// > A peer that starts in a term above 0 waits in the same way, unless `Config::is_new` is set.
-const UNBOUND: Promise = Promise::new(
+const NEW_PEER_VOTES_AT_ONCE: Promise = Promise::new(
     "2a-extensions.md#check-quorum",
     "a peer that has never run before is not bound by any leader's lease, and votes immediately",
     "a region created by a split would have no leader for an election timeout",
@@ -209,7 +215,7 @@ fn new_peer_may_vote_at_once() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).hard(5, 0, 0).start()?;
     peer.receive(msg::vote(2, 1, 6, msg::at(0, 0)))?;
     ensure!(
-        UNBOUND,
+        NEW_PEER_VOTES_AT_ONCE,
         peer.status().vote == 2,
         "the peer has never run before, and candidate 2 requested its vote; state now: {}",
         peer.describe()
@@ -268,7 +274,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     peer.take_messages();
     peer.tick(HEARTBEAT)?;
     let to: BTreeSet<PeerId> =
-        peer.take_messages_of_type(MsgHeartbeat).iter().map(|beat: &Message| beat.to).collect();
+        peer.take_messages_of_type(MsgHeartbeat).iter().map(|heartbeat: &Message| heartbeat.to).collect();
     ensure!(
         LEARNERS_FOLLOW,
         to == [2, 3, 4, 5].into(),
@@ -278,15 +284,15 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     learner.tick(4 * ELECTION)?;
     learner.answer = learner.call().campaign();
     learner.handle_readys()?;
-    let asked = learner.take_messages_of_type(MsgRequestVote);
-    let quiet = learner.role() == Role::Follower && learner.term() == 0 && asked.is_empty();
+    let requests = learner.take_messages_of_type(MsgRequestVote);
+    let is_still_follower = learner.role() == Role::Follower && learner.term() == 0 && requests.is_empty();
     ensure!(
         LEARNERS,
-        quiet,
+        is_still_follower,
         "the learner 4 received nothing for {} ticks, and was then told to campaign; state now: {}; it sent {}",
         4 * ELECTION,
         learner.describe(),
-        msg::describe_all(&asked)
+        msg::describe_all(&requests)
     );
     situations::votes_are_counted()
 }

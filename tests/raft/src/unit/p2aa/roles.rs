@@ -9,7 +9,7 @@ use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 
 /// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
 /// > follower.
-const YIELDS: Promise = Promise::new(
+const CANDIDATE_STEPS_DOWN: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "a candidate that receives a message from the leader of its own term becomes that leader's follower",
     "the candidate would keep campaigning, and depose a legitimate leader",
@@ -21,16 +21,21 @@ pub fn candidate_follows_the_winner() -> Check {
     peer.campaign()?;
     peer.receive(msg::heartbeat(3, 1, 2, 0))?;
     let status = peer.status();
-    let follows = status.role == Role::Follower && (status.term, status.leader_id) == (2, 3);
+    let is_follower = status.role == Role::Follower && (status.term, status.leader_id) == (2, 3);
     ensure!(
-        YIELDS,
-        follows,
+        CANDIDATE_STEPS_DOWN,
+        is_follower,
         "a candidate of term 2 received a heartbeat of term 2 from leader 3; state now: {}",
         peer.describe()
     );
     peer.receive(msg::grant(2, 1, 2))?;
-    let still = peer.role() == Role::Follower && peer.status().leader_id == 3;
-    ensure!(YIELDS, still, "then a late vote for its own campaign arrived; state now: {}", peer.describe());
+    let is_still_follower = peer.role() == Role::Follower && peer.status().leader_id == 3;
+    ensure!(
+        CANDIDATE_STEPS_DOWN,
+        is_still_follower,
+        "then a late vote for its own campaign arrived; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }
 
@@ -45,13 +50,13 @@ const LATE_VOTES: Promise = Promise::new(
 pub fn late_votes_do_not_depose() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaign()?;
-    for answer in [msg::grant(2, 1, 1), msg::grant(3, 1, 1), msg::refuse(4, 1, 1), msg::refuse(5, 1, 1)] {
-        peer.receive(answer)?;
+    for response in [msg::grant(2, 1, 1), msg::grant(3, 1, 1), msg::refuse(4, 1, 1), msg::refuse(5, 1, 1)] {
+        peer.receive(response)?;
     }
-    let leads = peer.role() == Role::Leader && peer.term() == 1 && peer.status().leader_id == 1;
+    let is_leader = peer.role() == Role::Leader && peer.term() == 1 && peer.status().leader_id == 1;
     ensure!(
         LATE_VOTES,
-        leads,
+        is_leader,
         "of 5 voters, 2 and 3 granted their votes, and then 4 and 5 rejected the request; state now: {}",
         peer.describe()
     );
@@ -66,7 +71,7 @@ pub fn late_votes_do_not_depose() -> Check {
 }
 
 /// > A leader ignores late vote responses and requests to campaign.
-const NO_SELF_RIVAL: Promise = Promise::new(
+const LEADER_IGNORES_CAMPAIGN: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "a leader ignores a request to campaign",
     "the leader would depose itself unnecessarily",
@@ -79,20 +84,20 @@ pub fn leader_does_not_campaign() -> Check {
     peer.take_messages();
     peer.answer = peer.call().campaign();
     peer.handle_readys()?;
-    let leads = peer.role() == Role::Leader && peer.term() == 1;
+    let is_leader = peer.role() == Role::Leader && peer.term() == 1;
     ensure!(
-        NO_SELF_RIVAL,
-        leads,
+        LEADER_IGNORES_CAMPAIGN,
+        is_leader,
         "the leader of term 1 was told to campaign; state now: {}",
         peer.describe()
     );
-    let asked = peer.take_messages_of_type(MsgRequestVote);
-    ensure!(NO_SELF_RIVAL, asked.is_empty(), "the peer sent {}", msg::describe_all(&asked));
+    let requests = peer.take_messages_of_type(MsgRequestVote);
+    ensure!(LEADER_IGNORES_CAMPAIGN, requests.is_empty(), "the peer sent {}", msg::describe_all(&requests));
     Ok(())
 }
 
 /// > It leads until it sees a higher term, even if it receives no messages.
-const PATIENT: Promise = Promise::new(
+const LEADER_HAS_NO_TIMEOUT: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "a leader stays leader until it learns of a higher term: it has no election timeout",
     "a short outage of the network would cost an election, although check-quorum is off",
@@ -104,10 +109,10 @@ pub fn leader_stays_leader() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
     peer.tick(8 * ELECTION)?;
-    let leads = peer.role() == Role::Leader && peer.term() == 1;
+    let is_leader = peer.role() == Role::Leader && peer.term() == 1;
     ensure!(
-        PATIENT,
-        leads,
+        LEADER_HAS_NO_TIMEOUT,
+        is_leader,
         "the leader of term 1 got no responses for {} ticks, and should still lead; state now: {}",
         8 * ELECTION,
         peer.describe()
@@ -116,7 +121,7 @@ pub fn leader_stays_leader() -> Check {
 }
 
 /// > The follower restarts its election timer, and responds with a `MsgHeartbeatResponse`.
-const ANSWERED: Promise = Promise::new(
+const RESPONDS_TO_HEARTBEAT: Promise = Promise::new(
     "§5.2, 2a-election.md#heartbeats",
     "a follower responds to its leader's heartbeat",
     "the leader could not tell which followers are alive, nor notice that one lacks entries",
@@ -124,18 +129,18 @@ const ANSWERED: Promise = Promise::new(
 
 /// Checks that a heartbeat response goes only to the leader and carries the current term.
 pub fn heartbeat_is_answered() -> Check {
-    for was in [Role::Follower, Role::Candidate] {
+    for initial_role in [Role::Follower, Role::Candidate] {
         let mut peer = Setup::bare(1, 3).hard(2, 0, 0).start()?;
-        if was == Role::Candidate {
+        if initial_role == Role::Candidate {
             peer.campaign()?;
         }
         peer.receive(msg::heartbeat(2, 1, 3, 0))?;
         let sent = peer.take_messages_of_type(MsgHeartbeatResponse);
-        let right = |answer: &Message| (answer.to, answer.term, answer.reject) == (2, 3, false);
+        let is_expected = |response: &Message| (response.to, response.term, response.reject) == (2, 3, false);
         ensure!(
-            ANSWERED,
-            sent.len() == 1 && sent.iter().all(right),
-            "leader 2 of term 3 sent a heartbeat to a {was:?}, which responded with {}",
+            RESPONDS_TO_HEARTBEAT,
+            sent.len() == 1 && sent.iter().all(is_expected),
+            "leader 2 of term 3 sent a heartbeat to a {initial_role:?}, which responded with {}",
             msg::describe_all(&sent)
         );
     }
@@ -154,15 +159,16 @@ const CONTEXT: Promise = Promise::new(
 pub fn heartbeat_context_comes_back() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 0, 0).start()?;
     for context in ["round 7", "", "round 8"] {
-        let beat = Message { context: context.into(), ..msg::heartbeat(2, 1, 1, 0) };
-        peer.receive(beat)?;
+        let heartbeat = Message { context: context.into(), ..msg::heartbeat(2, 1, 1, 0) };
+        peer.receive(heartbeat)?;
         let sent = peer.take_messages_of_type(MsgHeartbeatResponse);
-        let returned = !sent.is_empty() && sent.iter().all(|answer| answer.context == context);
-        let seen: Vec<_> = sent.iter().map(|answer| answer.context.escape_ascii().to_string()).collect();
+        let returned = !sent.is_empty() && sent.iter().all(|response| response.context == context);
+        let contexts: Vec<_> =
+            sent.iter().map(|response| response.context.escape_ascii().to_string()).collect();
         ensure!(
             CONTEXT,
             returned,
-            "a heartbeat with context \"{context}\" arrived; contexts of the responses: {seen:?}"
+            "a heartbeat with context \"{context}\" arrived; contexts of the responses: {contexts:?}"
         );
     }
     Ok(())
@@ -184,20 +190,20 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
     peer.win_election()?;
     if peer.receive_allowing_panic(msg::heartbeat(2, 1, 1, 0)) {
         peer.handle_readys()?;
-        let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
+        let is_leader = peer.role() == Role::Leader && peer.status().leader_id == 1;
         advise!(
             ONE_LEADER,
-            leads,
+            is_leader,
             "the leader of term 1 received a heartbeat of term 1 from member 2; state now: {}",
             peer.describe()
         );
-        let answers = peer.take_messages_of_type(MsgHeartbeatResponse);
-        let agrees = answers.iter().any(|answer| !answer.reject);
+        let responses = peer.take_messages_of_type(MsgHeartbeatResponse);
+        let has_accepted = responses.iter().any(|response| !response.reject);
         advise!(
             ONE_LEADER,
-            !agrees,
+            !has_accepted,
             "the leader of term 1 responded to member 2 as if it were that member's follower: {}",
-            msg::describe_all(&answers)
+            msg::describe_all(&responses)
         );
     }
     Ok(())
@@ -205,7 +211,7 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
 
 /// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
 /// > local message `MsgBeat`. Only leaders send heartbeats.
-const BEAT: Promise = Promise::new(
+const BEAT_SENDS_HEARTBEATS: Promise = Promise::new(
     "2a-election.md#heartbeats",
     "MsgBeat makes a leader send a heartbeat to every other member immediately; peers in other roles ignore \
      it",
@@ -220,12 +226,12 @@ pub fn beat_sends_heartbeats() -> Check {
     peer.take_messages();
     peer.receive(msg::local(MsgBeat, 1))?;
     let sent = peer.take_messages_of_type(MsgHeartbeat);
-    let mut to: Vec<PeerId> = sent.iter().map(|beat| beat.to).collect();
+    let mut to: Vec<PeerId> = sent.iter().map(|heartbeat| heartbeat.to).collect();
     to.sort_unstable();
-    let own = sent.iter().all(|beat| beat.term == 1 && beat.from == 1);
+    let has_term_and_sender = sent.iter().all(|heartbeat| heartbeat.term == 1 && heartbeat.from == 1);
     ensure!(
-        BEAT,
-        own && to == [2, 3, 4, 5],
+        BEAT_SENDS_HEARTBEATS,
+        has_term_and_sender && to == [2, 3, 4, 5],
         "after MsgBeat, the leader of term 1 should send one heartbeat to each of followers 2 to 5, but \
          sent {}",
         msg::describe_all(&sent)
@@ -234,7 +240,13 @@ pub fn beat_sends_heartbeats() -> Check {
     for _ in 0..2 {
         peer.receive(msg::local(MsgBeat, 1))?;
         let sent = peer.take_messages_of_type(MsgHeartbeat);
-        ensure!(BEAT, sent.is_empty(), "{} sent {}", peer.describe(), msg::describe_all(&sent));
+        ensure!(
+            BEAT_SENDS_HEARTBEATS,
+            sent.is_empty(),
+            "{} sent {}",
+            peer.describe(),
+            msg::describe_all(&sent)
+        );
         peer.campaign()?;
     }
     Ok(())

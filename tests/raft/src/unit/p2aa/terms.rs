@@ -36,7 +36,7 @@ const ROLES: [Role; 3] = [Role::Follower, Role::Candidate, Role::Leader];
 /// > sender and the receiver are members.
 ///
 /// > It is cleared when the term increases, and at no other time.
-const HIGHER: Promise = Promise::new(
+const HIGHER_TERM: Promise = Promise::new(
     "§5.1, 2a-election.md#terms, 2a-election.md#invariants-to-keep-in-mind",
     "a message of any type with a higher term makes its receiver a follower in that term, and clears its \
      vote",
@@ -49,19 +49,25 @@ const HIGHER: Promise = Promise::new(
 pub fn higher_term_makes_a_follower() -> Check {
     for (role, term) in ROLES.into_iter().flat_map(|role| [(role, 4), (role, 1_000_000)]) {
         let kinds = kinds::handled_by(Since::Elections).filter(|&kind| kind != MsgRequestPreVote);
-        let heard = kinds.map(|kind| kinds::sample(kind, 2, 1, term));
-        for message in heard.chain([msg::refuse(2, 1, term)]) {
+        let samples = kinds.map(|kind| kinds::sample(kind, 2, 1, term));
+        for message in samples.chain([msg::refuse(2, 1, term)]) {
             let mut peer = peer_in_role(role)?;
             peer.receive(message.clone())?;
             let status = peer.status();
             // The peer may grant its vote if the message was a vote request.
-            let free = status.vote == NONE || (msg::is(&message, MsgRequestVote) && status.vote == 2);
-            let follows = status.role == Role::Follower && status.term == term && free;
-            let heard = msg::describe(&message);
-            ensure!(HIGHER, follows, "a {role:?} of term 1 received {heard}; now {}", peer.describe());
+            let is_vote_reset =
+                status.vote == NONE || (msg::is(&message, MsgRequestVote) && status.vote == 2);
+            let is_follower = status.role == Role::Follower && status.term == term && is_vote_reset;
+            let message_text = msg::describe(&message);
+            ensure!(
+                HIGHER_TERM,
+                is_follower,
+                "a {role:?} of term 1 received {message_text}; now {}",
+                peer.describe()
+            );
             let stored = peer.disk_state();
-            let same = (stored.term, stored.vote) == (term, status.vote);
-            ensure!(HIGHER, same, "the peer received {heard}; its disk holds {stored:?}");
+            let is_persisted = (stored.term, stored.vote) == (term, status.vote);
+            ensure!(HIGHER_TERM, is_persisted, "the peer received {message_text}; its disk holds {stored:?}");
         }
     }
     situations::check_election_messages(situations::FOLLOWERS)
@@ -71,7 +77,7 @@ pub fn higher_term_makes_a_follower() -> Check {
 /// > leader is not known yet.
 ///
 /// > Leader of `term`, or `NONE` if not known.
-const WHO_LEADS: Promise = Promise::new(
+const LEADER_KNOWN_FROM_HEARTBEATS: Promise = Promise::new(
     "§5.2, 2a-election.md#terms, raft::status::Status",
     "the leader of a term is the peer that sends heartbeats in it. Until a heartbeat arrives, a new term \
      has no known leader, and the previous term's leader no longer counts",
@@ -86,35 +92,35 @@ pub fn leader_is_known_only_from_its_own_messages() -> Check {
         peer.receive(msg::refuse(2, 1, 4))?;
         let unknown = peer.status().leader_id == NONE;
         ensure!(
-            WHO_LEADS,
+            LEADER_KNOWN_FROM_HEARTBEATS,
             unknown,
             "a {role:?} learned of term 4 from a vote response, so it should know no leader; state now: {}",
             peer.describe()
         );
         peer.receive(msg::heartbeat(2, 1, 4, 0))?;
         ensure!(
-            WHO_LEADS,
+            LEADER_KNOWN_FROM_HEARTBEATS,
             peer.status().leader_id == 2,
             "a heartbeat from leader 2 arrived in term 4; state now: {}",
             peer.describe()
         );
         peer.receive(msg::heartbeat(3, 1, 5, 0))?;
         ensure!(
-            WHO_LEADS,
+            LEADER_KNOWN_FROM_HEARTBEATS,
             peer.status().leader_id == 3,
             "a heartbeat from leader 3 arrived in term 5; state now: {}",
             peer.describe()
         );
         peer.campaign()?;
         ensure!(
-            WHO_LEADS,
+            LEADER_KNOWN_FROM_HEARTBEATS,
             peer.status().leader_id == NONE,
             "the peer campaigns in term 6; state now: {}",
             peer.describe()
         );
         peer.win_election()?;
         ensure!(
-            WHO_LEADS,
+            LEADER_KNOWN_FROM_HEARTBEATS,
             peer.status().leader_id == 1,
             "the peer won term 7; state now: {}",
             peer.describe()
@@ -137,8 +143,8 @@ const STALE: Promise = Promise::new(
 /// message type with an older term to each role.
 pub fn older_terms_change_nothing() -> Check {
     for role in ROLES {
-        let heard = kinds::network_types().map(|kind| kinds::sample(kind, 2, 1, 2));
-        for message in heard.chain([msg::refuse(2, 1, 2), msg::vote(2, 1, 2, msg::at(9, 2))]) {
+        let samples = kinds::network_types().map(|kind| kinds::sample(kind, 2, 1, 2));
+        for message in samples.chain([msg::refuse(2, 1, 2), msg::vote(2, 1, 2, msg::at(9, 2))]) {
             let mut peer = Setup::bare(1, 3).hard(2, NONE, 0).start()?;
             match role {
                 Role::Candidate => peer.campaign()?,
@@ -148,10 +154,15 @@ pub fn older_terms_change_nothing() -> Check {
             let before = peer.status();
             peer.receive(message.clone())?;
             let now = peer.status();
-            let same = (now.role, now.term, now.vote, now.leader_id)
+            let is_unchanged = (now.role, now.term, now.vote, now.leader_id)
                 == (before.role, before.term, before.vote, before.leader_id);
-            let heard = msg::describe(&message);
-            ensure!(STALE, same, "a {role:?} of term 3 received {heard}; now {}", peer.describe());
+            let message_text = msg::describe(&message);
+            ensure!(
+                STALE,
+                is_unchanged,
+                "a {role:?} of term 3 received {message_text}; now {}",
+                peer.describe()
+            );
         }
     }
     Ok(())
@@ -161,7 +172,7 @@ pub fn older_terms_change_nothing() -> Check {
 ///
 /// > These rules hold for every type of message, including those of later parts, and whether or not the
 /// > sender and the receiver are members.
-const LATE_LEADER: Promise = Promise::new(
+const STALE_LEADER_GETS_TERM: Promise = Promise::new(
     "§5.1, figure 2, 2a-election.md#terms",
     "with pre-vote or check-quorum, a heartbeat of an older term gets a response with the current term",
     "the others ignore this peer's campaigns, and it ignores their leader, so it would never rejoin the group",
@@ -174,9 +185,9 @@ const CURRENT_TERM: Promise = Promise::new(
 );
 
 /// Returns what peer 1 sends when it receives `message` in term 3, as the leader if `leads` is set.
-fn responses_in_term_3(setup: Setup, leads: bool, message: Message) -> Check<Vec<Message>> {
+fn responses_in_term_3(setup: Setup, is_leader: bool, message: Message) -> Check<Vec<Message>> {
     let mut peer = setup.hard(2, NONE, 0).start()?;
-    if leads {
+    if is_leader {
         peer.win_election()?;
     } else {
         peer.receive(msg::heartbeat(3, 1, 3, 0))?;
@@ -202,16 +213,17 @@ pub fn deposed_leader_learns_of_its_end() -> Check {
         cases.push(("follower with pre-vote", voter.mode(Mode::PreVote), false));
         cases.push(("learner with pre-vote", learner.mode(Mode::PreVote), false));
     }
-    for (role, setup, leads) in cases {
+    for (role, setup, is_leader) in cases {
         let kinds = kinds::network_types().filter(|&kind| kinds::is_from_leader(kind));
         for (kind, from) in kinds.flat_map(|kind| [(kind, 2), (kind, 9)]) {
             let message = kinds::sample(kind, from, 1, 2);
-            let heard = msg::describe(&message);
-            let sent = responses_in_term_3(setup.clone(), leads, message)?;
-            let seen = format!("a {role} in term 3 received {heard}; it sent {}", msg::describe_all(&sent));
-            ensure!(CURRENT_TERM, sent.iter().all(|message| carries_term_3(message, from)), "{seen}");
+            let message_text = msg::describe(&message);
+            let sent = responses_in_term_3(setup.clone(), is_leader, message)?;
+            let observed =
+                format!("a {role} in term 3 received {message_text}; it sent {}", msg::describe_all(&sent));
+            ensure!(CURRENT_TERM, sent.iter().all(|message| carries_term_3(message, from)), "{observed}");
             let is_due = kind == MsgHeartbeat && setup.config.check_quorum;
-            ensure!(LATE_LEADER, !is_due || !sent.is_empty(), "{seen}");
+            ensure!(STALE_LEADER_GETS_TERM, !is_due || !sent.is_empty(), "{observed}");
         }
     }
     Ok(())
@@ -220,7 +232,7 @@ pub fn deposed_leader_learns_of_its_end() -> Check {
 /// > A pre-vote request with a lower term is rejected, even if `pre_vote` is off.
 ///
 /// > A rejection carries its sender's current term, under the usual rules for terms.
-const LATE_PRE_CANDIDATE: Promise = Promise::new(
+const STALE_PRE_VOTE_REJECTED: Promise = Promise::new(
     "§5.1, thesis §9.6, 2a-extensions.md#pre-vote",
     "a pre-vote request for an older term is rejected, and the rejection carries the current term",
     "a pre-candidate does not raise its own term: if it is the only peer that could win, it must learn the \
@@ -240,12 +252,12 @@ pub fn late_pre_candidate_is_told() -> Check {
             let vote = matches!(message.msg_type(), MsgRequestVoteResponse | MsgRequestPreVoteResponse);
             vote && !message.reject
         };
-        let told = sent.iter().any(|message| carries_term_3(message, 2) && !grants(message));
-        let all = msg::describe_all(&sent);
+        let is_rejected_with_term = sent.iter().any(|message| carries_term_3(message, 2) && !grants(message));
+        let sent_text = msg::describe_all(&sent);
         ensure!(
-            LATE_PRE_CANDIDATE,
-            told,
-            "a {role:?} of term 3 was asked for a pre-vote of term 2; it sent {all}"
+            STALE_PRE_VOTE_REJECTED,
+            is_rejected_with_term,
+            "a {role:?} of term 3 was asked for a pre-vote of term 2; it sent {sent_text}"
         );
     }
     granted_pre_vote_carries_the_requested_term()
@@ -282,7 +294,7 @@ fn granted_pre_vote_carries_the_requested_term() -> Check {
 
 /// > Every message from a peer carries the sender's term, and comparing it with the receiver's term shows
 /// > which of the two is out of date.
-const OWN_TERM: Promise = Promise::new(
+const CARRIES_SENDER_TERM: Promise = Promise::new(
     "§5.1, 2a-election.md#terms",
     "every message to another peer carries the term of its sender",
     "the receiver could not distinguish a current message from one that was delayed for an hour",
@@ -295,20 +307,20 @@ pub fn messages_carry_the_term() -> Check {
     peer.receive(msg::heartbeat(2, 1, 8, 0))?;
     peer.receive(msg::vote(3, 1, 9, msg::at(0, 0)))?;
     let sent = peer.take_messages();
-    let right = sent.iter().all(|message| message.from == 1 && matches!(message.term, 8 | 9));
+    let has_sender_and_term = sent.iter().all(|message| message.from == 1 && matches!(message.term, 8 | 9));
     ensure!(
-        OWN_TERM,
-        right,
+        CARRIES_SENDER_TERM,
+        has_sender_and_term,
         "in terms 8 and 9 peer 1 sent a message with the wrong term or sender: {}",
         msg::describe_all(&sent)
     );
     peer.win_election()?;
     peer.tick(9)?;
     let sent = peer.take_messages();
-    let right = sent.iter().all(|message| message.from == 1 && message.term == 10);
+    let has_sender_and_term = sent.iter().all(|message| message.from == 1 && message.term == 10);
     ensure!(
-        OWN_TERM,
-        right,
+        CARRIES_SENDER_TERM,
+        has_sender_and_term,
         "as candidate and leader of term 10 peer 1 sent a message with the wrong term or sender: {}",
         msg::describe_all(&sent)
     );

@@ -18,13 +18,13 @@ fn follower(seed: u64) -> Check<Peer> {
 }
 
 /// > The timeout is random, and must be at least `election_ticks`.
-const NOT_EARLY: Promise = Promise::new(
+const NO_EARLY_CAMPAIGN: Promise = Promise::new(
     "§5.2, 2a-election.md#timers",
     "a peer that receives no messages waits for at least election_ticks ticks before it campaigns",
     "a shorter timeout deposes a live leader, or elects a second one during its lease",
 );
 /// > By convention it is at most `2 * election_ticks`
-const RANGE: Convention = Convention::new(
+const TIMEOUT_RANGE: Convention = Convention::new(
     "§5.2, 2a-election.md#timers",
     "an election timeout is at most 2 * election_ticks ticks",
     "an administrator could not tell from election_ticks how long a failover takes",
@@ -39,8 +39,8 @@ pub fn timeout_is_in_range() -> Check {
             let ticks = peer.tick_until_campaign()?;
             let name =
                 format!("campaign {campaign} with seed {seed} began after {ticks} ticks without a message");
-            ensure!(NOT_EARLY, ticks >= ELECTION, "{name}; election_ticks is {ELECTION}");
-            advise!(RANGE, ticks <= 2 * ELECTION, "{name}; election_ticks is {ELECTION}");
+            ensure!(NO_EARLY_CAMPAIGN, ticks >= ELECTION, "{name}; election_ticks is {ELECTION}");
+            advise!(TIMEOUT_RANGE, ticks <= 2 * ELECTION, "{name}; election_ticks is {ELECTION}");
         }
     }
     Ok(())
@@ -60,23 +60,27 @@ const RANDOM: Promise = Promise::new(
 /// timeouts of one peer, and the timeouts of several peers with the same seed.
 pub fn timeout_is_random() -> Check {
     let mut peer = follower(1)?;
-    let mut own = BTreeSet::new();
+    let mut successive_timeouts = BTreeSet::new();
     for _ in 0..50 {
-        own.insert(peer.tick_until_campaign()?);
+        successive_timeouts.insert(peer.tick_until_campaign()?);
     }
-    ensure!(RANDOM, own.len() >= 4, "the timeouts of 50 consecutive elections, in ticks, were {own:?}");
-    let mut differing = 0;
+    ensure!(
+        RANDOM,
+        successive_timeouts.len() >= 4,
+        "the timeouts of 50 consecutive elections, in ticks, were {successive_timeouts:?}"
+    );
+    let mut differing_count = 0;
     for seed in 0..SEEDS {
         let timeouts: Check<BTreeSet<u32>> =
             (1..=5).map(|id| Setup::bare(id, 5).seed(seed).start()?.tick_until_campaign()).collect();
-        differing += usize::from(timeouts?.len() > 1);
+        differing_count += usize::from(timeouts?.len() > 1);
     }
-    let enough = differing * 2 > SEEDS as usize;
+    let is_random = differing_count * 2 > SEEDS as usize;
     ensure!(
         RANDOM,
-        enough,
+        is_random,
         "five peers that share an RNG seed should usually draw different timeouts, but did so for only \
-         {differing} of {SEEDS} seeds"
+         {differing_count} of {SEEDS} seeds"
     );
     let first: Check<BTreeSet<u32>> = (0..SEEDS).map(|seed| follower(seed)?.tick_until_campaign()).collect();
     let first = first?;
@@ -89,13 +93,13 @@ pub fn timeout_is_random() -> Check {
     let mut setup = Setup::bare(1, 3);
     setup.config.election_ticks = 10 * ELECTION;
     let mut peer = setup.start()?;
-    let long: Check<BTreeSet<u32>> = (0..20).map(|_| peer.tick_until_campaign()).collect();
-    let long = long?;
-    let apart = long.last().zip(long.first()).map_or(0, |(last, first)| last - first);
+    let drawn_timeouts: Check<BTreeSet<u32>> = (0..20).map(|_| peer.tick_until_campaign()).collect();
+    let drawn_timeouts = drawn_timeouts?;
+    let spread = drawn_timeouts.last().zip(drawn_timeouts.first()).map_or(0, |(last, first)| last - first);
     ensure!(
         RANDOM,
-        apart >= 2 * ELECTION,
-        "with election_ticks {}, the timeouts of 20 consecutive elections, in ticks, were {long:?}",
+        spread >= 2 * ELECTION,
+        "with election_ticks {}, the timeouts of 20 consecutive elections, in ticks, were {drawn_timeouts:?}",
         10 * ELECTION
     );
     situations::check_timeout_varies()
@@ -104,7 +108,7 @@ pub fn timeout_is_random() -> Check {
 /// > The election timer restarts on these events:
 ///
 /// > The peer receives a heartbeat, an append or a snapshot from the leader of the current term.
-const HEARS_LEADER: Promise = Promise::new(
+const HEARTBEAT_RESETS_TIMER: Promise = Promise::new(
     "§5.2, 2a-election.md#timers",
     "a follower stays a follower as long as it hears from its leader: each heartbeat resets its election \
      timer",
@@ -119,10 +123,10 @@ pub fn heartbeat_restarts_the_wait() -> Check {
         for _ in 0..6 {
             peer.receive(msg::heartbeat(2, 1, 2, 0))?;
             peer.tick(ELECTION - 1)?;
-            let waits = peer.role() == Role::Follower && peer.term() == 2;
+            let is_still_follower = peer.role() == Role::Follower && peer.term() == 2;
             ensure!(
-                HEARS_LEADER,
-                waits,
+                HEARTBEAT_RESETS_TIMER,
+                is_still_follower,
                 "the last heartbeat arrived {} ticks ago; state now: {}",
                 ELECTION - 1,
                 peer.describe()
@@ -130,7 +134,11 @@ pub fn heartbeat_restarts_the_wait() -> Check {
         }
         peer.receive(msg::heartbeat(2, 1, 2, 0))?;
         let ticks = peer.tick_until_campaign()?;
-        ensure!(HEARS_LEADER, ticks >= ELECTION, "the follower campaigned {ticks} ticks after a heartbeat");
+        ensure!(
+            HEARTBEAT_RESETS_TIMER,
+            ticks >= ELECTION,
+            "the follower campaigned {ticks} ticks after a heartbeat"
+        );
     }
     Ok(())
 }
@@ -138,7 +146,7 @@ pub fn heartbeat_restarts_the_wait() -> Check {
 /// > The election timer restarts on these events:
 ///
 /// > The peer receives a heartbeat, an append or a snapshot from the leader of the current term.
-const NEW_LEADER: Promise = Promise::new(
+const NEW_LEADER_RESETS_TIMER: Promise = Promise::new(
     "§5.2, 2a-election.md#timers",
     "a message from the leader of a new term resets the receiver's election timer",
     "a newly elected leader would be deposed by a peer whose timer was still running from the previous term",
@@ -156,11 +164,11 @@ pub fn new_leader_restarts_the_wait() -> Check {
             peer.tick(ELECTION - 1)?;
             peer.receive(msg::heartbeat(3, 1, 3, 0))?;
             peer.tick(ELECTION - 1)?;
-            let waits = peer.role() == Role::Follower && peer.term() == 3;
+            let is_still_follower = peer.role() == Role::Follower && peer.term() == 3;
             let ticks = ELECTION - 1;
             ensure!(
-                NEW_LEADER,
-                waits,
+                NEW_LEADER_RESETS_TIMER,
+                is_still_follower,
                 "a heartbeat of term 3 from leader 3 arrived only {ticks} ticks ago; state now: {}",
                 peer.describe()
             );
@@ -171,7 +179,7 @@ pub fn new_leader_restarts_the_wait() -> Check {
 
 /// > By convention the timer also restarts when the peer grants a vote, which gives that candidate time to
 /// > win.
-const VOTED: Convention = Convention::new(
+const GRANT_RESETS_TIMER: Convention = Convention::new(
     "§5.2, figure 2, 2a-election.md#timers",
     "a peer that grants a vote restarts its election timer",
     "the voter could campaign before the winner has sent its first heartbeat",
@@ -185,10 +193,10 @@ pub fn given_vote_restarts_the_wait() -> Check {
         peer.tick(ELECTION - 1)?;
         peer.receive(msg::vote(2, 1, 2, msg::at(0, 0)))?;
         peer.tick(ELECTION - 1)?;
-        let waits = peer.role() == Role::Follower && peer.term() == 2;
+        let is_still_follower = peer.role() == Role::Follower && peer.term() == 2;
         advise!(
-            VOTED,
-            waits,
+            GRANT_RESETS_TIMER,
+            is_still_follower,
             "the peer granted its vote {} ticks ago; state now: {}",
             ELECTION - 1,
             peer.describe()
@@ -198,7 +206,7 @@ pub fn given_vote_restarts_the_wait() -> Check {
 }
 
 /// > So only a granted vote restarts the timer.
-const NOT_VOTED: Promise = Promise::new(
+const REJECTION_KEEPS_TIMER: Promise = Promise::new(
     "§5.2, figure 2, 2a-election.md#timers",
     "a rejected vote request does not reset the election timer: only a granted vote or a leader's message \
      does",
@@ -216,10 +224,10 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
             peer.tick(1)?;
             ticks += 1;
         }
-        let stands = peer.term() == 3 && peer.status().vote == 1;
+        let has_campaigned = peer.term() == 3 && peer.status().vote == 1;
         ensure!(
-            NOT_VOTED,
-            stands,
+            REJECTION_KEEPS_TIMER,
+            has_campaigned,
             "the peer voted for candidate 3 in term 2, and then candidate 2 requested its vote {ticks} \
              times in that term; state now: {}",
             peer.describe()
@@ -229,7 +237,7 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
 }
 
 /// > A stale message must not change any state, and must not restart the election timer.
-const OLD_LEADER: Promise = Promise::new(
+const STALE_MESSAGE_KEEPS_TIMER: Promise = Promise::new(
     "§5.1, §5.2, 2a-election.md#terms",
     "messages from a deposed leader or from a candidate of an older term do not reset the election timer",
     "a deposed leader that can send but not receive messages would stop its former followers from \
@@ -248,11 +256,11 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
                 peer.tick(1)?;
                 ticks += 1;
             }
-            let heard = msg::describe(&message);
+            let message_text = msg::describe(&message);
             ensure!(
-                OLD_LEADER,
+                STALE_MESSAGE_KEEPS_TIMER,
                 peer.term() == 3,
-                "the peer received {heard} {ticks} times; state now: {}",
+                "the peer received {message_text} {ticks} times; state now: {}",
                 peer.describe()
             );
         }
@@ -263,7 +271,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
 
 /// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
 /// > local message `MsgBeat`.
-const BEATS: Promise = Promise::new(
+const SENDS_HEARTBEATS: Promise = Promise::new(
     "§5.2, 2a-election.md#heartbeats",
     "a leader sends a heartbeat to every other member, once in heartbeat_ticks ticks",
     "with fewer heartbeats, followers may start elections; with more, every idle group wastes messages",
@@ -279,31 +287,34 @@ pub fn leader_sends_heartbeats() -> Check {
         peer.win_election()?;
         peer.take_messages();
         let rounds = 20;
-        let mut silence = [0_u32; 6];
+        let mut ticks_since_heartbeat = [0_u32; 6];
         let mut count = [0_u32; 6];
         for tick in 1..=rounds * interval {
             peer.tick(1)?;
             let sent = peer.take_messages_of_type(MsgHeartbeat);
-            sent.iter().try_for_each(|beat| peer.receive(msg::heartbeat_ok(beat.to, 1, beat.term)))?;
+            sent.iter()
+                .try_for_each(|heartbeat| peer.receive(msg::heartbeat_ok(heartbeat.to, 1, heartbeat.term)))?;
             for to in 2..=5 {
-                let beats = sent.iter().filter(|beat| beat.to == to as u64).count() as u32;
-                count[to] += beats;
-                silence[to] = if beats > 0 { 0 } else { silence[to] + 1 };
+                let heartbeat_count =
+                    sent.iter().filter(|heartbeat| heartbeat.to == to as u64).count() as u32;
+                count[to] += heartbeat_count;
+                ticks_since_heartbeat[to] =
+                    if heartbeat_count > 0 { 0 } else { ticks_since_heartbeat[to] + 1 };
                 let name = format!("at tick {tick} of a leader whose heartbeat_ticks is {interval}");
                 ensure!(
-                    BEATS,
-                    silence[to] < interval,
+                    SENDS_HEARTBEATS,
+                    ticks_since_heartbeat[to] < interval,
                     "{name}: no heartbeat went to peer {to} for {} ticks",
-                    silence[to]
+                    ticks_since_heartbeat[to]
                 );
             }
         }
-        let most = rounds + rounds / 4;
-        let frugal = count.iter().all(|&beats| beats <= most);
+        let heartbeats_max = rounds + rounds / 4;
+        let is_within_limit = count.iter().all(|&heartbeat_count| heartbeat_count <= heartbeats_max);
         let ticks = rounds * interval;
         ensure!(
-            BEATS,
-            frugal,
+            SENDS_HEARTBEATS,
+            is_within_limit,
             "in {ticks} ticks with heartbeat_ticks {interval}, the numbers of heartbeats to followers 2 to \
              5 were {:?}",
             &count[2..]

@@ -11,14 +11,18 @@ use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 fn request_vote(peer: &mut Peer, candidate: PeerId, term: Term) -> Check<Vec<bool>> {
     peer.take_messages();
     peer.receive(msg::vote(candidate, peer.id(), term, msg::at(0, 0)))?;
-    let answers = peer.take_messages_of_type(MsgRequestVoteResponse);
-    Ok(answers.iter().filter(|answer| answer.to == candidate).map(|answer| !answer.reject).collect())
+    let responses = peer.take_messages_of_type(MsgRequestVoteResponse);
+    Ok(responses
+        .iter()
+        .filter(|response| response.to == candidate)
+        .map(|response| !response.reject)
+        .collect())
 }
 
 /// > A peer grants at most one vote per term, first come, first served (§5.2).
 ///
 /// > Every request gets a response, whether the vote is granted or not.
-const FREE_VOTE: Promise = Promise::new(
+const GRANTS_FIRST_REQUEST: Promise = Promise::new(
     "§5.2, 2a-election.md#votes",
     "a peer that has not voted in the candidate's term grants its vote, persists it, and responds with the \
      candidate's term",
@@ -38,12 +42,12 @@ pub fn free_vote_is_given() -> Check {
     for (is_new, term, candidate) in [(false, 1, 2), (false, 1, 3), (false, 7, 2), (true, 1, 3), (true, 7, 2)]
     {
         let (voters, promise): (&[PeerId], _) =
-            if is_new { (&[], ANY_MEMBERSHIP) } else { (&[1, 2, 3], FREE_VOTE) };
+            if is_new { (&[], ANY_MEMBERSHIP) } else { (&[1, 2, 3], GRANTS_FIRST_REQUEST) };
         let mut peer = Setup::bare(1, 3).voters(voters).hard(1, NONE, 0).start()?;
         peer.receive(msg::vote(candidate, 1, term, msg::at(0, 0)))?;
         let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
         let granted =
-            sent.iter().any(|answer| !answer.reject && answer.to == candidate && answer.term == term);
+            sent.iter().any(|response| !response.reject && response.to == candidate && response.term == term);
         ensure!(
             promise,
             granted,
@@ -52,10 +56,10 @@ pub fn free_vote_is_given() -> Check {
             msg::describe_all(&sent)
         );
         let (status, stored) = (peer.status(), peer.disk_state());
-        let noted = (status.term, status.vote) == (term, candidate) && stored.vote == candidate;
+        let is_recorded = (status.term, status.vote) == (term, candidate) && stored.vote == candidate;
         ensure!(
-            FREE_VOTE,
-            noted,
+            GRANTS_FIRST_REQUEST,
+            is_recorded,
             "candidate {candidate} requested a vote for term {term}; {}; on disk: {stored:?}",
             peer.describe()
         );
@@ -92,7 +96,7 @@ pub fn one_vote_per_term() -> Check {
 }
 
 /// > Every request gets a response, whether the vote is granted or not.
-const REFUSAL_TOLD: Convention = Convention::new(
+const SENDS_REJECTION: Convention = Convention::new(
     "§5.2, figure 2, 2a-election.md#votes",
     "every vote request gets a response, which either grants or rejects it",
     "a candidate that cannot win would wait for its whole timeout",
@@ -101,13 +105,13 @@ const REFUSAL_TOLD: Convention = Convention::new(
 /// Checks that the second candidate of a term gets a rejection.
 pub fn refused_candidate_is_told() -> Check {
     let mut peer = Setup::bare(1, 3).hard(3, 2, 0).start()?;
-    let answers = request_vote(&mut peer, 3, 3)?;
+    let responses = request_vote(&mut peer, 3, 3)?;
     advise!(
-        REFUSAL_TOLD,
-        answers.contains(&false),
+        SENDS_REJECTION,
+        responses.contains(&false),
         "the peer had voted for candidate 2, and then candidate 3 requested its vote for term 3; responses: \
          {}",
-        msg::describe_votes(&answers)
+        msg::describe_votes(&responses)
     );
     Ok(())
 }
@@ -115,7 +119,7 @@ pub fn refused_candidate_is_told() -> Check {
 /// > A candidate that already has your vote may send its request a second time.
 ///
 /// > Repeating a vote for the same candidate in the same term is always safe.
-const SAME_AGAIN: Convention = Convention::new(
+const REPEATED_REQUEST_GRANTED: Convention = Convention::new(
     "§5.2, figure 2, 2a-election.md#votes",
     "a candidate that repeats its request in the same term is granted the vote again",
     "if the first response was lost, the vote would be lost with it",
@@ -125,21 +129,21 @@ const SAME_AGAIN: Convention = Convention::new(
 /// response is lost.
 pub fn same_candidate_is_granted_again() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    let answers = request_vote(&mut peer, 2, 3)?;
-    let responses = msg::describe_votes(&answers);
+    let grants = request_vote(&mut peer, 2, 3)?;
+    let responses = msg::describe_votes(&grants);
     ensure!(
-        FREE_VOTE,
-        answers.contains(&true),
+        GRANTS_FIRST_REQUEST,
+        grants.contains(&true),
         "candidate 2 requested the vote for term 3; responses: {responses}"
     );
     for round in 2..=3 {
-        let answers = request_vote(&mut peer, 2, 3)?;
-        let granted = answers.contains(&true) && !answers.contains(&false);
+        let grants = request_vote(&mut peer, 2, 3)?;
+        let granted = grants.contains(&true) && !grants.contains(&false);
         advise!(
-            SAME_AGAIN,
+            REPEATED_REQUEST_GRANTED,
             granted,
             "candidate 2 requested the vote for term 3 (request {round}); responses: {}",
-            msg::describe_votes(&answers)
+            msg::describe_votes(&grants)
         );
     }
     Ok(())
@@ -157,10 +161,10 @@ const NEW_TERM: Promise = Promise::new(
 pub fn new_term_frees_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 1, 0).start()?;
     for (term, candidate) in [(2, 2), (3, 3), (5, 2), (9, 3)] {
-        let answers = request_vote(&mut peer, candidate, term)?;
+        let responses = request_vote(&mut peer, candidate, term)?;
         ensure!(
             NEW_TERM,
-            answers.contains(&true),
+            responses.contains(&true),
             "candidate {candidate} requested a vote for the new term {term}, but the request was rejected"
         );
         ensure!(
@@ -177,7 +181,7 @@ pub fn new_term_frees_the_vote() -> Check {
 /// > known leader (see Terms).
 ///
 /// > In each new term, the peer can vote again.
-const ANY_STATE: Promise = Promise::new(
+const VOTES_FROM_ANY_ROLE: Promise = Promise::new(
     "§5.1, §5.2, 2a-election.md#votes",
     "a vote request with a higher term makes a peer of any role a follower in that term, with no known \
      leader and free to vote for the candidate",
@@ -198,19 +202,19 @@ pub fn votes_from_any_role() -> Check {
         peer.take_messages();
         peer.receive(msg::vote(2, 1, 2, msg::at(9, 1)))?;
         let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-        let granted = sent.iter().any(|answer| answer.to == 2 && answer.term == 2 && !answer.reject);
+        let granted = sent.iter().any(|response| response.to == 2 && response.term == 2 && !response.reject);
         ensure!(
-            ANY_STATE,
+            VOTES_FROM_ANY_ROLE,
             granted,
             "as a {role:?} of term 1, the peer received a vote request for term 2; it sent {}",
             msg::describe_all(&sent)
         );
         let status = peer.status();
-        let follows =
+        let is_follower =
             status.role == Role::Follower && (status.term, status.vote, status.leader_id) == (2, 2, NONE);
         ensure!(
-            ANY_STATE,
-            follows,
+            VOTES_FROM_ANY_ROLE,
+            is_follower,
             "the peer was a {role:?} of term 1, and voted for candidate 2 in term 2; state now: {}",
             peer.describe()
         );
@@ -221,7 +225,7 @@ pub fn votes_from_any_role() -> Check {
 /// > Candidates and leaders have already voted for themselves.
 ///
 /// > A peer grants at most one vote per term, first come, first served (§5.2).
-const OWN_VOTE: Promise = Promise::new(
+const KEEPS_SELF_VOTE: Promise = Promise::new(
     "§5.2, 2a-election.md#votes",
     "candidates and leaders have voted for themselves: they reject other candidates of their term, and keep \
      their role",
@@ -239,17 +243,17 @@ pub fn candidate_keeps_its_own_vote() -> Check {
         peer.take_messages();
         peer.receive(msg::vote(2, 1, 1, msg::at(9, 1)))?;
         let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-        let granted = sent.iter().any(|answer| !answer.reject);
+        let granted = sent.iter().any(|response| !response.reject);
         ensure!(
-            OWN_VOTE,
+            KEEPS_SELF_VOTE,
             !granted,
             "a {role:?} of term 1 received a vote request from candidate 2 for term 1; it sent {}",
             msg::describe_all(&sent)
         );
-        let same = peer.role() == role && peer.status().vote == 1 && peer.term() == 1;
+        let is_unchanged = peer.role() == role && peer.status().vote == 1 && peer.term() == 1;
         ensure!(
-            OWN_VOTE,
-            same,
+            KEEPS_SELF_VOTE,
+            is_unchanged,
             "a {role:?} of term 1 received a vote request from candidate 2 for term 1; now {}",
             peer.describe()
         );
@@ -269,14 +273,14 @@ pub fn stale_candidate_gets_nothing() -> Check {
     let mut peer = Setup::bare(1, 3).hard(5, NONE, 0).start()?;
     peer.receive(msg::vote(2, 1, 4, msg::at(9, 4)))?;
     let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-    let granted = sent.iter().any(|answer| !answer.reject);
+    let granted = sent.iter().any(|response| !response.reject);
     ensure!(
         STALE_CANDIDATE,
         !granted,
         "in term 5, the peer received a vote request from candidate 2 for term 4; it sent {}",
         msg::describe_all(&sent)
     );
-    let old = sent.iter().any(|answer| answer.term < 5);
+    let old = sent.iter().any(|response| response.term < 5);
     ensure!(STALE_CANDIDATE, !old, "the peer is in term 5, but sent {}", msg::describe_all(&sent));
     let status = peer.status();
     ensure!(
@@ -285,10 +289,10 @@ pub fn stale_candidate_gets_nothing() -> Check {
         "candidate 2 requested a vote for the old term 4; state now: {}",
         peer.describe()
     );
-    let answers = request_vote(&mut peer, 3, 5)?;
+    let responses = request_vote(&mut peer, 3, 5)?;
     ensure!(
         STALE_CANDIDATE,
-        answers.contains(&true),
+        responses.contains(&true),
         "the peer had not voted in term 5, but did not grant its vote to candidate 3"
     );
     Ok(())
@@ -313,18 +317,18 @@ pub fn vote_is_kept_when_a_candidate_gives_up() -> Check {
         "the peer voted for itself in term 1; state now: {}",
         peer.describe()
     );
-    let answers = request_vote(&mut peer, 3, 1)?;
+    let responses = request_vote(&mut peer, 3, 1)?;
     ensure!(
         KEPT_VOTE,
-        !answers.contains(&true),
+        !responses.contains(&true),
         "the peer voted for itself in term 1, and then also for candidate 3"
     );
     let mut peer = Setup::bare(1, 3).hard(4, 3, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 4, 0))?;
-    let answers = request_vote(&mut peer, 2, 4)?;
+    let responses = request_vote(&mut peer, 2, 4)?;
     ensure!(
         KEPT_VOTE,
-        !answers.contains(&true),
+        !responses.contains(&true),
         "the peer voted for candidate 3 in term 4, and then also for candidate 2"
     );
     Ok(())

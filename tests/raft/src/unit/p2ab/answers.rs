@@ -31,7 +31,7 @@ fn expect_progress(promise: Promise, peer: &Peer, follower: PeerId) -> Check<Pro
 }
 
 /// > By convention `matched` never decreases during a term
-const NEVER_BACK: Convention = Convention::new(
+const MATCH_NEVER_DECREASES: Convention = Convention::new(
     "§5.3, figure 2, 2a-replication.md#responses",
     "a delayed acknowledgement does not lower the match index",
     "the leader would send entries again that the follower has",
@@ -42,24 +42,25 @@ const NEVER_BACK: Convention = Convention::new(
 pub fn late_success_does_not_lower_match() -> Check {
     let mut peer = leader(3)?;
     peer.receive(msg::append_ok(2, 1, 2, 6))?;
-    for late in [4, 2, 6] {
-        peer.receive(msg::append_ok(2, 1, 2, late))?;
+    for late_index in [4, 2, 6] {
+        peer.receive(msg::append_ok(2, 1, 2, late_index))?;
         let ProgressStatus { matched, next, .. } = expect_progress(ANY_ORDER, &peer, 2)?;
-        let seen = format!(
-            "follower 2 acknowledged 6 entries, and then its delayed acknowledgement of index {late} arrived"
+        let observed = format!(
+            "follower 2 acknowledged 6 entries, and then its delayed acknowledgement of index {late_index} \
+             arrived"
         );
-        ensure!(ANY_ORDER, peer.commit() == 6, "{seen}; state now: {}", peer.describe());
+        ensure!(ANY_ORDER, peer.commit() == 6, "{observed}; state now: {}", peer.describe());
         advise!(
-            NEVER_BACK,
+            MATCH_NEVER_DECREASES,
             (matched, next) == (6, 7),
-            "{seen}; its match index is {matched} and its next index is {next}"
+            "{observed}; its match index is {matched} and its next index is {next}"
         );
     }
     situations::owned_in_replication(situations::Responses::Repeated)
 }
 
 /// > A rejection of an index at or below `matched` changes nothing.
-const LATE_REFUSAL: Promise = Promise::new(
+const STALE_REJECTION_IGNORED: Promise = Promise::new(
     "§5.3, 2a-replication.md#responses",
     "a rejection at or below the follower's match index is stale, and changes nothing",
     "the next index would fall below the match index, and the leader would send entries or a snapshot that \
@@ -69,30 +70,31 @@ const LATE_REFUSAL: Promise = Promise::new(
 /// Tests that a leader ignores a delayed rejection of an append. The test delivers a rejection after the
 /// acknowledgement of the retried append.
 pub fn late_refusal_changes_nothing() -> Check {
-    for on_their_way in [0, 2] {
+    for in_flight_count in [0, 2] {
         let mut peer = leader(3)?;
         peer.receive(msg::append_ok(2, 1, 2, 6))?;
-        for number in 0..on_their_way {
+        for number in 0..in_flight_count {
             peer.propose(&format!("more {number}"))?;
         }
         peer.take_messages();
-        let before = expect_progress(LATE_REFUSAL, &peer, 2)?;
+        let before = expect_progress(STALE_REJECTION_IGNORED, &peer, 2)?;
         for (rejected, hint) in [(5, at(0, 0)), (3, at(1, 1)), (1, at(0, 0)), (6, at(0, 0))] {
             peer.receive(msg::append_reject(2, 1, 2, rejected, hint))?;
-            let ProgressStatus { matched, next, .. } = expect_progress(LATE_REFUSAL, &peer, 2)?;
+            let ProgressStatus { matched, next, .. } = expect_progress(STALE_REJECTION_IGNORED, &peer, 2)?;
             ensure!(
-                LATE_REFUSAL,
+                STALE_REJECTION_IGNORED,
                 matched == 6 && next == before.next,
-                "follower 2 has 6 entries and {on_their_way} are in flight, and then its delayed rejection \
-                 of index {rejected} arrived; its match index is {matched} and its next index is {next}"
+                "follower 2 has 6 entries and {in_flight_count} are in flight, and then its delayed \
+                 rejection of index {rejected} arrived; its match index is {matched} and its next index is \
+                 {next}"
             );
             let sent = peer.take_messages_of_type(MsgAppend);
             // A leader that is probing cannot tell whether a rejection is stale.
             let probes = !matches!(before.state, ProgressState::Replicate);
-            let again = sent.iter().any(|append| append.to == 2 && (append.index < 6 || !probes));
+            let has_resent = sent.iter().any(|append| append.to == 2 && (append.index < 6 || !probes));
             ensure!(
-                LATE_REFUSAL,
-                !again,
+                STALE_REJECTION_IGNORED,
+                !has_resent,
                 "follower 2 already has 6 entries, but the leader sent {}",
                 msg::describe_all(&sent)
             );
@@ -115,10 +117,10 @@ pub fn old_answers_are_not_counted() -> Check {
     for follower in [2, 3] {
         peer.receive(msg::append_ok(follower, 1, 1, 6))?;
         let matched = expect_progress(OLD_TERM, &peer, follower)?.matched;
-        let right = matched == 0 && peer.commit() == 0;
+        let is_ignored = matched == 0 && peer.commit() == 0;
         ensure!(
             OLD_TERM,
-            right,
+            is_ignored,
             "follower {follower} acknowledged index 6 in term 1, but the current term is 2; its match index \
              is {matched}; state now: {}",
             peer.describe()
@@ -127,10 +129,10 @@ pub fn old_answers_are_not_counted() -> Check {
     peer.receive(msg::append_ok(2, 1, 2, 6))?;
     peer.receive(msg::append_reject(2, 1, 1, 6, at(0, 0)))?;
     let ProgressStatus { matched, next, .. } = expect_progress(OLD_TERM, &peer, 2)?;
-    let right = matched == 6 && next == 7;
+    let is_progress_updated = matched == 6 && next == 7;
     ensure!(
         OLD_TERM,
-        right,
+        is_progress_updated,
         "follower 2 has 6 entries, and a rejection of index 6 from term 1 arrived; its match index is \
          {matched} and its next index is {next}"
     );
@@ -141,7 +143,7 @@ pub fn old_answers_are_not_counted() -> Check {
 ///
 /// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
 /// > (§5.4.2).
-const FORGOTTEN: Promise = Promise::new(
+const MATCH_RESET_ON_ELECTION: Promise = Promise::new(
     "§5.3, figure 2, 2a-replication.md#responses, 2a-replication.md#commit",
     "matchIndex starts at 0 with each election: what a follower held under an earlier leadership may have been replaced",
     "an entry would be committed that a majority does not hold",
@@ -158,9 +160,9 @@ pub fn match_is_forgotten_at_each_election() -> Check {
     peer.win_election()?;
     peer.take_messages();
     for follower in [2, 3, 4, 5] {
-        let matched = expect_progress(FORGOTTEN, &peer, follower)?.matched;
+        let matched = expect_progress(MATCH_RESET_ON_ELECTION, &peer, follower)?.matched;
         ensure!(
-            FORGOTTEN,
+            MATCH_RESET_ON_ELECTION,
             matched == 0,
             "the leader was re-elected in term 4 and has no responses yet, but its match index for follower \
              {follower} is {matched}"
@@ -168,14 +170,14 @@ pub fn match_is_forgotten_at_each_election() -> Check {
     }
     peer.receive(msg::append_ok(2, 1, 4, 7))?;
     ensure!(
-        FORGOTTEN,
+        MATCH_RESET_ON_ELECTION,
         peer.commit() == 5,
         "two of five peers have entry 7 in term 4; state now: {}",
         peer.describe()
     );
     peer.receive(msg::append_ok(3, 1, 4, 7))?;
     ensure!(
-        FORGOTTEN,
+        MATCH_RESET_ON_ELECTION,
         peer.commit() == 7,
         "three of five peers have entry 7 in term 4; state now: {}",
         peer.describe()
@@ -222,7 +224,7 @@ pub fn followers_ignore_answers() -> Check {
 /// > sender and the receiver are members.
 ///
 /// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader.
-const HIGHER: Promise = Promise::new(
+const HIGHER_TERM: Promise = Promise::new(
     "§5.1, 2a-election.md#terms",
     "a message of any type with a higher term makes a leader step down",
     "a deposed leader would keep accepting proposals that it can never commit",
@@ -233,16 +235,21 @@ const HIGHER: Promise = Promise::new(
 pub fn higher_answer_deposes() -> Check {
     let kinds = kinds::handled_by(Since::Replication).filter(|&kind| kind != MsgRequestPreVote);
     let samples = kinds.map(|kind| kinds::sample(kind, 2, 1, 7));
-    let answers = [msg::append_ok(2, 1, 7, 6), msg::append_reject(2, 1, 7, 6, at(1, 1))];
-    for message in samples.chain(answers) {
+    let responses = [msg::append_ok(2, 1, 7, 6), msg::append_reject(2, 1, 7, 6, at(1, 1))];
+    for message in samples.chain(responses) {
         let mut peer = leader(3)?;
-        let heard = msg::describe(&message);
-        let leads = if kinds::is_from_leader(message.msg_type()) { 2 } else { NONE };
+        let message_text = msg::describe(&message);
+        let expected_leader = if kinds::is_from_leader(message.msg_type()) { 2 } else { NONE };
         peer.receive(message)?;
         let status = peer.status();
-        let follows = status.role == raft::Role::Follower
-            && (status.term, status.leader_id, status.commit) == (7, leads, 0);
-        ensure!(HIGHER, follows, "the leader of term 2 received {heard}; state now: {}", peer.describe());
+        let is_follower = status.role == raft::Role::Follower
+            && (status.term, status.leader_id, status.commit) == (7, expected_leader, 0);
+        ensure!(
+            HIGHER_TERM,
+            is_follower,
+            "the leader of term 2 received {message_text}; state now: {}",
+            peer.describe()
+        );
     }
     Ok(())
 }
@@ -261,7 +268,7 @@ const ANY_ORDER: Promise = Promise::new(
 );
 
 /// > By convention `matched` never decreases during a term, and `next` stays above it.
-const NEXT_AHEAD: Convention = Convention::new(
+const NEXT_ABOVE_MATCH: Convention = Convention::new(
     "2a-replication.md#responses",
     "a follower's next index stays above its match index",
     "the leader would send entries again that the follower has",
@@ -274,36 +281,36 @@ pub fn answers_in_any_order() -> Check {
     for seed in 1..=30_u64 {
         let mut peer = leader(3)?;
         let mut draw = seed;
-        let mut below = |bound: u64| {
+        let mut random_below = |bound: u64| {
             draw = draw.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (draw >> 33) % bound
         };
-        let (mut held, mut told): (Index, Index) = (1, 0);
+        let (mut follower_last, mut acknowledged_max): (Index, Index) = (1, 0);
         let mut commit = 0;
         for _ in 0..60 {
-            held = (held + below(2)).min(6);
-            let answer = if below(2) == 0 {
-                let index = below(held + 1);
-                told = told.max(index);
+            follower_last = (follower_last + random_below(2)).min(6);
+            let response = if random_below(2) == 0 {
+                let index = random_below(follower_last + 1);
+                acknowledged_max = acknowledged_max.max(index);
                 msg::append_ok(2, 1, 2, index)
             } else {
-                let (rejected, hint) = (1 + below(6), below(2));
+                let (rejected, hint) = (1 + random_below(6), random_below(2));
                 msg::append_reject(2, 1, 2, rejected, at(hint, hint))
             };
-            let heard = msg::describe(&answer);
-            peer.receive(answer)?;
+            let message_text = msg::describe(&response);
+            peer.receive(response)?;
             let now = expect_progress(ANY_ORDER, &peer, 2)?;
             let ProgressStatus { matched, next, .. } = now;
             let name = format!(
-                "seed {seed}: the leader received {heard}; the follower's match index is {matched} and its \
-                 next index is {next}; state now: {}",
+                "seed {seed}: the leader received {message_text}; the follower's match index is {matched} \
+                 and its next index is {next}; state now: {}",
                 peer.describe()
             );
             ensure!(ANY_ORDER, peer.commit() >= commit, "{name}");
             ensure!(
                 ANY_ORDER,
-                matched <= told && peer.commit() <= told,
-                "follower 2 has acknowledged at most {told} entries; {name}"
+                matched <= acknowledged_max && peer.commit() <= acknowledged_max,
+                "follower 2 has acknowledged at most {acknowledged_max} entries; {name}"
             );
             ensure!(
                 ANY_ORDER,
@@ -311,9 +318,9 @@ pub fn answers_in_any_order() -> Check {
                 "the next index must be between 1 and 7, because the last index is 6; {name}"
             );
             advise!(
-                NEXT_AHEAD,
+                NEXT_ABOVE_MATCH,
                 next > matched,
-                "after {heard}, the follower's match index is {matched} and its next index is {next}"
+                "after {message_text}, the follower's match index is {matched} and its next index is {next}"
             );
             commit = peer.commit();
         }

@@ -9,7 +9,7 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 /// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
 ///
 /// > A follower that has this preceding entry accepts the append.
-const YIELDS: Promise = Promise::new(
+const CANDIDATE_STEPS_DOWN: Promise = Promise::new(
     "§5.2, 2a-replication.md#append",
     "a candidate that receives an append of its own term follows the sender, which has won the election, \
      and accepts the entries",
@@ -22,16 +22,17 @@ pub fn candidate_follows_an_append() -> Check {
     peer.campaign()?;
     peer.receive(msg::append(2, 1, 2, at(1, 1), &[2], 0))?;
     let status = peer.status();
-    let follows = status.role == Role::Follower && (status.term, status.leader_id, status.vote) == (2, 2, 1);
+    let is_follower =
+        status.role == Role::Follower && (status.term, status.leader_id, status.vote) == (2, 2, 1);
     ensure!(
-        YIELDS,
-        follows,
+        CANDIDATE_STEPS_DOWN,
+        is_follower,
         "a candidate of term 2 that voted for itself received an append of term 2 from leader 2; state now: \
          {}",
         peer.describe()
     );
     ensure!(
-        YIELDS,
+        CANDIDATE_STEPS_DOWN,
         peer.log() == ids(&[1, 2]),
         "the append carried 2@2 (index@term); the receiver's log is {}",
         describe_log(&peer.log())
@@ -46,7 +47,7 @@ pub fn candidate_follows_an_append() -> Check {
 ///
 /// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
 /// > the append, whichever is lower.
-const HIGHER: Promise = Promise::new(
+const HIGHER_TERM: Promise = Promise::new(
     "§5.1, §5.3, 2a-replication.md#append, 2a-replication.md#conflicts, 2a-replication.md#commit",
     "an append with a higher term makes any peer a follower of its sender, and replaces a deposed leader's \
      conflicting entries",
@@ -61,21 +62,27 @@ pub fn higher_append_deposes_a_leader() -> Check {
     peer.propose("b")?;
     peer.receive(msg::append(3, 1, 4, at(1, 1), &[4], 2))?;
     let status = peer.status();
-    let follows =
+    let is_follower =
         status.role == Role::Follower && (status.term, status.leader_id, status.vote) == (4, 3, NONE);
     ensure!(
-        HIGHER,
-        follows,
+        HIGHER_TERM,
+        is_follower,
         "the leader of term 2 received an append of term 4 from member 3; state now: {}",
         peer.describe()
     );
-    let seen = describe_log(&peer.log());
+    let log_text = describe_log(&peer.log());
     ensure!(
-        HIGHER,
+        HIGHER_TERM,
         peer.log() == ids(&[1, 4]),
-        "the peer's log was 1@1 2@2 3@2 4@2 (index@term), and the append carried 2@4; now the log is {seen}"
+        "the peer's log was 1@1 2@2 3@2 4@2 (index@term), and the append carried 2@4; now the log is \
+         {log_text}"
     );
-    ensure!(HIGHER, peer.commit() == 2, "the append carried commit index 2; state now: {}", peer.describe());
+    ensure!(
+        HIGHER_TERM,
+        peer.commit() == 2,
+        "the append carried commit index 2; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }
 
@@ -91,7 +98,7 @@ const STALE: Promise = Promise::new(
 /// Tests that an append with an older term does not change the receiver's state. The test delivers appends
 /// with an older term that would extend, overwrite or commit the log.
 pub fn old_append_changes_nothing() -> Check {
-    for leads in [false, true] {
+    for is_leader in [false, true] {
         let appends = [
             msg::append(2, 1, 3, at(3, 2), &[3], 0),
             msg::append(2, 1, 3, at(1, 1), &[3, 3], 0),
@@ -99,29 +106,29 @@ pub fn old_append_changes_nothing() -> Check {
         ];
         for append in appends {
             let mut peer = Setup::bare(1, 3).log(&[1, 2, 2]).hard(4, NONE, 0).start()?;
-            if leads {
+            if is_leader {
                 peer.win_election()?;
             } else {
                 peer.receive(msg::heartbeat(3, 1, 5, 0))?;
             }
             peer.take_messages();
             let before = (peer.log(), peer.status());
-            let heard = msg::describe(&append);
+            let append_text = msg::describe(&append);
             peer.receive(append)?;
-            let same = (peer.log(), peer.status()) == before;
+            let is_unchanged = (peer.log(), peer.status()) == before;
             let log = describe_log(&peer.log());
             ensure!(
                 STALE,
-                same,
-                "in term 5, the peer received {heard}; {}; its log is {log}",
+                is_unchanged,
+                "in term 5, the peer received {append_text}; {}; its log is {log}",
                 peer.describe()
             );
             let sent = peer.take_messages();
-            let told = sent.iter().all(|message| message.term == 5);
+            let has_current_term = sent.iter().all(|message| message.term == 5);
             ensure!(
                 STALE,
-                told,
-                "in term 5, the peer received {heard}; it sent {}",
+                has_current_term,
+                "in term 5, the peer received {append_text}; it sent {}",
                 msg::describe_all(&sent)
             );
         }
@@ -130,7 +137,7 @@ pub fn old_append_changes_nothing() -> Check {
 }
 
 /// > A peer that remains the leader accepts no append.
-const OWN_TERM: Promise = Promise::new(
+const LEADER_APPEND_ONLY: Promise = Promise::new(
     "§5.3, 2a-replication.md#append",
     "a leader never overwrites its own log, even for an append of its own term",
     "followers may already have acknowledged the entries that the leader removes",
@@ -143,10 +150,10 @@ pub fn leader_takes_no_append_of_its_term() -> Check {
     let log = peer.log();
     if peer.receive_allowing_panic(msg::append(2, 1, 2, at(1, 1), &[2, 2], 0)) {
         peer.handle_readys()?;
-        let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
+        let is_leader = peer.role() == Role::Leader && peer.status().leader_id == 1;
         ensure!(
-            OWN_TERM,
-            !leads || peer.log() == log,
+            LEADER_APPEND_ONLY,
+            !is_leader || peer.log() == log,
             "the leader's log changed from {} to {}",
             describe_log(&log),
             describe_log(&peer.log())
@@ -159,7 +166,7 @@ pub fn leader_takes_no_append_of_its_term() -> Check {
 const SEEDS: u64 = 40;
 
 /// > A follower restarts its election timer, whether it accepts or rejects the entries.
-const RESETS: Promise = Promise::new(
+const APPEND_RESETS_TIMER: Promise = Promise::new(
     "§5.2, 2a-replication.md#append",
     "every append from the current leader, accepted or rejected, resets the follower's election timer",
     "followers would depose a leader that is alive, just when it is busy",
@@ -174,10 +181,10 @@ pub fn append_restarts_the_wait() -> Check {
             for _ in 0..4 {
                 peer.receive(msg::append(2, 1, 2, prev, &[], 0))?;
                 peer.tick(ELECTION - 1)?;
-                let waits = peer.role() == Role::Follower && peer.term() == 2;
+                let is_still_follower = peer.role() == Role::Follower && peer.term() == 2;
                 ensure!(
-                    RESETS,
-                    waits,
+                    APPEND_RESETS_TIMER,
+                    is_still_follower,
                     "an append from the follower's leader arrived only {} ticks ago; state now: {}",
                     ELECTION - 1,
                     peer.describe()
@@ -189,7 +196,7 @@ pub fn append_restarts_the_wait() -> Check {
 }
 
 /// > An append from an older term changes nothing, not even the timer.
-const NO_RESET: Promise = Promise::new(
+const STALE_APPEND_KEEPS_TIMER: Promise = Promise::new(
     "§5.1, §5.2, 2a-replication.md#append",
     "an append with an older term does not reset the election timer",
     "a deposed leader that can send but not receive messages would stop its former followers from \
@@ -208,7 +215,7 @@ pub fn old_append_does_not_restart_the_wait() -> Check {
             ticks += 1;
         }
         ensure!(
-            NO_RESET,
+            STALE_APPEND_KEEPS_TIMER,
             peer.term() == 3,
             "for {ticks} ticks, the peer received only appends of the old term 1; state now: {}",
             peer.describe()

@@ -40,13 +40,13 @@ pub fn followers_of_figure_7_catch_up() -> Check {
             peer.win_election()?;
             let mut models = [model];
             peer.catch_up(&mut models)?;
-            let (ours, theirs) = (describe_log(&peer.log()), describe_log(&models[0].log()));
-            let same = models[0].entries() == peer.disk_entries();
+            let (leader_log, follower_log) = (describe_log(&peer.log()), describe_log(&models[0].log()));
+            let logs_match = models[0].entries() == peer.disk_entries();
             ensure!(
                 FIGURE_7,
-                same,
+                logs_match,
                 "follower {name} of figure 7 should have caught up, but the leader's log \
-                 is {ours} and the follower's is {theirs}; {}",
+                 is {leader_log} and the follower's is {follower_log}; {}",
                 msg::compare_entries(&peer.disk_entries(), models[0].entries())
             );
             ensure!(
@@ -78,11 +78,11 @@ pub fn refused_append_is_tried_again_at_once() -> Check {
     for round in 1..=3 {
         let sent = peer.take_messages_of_type(MsgAppend);
         let retry = sent.iter().rfind(|append| append.to == 2).map(|append| append.index);
-        let all = msg::describe_all(&sent);
+        let sent_text = msg::describe_all(&sent);
         ensure!(
             RETRIES,
             retry.is_some_and(|index| index < last),
-            "in round {round}, after follower 2 rejected an append, the leader sent it {all}"
+            "in round {round}, after follower 2 rejected an append, the leader sent it {sent_text}"
         );
         let Some(index) = retry.filter(|&index| index > 0) else { return Ok(()) };
         last = index;
@@ -128,7 +128,7 @@ pub fn leader_goes_back_no_further_than_needed() -> Check {
 /// > Lost appends and lost responses must never stall replication permanently. If a follower that may lack
 /// > entries responds to a heartbeat, the leader sends it an append, even while it waits in the Probe state
 /// > or its window is full.
-const LOSSES: Promise = Promise::new(
+const LOST_APPENDS_RESENT: Promise = Promise::new(
     "§5.3, 2a-replication.md#flow-control",
     "lost appends are resent within a few heartbeat intervals",
     "one lost message would leave a follower behind forever",
@@ -147,18 +147,23 @@ pub fn lost_appends_are_sent_again() -> Check {
     }
     peer.exchange_for(4, &mut models)?;
     for model in &models {
-        let theirs = describe_log(&model.log());
-        let same = model.entries() == peer.disk_entries();
+        let follower_log = describe_log(&model.log());
+        let logs_match = model.entries() == peer.disk_entries();
         ensure!(
-            LOSSES,
-            same,
+            LOST_APPENDS_RESENT,
+            logs_match,
             "the appends of 3 proposals were lost; 4 heartbeat intervals later, follower {} holds \
-             {theirs}; {}",
+             {follower_log}; {}",
             model.id,
             msg::compare_entries(&peer.disk_entries(), model.entries())
         );
     }
-    ensure!(LOSSES, peer.commit() == 13, "every peer holds 13 entries; state now: {}", peer.describe());
+    ensure!(
+        LOST_APPENDS_RESENT,
+        peer.commit() == 13,
+        "every peer holds 13 entries; state now: {}",
+        peer.describe()
+    );
     situations::owned_in_replication(situations::Responses::Once)
 }
 
@@ -177,10 +182,10 @@ pub fn lost_answers_are_made_up_for() -> Check {
         }
     }
     peer.exchange_for(4, &mut models)?;
-    let all = models.iter().all(|model| model.entries() == peer.disk_entries());
+    let all_logs_match = models.iter().all(|model| model.entries() == peer.disk_entries());
     ensure!(
-        LOSSES,
-        all && peer.commit() == 4,
+        LOST_APPENDS_RESENT,
+        all_logs_match && peer.commit() == 4,
         "the append responses were lost for a while, and 4 heartbeat intervals have passed since; state \
          now: {}; {}",
         peer.describe(),
@@ -207,13 +212,13 @@ pub fn unreadable_log_is_sent_later() -> Check {
     // The first proposal makes the leader read the entries that it inherited.
     peer.propose("first")?;
     peer.core.storage_mut().unreadable = true;
-    let survived = allow_panic(|| {
+    let result = allow_panic(|| {
         peer.exchange_for(2, &mut models)?;
         // The leader may accept or reject this proposal.
         peer.propose("a")?;
         peer.exchange_for(2, &mut models)
     });
-    if survived.transpose()?.is_none() {
+    if result.transpose()?.is_none() {
         return unreadable_log_is_not_cut_off();
     }
     let sent = msg::of_kind(&models[0].heard, MsgSnapshot).len();
@@ -224,17 +229,18 @@ pub fn unreadable_log_is_sent_later() -> Check {
     );
     peer.core.storage_mut().unreadable = false;
     peer.exchange_for(4, &mut models)?;
-    let (held, all) = (models[0].entries().len(), peer.log().len());
+    let (follower_len, leader_len) = (models[0].entries().len(), peer.log().len());
     ensure!(
         UNREADABLE,
         models[0].entries() == peer.disk_entries(),
-        "the log has been readable again for 4 heartbeat intervals; follower 2 has {held} of {all} entries"
+        "the log has been readable again for 4 heartbeat intervals; follower 2 has {follower_len} of \
+         {leader_len} entries"
     );
     unreadable_log_is_not_cut_off()
 }
 
 /// > It deletes nothing else, even if it cannot read its log.
-const NOT_CUT_OFF: Promise = Promise::new(
+const UNREADABLE_ENTRIES_KEPT: Promise = Promise::new(
     "§5.3, 2a-replication.md#conflicts",
     "entries are removed only if they conflict: a temporarily unreadable entry must not be treated as \
      missing",
@@ -247,12 +253,12 @@ const NOT_CUT_OFF: Promise = Promise::new(
 fn unreadable_log_is_not_cut_off() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1; 4]).start()?;
     peer.core.storage_mut().terms_unreadable = true;
-    let took = peer.receive_allowing_panic(msg::append(2, 1, 1, at(0, 0), &[1, 1], 0));
+    let result = peer.receive_allowing_panic(msg::append(2, 1, 1, at(0, 0), &[1, 1], 0));
     peer.core.storage_mut().terms_unreadable = false;
-    if took {
+    if result {
         let last = peer.status().last;
         ensure!(
-            NOT_CUT_OFF,
+            UNREADABLE_ENTRIES_KEPT,
             last == at(4, 1),
             "the log had 4 entries, and entries 1 and 2 were resent while it was unreadable; now its last \
              entry is {last:?}"
@@ -277,25 +283,25 @@ const REJOINS: Promise = Promise::new(
 pub fn returning_follower_catches_up() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
     peer.win_election()?;
-    let mut present = [ModelFollower::new(2, &[1, 1])];
+    let mut reachable = [ModelFollower::new(2, &[1, 1])];
     for number in 0..20 {
         peer.propose(&format!("p{number}"))?;
-        peer.exchange_with(&mut present)?;
+        peer.exchange_with(&mut reachable)?;
     }
-    let mut all = [present[0].clone(), ModelFollower::new(3, &[1])];
-    peer.exchange_for(4, &mut all)?;
-    let theirs = describe_log(&all[1].log());
+    let mut models = [reachable[0].clone(), ModelFollower::new(3, &[1])];
+    peer.exchange_for(4, &mut models)?;
+    let follower_log = describe_log(&models[1].log());
     ensure!(
         REJOINS,
-        all[1].entries() == peer.disk_entries(),
-        "the leader has 23 entries; 4 heartbeat intervals later, follower 3 holds {theirs}; {}",
-        msg::compare_entries(&peer.disk_entries(), all[1].entries())
+        models[1].entries() == peer.disk_entries(),
+        "the leader has 23 entries; 4 heartbeat intervals later, follower 3 holds {follower_log}; {}",
+        msg::compare_entries(&peer.disk_entries(), models[1].entries())
     );
     ensure!(
         REJOINS,
-        all[1].commit == 23,
+        models[1].commit == 23,
         "all entries are committed; the commit index of follower 3 is {}",
-        all[1].commit
+        models[1].commit
     );
     ensure!(REJOINS, ids(&[1, 1]).iter().all(|id| peer.log().contains(id)), "the leader's log changed");
     situations::catch_up_in_other_groups()

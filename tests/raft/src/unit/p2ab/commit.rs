@@ -37,10 +37,10 @@ pub fn majority_commits() -> Check {
             peer.receive(msg::append_ok(follower, 1, 1, 2))?;
             let committed = follower > voters / 2;
             let commit = peer.commit();
-            let right = if committed { commit == 2 } else { commit == 0 };
+            let is_commit_correct = if committed { commit == 2 } else { commit == 0 };
             ensure!(
                 MAJORITY,
-                right,
+                is_commit_correct,
                 "{follower} of {voters} voters, including the leader, have the log up to index 2; the \
                  commit index is {commit}"
             );
@@ -51,7 +51,7 @@ pub fn majority_commits() -> Check {
 
 /// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
 /// > (§5.4.2). All earlier entries are committed with it.
-const ORDER: Promise = Promise::new(
+const HIGHEST_MAJORITY_INDEX: Promise = Promise::new(
     "§5.3, §5.4, 2a-replication.md#commit",
     "the commit index is the highest index that a majority has stored",
     "a higher commit index covers entries that a crash can lose; a lower one delays entries unnecessarily",
@@ -70,25 +70,25 @@ pub fn commit_is_what_a_majority_holds() -> Check {
         (&[4, 4, 1, 1], 4),
         (&[1, 2, 3, 4, 5, 0], 3),
     ];
-    for (held, expected) in cases {
-        for backwards in [false, true] {
-            let voters = held.len() as u64 + 1;
+    for (match_indexes, expected) in cases {
+        for is_reversed in [false, true] {
+            let voters = match_indexes.len() as u64 + 1;
             let mut peer = leader(voters, 5)?;
-            let mut answers: Vec<(PeerId, Index)> = (2..).zip(held.iter().copied()).collect();
-            if backwards {
-                answers.reverse();
+            let mut responses: Vec<(PeerId, Index)> = (2..).zip(match_indexes.iter().copied()).collect();
+            if is_reversed {
+                responses.reverse();
             }
-            for (follower, index) in answers {
+            for (follower, index) in responses {
                 if index > 0 {
                     peer.receive(msg::append_ok(follower, 1, 1, index))?;
                 }
             }
             let commit = peer.commit();
             ensure!(
-                ORDER,
+                HIGHEST_MAJORITY_INDEX,
                 commit == expected,
-                "the leader has 6 entries and its followers have {held:?}; the commit index is {commit} \
-                 instead of {expected}"
+                "the leader has 6 entries and its followers have {match_indexes:?}; the commit index is \
+                 {commit} instead of {expected}"
             );
         }
     }
@@ -97,7 +97,7 @@ pub fn commit_is_what_a_majority_holds() -> Check {
 
 /// > The leader counts itself, so in a group of one it commits immediately. Learners receive the log and the
 /// > commit index, but do not count.
-const ALONE: Promise = Promise::new(
+const SINGLE_VOTER_COMMITS: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "a leader that is alone in its group is a majority: what it appends is committed at once",
     "a group of one would never respond to a client",
@@ -110,17 +110,17 @@ pub fn single_peer_commits_at_once() -> Check {
         let mut peer = Setup::bare(1, 1).learners(learners).leader()?;
         let name = format!("a group with one voter and the learners {learners:?}");
         ensure!(
-            ALONE,
+            SINGLE_VOTER_COMMITS,
             peer.commit() == 1,
             "in {name}, the leader's empty entry at index 1 should be committed; state now: {}",
             peer.describe()
         );
         for index in 2..5 {
             peer.propose("a")?;
-            let right = peer.commit() == index;
+            let is_commit_correct = peer.commit() == index;
             ensure!(
-                ALONE,
-                right,
+                SINGLE_VOTER_COMMITS,
+                is_commit_correct,
                 "in {name}, the proposal at index {index} should be committed; state now: {}",
                 peer.describe()
             );
@@ -131,7 +131,7 @@ pub fn single_peer_commits_at_once() -> Check {
 
 /// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
 /// > (§5.4.2). All earlier entries are committed with it.
-const OWN_TERM: Promise = Promise::new(
+const COMMITS_ONLY_CURRENT_TERM: Promise = Promise::new(
     "§5.4.2, figure 8, 2a-replication.md#commit",
     "a leader counts replicas only to commit entries of its own term; entries of earlier terms are \
      committed together with those",
@@ -148,7 +148,7 @@ pub fn old_terms_are_not_counted() -> Check {
             peer.receive(msg::append_ok(follower, 1, 3, index))?;
             let commit = peer.commit();
             ensure!(
-                OWN_TERM,
+                COMMITS_ONLY_CURRENT_TERM,
                 commit == 0,
                 "the leader of term 3 has the log 1@1 2@2 3@2 4@3 (index@term), and follower {follower} has \
                  it up to index {index}; the commit index is {commit}"
@@ -157,14 +157,14 @@ pub fn old_terms_are_not_counted() -> Check {
     }
     peer.receive(msg::append_ok(2, 1, 3, 4))?;
     ensure!(
-        OWN_TERM,
+        COMMITS_ONLY_CURRENT_TERM,
         peer.commit() == 0,
         "two of five peers have entry 4@3 (index@term); state now: {}",
         peer.describe()
     );
     peer.receive(msg::append_ok(3, 1, 3, 4))?;
     ensure!(
-        OWN_TERM,
+        COMMITS_ONLY_CURRENT_TERM,
         peer.commit() == 4,
         "three of five peers have entry 4@3 (index@term), and therefore entries 1 to 3; state now: {}",
         peer.describe()
@@ -173,7 +173,7 @@ pub fn old_terms_are_not_counted() -> Check {
 }
 
 /// > The majority is counted among the voters only, and each voter counts once.
-const ONCE_EACH: Promise = Promise::new(
+const MEMBERS_COUNT_ONCE: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "a majority consists of distinct members: a duplicated response counts once, and a non-member's \
      response does not count",
@@ -188,17 +188,17 @@ pub fn answers_count_once_and_from_members_only() -> Check {
         peer.receive(msg::append_ok(2, 1, 1, 2))?;
     }
     ensure!(
-        ONCE_EACH,
+        MEMBERS_COUNT_ONCE,
         peer.commit() == 0,
         "in a group of five, the same acknowledgement from follower 2 arrived four times; state now: {}",
         peer.describe()
     );
     let mut peer = leader(5, 1)?;
-    for stranger in [7, 8, 9] {
-        peer.receive(msg::append_ok(stranger, 1, 1, 2))?;
+    for non_member in [7, 8, 9] {
+        peer.receive(msg::append_ok(non_member, 1, 1, 2))?;
     }
     ensure!(
-        ONCE_EACH,
+        MEMBERS_COUNT_ONCE,
         peer.commit() == 0,
         "acknowledgements arrived from 7, 8 and 9, but the members are 1 to 5; state now: {}",
         peer.describe()
@@ -208,7 +208,7 @@ pub fn answers_count_once_and_from_members_only() -> Check {
 
 /// > Followers learn the commit index from the leader's appends and heartbeats, without waiting for another
 /// > proposal.
-const TOLD: Promise = Promise::new(
+const FOLLOWERS_LEARN_COMMIT: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "followers learn that an entry is committed at the latest with the next heartbeats, without a new proposal",
     "followers would apply the last write only when a client writes again",
@@ -224,7 +224,7 @@ pub fn followers_learn_of_the_commit() -> Check {
     peer.propose("a")?;
     peer.exchange_for(2, &mut models)?;
     ensure!(
-        TOLD,
+        FOLLOWERS_LEARN_COMMIT,
         peer.commit() == 2,
         "every peer holds the entry at index 2; state now: {}",
         peer.describe()
@@ -232,7 +232,7 @@ pub fn followers_learn_of_the_commit() -> Check {
     for model in &models {
         let commit = model.commit;
         ensure!(
-            TOLD,
+            FOLLOWERS_LEARN_COMMIT,
             commit == 2,
             "index 2 is committed and two heartbeat intervals have passed; follower {} has commit index \
              {commit}",
@@ -244,7 +244,7 @@ pub fn followers_learn_of_the_commit() -> Check {
 
 /// > If a message with a new commit index is lost, the next heartbeats, or the appends that their responses
 /// > trigger, deliver it.
-const NEWS_LOST: Promise = Promise::new(
+const LOST_COMMIT_RESENT: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "a follower that missed a commit index update gets it with the next heartbeats, either in the \
      heartbeats or in appends that their responses trigger",
@@ -267,13 +267,13 @@ pub fn lost_commit_news_is_made_up_for() -> Check {
         }
         for message in sent.into_iter().filter(|message| message.commit < 2) {
             let model = models.iter_mut().find(|model| model.id == message.to);
-            if let Some(answer) = model.map_or(Ok(None), |model| model.answer(&message))? {
-                peer.receive(answer)?;
+            if let Some(response) = model.map_or(Ok(None), |model| model.answer(&message))? {
+                peer.receive(response)?;
             }
         }
     }
     ensure!(
-        NEWS_LOST,
+        LOST_COMMIT_RESENT,
         peer.commit() == 2,
         "every peer holds the entry at index 2; state now: {}",
         peer.describe()
@@ -282,7 +282,7 @@ pub fn lost_commit_news_is_made_up_for() -> Check {
     for model in &models {
         let commit = model.commit;
         ensure!(
-            NEWS_LOST,
+            LOST_COMMIT_RESENT,
             commit == 2,
             "index 2 is committed, its announcement was lost, and three heartbeat intervals have passed; \
              follower {} has commit index {commit}",
@@ -304,21 +304,21 @@ const WITHIN_MATCH: Promise = Promise::new(
 pub fn heartbeat_commit_stays_within_match() -> Check {
     let mut peer = leader(3, 4)?;
     peer.receive(msg::append_ok(2, 1, 1, 5))?;
-    for known in [0, 2, 4] {
-        if known > 0 {
-            peer.receive(msg::append_ok(3, 1, 1, known))?;
+    for match_index in [0, 2, 4] {
+        if match_index > 0 {
+            peer.receive(msg::append_ok(3, 1, 1, match_index))?;
         }
         peer.take_messages();
         peer.tick(6)?;
-        let beats = peer.take_messages_of_type(MsgHeartbeat);
-        for beat in beats.iter().filter(|beat| beat.to == 3) {
-            let right = beat.commit <= known;
+        let heartbeats = peer.take_messages_of_type(MsgHeartbeat);
+        for heartbeat in heartbeats.iter().filter(|heartbeat| heartbeat.to == 3) {
+            let is_within_match = heartbeat.commit <= match_index;
             ensure!(
                 WITHIN_MATCH,
-                right,
-                "index 5 is committed, and follower 3 is known to have {known} entries, but the leader sent \
-                 it {}",
-                msg::describe(beat)
+                is_within_match,
+                "index 5 is committed, and follower 3 is known to have {match_index} entries, but the leader \
+                 sent it {}",
+                msg::describe(heartbeat)
             );
         }
     }
@@ -340,11 +340,11 @@ fn heartbeat_commit_stays_within_commit() -> Check {
     peer.receive(msg::append_ok(3, 1, 1, 2))?;
     peer.take_messages();
     peer.tick(6)?;
-    for beat in peer.take_messages_of_type(MsgHeartbeat) {
-        let sent = msg::describe(&beat);
+    for heartbeat in peer.take_messages_of_type(MsgHeartbeat) {
+        let sent = msg::describe(&heartbeat);
         ensure!(
             WITHIN_COMMIT,
-            beat.commit <= 2,
+            heartbeat.commit <= 2,
             "only two of five peers have entries 3 to 5, so the commit index is at most 2, but the leader \
              sent {sent}"
         );
@@ -354,7 +354,7 @@ fn heartbeat_commit_stays_within_commit() -> Check {
 
 /// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
 /// > even if the state machine has not finished the earlier ones.
-const GIVEN: Promise = Promise::new(
+const APPLIED_ONCE_IN_ORDER: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "committed entries, including those of earlier terms, are applied exactly once and in log order",
     "state machines would differ",
@@ -371,16 +371,20 @@ pub fn leader_applies_in_order() -> Check {
         peer.propose(data)?;
         peer.exchange_with(&mut models)?;
     }
-    let (given, log) = (peer.applied.clone(), peer.disk_entries());
-    let seen = msg::describe_entries(&given);
-    ensure!(GIVEN, given == log, "entries 1 to 6 are committed; the state machine applied {seen}");
+    let (applied, log) = (peer.applied.clone(), peer.disk_entries());
+    let applied_text = msg::describe_entries(&applied);
+    ensure!(
+        APPLIED_ONCE_IN_ORDER,
+        applied == log,
+        "entries 1 to 6 are committed; the state machine applied {applied_text}"
+    );
     Ok(())
 }
 
 /// > Only committed entries are given to the caller to apply. Every peer returns each committed entry once,
 /// > in log order, and at most `max_ready_bytes` at a time, even if the state machine has not finished the
 /// > earlier ones.
-const NOT_BEFORE: Promise = Promise::new(
+const NO_APPLY_BEFORE_COMMIT: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "no entry is applied before it is committed",
     "a write could take effect, and be lost",
@@ -391,23 +395,23 @@ const NOT_BEFORE: Promise = Promise::new(
 pub fn nothing_is_applied_before_it_is_committed() -> Check {
     let mut peer = leader(3, 3)?;
     peer.tick(2 * HEARTBEAT)?;
-    let seen = msg::describe_entries(&peer.applied);
+    let applied_text = msg::describe_entries(&peer.applied);
     ensure!(
-        NOT_BEFORE,
+        NO_APPLY_BEFORE_COMMIT,
         peer.applied.is_empty(),
-        "no follower responded, and the commit index is {}, but the leader applied {seen}",
+        "no follower responded, and the commit index is {}, but the leader applied {applied_text}",
         peer.commit()
     );
     peer.receive(msg::append_ok(3, 1, 1, 2))?;
-    let given: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
+    let applied: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
     ensure!(
-        NOT_BEFORE,
-        given == [1, 2],
-        "follower 3 has the log up to index 2; the state machine applied {given:?}"
+        NO_APPLY_BEFORE_COMMIT,
+        applied == [1, 2],
+        "follower 3 has the log up to index 2; the state machine applied {applied:?}"
     );
     let terms = [1, 2].map(|index| peer.core.log_term(index));
     ensure!(
-        NOT_BEFORE,
+        NO_APPLY_BEFORE_COMMIT,
         terms == [Some(1); 2] && peer.status().last == at(4, 1),
         "the leader's log changed unexpectedly; the terms of entries 1 and 2 are {terms:?}; {}",
         peer.describe()

@@ -14,12 +14,12 @@ use crate::unit::net::Net;
 use crate::unit::{Check, Convention, Promise, advise, ensure, msg};
 
 /// Maximum number of times that an entry may be sent to one follower, on average.
-const COPIES: usize = 4;
+const COPIES_MAX: usize = 4;
 /// Number of proposals per scenario.
 const PROPOSALS: usize = 50;
 /// Maximum number of messages that the test delivers between a leader and its follower. If they are still
 /// exchanging messages after that, the test fails.
-const STORM: usize = 20_000;
+const DELIVERIES_MAX: usize = 20_000;
 
 /// A leader, its follower 2, and the messages in flight between them, oldest first. Follower 3 never
 /// responds.
@@ -35,7 +35,7 @@ impl LeaderAndFollower {
     /// Returns a leader and its follower with many unacknowledged appends in flight. Brings the follower up
     /// to date, and then makes `PROPOSALS` proposals, `together` per message. A failure is reported as a
     /// violation of the requirement `promise`.
-    fn with_appends_in_flight(promise: Promise, together: usize) -> Check<LeaderAndFollower> {
+    fn with_appends_in_flight(promise: Promise, batch_size: usize) -> Check<LeaderAndFollower> {
         let mut leader = Setup::bare(1, 3).start()?;
         leader.win_election()?;
         let mut line = LeaderAndFollower {
@@ -46,8 +46,8 @@ impl LeaderAndFollower {
         };
         line.deliver_all(promise)?;
         line.entries_sent = 0;
-        for first in (0..PROPOSALS).step_by(together) {
-            let data = (first..first + together).map(|number| format!("p{number}").into());
+        for first in (0..PROPOSALS).step_by(batch_size) {
+            let data = (first..first + batch_size).map(|number| format!("p{number}").into());
             let entries = data.map(|data| Entry { data, ..Entry::default() }).collect();
             line.leader.receive(Message { entries, ..msg::local(MsgPropose, 1) })?;
             line.collect_messages();
@@ -66,7 +66,7 @@ impl LeaderAndFollower {
     /// Delivers messages between the leader and its follower until none is left. If they never stop, fails
     /// with a violation of the requirement `promise`.
     fn deliver_all(&mut self, promise: Promise) -> Check {
-        for _ in 0..STORM {
+        for _ in 0..DELIVERIES_MAX {
             self.collect_messages();
             let Some(message) = self.in_flight.pop_front() else { return Ok(()) };
             if message.to == self.model.id {
@@ -76,31 +76,35 @@ impl LeaderAndFollower {
             }
         }
         Err(promise.broken(format!(
-            "a leader and its follower are still exchanging messages after {STORM} deliveries"
+            "a leader and its follower are still exchanging messages after {DELIVERIES_MAX} deliveries"
         )))
     }
 
-    /// Checks that the follower has the leader's whole log, and was sent at most `COPIES` times as many
+    /// Checks that the follower has the leader's whole log, and was sent at most `COPIES_MAX` times as many
     /// entries as were proposed. A failure is reported as a violation of the requirement `promise`. `when`
     /// describes the test's situation, and begins the failure message.
-    fn ensure_few_copies_sent(&self, promise: Promise, when: &str) -> Check {
+    fn ensure_few_copies_sent(&self, promise: Promise, context: &str) -> Check {
         let LeaderAndFollower { leader, model, entries_sent: sent, .. } = self;
-        let held = model.entries().len();
+        let follower_len = model.entries().len();
         ensure!(
             promise,
             model.entries() == leader.disk_entries(),
-            "{when}; the follower holds {held} entries; {}",
+            "{context}; the follower holds {follower_len} entries; {}",
             msg::compare_entries(&leader.disk_entries(), model.entries())
         );
-        let cheap = *sent <= COPIES * PROPOSALS;
-        ensure!(promise, cheap, "{when}; {sent} entries were sent to the follower for {PROPOSALS} proposals");
+        let is_within_limit = *sent <= COPIES_MAX * PROPOSALS;
+        ensure!(
+            promise,
+            is_within_limit,
+            "{context}; {sent} entries were sent to the follower for {PROPOSALS} proposals"
+        );
         Ok(())
     }
 }
 
 /// > A follower should receive each entry about once, even if its responses are late or an append is lost.
 /// > The limit is four copies on average.
-const LATE_ANSWERS: Promise = Promise::new(
+const DELAYED_RESPONSES: Promise = Promise::new(
     "2a-replication.md#flow-control",
     "a follower whose responses are delayed is sent each entry about once, and at most four times on \
      average",
@@ -110,13 +114,13 @@ const LATE_ANSWERS: Promise = Promise::new(
 /// Tests that each entry is sent about once, even if responses are delayed. The test delays all append
 /// responses until after the last proposal. A heartbeat response arrives before them.
 pub fn late_answers_cost_no_copies() -> Check {
-    for together in [1, 25] {
-        let mut line = LeaderAndFollower::with_appends_in_flight(LATE_ANSWERS, together)?;
+    for batch_size in [1, 25] {
+        let mut line = LeaderAndFollower::with_appends_in_flight(DELAYED_RESPONSES, batch_size)?;
         line.leader.receive(msg::heartbeat_ok(2, 1, 1))?;
-        line.deliver_all(LATE_ANSWERS)?;
+        line.deliver_all(DELAYED_RESPONSES)?;
         line.ensure_few_copies_sent(
-            LATE_ANSWERS,
-            &format!("{together} proposals arrived at once, and all responses were delayed"),
+            DELAYED_RESPONSES,
+            &format!("{batch_size} proposals arrived at once, and all responses were delayed"),
         )?;
     }
     Ok(())
@@ -157,24 +161,25 @@ const SMALL_GAP: Promise = Promise::new(
 /// Tests that a follower that lacks a few entries of a long log is sent only a few. The test uses long logs
 /// that differ only in their last entries.
 pub fn small_gap_costs_little() -> Check {
-    const SHARED: usize = 300;
-    let ends: [(&str, &[Term]); 4] = [
+    const SHARED_PREFIX_LEN: usize = 300;
+    let suffixes: [(&str, &[Term]); 4] = [
         ("none of them", &[]),
         ("two of them", &[3, 3]),
         ("none, but 4 conflicting ones", &[2; 4]),
         ("none, but 10 conflicting ones", &[2; 10]),
     ];
-    for (name, end) in ends {
-        let ours = [&[1; SHARED][..], &[3; 4]].concat();
-        let theirs = [&[1; SHARED][..], end].concat();
-        let log = |id, terms: &[Term]| Setup::bare(id, 3).log(terms).hard(3, 0, SHARED as u64 - 10);
-        let mut net = Net::start([log(1, &ours), log(2, &ours), log(3, &theirs)])?;
+    for (name, end) in suffixes {
+        let leader_log = [&[1; SHARED_PREFIX_LEN][..], &[3; 4]].concat();
+        let follower_log = [&[1; SHARED_PREFIX_LEN][..], end].concat();
+        let log =
+            |id, terms: &[Term]| Setup::bare(id, 3).log(terms).hard(3, 0, SHARED_PREFIX_LEN as u64 - 10);
+        let mut net = Net::start([log(1, &leader_log), log(2, &leader_log), log(3, &follower_log)])?;
         net.elect(1)?;
         net.run_heartbeats(1, 3)?;
-        let same = net.peer(3).disk_entries() == net.peer(1).disk_entries();
+        let logs_match = net.peer(3).disk_entries() == net.peer(1).disk_entries();
         ensure!(
             SMALL_GAP,
-            same,
+            logs_match,
             "of the leader's last 4 entries, follower 3 had {name}, and its log still differs from the \
              leader's; state now: {}; {}",
             net.describe(),
@@ -186,7 +191,7 @@ pub fn small_gap_costs_little() -> Check {
             sent.iter().all(|sent| *sent <= 50),
             "the log has {} entries, and follower 2 had all of them. Of the last 4, follower 3 had {name}. \
              The numbers of entries sent to the two followers were {sent:?}",
-            ours.len()
+            leader_log.len()
         );
     }
     Ok(())
@@ -194,7 +199,7 @@ pub fn small_gap_costs_little() -> Check {
 
 /// > An idle group should exchange only heartbeats and their responses. The limit is eight messages per
 /// > follower and heartbeat interval.
-const CALM: Convention = Convention::new(
+const IDLE_TRAFFIC: Convention = Convention::new(
     "2a-replication.md#flow-control",
     "an idle group exchanges at most eight messages per follower and heartbeat interval",
     "ten thousand idle groups on one machine would keep it busy",
@@ -212,10 +217,10 @@ pub fn calm_group_is_quiet() -> Check {
     let (before, intervals) = (net.sent.messages, 20);
     net.run_heartbeats(1, intervals)?;
     let sent = net.sent.messages - before;
-    let quiet = sent <= 4 * 8 * intervals as usize;
+    let is_within_limit = sent <= 4 * 8 * intervals as usize;
     advise!(
-        CALM,
-        quiet,
+        IDLE_TRAFFIC,
+        is_within_limit,
         "an idle group with four followers sent {sent} messages in {intervals} heartbeat intervals"
     );
     Ok(())

@@ -11,7 +11,7 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 ///
 /// > The leader then checks whether it can commit more entries, and sends this follower any entries that it
 /// > still lacks.
-const BYTES: Promise = Promise::new(
+const MESSAGE_SIZE_LIMIT: Promise = Promise::new(
     "2a-replication.md#flow-control, 2a-replication.md#responses",
     "an append carries at most max_message_bytes of entry data, but always at least one entry if any is \
      pending. A limit of 0 therefore means one entry per message",
@@ -31,7 +31,7 @@ pub fn appends_respect_the_byte_limit() -> Check {
         for model in &models {
             let caught_up = model.entries() == peer.disk_entries();
             ensure!(
-                BYTES,
+                MESSAGE_SIZE_LIMIT,
                 caught_up,
                 "the message size limit is {limit} bytes; follower {} has {} of 31 entries; {}",
                 model.id,
@@ -43,7 +43,7 @@ pub fn appends_respect_the_byte_limit() -> Check {
             let bytes: usize = append.entries.iter().map(|entry| entry.data.len()).sum();
             let fits = append.entries.len() <= 1 || (limit > 0 && bytes as u64 <= limit);
             ensure!(
-                BYTES,
+                MESSAGE_SIZE_LIMIT,
                 fits,
                 "the message size limit is {limit} bytes, but the leader sent {} with {bytes} bytes of data",
                 msg::describe(append)
@@ -68,7 +68,7 @@ const INFLIGHT: Promise = Promise::new(
 ///
 /// > If a follower that may lack entries responds to a heartbeat, the leader sends it an append, even while
 /// > it waits in the Probe state or its window is full.
-const STILL_LED: Promise = Promise::new(
+const HEARTBEATS_DESPITE_FULL_WINDOW: Promise = Promise::new(
     "§5.2, 2a-election.md#heartbeats, 2a-replication.md#flow-control",
     "a follower whose in-flight window is full still gets heartbeats, and their responses resume \
      replication",
@@ -85,41 +85,42 @@ pub fn unanswered_appends_are_limited() -> Check {
         peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
         peer.exchange_with(&mut models)?;
-        let mut waiting = Vec::new();
+        let mut in_flight = Vec::new();
         for number in 0..20 {
             peer.propose(&format!("p{number}"))?;
-            waiting.extend(peer.take_messages_of_type(MsgAppend).into_iter().filter(|append| append.to == 2));
+            in_flight
+                .extend(peer.take_messages_of_type(MsgAppend).into_iter().filter(|append| append.to == 2));
         }
-        let carrying = waiting.iter().filter(|append| !append.entries.is_empty()).count();
+        let nonempty_count = in_flight.iter().filter(|append| !append.entries.is_empty()).count();
         ensure!(
             INFLIGHT,
-            carrying <= limit,
+            nonempty_count <= limit,
             "after 20 proposals without a response and with an in-flight limit of {limit}, the leader sent: \
              {}",
-            msg::describe_all(&waiting)
+            msg::describe_all(&in_flight)
         );
         peer.tick(HEARTBEAT)?;
         let sent = peer.take_messages();
-        let led = sent.iter().any(|message| msg::is(message, MsgHeartbeat) && message.to == 2);
+        let has_heartbeat = sent.iter().any(|message| msg::is(message, MsgHeartbeat) && message.to == 2);
         ensure!(
-            STILL_LED,
-            led,
+            HEARTBEATS_DESPITE_FULL_WINDOW,
+            has_heartbeat,
             "follower 2 does not respond, and the in-flight limit is {limit}; in one heartbeat interval the \
              leader sent {}",
             msg::describe_all(&sent)
         );
-        for message in waiting {
-            if let Some(answer) = models[0].answer(&message)?.filter(|_| !lost) {
-                peer.receive(answer)?;
+        for message in in_flight {
+            if let Some(response) = models[0].answer(&message)?.filter(|_| !lost) {
+                peer.receive(response)?;
             }
         }
         peer.exchange_for(4, &mut models)?;
-        let (held, what) = (models[0].entries().len(), if lost { "were lost" } else { "came" });
+        let (follower_len, outcome) = (models[0].entries().len(), if lost { "were lost" } else { "came" });
         ensure!(
-            if lost { STILL_LED } else { INFLIGHT },
-            held == 21,
-            "the in-flight limit is {limit} appends. All outstanding responses {what}, and 4 heartbeat \
-             intervals passed, but follower 2 has {held} of 21 entries"
+            if lost { HEARTBEATS_DESPITE_FULL_WINDOW } else { INFLIGHT },
+            follower_len == 21,
+            "the in-flight limit is {limit} appends. All outstanding responses {outcome}, and 4 heartbeat \
+             intervals passed, but follower 2 has {follower_len} of 21 entries"
         );
     }
     situations::owned_in_replication(situations::Responses::Repeated)
@@ -147,39 +148,40 @@ pub fn unanswered_bytes_are_limited() -> Check {
         peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
         peer.exchange_with(&mut models)?;
-        let mut waiting = Vec::new();
+        let mut in_flight = Vec::new();
         for number in 10..30 {
             peer.propose(&format!("an entry of thirty bytes, no {number}"))?;
-            waiting.extend(peer.take_messages_of_type(MsgAppend).into_iter().filter(|append| append.to == 2));
+            in_flight
+                .extend(peer.take_messages_of_type(MsgAppend).into_iter().filter(|append| append.to == 2));
         }
-        let entries = waiting.iter().flat_map(|append| &append.entries);
-        let held: Vec<u64> = entries.map(|entry| entry.data.len() as u64).collect();
-        let before_last: u64 = held.iter().rev().skip(1).sum();
+        let entries = in_flight.iter().flat_map(|append| &append.entries);
+        let entry_sizes: Vec<u64> = entries.map(|entry| entry.data.len() as u64).collect();
+        let bytes_before_last: u64 = entry_sizes.iter().rev().skip(1).sum();
         ensure!(
             INFLIGHT_BYTES,
-            before_last < limit,
+            bytes_before_last < limit,
             "after 20 proposals without a response and with a limit of {limit} bytes, the appends in flight \
-             have these sizes: {held:?}"
+             have these sizes: {entry_sizes:?}"
         );
-        for message in waiting {
-            if let Some(answer) = models[0].answer(&message)? {
-                peer.receive(answer)?;
+        for message in in_flight {
+            if let Some(response) = models[0].answer(&message)? {
+                peer.receive(response)?;
             }
         }
         peer.exchange_for(4, &mut models)?;
-        let held = models[0].entries().len();
+        let follower_len = models[0].entries().len();
         ensure!(
             INFLIGHT_BYTES,
-            held == 21,
-            "the in-flight limit is {limit} bytes; the follower has resumed responding, but has only {held} \
-             of 21 entries"
+            follower_len == 21,
+            "the in-flight limit is {limit} bytes; the follower has resumed responding, but has only \
+             {follower_len} of 21 entries"
         );
     }
     situations::owned_in_replication(situations::Responses::Once)
 }
 
 /// > A response frees the slots of all appends that it acknowledges.
-const ROOM: Promise = Promise::new(
+const ACK_FREES_SLOT: Promise = Promise::new(
     "2a-replication.md#flow-control",
     "an acknowledged append is no longer in flight, and frees a slot for the next",
     "once the in-flight limit is reached, replication would proceed only at the pace of heartbeats",
@@ -199,12 +201,12 @@ pub fn acknowledged_appends_make_room() -> Check {
             peer.propose(&format!("p{number}"))?;
             peer.exchange_with(&mut models)?;
             for model in &models {
-                let held = model.entries().len();
+                let follower_len = model.entries().len();
                 ensure!(
-                    ROOM,
-                    held == number + 1,
+                    ACK_FREES_SLOT,
+                    follower_len == number + 1,
                     "the in-flight limit is {limit} appends, and every append was acknowledged; after \
-                     proposal {number}, follower {} has {held} of {} entries",
+                     proposal {number}, follower {} has {follower_len} of {} entries",
                     model.id,
                     number + 1
                 );
@@ -218,29 +220,29 @@ pub fn acknowledged_appends_make_room() -> Check {
 /// Tests that the leader `peer` keeps at most `limit` appends in flight after only some of them were
 /// acknowledged. The test acknowledges only the oldest append, then proposes more.
 fn ack_frees_covered_inflight_slots(mut peer: Peer, limit: usize) -> Check {
-    let mut out = Vec::new();
+    let mut in_flight = Vec::new();
     for number in 10..20 {
         peer.propose(&format!("p{number}"))?;
         let sent = peer.take_messages_of_type(MsgAppend).into_iter();
-        out.extend(sent.filter(|append| append.to == 2 && !append.entries.is_empty()));
+        in_flight.extend(sent.filter(|append| append.to == 2 && !append.entries.is_empty()));
         if number == 15 {
-            let acknowledged = out.first().map_or(0, msg::end_of);
+            let acknowledged = in_flight.first().map_or(0, msg::end_of);
             peer.receive(msg::append_ok(2, 1, peer.term(), acknowledged))?;
-            out.retain(|append| msg::end_of(append) > acknowledged);
+            in_flight.retain(|append| msg::end_of(append) > acknowledged);
         }
     }
     ensure!(
         INFLIGHT,
-        out.len() <= limit,
+        in_flight.len() <= limit,
         "the in-flight limit is {limit} appends, but after 10 proposals and one acknowledgement these \
          appends are unacknowledged: {}",
-        msg::describe_all(&out)
+        msg::describe_all(&in_flight)
     );
     Ok(())
 }
 
 /// > A follower that does not respond must not delay the others.
-const OTHERS: Promise = Promise::new(
+const OTHERS_NOT_DELAYED: Promise = Promise::new(
     "§5.3, 2a-replication.md#flow-control",
     "a follower that does not respond does not delay the other followers",
     "one slow machine would delay every write until the next heartbeat",
@@ -248,23 +250,23 @@ const OTHERS: Promise = Promise::new(
 
 /// Checks that one follower gets each proposal immediately while the other never responds.
 pub fn silent_follower_holds_up_nobody() -> Check {
-    for silent in [2, 3] {
+    for unresponsive in [2, 3] {
         let mut setup = Setup::bare(1, 3);
         setup.config.max_inflight_messages = 1;
         let mut peer = setup.start()?;
         peer.win_election()?;
-        let mut models = [ModelFollower::new(5 - silent, &[])];
+        let mut models = [ModelFollower::new(5 - unresponsive, &[])];
         peer.exchange_with(&mut models)?;
         for number in 1..=4 {
             peer.propose(&format!("p{number}"))?;
             peer.exchange_with(&mut models)?;
-            let (held, commit) = (models[0].entries().len() as u64, peer.commit());
+            let (follower_len, commit) = (models[0].entries().len() as u64, peer.commit());
             let last = number + 1;
             ensure!(
-                OTHERS,
-                (held, commit) == (last, last),
-                "follower {silent} does not respond, but follower {} does; after proposal {number} it has \
-                 {held} of {last} entries, and the commit index is {commit}",
+                OTHERS_NOT_DELAYED,
+                (follower_len, commit) == (last, last),
+                "follower {unresponsive} does not respond, but follower {} does; after proposal {number} it \
+                 has {follower_len} of {last} entries, and the commit index is {commit}",
                 models[0].id
             );
         }

@@ -27,24 +27,29 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
 /// Delivers `append` to the follower `peer`, and returns its response. Fails unless there is exactly one
 /// response, addressed to leader 2 in term 5.
 fn response_to_append(peer: &mut Peer, append: Message) -> Check<Message> {
-    let heard = msg::describe(&append);
+    let append_text = msg::describe(&append);
     peer.receive(append)?;
     let sent = peer.take_messages_of_type(MsgAppendResponse);
     ensure!(
         RESPONDS,
         sent.len() == 1,
-        "the follower received {heard}, and sent {}",
+        "the follower received {append_text}, and sent {}",
         msg::describe_all(&sent)
     );
-    let right = (sent[0].to, sent[0].term) == (2, 5);
-    ensure!(RESPONDS, right, "the follower received {heard}, and sent {}", msg::describe(&sent[0]));
+    let is_expected_response = (sent[0].to, sent[0].term) == (2, 5);
+    ensure!(
+        RESPONDS,
+        is_expected_response,
+        "the follower received {append_text}, and sent {}",
+        msg::describe(&sent[0])
+    );
     Ok(sent[0].clone())
 }
 
 /// > A follower that has this preceding entry accepts the append. It responds with the last index that this
 /// > message proves to match, which is `index + entries.len()`. If its own commit index is higher, it may
 /// > respond with that instead.
-const TAKES: Promise = Promise::new(
+const ACCEPTS_MATCHING_APPEND: Promise = Promise::new(
     "§5.3, 2a-replication.md#append",
     "a follower that has an append's previous entry stores the new entries, and acknowledges the previous \
      index plus the number of new entries",
@@ -69,23 +74,28 @@ pub fn matching_append_is_taken() -> Check {
     ];
     for (log, prev, new, expected) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
-        let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
+        let response = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let (initial_log, log_text) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let name = format!(
-            "a follower with the log {ours} received {} entries after {}@{} (index@term)",
+            "a follower with the log {initial_log} received {} entries after {}@{} (index@term)",
             new.len(),
             prev.index,
             prev.term
         );
-        ensure!(TAKES, peer.log() == ids(expected), "{name}; its disk holds {seen}");
-        let right = !answer.reject && answer.index == prev.index + new.len() as u64;
-        ensure!(TAKES, right, "{name}; it responded {}", msg::describe(&answer));
+        ensure!(ACCEPTS_MATCHING_APPEND, peer.log() == ids(expected), "{name}; its disk holds {log_text}");
+        let is_expected_response = !response.reject && response.index == prev.index + new.len() as u64;
+        ensure!(
+            ACCEPTS_MATCHING_APPEND,
+            is_expected_response,
+            "{name}; it responded {}",
+            msg::describe(&response)
+        );
     }
     Ok(())
 }
 
 /// > It responds with the last index that this message proves to match, which is `index + entries.len()`.
-const COVERED: Promise = Promise::new(
+const ACKS_LAST_MATCHED_INDEX: Promise = Promise::new(
     "§5.3, 2a-replication.md#append",
     "a response acknowledges the last index that the append proved to match, not the follower's last index, \
      because later entries may differ from the leader's",
@@ -99,10 +109,15 @@ pub fn success_names_what_was_covered() -> Check {
         [(at(2, 1), &[], 2), (at(1, 1), &[1], 2), (at(0, 0), &[1], 1), (at(2, 1), &[1], 3)];
     for (prev, new, expected) in cases {
         let mut peer = follower(&[1, 1, 1, 3, 3, 3], 0)?;
-        let answer = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
-        let right = !answer.reject && answer.index == expected;
+        let response = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let is_expected_response = !response.reject && response.index == expected;
         let name = format!("the follower's log has 6 entries, and the append ended at index {expected}");
-        ensure!(COVERED, right, "{name}; it responded {}", msg::describe(&answer));
+        ensure!(
+            ACKS_LAST_MATCHED_INDEX,
+            is_expected_response,
+            "{name}; it responded {}",
+            msg::describe(&response)
+        );
     }
     Ok(())
 }
@@ -112,7 +127,7 @@ pub fn success_names_what_was_covered() -> Check {
 /// > `index` repeats the `index` of the rejected append.
 ///
 /// > A rejected append changes neither the follower's log nor its commit index.
-const CHECKS: Promise = Promise::new(
+const REJECTS_MISMATCH: Promise = Promise::new(
     "§5.3, 2a-replication.md#append, 2a-replication.md#conflicts",
     "a follower that lacks an append's previous entry responds with reject and that entry's index, and \
      leaves its log unchanged",
@@ -132,19 +147,19 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
     ];
     for (log, prev, new) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 9))?;
-        let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
+        let response = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 9))?;
+        let (initial_log, log_text) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let name = format!(
-            "a follower with the log {ours} received {} entries after {}@{} (index@term)",
+            "a follower with the log {initial_log} received {} entries after {}@{} (index@term)",
             new.len(),
             prev.index,
             prev.term
         );
-        let right = answer.reject && answer.index == prev.index;
-        ensure!(CHECKS, right, "{name}; it responded {}", msg::describe(&answer));
-        ensure!(CHECKS, peer.log() == ids(log), "{name}; its disk holds {seen}");
+        let is_expected_response = response.reject && response.index == prev.index;
+        ensure!(REJECTS_MISMATCH, is_expected_response, "{name}; it responded {}", msg::describe(&response));
+        ensure!(REJECTS_MISMATCH, peer.log() == ids(log), "{name}; its disk holds {log_text}");
         ensure!(
-            CHECKS,
+            REJECTS_MISMATCH,
             peer.commit() == 0,
             "{name}; the rejected append's commit index 9 must be ignored; state now: {}",
             peer.describe()
@@ -156,7 +171,7 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
 /// > A valid hint is never below the last entry that the two logs share.
 ///
 /// > `log_term` is the term of the follower's entry at `reject_hint`, or 0 if it has none there.
-const HONEST: Convention = Convention::new(
+const VALID_HINT: Convention = Convention::new(
     "§5.3, 2a-replication.md#conflicts",
     "the hint of a rejection is not below the last entry that the logs share, and has the follower's term \
      at that index",
@@ -176,18 +191,18 @@ pub fn refusal_hints_honestly() -> Check {
     for (log, prev, shared) in cases {
         let mut peer = Setup::bare(1, 3).log(log).hard(50, NONE, 0).start()?;
         peer.receive(msg::append(2, 1, 50, prev, &[50], 0))?;
-        for answer in peer.take_messages_of_type(MsgAppendResponse) {
-            let hint = answer.reject_hint;
-            let ours = log.get(hint.wrapping_sub(1) as usize).copied().unwrap_or(0);
+        for response in peer.take_messages_of_type(MsgAppendResponse) {
+            let hint = response.reject_hint;
+            let term_at_hint = log.get(hint.wrapping_sub(1) as usize).copied().unwrap_or(0);
             advise!(
-                HONEST,
-                !answer.reject || (hint >= shared && answer.log_term == ours),
+                VALID_HINT,
+                !response.reject || (hint >= shared && response.log_term == term_at_hint),
                 "a follower with the log {} received entries after {}@{} (index@term), and the logs match \
                  up to index {shared}; it responded {}",
                 describe_log(&ids(log)),
                 prev.index,
                 prev.term,
-                msg::describe(&answer)
+                msg::describe(&response)
             );
         }
     }
@@ -196,7 +211,7 @@ pub fn refusal_hints_honestly() -> Check {
 
 /// > When a follower accepts an append, it deletes its first conflicting entry and all later ones, whether or
 /// > not they are already on disk (§5.3).
-const REPLACES: Promise = Promise::new(
+const REPLACES_CONFLICTS: Promise = Promise::new(
     "§5.3, 2a-replication.md#conflicts",
     "if a new entry has the same index as an existing one but another term, the existing entry and all \
      later ones are deleted. The new entries take their place, on disk too",
@@ -216,32 +231,33 @@ pub fn conflicting_entries_are_replaced() -> Check {
     ];
     for (log, prev, new, expected) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
-        let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
+        let response = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let (initial_log, log_text) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let sent = describe_log(
             &(prev.index + 1..).zip(new).map(|(index, &term)| at(index, term)).collect::<Vec<_>>(),
         );
         ensure!(
-            REPLACES,
+            REPLACES_CONFLICTS,
             peer.log() == ids(expected),
-            "a follower with the log {ours} received {sent}; its disk holds {seen}, but should hold {}",
+            "a follower with the log {initial_log} received {sent}; its disk holds {log_text}, but should \
+             hold {}",
             describe_log(&ids(expected))
         );
         ensure!(
-            REPLACES,
+            REPLACES_CONFLICTS,
             peer.status().last == ids(expected)[expected.len() - 1],
-            "a follower with the log {ours} received {sent}; its status is {:?}",
+            "a follower with the log {initial_log} received {sent}; its status is {:?}",
             peer.status()
         );
         ensure!(
-            REPLACES,
-            !answer.reject,
-            "a follower with the log {ours} received {sent}; it responded {}",
-            msg::describe(&answer)
+            REPLACES_CONFLICTS,
+            !response.reject,
+            "a follower with the log {initial_log} received {sent}; it responded {}",
+            msg::describe(&response)
         );
         let peer = peer.restart()?;
         ensure!(
-            REPLACES,
+            REPLACES_CONFLICTS,
             peer.log() == ids(expected),
             "the follower acknowledged {sent} and then crashed; now its log is {}",
             describe_log(&peer.log())
@@ -264,37 +280,38 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
             msg::append(3, 1, 1, at(1, 1), unwritten, 0),
             msg::append(2, 1, 2, at(prev.index + 1, prev.term), new, 0),
         );
-        let heard = format!("{}; then {}", msg::describe(&old), msg::describe(&new));
+        let appends_text = format!("{}; then {}", msg::describe(&old), msg::describe(&new));
         story::note("two appends arrive before anything is persisted".to_owned());
         peer.answer = peer.call().step(old);
         peer.answer = peer.call().step(new);
         peer.handle_readys()?;
         let expected: Vec<LogId> = ids(&[&[1][..], expected].concat());
-        let seen = describe_log(&peer.log());
+        let log_text = describe_log(&peer.log());
         ensure!(
-            REPLACES,
+            REPLACES_CONFLICTS,
             peer.log() == expected,
-            "a follower with the log 1@1 (index@term) received {heard}; its disk holds {seen}"
+            "a follower with the log 1@1 (index@term) received {appends_text}; its disk holds {log_text}"
         );
         let last = peer.status().last;
         ensure!(
-            REPLACES,
+            REPLACES_CONFLICTS,
             last == expected[expected.len() - 1],
-            "a follower with the log 1@1 (index@term) received {heard}; its last entry is {last:?}"
+            "a follower with the log 1@1 (index@term) received {appends_text}; its last entry is {last:?}"
         );
         let peer = peer.restart()?;
-        let seen = describe_log(&peer.log());
+        let log_text = describe_log(&peer.log());
         ensure!(
-            REPLACES,
+            REPLACES_CONFLICTS,
             peer.log() == expected,
-            "a follower with the log 1@1 (index@term) received {heard}; after a crash its log is {seen}"
+            "a follower with the log 1@1 (index@term) received {appends_text}; after a crash its log is \
+             {log_text}"
         );
     }
     Ok(())
 }
 
 /// > In particular, a delayed append must not shorten a correct log.
-const KEEPS: Promise = Promise::new(
+const KEEPS_MATCHING_ENTRIES: Promise = Promise::new(
     "§5.3, 2a-replication.md#conflicts",
     "entries are deleted only if they conflict: an append that is older than what the follower holds must not shorten its \
      log",
@@ -316,19 +333,31 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
         let mut peer = follower(&[1, 1, 2, 2, 5], commit)?;
         let append = msg::append(2, 1, 5, prev, new, 0);
         let end = msg::end_of(&append);
-        let heard = msg::describe(&append);
+        let append_text = msg::describe(&append);
         for _ in 0..2 {
-            let answer = response_to_append(&mut peer, append.clone())?;
-            let name = format!("a follower with the log 1@1 2@1 3@2 4@2 5@5 (index@term) received {heard}");
+            let response = response_to_append(&mut peer, append.clone())?;
+            let name =
+                format!("a follower with the log 1@1 2@1 3@2 4@2 5@5 (index@term) received {append_text}");
             let (last, log) = (peer.status().last, peer.log());
-            ensure!(KEEPS, last == at(5, 5), "{name}; now its log ends at {}@{}", last.index, last.term);
-            ensure!(KEEPS, log == ids(&[1, 1, 2, 2, 5]), "{name}; now its disk holds {}", describe_log(&log));
             ensure!(
-                TAKES,
-                !answer.reject && (end..=end.max(commit)).contains(&answer.index),
-                "a follower with commit index {commit} received {heard}, which matches its log; it \
+                KEEPS_MATCHING_ENTRIES,
+                last == at(5, 5),
+                "{name}; now its log ends at {}@{}",
+                last.index,
+                last.term
+            );
+            ensure!(
+                KEEPS_MATCHING_ENTRIES,
+                log == ids(&[1, 1, 2, 2, 5]),
+                "{name}; now its disk holds {}",
+                describe_log(&log)
+            );
+            ensure!(
+                ACCEPTS_MATCHING_APPEND,
+                !response.reject && (end..=end.max(commit)).contains(&response.index),
+                "a follower with commit index {commit} received {append_text}, which matches its log; it \
                  responded {}",
-                msg::describe(&answer)
+                msg::describe(&response)
             );
         }
     }
@@ -360,13 +389,14 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
     for (log, prev, new, commit, expected) in cases {
         let mut peer = follower(log, 0)?;
         let append = msg::append(2, 1, 5, prev, new, commit);
-        let heard = msg::describe(&append);
+        let append_text = msg::describe(&append);
         response_to_append(&mut peer, append)?;
-        let ours = describe_log(&ids(log));
+        let initial_log = describe_log(&ids(log));
         ensure!(
             COMMIT,
             peer.commit() == expected,
-            "a follower with the log {ours} received {heard}; its commit index is {} instead of {expected}",
+            "a follower with the log {initial_log} received {append_text}; its commit index is {} instead of \
+             {expected}",
             peer.commit()
         );
     }
@@ -374,7 +404,7 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
 }
 
 /// > A delayed message never lowers the commit index.
-const NEVER_BACK: Promise = Promise::new(
+const COMMIT_NEVER_DECREASES: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "the commit index never decreases",
     "committed entries may already be applied, which cannot be undone",
@@ -384,18 +414,18 @@ const NEVER_BACK: Promise = Promise::new(
 /// commit index is lower than the follower's.
 pub fn commit_never_falls() -> Check {
     let mut peer = follower(&[1, 1, 1, 1], 3)?;
-    let heard = [
+    let messages = [
         msg::append(2, 1, 5, at(4, 1), &[], 1),
         msg::append(2, 1, 5, at(3, 1), &[1], 0),
         msg::append(2, 1, 5, at(1, 1), &[1], 2),
         msg::heartbeat(2, 1, 5, 1),
         msg::heartbeat(2, 1, 5, 0),
     ];
-    for message in heard {
+    for message in messages {
         let name = msg::describe(&message);
         peer.receive(message)?;
         ensure!(
-            NEVER_BACK,
+            COMMIT_NEVER_DECREASES,
             peer.commit() == 3,
             "index 3 was committed, and then the follower received {name}; state now: {}",
             peer.describe()
@@ -406,7 +436,7 @@ pub fn commit_never_falls() -> Check {
 
 /// > If a message with a new commit index is lost, the next heartbeats, or the appends that their responses
 /// > trigger, deliver it.
-const BEAT_COMMIT: Promise = Promise::new(
+const HEARTBEAT_RAISES_COMMIT: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "heartbeats, or the appends that their responses trigger, raise a follower's commit index",
     "followers would apply the last write only when a client writes again",
@@ -428,7 +458,7 @@ pub fn heartbeat_raises_the_commit() -> Check {
         peer.take_messages().into_iter().try_for_each(|response| leader.receive(response))?;
     }
     ensure!(
-        BEAT_COMMIT,
+        HEARTBEAT_RAISES_COMMIT,
         peer.commit() == leader.commit(),
         "the announcement of commit index {} was lost; four heartbeats later, {}",
         leader.commit(),
@@ -449,7 +479,7 @@ const APPLIES: Promise = Promise::new(
 /// several appends, some of them duplicated.
 pub fn follower_applies_in_order() -> Check {
     let mut peer = follower(&[], 0)?;
-    let heard = [
+    let messages = [
         msg::append(2, 1, 5, at(0, 0), &[1, 1, 2], 0),
         msg::append(2, 1, 5, at(3, 2), &[5], 2),
         msg::append(2, 1, 5, at(3, 2), &[5], 2),
@@ -457,18 +487,22 @@ pub fn follower_applies_in_order() -> Check {
         msg::append(2, 1, 5, at(6, 5), &[], 6),
         msg::append(2, 1, 5, at(4, 5), &[5, 5], 6),
     ];
-    for message in heard {
+    for message in messages {
         peer.receive(message)?;
     }
-    let seen = msg::describe_entries(&peer.applied);
-    let right = peer.applied == msg::entries(1, &[1, 1, 2, 5, 5, 5]);
-    ensure!(APPLIES, right, "6 entries are committed; the state machine applied {seen}");
+    let applied_text = msg::describe_entries(&peer.applied);
+    let is_applied_in_order = peer.applied == msg::entries(1, &[1, 1, 2, 5, 5, 5]);
+    ensure!(
+        APPLIES,
+        is_applied_in_order,
+        "6 entries are committed; the state machine applied {applied_text}"
+    );
     situations::check_appends(situations::FOLLOWERS)
 }
 
 /// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
 /// > even if the state machine has not finished the earlier ones.
-const GIVEN_ONCE: Promise = Promise::new(
+const RETURNED_ONCE: Promise = Promise::new(
     "2a-replication.md#commit",
     "committed entries are returned once and in order, in batches of at most max_ready_bytes. Entries that \
      do not fit are in the next batch, even if the state machine has not caught up",
@@ -489,14 +523,14 @@ pub fn committed_entries_are_given_once() -> Check {
         let mut setup = Setup::bare(1, 3).log(&[1; 20]).hard(1, NONE, 20);
         setup.config.max_ready_bytes = limit;
         let mut peer = setup.start_with_pending_work()?;
-        let mut given: Vec<Index> = Vec::new();
+        let mut returned: Vec<Index> = Vec::new();
         for _ in 0..24 {
             let ready = peer.call().ready();
-            given.extend(ready.committed_entries.iter().map(|entry| entry.index));
+            returned.extend(ready.committed_entries.iter().map(|entry| entry.index));
             let bytes: usize = ready.committed_entries.iter().map(|entry| entry.data.len()).sum();
             let fits = ready.committed_entries.len() <= 1 || bytes as u64 <= limit;
             ensure!(
-                GIVEN_ONCE,
+                RETURNED_ONCE,
                 fits,
                 "max_ready_bytes is {limit}, but {bytes} bytes of committed entries were returned at once"
             );
@@ -504,9 +538,10 @@ pub fn committed_entries_are_given_once() -> Check {
             peer.call().advance(ready);
         }
         ensure!(
-            GIVEN_ONCE,
-            given.iter().copied().eq(1..=20),
-            "entries 1 to 20 are committed, and max_ready_bytes is {limit}; returned for applying: {given:?}"
+            RETURNED_ONCE,
+            returned.iter().copied().eq(1..=20),
+            "entries 1 to 20 are committed, and max_ready_bytes is {limit}; returned for applying: \
+             {returned:?}"
         );
         peer.call().advance_apply(20);
         let applied = peer.status().applied;
@@ -516,7 +551,7 @@ pub fn committed_entries_are_given_once() -> Check {
 }
 
 /// > Entries that were appended in the meantime stay in it.
-const NOT_WRITTEN_YET: Promise = Promise::new(
+const NEW_ENTRIES_STAY_UNSTABLE: Promise = Promise::new(
     "2a-replication.md#log",
     "entries that arrive while earlier ones are being persisted remain pending for the next write",
     "the entries would be acknowledged without being persisted",
@@ -532,12 +567,12 @@ pub fn entries_that_come_during_a_write_are_written() -> Check {
     peer.persist_ready(&first);
     peer.call().advance(first);
     peer.handle_readys()?;
-    let seen = describe_log(&peer.log());
-    let right = peer.log() == ids(&[1, 5, 5, 5]);
+    let log_text = describe_log(&peer.log());
+    let is_expected_log = peer.log() == ids(&[1, 5, 5, 5]);
     ensure!(
-        NOT_WRITTEN_YET,
-        right,
-        "3@5 and 4@5 (index@term) arrived while 2@5 was being written; the disk holds {seen}"
+        NEW_ENTRIES_STAY_UNSTABLE,
+        is_expected_log,
+        "3@5 and 4@5 (index@term) arrived while 2@5 was being written; the disk holds {log_text}"
     );
     situations::check_appends(situations::WRITING_FOLLOWERS)
 }

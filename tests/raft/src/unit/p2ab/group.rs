@@ -9,23 +9,23 @@ use crate::unit::{Check, Promise, ensure, msg, situations, story};
 
 /// Checks that all peers hold the same log and have committed all of it. A failure is reported as a violation
 /// of the requirement `promise`. `when` describes the test's situation, and begins the failure message.
-fn ensure_equal_logs(promise: Promise, net: &Net, when: &str) -> Check {
+fn ensure_equal_logs(promise: Promise, net: &Net, context: &str) -> Check {
     let first = net.peers.values().next().map(|peer| peer.disk_entries()).unwrap_or_default();
     for peer in net.peers.values() {
         let log = describe_log(&peer.log());
-        let same = peer.disk_entries() == first;
+        let logs_match = peer.disk_entries() == first;
         ensure!(
             promise,
-            same,
-            "{when}: the log of peer {} is {log}, which differs from the other peers' logs: {}",
+            logs_match,
+            "{context}: the log of peer {} is {log}, which differs from the other peers' logs: {}",
             peer.id(),
             msg::compare_entries(&first, &peer.disk_entries())
         );
-        let whole = peer.commit() == first.last().map_or(0, |entry| entry.index);
+        let is_all_committed = peer.commit() == first.last().map_or(0, |entry| entry.index);
         ensure!(
             promise,
-            whole,
-            "{when}: peer {} holds {log}, but its commit index is {}",
+            is_all_committed,
+            "{context}: peer {} holds {log}, but its commit index is {}",
             peer.id(),
             peer.commit()
         );
@@ -65,11 +65,11 @@ pub fn proposals_reach_everybody() -> Check {
         net.run_heartbeats(2, 2)?;
         ensure_equal_logs(REPLICATES, &net, "after 4 proposals under two successive leaders")?;
         for id in 1..=n {
-            let given = net.applied_data(id);
+            let applied = net.applied_data(id);
             ensure!(
                 REPLICATES,
-                given == ["a", "b", "c", "d"],
-                "peer {id} in a group of {n} applied the commands {given:?}"
+                applied == ["a", "b", "c", "d"],
+                "peer {id} in a group of {n} applied the commands {applied:?}"
             );
         }
     }
@@ -116,8 +116,8 @@ pub fn minority_leader_gives_way() -> Check {
     net.run_heartbeats(4, 4)?;
     ensure_equal_logs(MAJORITY_SIDE, &net, "after the network healed")?;
     for id in 1..=5 {
-        let given = net.applied_data(id);
-        ensure!(MAJORITY_SIDE, given == ["a", "b"], "peer {id} applied the commands {given:?}");
+        let applied = net.applied_data(id);
+        ensure!(MAJORITY_SIDE, applied == ["a", "b"], "peer {id} applied the commands {applied:?}");
     }
     situations::check_leaders()
 }
@@ -193,8 +193,8 @@ pub fn new_leader_commits_what_was_left() -> Check {
         "leader 2 has the command b at index 3 and its own empty entry at index 4, and member 3 follows it; \
          the commit index is {commit}"
     );
-    let given = net.applied_data(3);
-    ensure!(NEW_LEADER_COMMITS, given == ["a", "b"], "follower 3 applied the commands {given:?}");
+    let applied = net.applied_data(3);
+    ensure!(NEW_LEADER_COMMITS, applied == ["a", "b"], "follower 3 applied the commands {applied:?}");
     Ok(())
 }
 
@@ -261,17 +261,19 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
     for _ in 0..8 * ELECTION {
         net.tick()?;
     }
-    let (ours, theirs) = (net.peer(1).term(), net.peer(3).term());
+    let (leader_term, rejoined_term) = (net.peer(1).term(), net.peer(3).term());
     ensure!(
         REJOINS,
-        theirs > ours,
+        rejoined_term > leader_term,
         "member 3 was isolated for {} ticks; state now: {}",
         8 * ELECTION,
         net.describe()
     );
     net.heal();
     let settled = |net: &Net| match net.leaders()[..] {
-        [leader] => net.peers.values().all(|peer| peer.status().leader_id == leader && peer.term() >= theirs),
+        [leader] => {
+            net.peers.values().all(|peer| peer.status().leader_id == leader && peer.term() >= rejoined_term)
+        }
         _ => false,
     };
     let mut ticks = 0;
@@ -285,8 +287,8 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
     net.run_heartbeats(leader, 3)?;
     ensure_equal_logs(REJOINS, &net, "after the isolated peer rejoined")?;
     for id in 1..=3 {
-        let given = net.applied_data(id);
-        ensure!(REJOINS, given == ["a", "b"], "peer {id} applied the commands {given:?}");
+        let applied = net.applied_data(id);
+        ensure!(REJOINS, applied == ["a", "b"], "peer {id} applied the commands {applied:?}");
     }
     Ok(())
 }
@@ -315,10 +317,10 @@ pub fn committed_entries_survive_crashes() -> Check {
     net.run_heartbeats(2, 3)?;
     ensure_equal_logs(CRASHES, &net, "after the crash")?;
     let after = net.peer(3).log();
-    let kept = after.starts_with(&before);
+    let is_prefix_kept = after.starts_with(&before);
     ensure!(
         CRASHES,
-        kept,
+        is_prefix_kept,
         "the log {} was committed before the crash, but now follower 3 holds {}",
         describe_log(&before),
         describe_log(&after)
@@ -346,10 +348,10 @@ pub fn cut_off_candidate_follows() -> Check {
     net.heal();
     net.run_heartbeats(3, 4)?;
     let status = net.peer(1).status();
-    let follows = status.role == Role::Follower && (status.term, status.leader_id) == (1, 3);
+    let is_follower = status.role == Role::Follower && (status.term, status.leader_id) == (1, 3);
     ensure!(
         LOSING_CANDIDATE,
-        follows,
+        is_follower,
         "candidates 1 and 3 campaigned in term 1, and candidate 3 won; state now: {}",
         net.describe()
     );

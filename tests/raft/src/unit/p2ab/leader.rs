@@ -31,11 +31,11 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
         peer.win_election()?;
         let (term, mut expected) = (peer.term(), ids(log));
         expected.push(at(log.len() as u64 + 1, term));
-        let (seen, before) = (msg::describe_log(&peer.log()), msg::describe_log(&ids(log)));
+        let (log_text, before) = (msg::describe_log(&peer.log()), msg::describe_log(&ids(log)));
         ensure!(
             EMPTY_ENTRY,
             peer.log() == expected,
-            "the leader was elected in term {term} with the log {before}; now its disk holds {seen}"
+            "the leader was elected in term {term} with the log {before}; now its disk holds {log_text}"
         );
         let entry = peer.disk_entries().pop().unwrap_or_default();
         let empty = entry.data.is_empty() && entry.entry_type() == EntryType::EntryNormal;
@@ -49,11 +49,11 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
         let mut models = [ModelFollower::new(2, log), ModelFollower::new(3, log)];
         peer.exchange_with(&mut models)?;
         for model in &models {
-            let seen = msg::describe_log(&model.log());
+            let log_text = msg::describe_log(&model.log());
             ensure!(
                 SENT_AT_ONCE,
                 model.log() == expected,
-                "the leader of term {term} was just elected; before any tick, follower {} holds {seen}",
+                "the leader of term {term} was just elected; before any tick, follower {} holds {log_text}",
                 model.id
             );
         }
@@ -85,23 +85,23 @@ pub fn proposal_is_appended_and_sent() -> Check {
             peer.answer
         );
         let entry = peer.disk_entries().pop().unwrap_or_default();
-        let right = (entry.index, entry.term, &entry.data[..]) == (index, 2, data.as_bytes());
-        let seen = msg::describe_log(&peer.log());
+        let is_expected_entry = (entry.index, entry.term, &entry.data[..]) == (index, 2, data.as_bytes());
+        let log_text = msg::describe_log(&peer.log());
         ensure!(
             PROPOSED,
-            right,
-            "\"{data}\" was proposed to the leader of term 2; its log is {seen}, and the last entry holds \
-             {:?}",
+            is_expected_entry,
+            "\"{data}\" was proposed to the leader of term 2; its log is {log_text}, and the last entry \
+             holds {:?}",
             entry.data
         );
         peer.exchange_with(&mut models)?;
         for model in &models {
-            let same = model.entries().last() == Some(&entry);
-            let seen = msg::describe_log(&model.log());
+            let is_replicated = model.entries().last() == Some(&entry);
+            let log_text = msg::describe_log(&model.log());
             ensure!(
                 PROPOSED,
-                same,
-                "\"{data}\" was proposed at index {index}; before any tick, follower {} holds {seen}; {}",
+                is_replicated,
+                "\"{data}\" was proposed at index {index}; before any tick, follower {} holds {log_text}; {}",
                 model.id,
                 msg::compare_entries(&peer.disk_entries(), model.entries())
             );
@@ -131,29 +131,29 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
     let entries =
         data.iter().map(|data| Entry { data: data.as_bytes().into(), ..Entry::default() }).collect();
     peer.receive(Message { entries, ..msg::local(MsgPropose, 1) })?;
-    let seen = msg::describe_log(&peer.log());
+    let log_text = msg::describe_log(&peer.log());
     ensure!(
         BATCH,
         peer.log() == ids(&[1, 1, 1, 1, 1]),
-        "the leader should hold its empty entry and 4 proposals; its log is {seen}"
+        "the leader should hold its empty entry and 4 proposals; its log is {log_text}"
     );
-    let kept = peer.disk_entries();
-    let in_order = kept[1..].iter().zip(data).all(|(entry, data)| entry.data == data.as_bytes());
+    let disk_entries = peer.disk_entries();
+    let in_order = disk_entries[1..].iter().zip(data).all(|(entry, data)| entry.data == data.as_bytes());
     ensure!(
         BATCH,
         in_order,
         "the commands {data:?} were proposed in one message, but the log has them in another order: {:?}",
-        Vec::from_iter(kept[1..].iter().map(|entry| &entry.data))
+        Vec::from_iter(disk_entries[1..].iter().map(|entry| &entry.data))
     );
     peer.exchange_with(&mut models)?;
     for model in &models {
-        let seen = msg::describe_log(&model.log());
+        let log_text = msg::describe_log(&model.log());
         ensure!(
             BATCH,
-            model.entries() == kept,
-            "the leader holds entries 1 to 5; follower {} holds {seen}; {}",
+            model.entries() == disk_entries,
+            "the leader holds entries 1 to 5; follower {} holds {log_text}; {}",
             model.id,
-            msg::compare_entries(&kept, model.entries())
+            msg::compare_entries(&disk_entries, model.entries())
         );
     }
     Ok(())
@@ -188,11 +188,11 @@ pub fn only_a_leader_takes_proposals() -> Check {
         }
         let before = peer.log();
         peer.propose("a")?;
-        let (was, is) = (msg::describe_log(&before), msg::describe_log(&peer.log()));
+        let (log_before, log_after) = (msg::describe_log(&before), msg::describe_log(&peer.log()));
         ensure!(
             LEADERS_ONLY,
             peer.log() == before,
-            "a {role} was asked to propose, and its log changed from {was} to {is}"
+            "a {role} was asked to propose, and its log changed from {log_before} to {log_after}"
         );
         let forwards = !peer.take_messages_of_type(MsgPropose).is_empty();
         advise!(
@@ -207,7 +207,7 @@ pub fn only_a_leader_takes_proposals() -> Check {
 
 /// > A peer starts with the log and the commit index on its disk, an empty tail, and `Config::applied` as its
 /// > applied index.
-const STORED: Promise = Promise::new(
+const RESTORES_LOG: Promise = Promise::new(
     "§5.3, figure 2, 2a-replication.md#log",
     "a restarted peer has exactly the entries, terms and commit index that are on its disk",
     "committed entries would be lost, or missing entries would be treated as present",
@@ -218,17 +218,17 @@ pub fn restart_keeps_the_log() -> Check {
     let log = [1, 1, 2, 4];
     let mut peer = Setup::bare(1, 3).log(&log).hard(5, 0, 2).start()?;
     let status = peer.status();
-    let right = (status.last, status.commit, status.first_index, status.term) == (at(4, 4), 2, 1, 5);
+    let is_restored = (status.last, status.commit, status.first_index, status.term) == (at(4, 4), 2, 1, 5);
     ensure!(
-        STORED,
-        right,
+        RESTORES_LOG,
+        is_restored,
         "the disk holds the log {}, commit index 2 and term 5, but the status is {status:?}",
         msg::describe_log(&ids(&log))
     );
     for id in ids(&log) {
         let term = peer.core.log_term(id.index);
         ensure!(
-            STORED,
+            RESTORES_LOG,
             term == Some(id.term),
             "entry {} has term {} on disk, but log_term() returns {term:?}",
             id.index,
@@ -236,7 +236,7 @@ pub fn restart_keeps_the_log() -> Check {
         );
     }
     ensure!(
-        STORED,
+        RESTORES_LOG,
         peer.log() == ids(&log),
         "nothing happened, yet the disk now holds {}",
         msg::describe_log(&peer.log())
@@ -246,7 +246,7 @@ pub fn restart_keeps_the_log() -> Check {
 }
 
 /// > A lower index gives `Compacted`, and an index after the last entry gives `Unavailable`.
-const OUTSIDE: Promise = Promise::new(
+const NOTHING_PAST_LAST_INDEX: Promise = Promise::new(
     "§5.3, 2a-replication.md#log",
     "the log has no entries and no terms past its last index",
     "an append past the end of the log would seem to match, and leave a gap",
@@ -259,7 +259,7 @@ pub fn no_term_behind_the_end() -> Check {
     for index in [3, 4, 100] {
         let term = peer.core.log_term(index);
         ensure!(
-            OUTSIDE,
+            NOTHING_PAST_LAST_INDEX,
             term.is_none(),
             "the log ends at index 2, but returns the term {term:?} for entry {index}"
         );
@@ -267,7 +267,7 @@ pub fn no_term_behind_the_end() -> Check {
     peer.win_election()?;
     let terms = [1, 2, 3, 4].map(|index| peer.core.log_term(index));
     ensure!(
-        OUTSIDE,
+        NOTHING_PAST_LAST_INDEX,
         terms == [Some(1), Some(1), Some(2), None],
         "the leader of term 2 has the log 1@1 2@1 3@2 (index@term), but returns the terms {terms:?}"
     );

@@ -13,7 +13,7 @@ use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 ///
 /// > Any response to an append or a heartbeat counts, even a rejection, and even from a follower that waits
 /// > for a snapshot.
-const ALIVE: Promise = Promise::new(
+const RESPONSES_KEEP_LEADER: Promise = Promise::new(
     "thesis §6.2, 2a-extensions.md#check-quorum",
     "any response shows that a follower is alive: with check-quorum, a leader stays leader while a majority \
      responds",
@@ -23,7 +23,7 @@ const ALIVE: Promise = Promise::new(
 /// Tests that with check-quorum, any response marks a follower as active. The test lets one of two followers
 /// respond, either only to heartbeats or only to appends.
 pub fn any_answer_keeps_a_leader() -> Check {
-    for answered in [MsgHeartbeat, MsgAppend] {
+    for responded_kind in [MsgHeartbeat, MsgAppend] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
         peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[])];
@@ -31,30 +31,31 @@ pub fn any_answer_keeps_a_leader() -> Check {
         for tick in 1..=4 * ELECTION {
             peer.propose("a")?;
             peer.tick(1)?;
-            for message in peer.take_messages_of_type(answered).into_iter().filter(|message| message.to == 2)
+            for message in
+                peer.take_messages_of_type(responded_kind).into_iter().filter(|message| message.to == 2)
             {
-                if let Some(answer) = models[0].answer(&message)? {
-                    peer.receive(answer)?;
+                if let Some(response) = models[0].answer(&message)? {
+                    peer.receive(response)?;
                 }
             }
-            let leads = peer.role() == Role::Leader;
-            let kind = answered.as_str_name();
+            let is_leader = peer.role() == Role::Leader;
+            let kind = responded_kind.as_str_name();
             ensure!(
-                ALIVE,
-                leads,
+                RESPONSES_KEEP_LEADER,
+                is_leader,
                 "for {tick} ticks, follower 2 has responded to each {kind}, and to nothing else; state now: \
                  {}",
                 peer.describe()
             );
         }
     }
-    refusals_keep_a_leader()?;
+    rejections_count_for_check_quorum()?;
     situations::responses_keep_a_leader()
 }
 
 /// Tests that with check-quorum, rejections of appends count as signs of life, so that the leader stays
 /// leader. The test drops the first append, so that a follower responds only with rejections.
-fn refusals_keep_a_leader() -> Check {
+fn rejections_count_for_check_quorum() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).leader()?;
     let term = peer.term();
     peer.receive(msg::append_ok(2, 1, term, 1))?;
@@ -63,10 +64,10 @@ fn refusals_keep_a_leader() -> Check {
         peer.tick(1)?;
         let last = peer.status().last.index;
         peer.receive(msg::append_reject(2, 1, term, last - 1, msg::at(1, term)))?;
-        let leads = peer.role() == Role::Leader;
+        let is_leader = peer.role() == Role::Leader;
         ensure!(
-            ALIVE,
-            leads,
+            RESPONSES_KEEP_LEADER,
+            is_leader,
             "for {tick} ticks, follower 2 has rejected appends, and responded to nothing else; state now: {}",
             peer.describe()
         );
@@ -103,17 +104,19 @@ pub fn read_is_confirmed_by_heartbeats() -> Check {
         models[0].heard.clear();
         peer.receive(msg::read_index(2, 1, 1, context))?;
         peer.exchange_with(&mut models)?;
-        let answers = msg::of_kind(&models[0].heard, MsgReadIndexResp);
-        let right = answers.len() == 1
-            && answers.iter().all(|answer| answer.index == commit && answer.entries[0].data == context);
-        let all = msg::describe_all(&models[0].heard);
+        let responses = msg::of_kind(&models[0].heard, MsgReadIndexResp);
+        let is_confirmed = responses.len() == 1
+            && responses
+                .iter()
+                .all(|response| response.index == commit && response.entries[0].data == context);
+        let received_text = msg::describe_all(&models[0].heard);
         ensure!(
             READS,
-            right,
+            is_confirmed,
             "the commit index is {commit}, follower 2 requested a read, and all heartbeats got responses; \
-             the leader sent it {all}; the indexes and contexts of the responses are {:?}",
+             the leader sent it {received_text}; the indexes and contexts of the responses are {:?}",
             Vec::from_iter(
-                answers.iter().map(|sent| (sent.index, sent.entries.first().map(|entry| &entry.data)))
+                responses.iter().map(|sent| (sent.index, sent.entries.first().map(|entry| &entry.data)))
             )
         );
     }
@@ -136,8 +139,8 @@ fn no_read_before_the_first_commit() -> Check {
     peer.receive(msg::read_index(2, 1, 2, "a read"))?;
     peer.tick(HEARTBEAT)?;
     let mut sent = peer.take_messages();
-    for beat in msg::of_kind(&sent, MsgHeartbeat).into_iter().filter(|beat| beat.to == 2) {
-        model.answer(beat)?.into_iter().try_for_each(|response| peer.receive(response))?;
+    for heartbeat in msg::of_kind(&sent, MsgHeartbeat).into_iter().filter(|heartbeat| heartbeat.to == 2) {
+        model.answer(heartbeat)?.into_iter().try_for_each(|response| peer.receive(response))?;
     }
     sent.extend(peer.take_messages());
     for response in msg::of_kind(&sent, MsgReadIndexResp) {
@@ -154,7 +157,7 @@ fn no_read_before_the_first_commit() -> Check {
 
 /// > Followers learn the commit index from the leader's appends and heartbeats, without waiting for another
 /// > proposal.
-const LAZY: Promise = Promise::new(
+const LAZY_COMMIT: Promise = Promise::new(
     "2a-replication.md#commit",
     "with `lazy_commit`, the leader commits as usual, and the next append or heartbeat carries the commit index",
     "followers would apply the last write only when a client writes again",
@@ -179,24 +182,30 @@ pub fn lazy_commit_needs_no_messages() -> Check {
     peer.exchange_for(1, &mut models)?;
     peer.propose("a")?;
     for message in peer.take_messages_of_type(MsgAppend).into_iter().filter(|message| message.to == 2) {
-        if let Some(answer) = models[0].answer(&message)? {
-            peer.receive(answer)?;
+        if let Some(response) = models[0].answer(&message)? {
+            peer.receive(response)?;
         }
     }
-    ensure!(LAZY, peer.commit() == 3, "leader 1 and follower 2 have entry 3; state now: {}", peer.describe());
+    ensure!(
+        LAZY_COMMIT,
+        peer.commit() == 3,
+        "leader 1 and follower 2 have entry 3; state now: {}",
+        peer.describe()
+    );
     let sent = peer.take_messages();
-    let news = sent.iter().any(|message| msg::is(message, MsgAppend) && message.entries.is_empty());
+    let has_empty_append =
+        sent.iter().any(|message| msg::is(message, MsgAppend) && message.entries.is_empty());
     advise!(
         NO_EXTRA_MESSAGE,
-        !news,
+        !has_empty_append,
         "entry 3 was committed, and nothing else happened, but the leader sent {}",
         msg::describe_all(&sent)
     );
     peer.exchange_for(2, &mut models)?;
-    let told = models.iter().all(|model| model.commit == 3);
+    let all_know_commit = models.iter().all(|model| model.commit == 3);
     ensure!(
-        LAZY,
-        told,
+        LAZY_COMMIT,
+        all_know_commit,
         "entry 3 is committed and two heartbeat intervals have passed; followers 2 and 3 have commit \
          indexes {:?}",
         models.map(|model| model.commit)
@@ -226,12 +235,13 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
         peer.propose(data)?;
         peer.exchange_with(&mut models)?;
     }
-    let held = msg::describe_entries(models[0].entries());
-    let same = models[0].entries() == peer.disk_entries();
+    let follower_log = msg::describe_entries(models[0].entries());
+    let logs_match = models[0].entries() == peer.disk_entries();
     ensure!(
         LEARNERS,
-        same,
-        "the leader has its empty entry and 2 proposals; before any tick, the learner 4 holds {held}; {}",
+        logs_match,
+        "the leader has its empty entry and 2 proposals; before any tick, the learner 4 holds \
+         {follower_log}; {}",
         msg::compare_entries(&peer.disk_entries(), models[0].entries())
     );
     ensure!(
@@ -257,12 +267,12 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     peer.propose("c")?;
     peer.take_messages();
     peer.exchange_for(4, &mut models)?;
-    let held = msg::describe_entries(models[0].entries());
-    let same = models[0].entries() == peer.disk_entries();
+    let follower_log = msg::describe_entries(models[0].entries());
+    let logs_match = models[0].entries() == peer.disk_entries();
     ensure!(
         LEARNERS,
-        same,
-        "the append of entry 4 was lost; 4 heartbeat intervals later, the learner 4 holds {held}; {}",
+        logs_match,
+        "the append of entry 4 was lost; 4 heartbeat intervals later, the learner 4 holds {follower_log}; {}",
         msg::compare_entries(&peer.disk_entries(), models[0].entries())
     );
     situations::responses_of_a_learner()

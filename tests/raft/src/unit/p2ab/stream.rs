@@ -20,7 +20,7 @@ fn leader(setup: Setup) -> Check<(Peer, Vec<ModelFollower>)> {
 
 /// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
 /// > retries immediately.
-const CLOSED: Promise = Promise::new(
+const GAP_RESENT_AT_ONCE: Promise = Promise::new(
     "§5.3, 2a-replication.md#responses",
     "after a rejection that is not stale, the leader immediately resends the missing entries, even if more \
      appends are in flight",
@@ -36,27 +36,27 @@ pub fn gap_in_the_stream_is_closed_at_once() -> Check {
         peer.propose(&format!("p{number}"))?;
     }
     let sent = peer.take_messages_of_type(MsgAppend);
-    let mut refused = false;
+    let mut has_rejected = false;
     for append in sent.iter().filter(|append| append.to == 2).skip(1) {
-        if let Some(answer) = models[0].answer(append)? {
-            refused |= answer.reject;
-            peer.receive(answer)?;
+        if let Some(response) = models[0].answer(append)? {
+            has_rejected |= response.reject;
+            peer.receive(response)?;
         }
     }
     peer.exchange_with(&mut models[..1])?;
     // A leader that sends one append at a time gets no rejection, so it recovers only after a heartbeat.
-    let (held, same) = (models[0].entries().len(), models[0].entries() == peer.disk_entries());
+    let (follower_len, logs_match) = (models[0].entries().len(), models[0].entries() == peer.disk_entries());
     ensure!(
-        CLOSED,
-        same || !refused,
+        GAP_RESENT_AT_ONCE,
+        logs_match || !has_rejected,
         "the first of 3 appends was lost, and follower 2 rejected the others; before any tick, it has \
-         {held} of 4 entries"
+         {follower_len} of 4 entries"
     );
     Ok(())
 }
 
 /// > An append without entries does not count towards the window.
-const NO_PLACE: Promise = Promise::new(
+const EMPTY_APPEND_TAKES_NO_SLOT: Promise = Promise::new(
     "2a-replication.md#flow-control",
     "an append without entries does not count towards the in-flight limit",
     "appends that only announce a commit would delay later entries",
@@ -72,19 +72,19 @@ pub fn empty_appends_take_no_place() -> Check {
     for follower in [2, 3] {
         peer.receive(msg::append_ok(follower, 1, 1, 2))?;
     }
-    let told = peer.take_messages_of_type(MsgAppend);
+    let commit_updates = peer.take_messages_of_type(MsgAppend);
     let states = [2, 3].map(|follower| peer.progress(follower).map(|progress| progress.state));
     peer.propose("b")?;
     let sent = peer.take_messages_of_type(MsgAppend);
     for (follower, state) in [2, 3].into_iter().zip(states) {
-        let gets = sent.iter().any(|append| append.to == follower && !append.entries.is_empty());
+        let is_sent_entries = sent.iter().any(|append| append.to == follower && !append.entries.is_empty());
         // A leader that is probing waits for the response to any append, even an empty one.
         ensure!(
-            NO_PLACE,
-            gets || !matches!(state, Some(ProgressState::Replicate)),
+            EMPTY_APPEND_TAKES_NO_SLOT,
+            is_sent_entries || !matches!(state, Some(ProgressState::Replicate)),
             "follower {follower} acknowledged all entries, and was then sent {}. It should get the next \
              proposal immediately, but the leader sent {}",
-            msg::describe_all(&told),
+            msg::describe_all(&commit_updates),
             msg::describe_all(&sent)
         );
     }
@@ -92,7 +92,7 @@ pub fn empty_appends_take_no_place() -> Check {
 }
 
 /// > If the commit index did not change, the leader sends nothing to the other followers.
-const NO_NEWS: Promise = Promise::new(
+const NO_BROADCAST_WITHOUT_COMMIT: Promise = Promise::new(
     "2a-replication.md#responses",
     "a response that commits nothing triggers no messages to other followers",
     "the number of messages would grow with the square of the group's size",
@@ -106,14 +106,19 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
     for follower in [2, 3] {
         peer.receive(msg::append_ok(follower, 1, 1, 2))?;
     }
-    ensure!(NO_NEWS, peer.commit() == 2, "three of five peers have entry 2; state now: {}", peer.describe());
+    ensure!(
+        NO_BROADCAST_WITHOUT_COMMIT,
+        peer.commit() == 2,
+        "three of five peers have entry 2; state now: {}",
+        peer.describe()
+    );
     peer.take_messages();
     for follower in [4, 5] {
         peer.receive(msg::append_ok(follower, 1, 1, 2))?;
         let mut sent = peer.take_messages_of_type(MsgAppend);
         sent.retain(|append| append.to != follower);
         ensure!(
-            NO_NEWS,
+            NO_BROADCAST_WITHOUT_COMMIT,
             sent.is_empty(),
             "entry 2 was already committed when follower {follower} acknowledged it, but the leader sent \
              other followers {}",
@@ -133,10 +138,10 @@ fn late_probe_response_causes_no_broadcast() -> Check {
     peer.take_messages();
     peer.receive(msg::append_ok(2, 1, 1, 1))?;
     let sent = peer.take_messages_of_type(MsgAppend);
-    let right = sent.iter().all(|append| append.to == 2);
+    let is_only_to_responder = sent.iter().all(|append| append.to == 2);
     ensure!(
-        NO_NEWS,
-        right,
+        NO_BROADCAST_WITHOUT_COMMIT,
+        is_only_to_responder,
         "entry 1 was already committed when follower 2 acknowledged it, but the leader sent {}",
         msg::describe_all(&sent)
     );
@@ -145,7 +150,7 @@ fn late_probe_response_causes_no_broadcast() -> Check {
 
 /// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
 /// > the append, whichever is lower.
-const TOLD: Promise = Promise::new(
+const APPEND_CARRIES_COMMIT: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "an append carries the leader's commit index",
     "under load, followers would apply an entry a heartbeat later, or never",
@@ -153,7 +158,7 @@ const TOLD: Promise = Promise::new(
 
 /// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
 /// > the append, whichever is lower.
-const NO_MORE: Promise = Promise::new(
+const WITHIN_LEADER_COMMIT: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "an append's commit index does not exceed the leader's",
     "followers would apply entries that may still be replaced",
@@ -165,7 +170,7 @@ pub fn appends_tell_the_commit() -> Check {
     peer.win_election()?;
     let sent = peer.take_messages_of_type(MsgAppend);
     ensure!(
-        NO_MORE,
+        WITHIN_LEADER_COMMIT,
         sent.iter().all(|append| append.commit == 0),
         "none of the new leader's entries is known to be committed, but it sent {}",
         msg::describe_all(&sent)
@@ -176,14 +181,15 @@ pub fn appends_tell_the_commit() -> Check {
         peer.propose(&data)?;
         peer.exchange_with(&mut models)?;
         for model in &models {
-            let holds = |entries: &[proto::eraftpb::Entry]| entries.iter().any(|entry| entry.data == data);
-            let append = model.heard.iter().find(|message| holds(&message.entries));
-            let told = append.map(|append| append.commit);
+            let has_proposal =
+                |entries: &[proto::eraftpb::Entry]| entries.iter().any(|entry| entry.data == data);
+            let append = model.heard.iter().find(|message| has_proposal(&message.entries));
+            let sent_commit = append.map(|append| append.commit);
             ensure!(
-                TOLD,
-                told.is_some_and(|told| (commit..index).contains(&told)),
+                APPEND_CARRIES_COMMIT,
+                sent_commit.is_some_and(|sent_commit| (commit..index).contains(&sent_commit)),
                 "index {commit} was committed when entry {index} was proposed, but the append to follower \
-                 {} carried the commit index {told:?}",
+                 {} carried the commit index {sent_commit:?}",
                 model.id
             );
         }

@@ -11,7 +11,7 @@ use crate::unit::{Check, Promise, ensure, msg};
 /// > meantime stay in it.
 ///
 /// > `stable_to`, which handles the report, must compare both with the log.
-const LEAVES: Promise = Promise::new(
+const PERSISTED_ENTRIES_LEAVE_TAIL: Promise = Promise::new(
     "2a-replication.md#log",
     "persisted entries are removed from the log's in-memory tail; entries that arrived or were replaced \
      during the write stay in that tail",
@@ -36,12 +36,12 @@ pub fn written_entries_leave_the_tail() -> Check {
         (&[5, 5], Some(msg::append(3, 1, 9, at(1, 1), &[9, 9], 0)), vec![at(2, 9), at(3, 9)], &[1, 9, 9]),
         (&[5, 5, 5], Some(msg::append(3, 1, 9, at(2, 5), &[9], 0)), vec![at(3, 9)], &[1, 5, 9]),
     ];
-    for (written, meanwhile, left, log) in cases {
+    for (written, concurrent_append, expected_tail, log) in cases {
         let mut peer = Setup::bare(1, 3).log(&[1]).hard(5, 0, 0).start()?;
         peer.answer = peer.call().step(msg::append(2, 1, 5, at(1, 1), written, 0));
         let ready = peer.call().ready();
-        let came = meanwhile.as_ref().map_or("nothing".to_owned(), msg::describe);
-        if let Some(message) = meanwhile {
+        let append_text = concurrent_append.as_ref().map_or("nothing".to_owned(), msg::describe);
+        if let Some(message) = concurrent_append {
             peer.answer = peer.call().step(message);
         }
         peer.persist_ready(&ready);
@@ -49,28 +49,29 @@ pub fn written_entries_leave_the_tail() -> Check {
         let tail = peer.core.unwritten();
         // If the last written entry was replaced, the written entries that were not replaced may stay in the
         // tail.
-        let stands = |id: &LogId| id.term == 5 && log.len() < written.len() + 1;
-        let right = tail.ends_with(&left) && tail[..tail.len() - left.len()].iter().all(stands);
+        let may_remain = |id: &LogId| id.term == 5 && log.len() < written.len() + 1;
+        let is_expected_tail =
+            tail.ends_with(&expected_tail) && tail[..tail.len() - expected_tail.len()].iter().all(may_remain);
         ensure!(
-            LEAVES,
-            right,
-            "the follower received {came} while it was writing its log up to index {}; after the write, \
-             the log's in-memory tail was {}",
+            PERSISTED_ENTRIES_LEAVE_TAIL,
+            is_expected_tail,
+            "the follower received {append_text} while it was writing its log up to index {}; after the \
+             write, the log's in-memory tail was {}",
             written.len() + 1,
             describe_log(&tail)
         );
         peer.handle_readys()?;
         let tail = peer.core.unwritten();
         ensure!(
-            LEAVES,
+            PERSISTED_ENTRIES_LEAVE_TAIL,
             tail.is_empty(),
             "all entries are persisted, but the in-memory tail is {}",
             describe_log(&tail)
         );
         ensure!(
-            LEAVES,
+            PERSISTED_ENTRIES_LEAVE_TAIL,
             peer.log() == ids(log),
-            "the follower then received {came}; its disk holds {}",
+            "the follower then received {append_text}; its disk holds {}",
             describe_log(&peer.log())
         );
     }

@@ -41,19 +41,20 @@ pub fn vote_needs_an_up_to_date_log() -> Check {
             let mut peer = Setup::bare(1, 3).log(log).hard(6, NONE, commit).start()?;
             peer.receive(msg::vote(2, 1, 7, last))?;
             let granted =
-                peer.take_messages_of_type(MsgRequestVoteResponse).iter().any(|answer| !answer.reject);
-            let (ours, what) = (msg::describe_log(&ids(log)), if granted { "granted" } else { "rejected" });
+                peer.take_messages_of_type(MsgRequestVoteResponse).iter().any(|response| !response.reject);
+            let (log_text, outcome) =
+                (msg::describe_log(&ids(log)), if granted { "granted" } else { "rejected" });
             let name = format!(
-                "the voter has the log {ours} and commit index {commit}; the candidate's log ends at {}@{} \
-                 (index@term)",
+                "the voter has the log {log_text} and commit index {commit}; the candidate's log ends at \
+                 {}@{} (index@term)",
                 last.index, last.term
             );
-            ensure!(UP_TO_DATE, granted == expected, "{name}: {what}");
+            ensure!(UP_TO_DATE, granted == expected, "{name}: {outcome}");
             let vote = peer.status().vote;
             ensure!(
                 UP_TO_DATE,
                 vote == if expected { 2 } else { NONE },
-                "{name}: {what}, and its vote is {vote}"
+                "{name}: {outcome}, and its vote is {vote}"
             );
         }
     }
@@ -76,12 +77,12 @@ pub fn request_names_the_last_entry() -> Check {
         peer.campaign()?;
         let last = ids(log).last().copied().unwrap_or_default();
         for request in peer.take_messages_of_type(MsgRequestVote) {
-            let right = (request.index, request.log_term) == (last.index, last.term);
-            let ours = msg::describe_log(&ids(log));
+            let names_last_entry = (request.index, request.log_term) == (last.index, last.term);
+            let log_text = msg::describe_log(&ids(log));
             ensure!(
                 REQUEST,
-                right,
-                "a candidate with the log {ours} and commit index {commit} sent {}",
+                names_last_entry,
+                "a candidate with the log {log_text} and commit index {commit} sent {}",
                 msg::describe(&request)
             );
         }
@@ -91,7 +92,7 @@ pub fn request_names_the_last_entry() -> Check {
 
 /// > A voter that rejects a candidate because of its log still adopts the candidate's higher term and becomes
 /// > a follower. Its vote remains available for another candidate.
-const REFUSED_TERM: Promise = Promise::new(
+const REJECTION_ADOPTS_TERM: Promise = Promise::new(
     "§5.1, §5.4.1, 2a-replication.md#votes",
     "a peer that rejects a candidate for its outdated log still adopts the candidate's higher term, and \
      keeps its vote unused",
@@ -104,37 +105,37 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;
     peer.receive(msg::vote(2, 1, 8, at(9, 1)))?;
     let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-    let refused = sent.iter().all(|answer| answer.reject && answer.term == 8);
-    let all = msg::describe_all(&sent);
+    let is_rejected = sent.iter().all(|response| response.reject && response.term == 8);
+    let sent_text = msg::describe_all(&sent);
     ensure!(
-        REFUSED_TERM,
-        refused,
+        REJECTION_ADOPTS_TERM,
+        is_rejected,
         "candidate 2 requested a vote for term 8 with a log that ends in term 1, and the voter's log ends \
-         in term 2; the voter sent {all}"
+         in term 2; the voter sent {sent_text}"
     );
     let status = peer.status();
     ensure!(
-        REFUSED_TERM,
+        REJECTION_ADOPTS_TERM,
         (status.term, status.vote) == (8, NONE),
         "the peer rejected candidate 2 in term 8; state now: {}",
         peer.describe()
     );
     peer.receive(msg::vote(3, 1, 8, at(2, 2)))?;
     let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-    let granted = sent.iter().any(|answer| answer.to == 3 && !answer.reject);
-    let all = msg::describe_all(&sent);
+    let granted = sent.iter().any(|response| response.to == 3 && !response.reject);
+    let sent_text = msg::describe_all(&sent);
     ensure!(
-        REFUSED_TERM,
+        REJECTION_ADOPTS_TERM,
         granted,
         "the peer rejected candidate 2 in term 8; then candidate 3, whose log is up to date, requested its \
-         vote for term 8; it sent {all}"
+         vote for term 8; it sent {sent_text}"
     );
     situations::check_votes()
 }
 
 /// > A voter that rejects a candidate because of its log still adopts the candidate's higher term and becomes
 /// > a follower.
-const LEADER_YIELDS: Promise = Promise::new(
+const LEADER_STEPS_DOWN: Promise = Promise::new(
     "§5.1, 2a-replication.md#votes",
     "a leader or candidate steps down for a vote request with a higher term, even if it rejects the request",
     "a deposed leader would keep accepting proposals that it can never commit",
@@ -143,19 +144,19 @@ const LEADER_YIELDS: Promise = Promise::new(
 /// Tests that a leader steps down for a candidate with a higher term, even if it rejects that candidate. The
 /// test delivers a vote request with a higher term and an outdated log to a leader and to a candidate.
 pub fn leader_steps_down_even_if_it_refuses() -> Check {
-    for leads in [true, false] {
+    for is_leader in [true, false] {
         let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;
-        if leads {
+        if is_leader {
             peer.win_election()?;
         } else {
             peer.campaign()?;
         }
         peer.receive(msg::vote(2, 1, 9, at(1, 1)))?;
         let status = peer.status();
-        let follows = status.role == raft::Role::Follower && status.term == 9 && status.leader_id == NONE;
+        let is_follower = status.role == raft::Role::Follower && status.term == 9 && status.leader_id == NONE;
         ensure!(
-            LEADER_YIELDS,
-            follows,
+            LEADER_STEPS_DOWN,
+            is_follower,
             "the peer received a vote request of term 9; state now: {}",
             peer.describe()
         );

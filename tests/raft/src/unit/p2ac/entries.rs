@@ -15,7 +15,7 @@ use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 /// > writing again.
 ///
 /// > Nothing is returned for writing, because the log is already on disk.
-const UNTIL_STORED: Promise = Promise::new(
+const RETURNS_UNPERSISTED_ENTRIES: Promise = Promise::new(
     "2a-rawnode.md#advance, 2a-rawnode.md#restart",
     "a Ready contains exactly the entries that are not persisted yet. Entries count as persisted if they \
      were on disk at the start, or in an earlier Ready that was passed to advance()",
@@ -29,30 +29,31 @@ pub fn entries_are_handed_out_until_stored() -> Check {
     peer.win_election()?;
     for (index, data) in [(5, "a"), (6, "b")] {
         peer.answer = peer.call().propose(data);
-        let ready = expect_ready(UNTIL_STORED, &mut peer, "an entry was proposed")?;
-        let seen = describe_entries(&ready.entries);
-        let right = ready.entries.iter().map(|entry| entry.index).eq([index]);
+        let ready = expect_ready(RETURNS_UNPERSISTED_ENTRIES, &mut peer, "an entry was proposed")?;
+        let entries_text = describe_entries(&ready.entries);
+        let has_expected_entries = ready.entries.iter().map(|entry| entry.index).eq([index]);
         ensure!(
-            UNTIL_STORED,
-            right,
-            "entries up to {} are persisted, and one more was proposed; the Ready's entries are {seen}",
+            RETURNS_UNPERSISTED_ENTRIES,
+            has_expected_entries,
+            "entries up to {} are persisted, and one more was proposed; the Ready's entries are \
+             {entries_text}",
             index - 1
         );
         persist_and_advance(&mut peer, ready);
     }
-    let left = pending_ready(&mut peer).entries;
+    let pending = pending_ready(&mut peer).entries;
     ensure!(
-        UNTIL_STORED,
-        left.is_empty(),
+        RETURNS_UNPERSISTED_ENTRIES,
+        pending.is_empty(),
         "all entries are persisted, but another Ready contains {}",
-        describe_entries(&left)
+        describe_entries(&pending)
     );
     Ok(())
 }
 
 /// > The peer can receive ticks, messages and proposals between `ready()` and `advance()`. The messages and
 /// > entries that they produce belong to the next `Ready`.
-const IN_BETWEEN: Promise = Promise::new(
+const KEEPS_ENTRIES_BEFORE_ADVANCE: Promise = Promise::new(
     "2a-rawnode.md#advance",
     "advance() marks only the entries of its own Ready as persisted; entries that were appended after \
      ready() are in the next Ready",
@@ -63,21 +64,26 @@ const IN_BETWEEN: Promise = Promise::new(
 pub fn entries_appended_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.call().campaign();
-    let ready = expect_ready(IN_BETWEEN, &mut peer, "the peer campaigned")?;
+    let ready = expect_ready(KEEPS_ENTRIES_BEFORE_ADVANCE, &mut peer, "the peer campaigned")?;
     persist_and_advance(&mut peer, ready);
     peer.answer = peer.call().step(msg::grant(2, 1, 1));
-    let first = expect_ready(IN_BETWEEN, &mut peer, "the peer was elected, and appended an entry")?;
+    let first =
+        expect_ready(KEEPS_ENTRIES_BEFORE_ADVANCE, &mut peer, "the peer was elected, and appended an entry")?;
     peer.answer = peer.call().propose("a");
     peer.answer = peer.call().propose("b");
     persist_and_advance(&mut peer, first);
-    let second =
-        expect_ready(IN_BETWEEN, &mut peer, "two entries were proposed between ready() and advance()")?;
-    let seen = describe_entries(&second.entries);
-    let right = second.entries.iter().map(|entry| entry.index).eq([2, 3]);
+    let second = expect_ready(
+        KEEPS_ENTRIES_BEFORE_ADVANCE,
+        &mut peer,
+        "two entries were proposed between ready() and advance()",
+    )?;
+    let entries_text = describe_entries(&second.entries);
+    let has_expected_entries = second.entries.iter().map(|entry| entry.index).eq([2, 3]);
     ensure!(
-        IN_BETWEEN,
-        right,
-        "entries 2 and 3 were proposed between ready() and advance(); the next Ready's entries: {seen}"
+        KEEPS_ENTRIES_BEFORE_ADVANCE,
+        has_expected_entries,
+        "entries 2 and 3 were proposed between ready() and advance(); the next Ready's entries: \
+         {entries_text}"
     );
     Ok(())
 }
@@ -100,20 +106,20 @@ pub fn entries_replaced_in_between_are_kept() -> Check {
     persist_and_advance(&mut peer, first);
     let second =
         expect_ready(REPLACED, &mut peer, "two entries were replaced between ready() and advance()")?;
-    let seen = describe_entries(&second.entries);
+    let entries_text = describe_entries(&second.entries);
     persist_and_advance(&mut peer, second);
     let log = describe_log(&peer.log());
     ensure!(
         REPLACED,
         peer.log() == ids(&[1, 2, 2]),
         "the Ready had 1@1 2@1 3@1 (index@term), and 2@2 3@2 arrived before advance(). The next Ready's \
-         entries are {seen}, and the disk holds {log}"
+         entries are {entries_text}, and the disk holds {log}"
     );
     situations::check_readys(situations::UNPERSISTED)
 }
 
 /// > Each committed entry is returned once, even if the state machine has not applied it yet.
-const ONCE: Promise = Promise::new(
+const COMMITTED_RETURNED_ONCE: Promise = Promise::new(
     "2a-rawnode.md#advance",
     "each committed entry is returned once and in order, regardless of the state machine's progress",
     "a state machine that applies on another thread would get its entries twice",
@@ -130,7 +136,7 @@ const APPLIED: Promise = Promise::new(
 /// several `Ready`s before it reports any entry as applied.
 pub fn committed_entries_are_handed_out_once() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    let mut handed: Vec<Index> = Vec::new();
+    let mut returned: Vec<Index> = Vec::new();
     for (prev, commit) in [(0, 1), (1, 1), (2, 3), (3, 4)] {
         let term = u64::from(prev > 0);
         peer.answer = peer.call().step(msg::append(2, 1, 1, at(prev, term), &[1], commit));
@@ -138,7 +144,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
         for _ in 0..3 {
             if peer.core.has_ready() {
                 let ready = peer.call().ready();
-                handed.extend(ready.committed_entries.iter().map(|entry| entry.index));
+                returned.extend(ready.committed_entries.iter().map(|entry| entry.index));
                 persist_and_advance(&mut peer, ready);
             }
         }
@@ -146,21 +152,21 @@ pub fn committed_entries_are_handed_out_once() -> Check {
         ensure!(APPLIED, applied == 0, "nothing was reported as applied; status().applied is {applied}");
     }
     ensure!(
-        ONCE,
-        handed == [1, 2, 3, 4],
+        COMMITTED_RETURNED_ONCE,
+        returned == [1, 2, 3, 4],
         "4 entries were committed and none was reported as applied; the Readys returned the indexes \
-         {handed:?} for applying"
+         {returned:?} for applying"
     );
     for index in [2, 4] {
         peer.call().advance_apply(index);
         let applied = peer.status().applied;
         ensure!(APPLIED, applied == index, "after advance_apply({index}), status().applied is {applied}");
-        let again = pending_ready(&mut peer).committed_entries;
+        let repeated = pending_ready(&mut peer).committed_entries;
         ensure!(
-            ONCE,
-            again.is_empty(),
+            COMMITTED_RETURNED_ONCE,
+            repeated.is_empty(),
             "after advance_apply({index}), another Ready contains {}",
-            describe_entries(&again)
+            describe_entries(&repeated)
         );
     }
     situations::check_readys_of_a_new_group()
@@ -168,7 +174,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
 
 /// > It is never returned for applying before it has been returned for writing, although both can happen in
 /// > the same `Ready`.
-const STORED_FIRST: Promise = Promise::new(
+const PERSIST_BEFORE_APPLY: Promise = Promise::new(
     "2a-rawnode.md#advance",
     "an entry is not returned for applying before it is returned for persisting",
     "after a crash the state machine would be ahead of the log",
@@ -195,16 +201,16 @@ pub fn committed_entries_are_on_disk() -> Check {
                 let disk = peer.log();
                 let stored =
                     ready.committed_entries.iter().all(|entry| disk.contains(&at(entry.index, entry.term)));
-                let (given, log) = (describe_entries(&ready.committed_entries), describe_log(&disk));
+                let (committed_text, log) = (describe_entries(&ready.committed_entries), describe_log(&disk));
                 ensure!(
-                    STORED_FIRST,
+                    PERSIST_BEFORE_APPLY,
                     stored,
-                    "the Ready returns {given} for applying, but by then the disk holds only {log}"
+                    "the Ready returns {committed_text} for applying, but by then the disk holds only {log}"
                 );
                 peer.call().advance(ready);
             }
             ensure!(
-                STORED_FIRST,
+                PERSIST_BEFORE_APPLY,
                 peer.commit() == number,
                 "{number} entries should be committed; state now: {}",
                 peer.describe()
@@ -230,15 +236,15 @@ pub fn committed_entries_respect_the_limit() -> Check {
         let mut setup = Setup::raw(1, 3).log(&[1; 9]).hard(1, 0, 9);
         setup.config.max_ready_bytes = limit;
         let mut peer = setup.start()?;
-        let given: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
+        let applied: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
         ensure!(
             LIMIT,
-            given.iter().copied().eq(1..=9),
-            "9 entries are committed, and max_ready_bytes is {limit}; returned for applying: {given:?}"
+            applied.iter().copied().eq(1..=9),
+            "9 entries are committed, and max_ready_bytes is {limit}; returned for applying: {applied:?}"
         );
         peer.answer = peer.call().step(msg::append(2, 1, 1, at(9, 1), &[1; 9], 18));
-        let mut handed = 0;
-        while peer.core.has_ready() && handed < 9 {
+        let mut returned_count = 0;
+        while peer.core.has_ready() && returned_count < 9 {
             let ready = peer.call().ready();
             let count = ready.committed_entries.len();
             let other_work = !ready.entries.is_empty() || !ready.messages.is_empty();
@@ -246,7 +252,7 @@ pub fn committed_entries_respect_the_limit() -> Check {
                 LIMIT,
                 count >= 1 || other_work,
                 "{} committed entries remain to be applied, but the Ready contains none",
-                9 - handed
+                9 - returned_count
             );
             // Entries 10 to 18 have 4 bytes each.
             let fits = count == 1 || count as u64 * 4 <= limit;
@@ -255,13 +261,13 @@ pub fn committed_entries_respect_the_limit() -> Check {
                 fits,
                 "one Ready contains {count} committed entries of 4 bytes, but max_ready_bytes is {limit}"
             );
-            handed += count;
+            returned_count += count;
             persist_and_advance(&mut peer, ready);
         }
         ensure!(
             LIMIT,
-            handed == 9,
-            "9 entries were committed, but the Readys returned {handed} for applying"
+            returned_count == 9,
+            "9 entries were committed, but the Readys returned {returned_count} for applying"
         );
     }
     Ok(())
@@ -270,7 +276,7 @@ pub fn committed_entries_respect_the_limit() -> Check {
 /// > It rejects local message types with an error, and changes nothing.
 ///
 /// > Only a forwarded `MsgPropose` may be accepted.
-const NOT_FROM_OUTSIDE: Promise = Promise::new(
+const REJECTS_LOCAL_MESSAGES: Promise = Promise::new(
     "2a-rawnode.md#step",
     "step() rejects local message types other than MsgPropose with an error, and changes no state",
     "any peer could force elections",
@@ -286,7 +292,7 @@ const STALE: Promise = Promise::new(
 /// > `Malformed` for a message that no correct peer of this group could have sent. This includes a message
 /// > for another peer, a message from this peer itself (except `MsgTransferLeader`), and a request with term
 /// > 0.
-const IMPOSSIBLE: Convention = Convention::new(
+const REJECTS_MALFORMED: Convention = Convention::new(
     "raft::raw_node::RawNode::step",
     "step() returns an error for a message that no correct peer can have sent: one addressed \
      to another peer, one from the receiver itself, or one with term 0",
@@ -297,27 +303,27 @@ const IMPOSSIBLE: Convention = Convention::new(
 /// message types, with and without a term, and messages that no correct peer can send.
 pub fn local_messages_are_refused() -> Check {
     for (kind, term) in kinds::never_sent().flat_map(|kind| [(kind, 0), (kind, 1)]) {
-        for leads in [false, true] {
+        for is_leader in [false, true] {
             let mut peer = Setup::raw(1, 3).hard(1, 0, 0).start()?;
-            if leads {
+            if is_leader {
                 peer.win_election()?;
                 peer.take_messages();
             }
             let before = (peer.status(), peer.log());
-            let refused = peer.call().step(Message { from: 2, term, ..msg::local(kind, 1) }).is_err();
+            let is_rejected = peer.call().step(Message { from: 2, term, ..msg::local(kind, 1) }).is_err();
             peer.handle_readys()?;
             let (name, sent) = (kind.as_str_name(), peer.take_messages());
             ensure!(
-                NOT_FROM_OUTSIDE,
-                refused,
+                REJECTS_LOCAL_MESSAGES,
+                is_rejected,
                 "the local message type {name} arrived from member 2, and step() accepted it"
             );
-            let same = (peer.status(), peer.log()) == before && sent.is_empty();
-            let all = msg::describe_all(&sent);
+            let is_unchanged = (peer.status(), peer.log()) == before && sent.is_empty();
+            let sent_text = msg::describe_all(&sent);
             ensure!(
-                NOT_FROM_OUTSIDE,
-                same,
-                "the local message type {name} arrived from member 2; now {}; it sent {all}",
+                REJECTS_LOCAL_MESSAGES,
+                is_unchanged,
+                "the local message type {name} arrived from member 2; now {}; it sent {sent_text}",
                 peer.describe()
             );
         }
@@ -326,27 +332,31 @@ pub fn local_messages_are_refused() -> Check {
     for kind in kinds::network_types() {
         // The message has an older term, so it has no effect.
         peer.receive(kinds::sample(kind, 2, 1, 4))?;
-        let (name, answer) = (kind.as_str_name(), &peer.answer);
+        let (name, result) = (kind.as_str_name(), &peer.answer);
         ensure!(
             STALE,
-            answer.is_ok(),
-            "{name} of an older term arrived from member 2; step() should return Ok, but returned {answer:?}"
+            result.is_ok(),
+            "{name} of an older term arrived from member 2; step() should return Ok, but returned {result:?}"
         );
     }
     for message in [msg::heartbeat(2, 3, 5, 0), msg::heartbeat(1, 1, 5, 0), msg::vote(2, 1, 0, at(0, 0))] {
-        let heard = msg::describe(&message);
+        let message_text = msg::describe(&message);
         let mut peer = Setup::raw(1, 3).hard(5, 0, 0).start()?;
         if peer.receive_allowing_panic(message) {
-            advise!(IMPOSSIBLE, peer.answer.is_err(), "peer 1 received {heard}, and step() returned Ok");
+            advise!(
+                REJECTS_MALFORMED,
+                peer.answer.is_err(),
+                "peer 1 received {message_text}, and step() returned Ok"
+            );
         } else {
-            IMPOSSIBLE.note(format!("peer 1 received {heard}, and step() panicked"));
+            REJECTS_MALFORMED.note(format!("peer 1 received {message_text}, and step() panicked"));
         }
     }
     situations::check_local_messages()
 }
 
 /// > `propose` returns the result of Raft's own handler.
-const REFUSAL: Promise = Promise::new(
+const PROPOSE_RETURNS_ERROR: Promise = Promise::new(
     "2a-rawnode.md#step",
     "propose() appends an entry on the leader, and returns the error if Raft rejects the proposal",
     "the client would wait for an entry that is in no log",
@@ -367,12 +377,12 @@ pub fn refused_proposal_is_an_error() -> Check {
     };
     for role in ["follower", "candidate", "leader"] {
         let (is_ok, _) = propose(Setup::bare(1, 3), role)?;
-        let (expected, found) = ((is_ok, role == "leader"), propose(Setup::raw(1, 3), role)?);
+        let (expected, actual) = ((is_ok, role == "leader"), propose(Setup::raw(1, 3), role)?);
         ensure!(
-            REFUSAL,
-            found == expected,
+            PROPOSE_RETURNS_ERROR,
+            actual == expected,
             "a {role} was asked to propose; (whether propose() returned Ok, whether an entry was appended) is \
-             {found:?} instead of {expected:?}"
+             {actual:?} instead of {expected:?}"
         );
     }
     Ok(())
@@ -380,7 +390,7 @@ pub fn refused_proposal_is_an_error() -> Check {
 
 /// > If every peer's caller runs the loop above, the group elects a leader, replicates entries and applies
 /// > them.
-const WORKS: Promise = Promise::new(
+const GROUP_REPLICATES: Promise = Promise::new(
     "2a-rawnode.md#ready",
     "a group that is driven by Ready and advance alone elects a leader, replicates, and applies everywhere",
     "the store could not use this Raft implementation",
@@ -398,8 +408,8 @@ pub fn group_works_through_ready() -> Check {
     net.propose(3, "c")?;
     net.run_heartbeats(3, 2)?;
     for id in 1..=3 {
-        let given = net.applied_data(id);
-        ensure!(WORKS, given == ["a", "b", "c"], "peer {id} applied the commands {given:?}");
+        let applied = net.applied_data(id);
+        ensure!(GROUP_REPLICATES, applied == ["a", "b", "c"], "peer {id} applied the commands {applied:?}");
     }
     let mut peer = Setup::raw(1, 3).start()?;
     peer.win_election()?;
@@ -407,10 +417,10 @@ pub fn group_works_through_ready() -> Check {
     peer.exchange_with(&mut models)?;
     peer.propose("a")?;
     peer.exchange_for(1, &mut models)?;
-    let same = models.iter().all(|model| model.entries() == peer.disk_entries() && model.commit == 2);
+    let logs_match = models.iter().all(|model| model.entries() == peer.disk_entries() && model.commit == 2);
     ensure!(
-        WORKS,
-        same && peer.role() == Role::Leader,
+        GROUP_REPLICATES,
+        logs_match && peer.role() == Role::Leader,
         "one command was proposed; state now: {}; {}",
         peer.describe(),
         ModelFollower::describe_all(&models)

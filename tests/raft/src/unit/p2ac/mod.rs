@@ -12,8 +12,8 @@ use raft::Ready;
 
 /// Returns the peer's next `Ready` without persisting or advancing it. If there is none, fails with a
 /// violation of the requirement `promise`. `what` describes the event that should have produced the `Ready`.
-fn expect_ready(promise: Promise, peer: &mut Peer, what: &str) -> Check<Ready> {
-    ensure!(promise, peer.core.has_ready(), "{what}, but has_ready() is false");
+fn expect_ready(promise: Promise, peer: &mut Peer, description: &str) -> Check<Ready> {
+    ensure!(promise, peer.core.has_ready(), "{description}, but has_ready() is false");
     Ok(peer.call().ready())
 }
 

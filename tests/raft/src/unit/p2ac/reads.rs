@@ -30,7 +30,7 @@ fn read_states(ready: &Ready) -> Vec<(String, Index)> {
 /// Tests that each confirmed read appears in exactly one `Ready`. The test covers a single voter, a leader
 /// whose followers respond, and a follower whose leader responds.
 pub fn confirmed_read_is_handed_out_once() -> Check {
-    let mut alone = Setup::raw(1, 1).leader()?;
+    let mut single_voter = Setup::raw(1, 1).leader()?;
     let mut leader = Setup::raw(1, 3).start()?;
     leader.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
@@ -38,7 +38,7 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
     let mut follower = Setup::raw(1, 3).hard(1, 0, 0).start()?;
     follower.receive(msg::heartbeat(2, 1, 1, 0))?;
     for name in ["a", "b"] {
-        alone.call().read_index(name);
+        single_voter.call().read_index(name);
         leader.call().read_index(name);
     }
     leader.handle_readys()?;
@@ -48,37 +48,39 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
         "no peer has responded, but a read is already confirmed: {:?}",
         leader.reads
     );
-    for beat in leader.take_messages().into_iter().filter(|message| message.to == 2) {
-        if let Some(answer) = models[0].answer(&beat)? {
-            leader.answer = leader.call().step(answer);
+    for heartbeat in leader.take_messages().into_iter().filter(|message| message.to == 2) {
+        if let Some(response) = models[0].answer(&heartbeat)? {
+            leader.answer = leader.call().step(response);
         }
     }
     for name in ["a", "b"] {
-        let answer = Message { index: 1, ..msg::read_index(2, 1, 1, name) };
-        follower.answer = follower.call().step(Message { msg_type: MsgReadIndexResp as i32, ..answer });
+        let response = Message { index: 1, ..msg::read_index(2, 1, 1, name) };
+        follower.answer = follower.call().step(Message { msg_type: MsgReadIndexResp as i32, ..response });
     }
-    for (name, mut peer) in
-        [("alone", alone), ("a leader whose heartbeats got responses", leader), ("a follower", follower)]
-    {
+    for (name, mut peer) in [
+        ("alone", single_voter),
+        ("a leader whose heartbeats got responses", leader),
+        ("a follower", follower),
+    ] {
         let ready = expect_ready(
             CONFIRMED,
             &mut peer,
             &format!("{name}: reads were confirmed, and nothing else changed"),
         )?;
-        let told = read_states(&ready);
-        let right = told == [("a".to_owned(), 1), ("b".to_owned(), 1)];
+        let confirmed = read_states(&ready);
+        let is_expected = confirmed == [("a".to_owned(), 1), ("b".to_owned(), 1)];
         ensure!(
             CONFIRMED,
-            right,
-            "{name}: the reads \"a\" and \"b\" were confirmed at index 1; the Ready has {told:?}"
+            is_expected,
+            "{name}: the reads \"a\" and \"b\" were confirmed at index 1; the Ready has {confirmed:?}"
         );
         persist_and_advance(&mut peer, ready);
-        let again = read_states(&pending_ready(&mut peer));
+        let repeated = read_states(&pending_ready(&mut peer));
         ensure!(
             CONFIRMED,
-            again.is_empty(),
+            repeated.is_empty(),
             "{name}: one Ready had the reads \"a\" and \"b\", and the next Ready should have none, but had \
-             {again:?}"
+             {repeated:?}"
         );
     }
     situations::check_reads()
@@ -88,7 +90,7 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
 /// > `max_unapplied_bytes`.
 ///
 /// > The entry that crosses it is still returned, but no later one.
-const NOT_BURIED: Promise = Promise::new(
+const UNAPPLIED_BYTES_LIMIT: Promise = Promise::new(
     "2a-rawnode.md#ready, raft::config::Config",
     "a Ready contains no committed entries while those that were returned but not yet applied total \
      max_unapplied_bytes. The entry that reaches the limit is still returned, and the rest follow as soon \
@@ -104,26 +106,26 @@ pub fn slow_state_machine_is_not_buried() -> Check {
         setup.config.max_unapplied_bytes = limit;
         let mut peer = setup.start()?;
         peer.answer = peer.call().step(msg::append(2, 1, 1, msg::at(9, 1), &[], 9));
-        let (mut given, mut applied): (Vec<Index>, Index) = (Vec::new(), 0);
+        let (mut returned, mut applied): (Vec<Index>, Index) = (Vec::new(), 0);
         while applied < 9 {
             for _ in 0..20 {
                 if peer.core.has_ready() {
                     let ready = peer.call().ready();
-                    given.extend(ready.committed_entries.iter().map(|entry| entry.index));
+                    returned.extend(ready.committed_entries.iter().map(|entry| entry.index));
                     persist_and_advance(&mut peer, ready);
                 }
             }
-            let last = given.last().copied().unwrap_or(0);
-            let held = 3 * (last - applied);
-            let right = last > applied && held < limit + 3;
+            let last = returned.last().copied().unwrap_or(0);
+            let unapplied_bytes = 3 * (last - applied);
+            let is_within_limit = last > applied && unapplied_bytes < limit + 3;
             ensure!(
-                NOT_BURIED,
-                right,
-                "max_unapplied_bytes is {limit}, and the applied index is {applied}; {held} unapplied bytes \
-                 were returned: {given:?}"
+                UNAPPLIED_BYTES_LIMIT,
+                is_within_limit,
+                "max_unapplied_bytes is {limit}, and the applied index is {applied}; {unapplied_bytes} \
+                 unapplied bytes were returned: {returned:?}"
             );
             ensure!(
-                NOT_BURIED,
+                UNAPPLIED_BYTES_LIMIT,
                 !peer.core.has_ready(),
                 "max_unapplied_bytes ({limit}) is reached, but has_ready() is true"
             );
@@ -131,9 +133,9 @@ pub fn slow_state_machine_is_not_buried() -> Check {
             peer.call().advance_apply(applied);
         }
         ensure!(
-            NOT_BURIED,
-            given.iter().copied().eq(1..=9),
-            "max_unapplied_bytes is {limit}, and 9 entries are committed; returned for applying: {given:?}"
+            UNAPPLIED_BYTES_LIMIT,
+            returned.iter().copied().eq(1..=9),
+            "max_unapplied_bytes is {limit}, and 9 entries are committed; returned for applying: {returned:?}"
         );
     }
     Ok(())

@@ -53,11 +53,11 @@ pub fn restart_resumes_after_applied() -> Check {
         if applied == 3 {
             continue;
         }
-        let mut given: Vec<Index> = Vec::new();
+        let mut returned: Vec<Index> = Vec::new();
         // A `Ready` need not contain all pending committed entries, but it must contain at least one.
         for _ in applied..3 {
             let ready = core.ready();
-            given.extend(ready.committed_entries.iter().map(|entry| entry.index));
+            returned.extend(ready.committed_entries.iter().map(|entry| entry.index));
             let (entries, hard_state) = (describe_entries(&ready.entries), ready.hard_state);
             let is_unchanged = hard_state.is_none_or(|state| state == core.storage().durable().hard_state);
             let no_writes = ready.entries.is_empty() && is_unchanged && ready.snapshot.is_none();
@@ -69,12 +69,12 @@ pub fn restart_resumes_after_applied() -> Check {
                 ready.snapshot
             );
             core.advance(ready);
-            core.advance_apply(given.last().copied().unwrap_or(applied));
+            core.advance_apply(returned.last().copied().unwrap_or(applied));
         }
         ensure!(
             RESUMES,
-            given.iter().copied().eq(applied + 1..=3),
-            "the commit index is 3 and the applied index is {applied}; returned for applying: {given:?}"
+            returned.iter().copied().eq(applied + 1..=3),
+            "the commit index is 3 and the applied index is {applied}; returned for applying: {returned:?}"
         );
         ensure!(RESUMES, !core.has_ready(), "all committed entries were returned, but has_ready() is true");
     }
@@ -96,21 +96,21 @@ const MEMBERS: Promise = Promise::new(
 pub fn restart_takes_members_from_storage() -> Check {
     let voters: [PeerId; 5] = [1, 4, 7, 8, 9];
     let mut peer = Setup::raw(1, 5).voters(&voters).start()?;
-    let known = peer.core.conf_state().voters;
+    let actual_voters = peer.core.conf_state().voters;
     ensure!(
         MEMBERS,
-        known == voters,
-        "the voters on disk are {voters:?}, but conf_state() returns {known:?}"
+        actual_voters == voters,
+        "the voters on disk are {voters:?}, but conf_state() returns {actual_voters:?}"
     );
     peer.campaign()?;
-    let mut asked: Vec<PeerId> =
+    let mut recipients: Vec<PeerId> =
         peer.take_messages_of_type(MsgRequestVote).iter().map(|request| request.to).collect();
-    asked.sort_unstable();
-    asked.dedup();
+    recipients.sort_unstable();
+    recipients.dedup();
     ensure!(
         MEMBERS,
-        asked == voters[1..],
-        "the members are {voters:?}, but candidate 1 requested votes from {asked:?}"
+        recipients == voters[1..],
+        "the members are {voters:?}, but candidate 1 requested votes from {recipients:?}"
     );
     for voter in [2, 4] {
         peer.receive(msg::grant(voter, 1, 1))?;
@@ -148,8 +148,8 @@ pub fn promises_survive_a_crash() -> Check {
     peer.receive(msg::append(2, 1, 3, msg::at(0, 0), &[1, 3, 3], 1))?;
     peer.receive(msg::vote(3, 1, 4, msg::at(5, 3)))?;
     let sent = peer.take_messages();
-    let answered = sent.iter().any(|message| !message.reject && message.index == 3);
-    ensure!(DURABLE, answered, "an append of 3 entries arrived; it sent {}", msg::describe_all(&sent));
+    let is_acknowledged = sent.iter().any(|message| !message.reject && message.index == 3);
+    ensure!(DURABLE, is_acknowledged, "an append of 3 entries arrived; it sent {}", msg::describe_all(&sent));
     let mut peer = peer.restart()?;
     let log = describe_log(&peer.log());
     ensure!(
@@ -165,11 +165,11 @@ pub fn promises_survive_a_crash() -> Check {
         peer.describe()
     );
     peer.receive(msg::vote(2, 1, 4, msg::at(9, 3)))?;
-    let twice =
+    let voted_twice =
         peer.take_messages().iter().any(|message| message.to == 2 && !message.reject && message.term == 4);
     ensure!(
         DURABLE,
-        !twice,
+        !voted_twice,
         "the peer voted for candidate 3 in term 4, crashed, and then voted for candidate 2 in term 4"
     );
     long_append_is_written_first()
@@ -187,14 +187,14 @@ fn long_append_is_written_first() -> Check {
         let ready = peer.call().ready();
         peer.persist_ready(&ready);
         let written = peer.log().len() as u64;
-        let answers = msg::of_kind(&ready.messages, MsgAppendResponse);
-        let kept = answers.iter().all(|answer| answer.reject || answer.index <= written);
-        let all = msg::describe_all(&ready.messages);
+        let responses = msg::of_kind(&ready.messages, MsgAppendResponse);
+        let acks_only_written = responses.iter().all(|response| response.reject || response.index <= written);
+        let messages_text = msg::describe_all(&ready.messages);
         ensure!(
             DURABLE,
-            kept,
+            acks_only_written,
             "2000 entries arrived, and only {written} are on disk after a Ready whose messages acknowledge \
-             more: {all}"
+             more: {messages_text}"
         );
         peer.call().advance(ready);
     }

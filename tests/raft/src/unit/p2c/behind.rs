@@ -18,7 +18,7 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
 }
 
 /// > If its index is at or below the commit index, ignore it, and respond with the commit index.
-const OLD: Promise = Promise::new(
+const OLD_SNAPSHOT_IGNORED: Promise = Promise::new(
     "§7, 2c-snapshots.md#restore",
     "a snapshot that is not ahead of the commit index is not installed: nothing changes",
     "the state machine would be rolled back, and committed entries would be lost",
@@ -38,7 +38,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
         peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(index, term), &[1, 2, 3]));
         let ready = peer.call().ready();
         ensure!(
-            OLD,
+            OLD_SNAPSHOT_IGNORED,
             ready.snapshot.is_none(),
             "a follower with commit index 5 received a snapshot at index {index}, and returned it for \
              installation"
@@ -46,10 +46,10 @@ pub fn old_snapshot_is_not_installed() -> Check {
         peer.persist_ready(&ready);
         peer.call().advance(ready);
         peer.handle_readys()?;
-        let same = (peer.status(), peer.log()) == before;
+        let is_unchanged = (peer.status(), peer.log()) == before;
         ensure!(
-            OLD,
-            same,
+            OLD_SNAPSHOT_IGNORED,
+            is_unchanged,
             "a follower with commit index 5 received a snapshot at index {index}; {}; its log is {}",
             peer.describe(),
             describe_log(&peer.log())
@@ -62,7 +62,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
 ///
 /// > Whether it installs the snapshot or not, the follower sends a `MsgAppendResponse` with the last index
 /// > that is now known to match the leader's log.
-const KEEPS: Promise = Promise::new(
+const KEEPS_LATER_ENTRIES: Promise = Promise::new(
     "§7, 2c-snapshots.md#restore",
     "if a follower has the snapshot's last entry with the same term, it keeps the later entries, which it \
      may have acknowledged",
@@ -89,19 +89,19 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     let mut peer = follower(&[1, 1, 1, 2, 2, 2], 2)?;
     peer.receive(msg::snapshot(2, 1, 4, at(4, 2), &[1, 2, 3]))?;
     let sent = peer.take_messages_of_type(MsgAppendResponse);
-    let honest = sent.iter().all(|answer| answer.reject || answer.index <= 4);
+    let acks_only_matched = sent.iter().all(|response| response.reject || response.index <= 4);
     ensure!(
-        KEEPS,
-        honest,
+        KEEPS_LATER_ENTRIES,
+        acks_only_matched,
         "a snapshot at 4@2 (index@term) does not prove that entries 5@2 and 6@2 match, but the follower \
          responded {}",
         msg::describe_all(&sent)
     );
     let (status, log) = (peer.status(), describe_log(&peer.log()));
-    let kept = status.last == at(6, 2) && peer.log().ends_with(&[at(5, 2), at(6, 2)]);
+    let is_suffix_kept = status.last == at(6, 2) && peer.log().ends_with(&[at(5, 2), at(6, 2)]);
     ensure!(
-        KEEPS,
-        kept,
+        KEEPS_LATER_ENTRIES,
+        is_suffix_kept,
         "a follower with the log 1@1 .. 4@2 5@2 6@2 (index@term) received a snapshot at 4@2; now its disk \
          holds {log}, {}",
         peer.describe()
@@ -114,7 +114,7 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     );
     let peer = peer.restart()?;
     ensure!(
-        KEEPS,
+        KEEPS_LATER_ENTRIES,
         peer.status().last == at(6, 2),
         "after a restart the log ends at {}",
         peer.status().last.index
@@ -149,19 +149,19 @@ const DIVERGENT: Promise = Promise::new(
 /// followers whose long logs have a different term at its index: an older term, or a newer one in which the
 /// follower was an isolated leader.
 pub fn longer_log_that_differs_gives_way() -> Check {
-    for (ours, term) in [(1, 3), (3, 2)] {
-        let mut terms = [ours; 12];
+    for (log_term, term) in [(1, 3), (3, 2)] {
+        let mut terms = [log_term; 12];
         terms[..2].fill(1);
         let mut peer = follower(&terms, 2)?;
         peer.receive(msg::snapshot(2, 1, 4, at(8, term), &[1, 2, 3]))?;
         let status = peer.status();
-        let right = (status.last, status.commit) == (at(8, term), 8) && peer.log().is_empty();
+        let is_installed = (status.last, status.commit) == (at(8, term), 8) && peer.log().is_empty();
         let log = describe_log(&peer.log());
         ensure!(
             DIVERGENT,
-            right,
-            "a follower had 12 entries, with term {ours} from index 3 on, and received a snapshot at index \
-             8 of term {term}; {}; its disk holds {log}",
+            is_installed,
+            "a follower had 12 entries, with term {log_term} from index 3 on, and received a snapshot at \
+             index 8 of term {term}; {}; its disk holds {log}",
             peer.describe()
         );
     }
@@ -183,19 +183,19 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     let mut peer = follower(&[1, 1], 1)?;
     let before = (peer.status(), peer.log());
     peer.receive(msg::snapshot(3, 1, 3, at(10, 3), &[1, 2, 3]))?;
-    let same = (peer.status(), peer.log()) == before;
+    let is_unchanged = (peer.status(), peer.log()) == before;
     ensure!(
         STALE,
-        same,
+        is_unchanged,
         "in term 4 a snapshot of term 3 arrived; {}; its log is {}",
         peer.describe(),
         describe_log(&peer.log())
     );
     let sent = peer.take_messages();
-    let told = sent.iter().all(|message| message.term == 4);
+    let has_current_term = sent.iter().all(|message| message.term == 4);
     ensure!(
         STALE,
-        told,
+        has_current_term,
         "in term 4 a snapshot of term 3 arrived from member 3; it sent {}",
         msg::describe_all(&sent)
     );
@@ -205,7 +205,7 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
 /// > A follower must not reject an append that starts in the compacted part of its log.
 ///
 /// > If its own commit index is higher, it may respond with that instead.
-const BELOW: Promise = Promise::new(
+const APPEND_BELOW_SNAPSHOT: Promise = Promise::new(
     "§5.3, §7, 2c-snapshots.md#compaction, 2a-replication.md#append",
     "an append that begins before the follower's snapshot is not rejected, because the entries that the \
      snapshot covers are committed and therefore match every leader's log",
@@ -224,24 +224,25 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
     for append in appends {
         let mut peer =
             Setup::raw(1, 3).compacted(at(10, 3)).log(&[3, 3]).hard(4, 0, 10).applied(10).start()?;
-        let (heard, end) = (msg::describe(&append), msg::end_of(&append));
+        let (append_text, end) = (msg::describe(&append), msg::end_of(&append));
         peer.receive(append)?;
         let sent = peer.take_messages_of_type(MsgAppendResponse);
-        let within = |index: Index| (end.min(10)..=end.max(10)).contains(&index);
-        let right = sent.len() == 1 && sent.iter().all(|answer| !answer.reject && within(answer.index));
+        let is_in_range = |index: Index| (end.min(10)..=end.max(10)).contains(&index);
+        let is_accepted =
+            sent.len() == 1 && sent.iter().all(|response| !response.reject && is_in_range(response.index));
         ensure!(
-            BELOW,
-            right,
-            "a follower with a snapshot at 10@3 (index@term) and the log 11@3 12@3 received {heard}; it \
-             sent {}",
+            APPEND_BELOW_SNAPSHOT,
+            is_accepted,
+            "a follower with a snapshot at 10@3 (index@term) and the log 11@3 12@3 received {append_text}; \
+             it sent {}",
             msg::describe_all(&sent)
         );
         let log = peer.log();
-        let kept = log.starts_with(&[at(11, 3), at(12, 3)]);
+        let is_suffix_kept = log.starts_with(&[at(11, 3), at(12, 3)]);
         ensure!(
-            BELOW,
-            kept,
-            "a follower with the log 11@3 12@3 (index@term) received {heard}; now {}",
+            APPEND_BELOW_SNAPSHOT,
+            is_suffix_kept,
+            "a follower with the log 11@3 12@3 (index@term) received {append_text}; now {}",
             describe_log(&log)
         );
     }
@@ -266,32 +267,32 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
     for index in [3, 5, 6] {
         peer.compact(index);
         let status = peer.status();
-        let right = status.first_index == index + 1 && status.last == at(6, 2);
+        let is_compacted = status.first_index == index + 1 && status.last == at(6, 2);
         ensure!(
             COMPACTED,
-            right,
+            is_compacted,
             "the log was compacted up to {index}; its first index is {}, and its last entry is {:?}",
             status.first_index,
             status.last
         );
         let terms = [index - 1, index].map(|index| peer.core.log_term(index));
-        let known = Some(if index == 3 { 1 } else { 2 });
+        let expected_term = Some(if index == 3 { 1 } else { 2 });
         ensure!(
             COMPACTED,
-            terms == [None, known],
+            terms == [None, expected_term],
             "the log was compacted up to {index}; the terms of entries {} and {index} are {terms:?}",
             index - 1
         );
     }
     peer.receive(msg::append(2, 1, 2, at(6, 2), &[2], 6))?;
-    let refused = peer.take_messages_of_type(MsgAppendResponse).iter().any(|answer| answer.reject);
+    let is_rejected = peer.take_messages_of_type(MsgAppendResponse).iter().any(|response| response.reject);
     ensure!(
         COMPACTED,
-        !refused && peer.log() == [at(7, 2)],
+        !is_rejected && peer.log() == [at(7, 2)],
         "the log was compacted up to 6, and then 7@2 (index@term) arrived; now the log is {}, and the \
          append was {}",
         describe_log(&peer.log()),
-        if refused { "rejected" } else { "accepted" }
+        if is_rejected { "rejected" } else { "accepted" }
     );
     Ok(())
 }
@@ -327,10 +328,10 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     net.propose(1, "b")?;
     net.run_heartbeats(1, 2)?;
     let digests: Vec<u64> = net.peers.values().map(|peer| peer.core.storage().durable().digest).collect();
-    let same = digests.windows(2).all(|pair| pair[0] == pair[1]);
+    let digests_match = digests.windows(2).all(|pair| pair[0] == pair[1]);
     ensure!(
         CATCHES_UP,
-        same,
+        digests_match,
         "54 entries are committed, but the state machines differ; the commit indexes are {:?}, and the \
          digests of the applied entries are {digests:x?}",
         net.commits()
@@ -345,20 +346,20 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     net.elect(3)?;
     net.propose(3, "c")?;
     net.run_heartbeats(3, 1)?;
-    let given = net.applied_data(1);
+    let applied_data = net.applied_data(1);
     ensure!(
         CATCHES_UP,
-        given.last().is_some_and(|last| last == "c"),
+        applied_data.last().is_some_and(|last| last == "c"),
         "the command c was proposed to leader 3; state now: {}; the last command that peer 1 applied is \
          {:?}",
         net.describe(),
-        given.last()
+        applied_data.last()
     );
     Ok(())
 }
 
 /// > If no message is lost, one snapshot is enough to bring a follower up to date.
-const NO_STORM: Promise = Promise::new(
+const ONE_SNAPSHOT_SUFFICES: Promise = Promise::new(
     "§7, 2c-snapshots.md#send",
     "bringing one peer up to date takes one snapshot",
     "each further snapshot copies the whole state machine again",
@@ -391,7 +392,7 @@ pub fn one_snapshot_is_enough() -> Check {
     }
     let (first, third) = (net.peer(1).log(), net.peer(3).status());
     ensure!(
-        NO_STORM,
+        ONE_SNAPSHOT_SUFFICES,
         third.last == at(11, 1),
         "the log has 11 entries of term 1; the last entry of follower 3 is {:?}, and the log of leader 1 is \
          {}",
@@ -399,13 +400,13 @@ pub fn one_snapshot_is_enough() -> Check {
         describe_log(&first)
     );
     measure(Cost { snapshots: Rate { spent: snapshots, units: 1 }, ..Cost::default() });
-    ensure!(NO_STORM, snapshots == 1, "follower 3 was sent {snapshots} snapshots");
-    let given = describe_entries(&net.peer(3).applied);
-    let again = net.peer(3).applied.iter().any(|entry| entry.index > 1);
+    ensure!(ONE_SNAPSHOT_SUFFICES, snapshots == 1, "follower 3 was sent {snapshots} snapshots");
+    let applied_text = describe_entries(&net.peer(3).applied);
+    let has_reapplied = net.peer(3).applied.iter().any(|entry| entry.index > 1);
     ensure!(
-        NO_STORM,
-        !again,
-        "follower 3 had entry 1 before it received the snapshot at index 11; it applied {given}"
+        ONE_SNAPSHOT_SUFFICES,
+        !has_reapplied,
+        "follower 3 had entry 1 before it received the snapshot at index 11; it applied {applied_text}"
     );
     Ok(())
 }

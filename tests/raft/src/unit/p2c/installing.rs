@@ -21,7 +21,7 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
 ///
 /// > Until more entries follow, the snapshot's last entry counts as the last entry of the log, including in
 /// > elections and after a restart.
-const REPLACES: Promise = Promise::new(
+const REPLACES_LOG: Promise = Promise::new(
     "§7, 2c-snapshots.md#restore",
     "a snapshot that is ahead of a follower replaces its log: no entries remain, the snapshot's index and \
      term become the log's last, and its index is committed",
@@ -42,10 +42,10 @@ pub fn snapshot_replaces_the_log() -> Check {
                 log.len()
             ),
         );
-        let right = (status.last, status.commit, status.first_index) == (at(10, 3), 10, 11);
+        let is_installed = (status.last, status.commit, status.first_index) == (at(10, 3), 10, 11);
         ensure!(
-            REPLACES,
-            right,
+            REPLACES_LOG,
+            is_installed,
             "{name}: the last entry is {:?}, the commit index is {}, and the first index is {}",
             status.last,
             status.commit,
@@ -53,27 +53,27 @@ pub fn snapshot_replaces_the_log() -> Check {
         );
         let terms = [9, 10, 11].map(|index| peer.core.log_term(index));
         ensure!(
-            REPLACES,
+            REPLACES_LOG,
             terms == [None, Some(3), None],
             "{name}: the terms of entries 9, 10 and 11 are {terms:?}"
         );
         let disk = peer.core.storage().durable();
         let installed = disk.base == at(10, 3) && disk.entries.is_empty();
         ensure!(
-            REPLACES,
+            REPLACES_LOG,
             installed,
             "{name}: its disk holds a snapshot at index {} and the entries {}",
             disk.base.index,
             describe_entries(&disk.entries)
         );
         ensure!(
-            REPLACES,
+            REPLACES_LOG,
             status.applied == 10,
             "{name} and installed it, but status().applied is {}",
             status.applied
         );
         ensure!(
-            REPLACES,
+            REPLACES_LOG,
             peer.applied.is_empty(),
             "{name}; it should have applied no entries, but applied {}",
             describe_entries(&peer.applied)
@@ -97,10 +97,10 @@ pub fn snapshot_is_answered() -> Check {
     peer.take_messages();
     peer.receive(msg::append(2, 1, 4, at(10, 3), &[3, 4], 11))?;
     let sent = peer.take_messages_of_type(MsgAppendResponse);
-    let right = sent.iter().any(|answer| !answer.reject && answer.index == 12);
+    let is_acknowledged = sent.iter().any(|response| !response.reject && response.index == 12);
     ensure!(
         CONTINUES,
-        right,
+        is_acknowledged,
         "the follower then received 2 entries after 10@3 (index@term), and sent {}",
         msg::describe_all(&sent)
     );
@@ -110,11 +110,11 @@ pub fn snapshot_is_answered() -> Check {
         peer.log() == [at(11, 3), at(12, 4)],
         "the follower then received 2 entries after 10@3 (index@term); its disk holds {log}"
     );
-    let given = describe_entries(&peer.applied);
+    let applied_text = describe_entries(&peer.applied);
     ensure!(
         CONTINUES,
         peer.applied == msg::entries(11, &[3]),
-        "entry 11 is committed; the follower applied {given}; {}",
+        "entry 11 is committed; the follower applied {applied_text}; {}",
         msg::compare_entries(&msg::entries(11, &[3]), &peer.applied)
     );
     situations::only_owned(situations::check_some_snapshots)
@@ -136,21 +136,21 @@ pub fn snapshot_brings_the_members() -> Check {
     let mut peer = follower(&[], 0)?;
     let voters: [PeerId; 5] = [1, 2, 5, 6, 7];
     peer.receive(msg::snapshot(2, 1, 4, at(10, 3), &voters))?;
-    let known = peer.core.conf_state().voters;
+    let actual_voters = peer.core.conf_state().voters;
     ensure!(
         MEMBERS,
-        known == voters,
-        "the snapshot's voters are {voters:?}, but conf_state() returns {known:?}"
+        actual_voters == voters,
+        "the snapshot's voters are {voters:?}, but conf_state() returns {actual_voters:?}"
     );
     peer.campaign()?;
-    let mut asked: Vec<PeerId> =
+    let mut recipients: Vec<PeerId> =
         peer.take_messages_of_type(MsgRequestVote).iter().map(|request| request.to).collect();
-    asked.sort_unstable();
-    asked.dedup();
+    recipients.sort_unstable();
+    recipients.dedup();
     ensure!(
         MEMBERS,
-        asked == voters[1..],
-        "the members are {voters:?}, but candidate 1 requested votes from {asked:?}"
+        recipients == voters[1..],
+        "the members are {voters:?}, but candidate 1 requested votes from {recipients:?}"
     );
     for (voter, role) in [(3, Role::Candidate), (5, Role::Candidate), (7, Role::Leader)] {
         peer.receive(msg::grant(voter, 1, 5))?;
@@ -178,7 +178,7 @@ pub fn snapshot_brings_the_members() -> Check {
 
 /// > The next `Ready` returns an accepted snapshot for installation, exactly once, and no entries are applied
 /// > before it.
-const ONCE: Promise = Promise::new(
+const RETURNED_ONCE: Promise = Promise::new(
     "2c-snapshots.md#restore",
     "a received snapshot is in the next Ready, even if that Ready contains nothing else, and in no later \
      one. No entry is applied before the snapshot",
@@ -186,7 +186,7 @@ const ONCE: Promise = Promise::new(
 );
 
 /// > `must_sync` is true if the term or the vote has changed, or if there are new entries or a snapshot.
-const SYNC: Promise = Promise::new(
+const MUST_SYNC: Promise = Promise::new(
     "2a-rawnode.md#ready",
     "must_sync is set in a Ready that contains a snapshot",
     "a crash could lose a snapshot that the follower has acknowledged",
@@ -196,34 +196,39 @@ const SYNC: Promise = Promise::new(
 pub fn snapshot_is_handed_out_once() -> Check {
     let mut peer = follower(&[1, 1, 1], 0)?;
     peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
-    ensure!(ONCE, peer.core.has_ready(), "a snapshot arrived, but has_ready() is false");
-    let mut handed = Vec::new();
+    ensure!(RETURNED_ONCE, peer.core.has_ready(), "a snapshot arrived, but has_ready() is false");
+    let mut returned = Vec::new();
     for _ in 0..4 {
         if !peer.core.has_ready() {
             break;
         }
         let ready = peer.call().ready();
         if let Some(meta) = ready.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref()) {
-            handed.push(at(meta.index, meta.term));
-            ensure!(SYNC, ready.must_sync, "a Ready contains a snapshot, but must_sync is not set");
+            returned.push(at(meta.index, meta.term));
+            ensure!(MUST_SYNC, ready.must_sync, "a Ready contains a snapshot, but must_sync is not set");
         }
-        let early = describe_entries(&ready.committed_entries);
+        let committed_text = describe_entries(&ready.committed_entries);
         ensure!(
-            ONCE,
+            RETURNED_ONCE,
             ready.committed_entries.is_empty(),
-            "the snapshot covers all committed entries, but the Ready returns these for applying: {early}"
+            "the snapshot covers all committed entries, but the Ready returns these for applying: \
+             {committed_text}"
         );
         peer.persist_ready(&ready);
         peer.call().advance(ready);
     }
     ensure!(
-        ONCE,
-        handed == [at(10, 3)],
+        RETURNED_ONCE,
+        returned == [at(10, 3)],
         "a snapshot at 10@3 (index@term) arrived; the Readys contained {}",
-        describe_log(&handed)
+        describe_log(&returned)
     );
     peer.call().advance_apply(10);
-    ensure!(ONCE, !peer.core.has_ready(), "all committed entries were returned, but has_ready() is true");
+    ensure!(
+        RETURNED_ONCE,
+        !peer.core.has_ready(),
+        "all committed entries were returned, but has_ready() is true"
+    );
     Ok(())
 }
 
@@ -231,7 +236,7 @@ pub fn snapshot_is_handed_out_once() -> Check {
 ///
 /// > Neither the new entries nor the newer snapshot may be lost when the caller then reports the older
 /// > snapshot, or older entries, as persisted.
-const TOGETHER: Promise = Promise::new(
+const KEEPS_SNAPSHOT_AND_ENTRIES: Promise = Promise::new(
     "2c-snapshots.md#restore",
     "entries that follow a snapshot are kept if they arrive before it is installed. A snapshot is kept if \
      it arrives while older entries are being persisted",
@@ -246,19 +251,19 @@ pub fn snapshot_and_entries_come_together() -> Check {
     peer.answer = peer.call().step(msg::append(2, 1, 4, at(10, 3), &[4, 4], 11));
     peer.handle_readys()?;
     let (base, log) = (peer.core.storage().durable().base, describe_log(&peer.log()));
-    let right = base == at(10, 3) && peer.log() == [at(11, 4), at(12, 4)];
+    let is_installed = base == at(10, 3) && peer.log() == [at(11, 4), at(12, 4)];
     ensure!(
-        TOGETHER,
-        right,
+        KEEPS_SNAPSHOT_AND_ENTRIES,
+        is_installed,
         "a snapshot at 10@3 (index@term) arrived, and then the entries 11@4 12@4; the disk holds a snapshot \
          at index {} and the log {log}",
         base.index
     );
-    let given = describe_entries(&peer.applied);
+    let applied_text = describe_entries(&peer.applied);
     ensure!(
-        TOGETHER,
+        KEEPS_SNAPSHOT_AND_ENTRIES,
         peer.applied == msg::entries(11, &[4]),
-        "index 11 is committed; after the snapshot, the follower applied {given}; {}",
+        "index 11 is committed; after the snapshot, the follower applied {applied_text}; {}",
         msg::compare_entries(&msg::entries(11, &[4]), &peer.applied)
     );
     let mut peer = follower(&[], 0)?;
@@ -269,10 +274,10 @@ pub fn snapshot_and_entries_come_together() -> Check {
     peer.call().advance(first);
     peer.handle_readys()?;
     let (base, log) = (peer.core.storage().durable().base, describe_log(&peer.log()));
-    let right = base == at(10, 3) && peer.log().is_empty() && peer.status().last == at(10, 3);
+    let is_installed = base == at(10, 3) && peer.log().is_empty() && peer.status().last == at(10, 3);
     ensure!(
-        TOGETHER,
-        right,
+        KEEPS_SNAPSHOT_AND_ENTRIES,
+        is_installed,
         "3 entries arrived, and then a snapshot at 10@3 (index@term); the disk holds a snapshot at index \
          {} and the log {log}; {}",
         base.index,
@@ -283,7 +288,7 @@ pub fn snapshot_and_entries_come_together() -> Check {
 
 /// > A newer snapshot can also arrive and replace it. Neither the new entries nor the newer snapshot may be
 /// > lost when the caller then reports the older snapshot, or older entries, as persisted.
-const NEWER: Promise = Promise::new(
+const NEWER_SNAPSHOT_KEPT: Promise = Promise::new(
     "2c-snapshots.md#restore",
     "a newer snapshot that comes while an older one is being installed is returned next",
     "the newer snapshot would never reach the state machine, although its entries are gone from the log, so \
@@ -295,7 +300,7 @@ const NEWER: Promise = Promise::new(
 pub fn newer_snapshot_is_not_lost() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
-    ensure!(NEWER, peer.core.has_ready(), "a snapshot arrived, but has_ready() is false");
+    ensure!(NEWER_SNAPSHOT_KEPT, peer.core.has_ready(), "a snapshot arrived, but has_ready() is false");
     let first = peer.call().ready();
     peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(20, 4), &[1, 2, 3]));
     peer.persist_ready(&first);
@@ -307,7 +312,7 @@ pub fn newer_snapshot_is_not_lost() -> Check {
     peer.handle_readys()?;
     let (base, last) = (peer.core.storage().durable().base, peer.status().last);
     ensure!(
-        NEWER,
+        NEWER_SNAPSHOT_KEPT,
         base == at(20, 4) && last == at(20, 4),
         "snapshots at 10@3 and 20@4 (index@term) arrived; the disk holds a snapshot at index {}, and the \
          last entry is {last:?}",
@@ -321,7 +326,7 @@ pub fn newer_snapshot_is_not_lost() -> Check {
 ///
 /// > Compacted entries are committed and applied, so a peer starts with commit and applied indexes of at
 /// > least `first_index() - 1`.
-const RESTARTS: Promise = Promise::new(
+const SNAPSHOT_COUNTS_AS_LOG: Promise = Promise::new(
     "§7, §5.4.1, 2c-snapshots.md#restore, 2c-snapshots.md#compaction",
     "after a snapshot is installed, its last entry counts as the log's last entry in elections and for the \
      commit index. This also holds after a restart",
@@ -339,11 +344,11 @@ pub fn snapshot_counts_as_log() -> Check {
             peer = peer.restart()?;
         }
         let status = peer.status();
-        let right =
+        let is_installed =
             (status.last, status.commit, status.applied, status.first_index) == (at(10, 3), 10, 10, 11);
         ensure!(
-            RESTARTS,
-            right,
+            SNAPSHOT_COUNTS_AS_LOG,
+            is_installed,
             "a snapshot at 10@3 (index@term) was installed (restarted since: {restarted}), but the status \
              is {status:?}"
         );
@@ -352,28 +357,28 @@ pub fn snapshot_counts_as_log() -> Check {
         peer.receive(msg::vote(3, 1, term + 1, at(9, 3)))?;
         peer.receive(msg::vote(3, 1, term + 2, at(10, 3)))?;
         let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-        let granted: Vec<bool> = sent.iter().map(|answer| !answer.reject).collect();
+        let granted: Vec<bool> = sent.iter().map(|response| !response.reject).collect();
         ensure!(
-            RESTARTS,
-            sent.iter().filter(|answer| !answer.reject).map(|answer| answer.term).eq([term + 2]),
+            SNAPSHOT_COUNTS_AS_LOG,
+            sent.iter().filter(|response| !response.reject).map(|response| response.term).eq([term + 2]),
             "candidates with logs up to 9@3 and 10@3 (index@term) requested votes; responses: {}",
             msg::describe_votes(&granted)
         );
         peer.campaign()?;
-        let asked = peer.take_messages_of_type(MsgRequestVote);
-        let right = asked.iter().all(|request| (request.index, request.log_term) == (10, 3));
+        let requests = peer.take_messages_of_type(MsgRequestVote);
+        let names_snapshot = requests.iter().all(|request| (request.index, request.log_term) == (10, 3));
         ensure!(
-            RESTARTS,
-            right,
+            SNAPSHOT_COUNTS_AS_LOG,
+            names_snapshot,
             "the candidate's log ends with the snapshot at 10@3 (index@term); it sent {}",
-            msg::describe_all(&asked)
+            msg::describe_all(&requests)
         );
     }
     situations::check_elections_after_snapshots()
 }
 
 /// > A peer that receives a snapshot in its own or a higher term follows the sender.
-const LEADERS_WORD: Promise = Promise::new(
+const FOLLOWS_SNAPSHOT_SENDER: Promise = Promise::new(
     "§5.2, §7, 2c-snapshots.md#restore",
     "only leaders send snapshots: a peer that receives one with its own or a higher term follows the sender",
     "a candidate would go on campaigning against the leader of its term",
@@ -382,20 +387,20 @@ const LEADERS_WORD: Promise = Promise::new(
 /// Tests that a peer that receives a snapshot follows its sender, as it does for an append. The test delivers
 /// a snapshot to a candidate, and to a leader of an older term.
 pub fn snapshot_makes_a_follower() -> Check {
-    for (leads, term) in [(false, 1), (false, 3), (true, 2)] {
+    for (is_leader, term) in [(false, 1), (false, 3), (true, 2)] {
         let mut peer = Setup::raw(1, 3).start()?;
-        if leads {
+        if is_leader {
             peer.win_election()?;
         } else {
             peer.campaign()?;
         }
         peer.receive(msg::snapshot(2, 1, term, at(10, 1), &[1, 2, 3]))?;
         let status = peer.status();
-        let follows =
+        let is_follower =
             status.role == Role::Follower && (status.term, status.leader_id, status.commit) == (term, 2, 10);
         ensure!(
-            LEADERS_WORD,
-            follows,
+            FOLLOWS_SNAPSHOT_SENDER,
+            is_follower,
             "in term 1, the peer received a snapshot of term {term} from leader 2; state now: {}",
             peer.describe()
         );

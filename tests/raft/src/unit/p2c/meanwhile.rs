@@ -11,7 +11,7 @@ use crate::unit::msg::{at, describe_log};
 use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > In this state, the leader sends the follower only heartbeats, and serves the other followers as before.
-const STILL_LED: Promise = Promise::new(
+const HEARTBEATS_DURING_SNAPSHOT: Promise = Promise::new(
     "§5.2, 2c-snapshots.md#send",
     "a follower whose snapshot is in flight still gets heartbeats, and the others get entries",
     "a follower that receives nothing during a snapshot transfer would campaign against its leader",
@@ -22,35 +22,36 @@ const STILL_LED: Promise = Promise::new(
 /// snapshot too.
 pub fn snapshot_on_its_way_silences_nobody() -> Check {
     let mut peer = leader()?;
-    reject_until_snapshot(STILL_LED, &mut peer)?;
+    reject_until_snapshot(HEARTBEATS_DURING_SNAPSHOT, &mut peer)?;
     let mut models = [ModelFollower::new(3, &[1; 8])];
     peer.exchange_for(1, &mut models)?;
     peer.propose("a")?;
     peer.exchange_with(&mut models)?;
     let last = models[0].last().index;
     ensure!(
-        STILL_LED,
+        HEARTBEATS_DURING_SNAPSHOT,
         last == 10,
         "a snapshot is in flight to follower 2; after a proposal, follower 3 has {last} of 10 entries"
     );
     for interval in 1..=3 {
         peer.tick(HEARTBEAT)?;
         let sent = peer.take_messages();
-        let led = sent.iter().any(|message| msg::is(message, MsgHeartbeat) && message.to == 2);
-        let all = msg::describe_all(&sent);
+        let has_heartbeat = sent.iter().any(|message| msg::is(message, MsgHeartbeat) && message.to == 2);
+        let sent_text = msg::describe_all(&sent);
         ensure!(
-            STILL_LED,
-            led,
-            "a snapshot is in flight to follower 2; in heartbeat interval {interval} the leader sent {all}"
+            HEARTBEATS_DURING_SNAPSHOT,
+            has_heartbeat,
+            "a snapshot is in flight to follower 2; in heartbeat interval {interval} the leader sent \
+             {sent_text}"
         );
     }
     let mut peer = leader()?;
-    reject_until_snapshot(STILL_LED, &mut peer)?;
+    reject_until_snapshot(HEARTBEATS_DURING_SNAPSHOT, &mut peer)?;
     let mut models = [ModelFollower::new(3, &[])];
     peer.exchange_for(4, &mut models)?;
     let last = models[0].last().index;
     ensure!(
-        STILL_LED,
+        HEARTBEATS_DURING_SNAPSHOT,
         last == 9,
         "a snapshot is in flight to follower 2; follower 3 also needs one, and has {last} of 9 entries"
     );
@@ -59,7 +60,7 @@ pub fn snapshot_on_its_way_silences_nobody() -> Check {
 
 /// > Any response to an append or a heartbeat counts, even a rejection, and even from a follower that waits
 /// > for a snapshot.
-const ALIVE: Promise = Promise::new(
+const RECEIVER_COUNTS_AS_ACTIVE: Promise = Promise::new(
     "thesis §6.2, 2a-extensions.md#check-quorum",
     "with check-quorum, a follower that responds to heartbeats while its snapshot is in flight counts as \
      alive",
@@ -72,13 +73,13 @@ pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
     let setup = Setup::raw(1, 3).mode(Mode::CheckQuorum).compacted(at(5, 1)).log(&[1, 1, 1]);
     let mut peer = setup.start()?;
     peer.win_election()?;
-    reject_until_snapshot(ALIVE, &mut peer)?;
+    reject_until_snapshot(RECEIVER_COUNTS_AS_ACTIVE, &mut peer)?;
     for interval in 1..=4 * ELECTION / HEARTBEAT {
         run_heartbeats(&mut peer, 1)?;
-        let leads = peer.role() == Role::Leader;
+        let is_leader = peer.role() == Role::Leader;
         ensure!(
-            ALIVE,
-            leads,
+            RECEIVER_COUNTS_AS_ACTIVE,
+            is_leader,
             "follower 2 is waiting for its snapshot, and has responded to {interval} heartbeats; state now: \
              {}",
             peer.describe()
@@ -89,7 +90,7 @@ pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
 
 /// > In this state, the leader sends the follower only heartbeats, and serves the other followers as before.
 /// > Delayed responses to earlier appends do not end the state.
-const NO_SECOND: Promise = Promise::new(
+const PAUSED_DURING_SNAPSHOT: Promise = Promise::new(
     "2c-snapshots.md#send",
     "no more entries or snapshots are sent to a follower until its snapshot has arrived or failed, even if \
      delayed append responses arrive",
@@ -100,8 +101,8 @@ const NO_SECOND: Promise = Promise::new(
 /// and rejections from before the log was compacted.
 pub fn late_answers_bring_no_second_snapshot() -> Check {
     let mut peer = leader()?;
-    reject_until_snapshot(NO_SECOND, &mut peer)?;
-    let late = [
+    reject_until_snapshot(PAUSED_DURING_SNAPSHOT, &mut peer)?;
+    let late_responses = [
         msg::append_reject(2, 1, 2, 8, at(3, 1)),
         msg::append_ok(2, 1, 2, 2),
         msg::append_reject(2, 1, 2, 5, at(4, 1)),
@@ -109,17 +110,18 @@ pub fn late_answers_bring_no_second_snapshot() -> Check {
         msg::append_reject(2, 1, 2, 4, at(3, 1)),
         msg::append_ok(2, 1, 2, 4),
     ];
-    for answer in late {
-        let heard = msg::describe(&answer);
-        peer.receive(answer)?;
+    for response in late_responses {
+        let response_text = msg::describe(&response);
+        peer.receive(response)?;
         let sent = run_heartbeats(&mut peer, 1)?;
-        let more = sent.iter().any(|message| msg::is(message, MsgSnapshot) || msg::is(message, MsgAppend));
-        let all = msg::describe_all(&sent);
+        let has_sent_more =
+            sent.iter().any(|message| msg::is(message, MsgSnapshot) || msg::is(message, MsgAppend));
+        let sent_text = msg::describe_all(&sent);
         ensure!(
-            NO_SECOND,
-            !more,
-            "a snapshot at index 5 is in flight to follower 2; the leader received the delayed {heard}, and \
-             sent that follower {all}"
+            PAUSED_DURING_SNAPSHOT,
+            !has_sent_more,
+            "a snapshot at index 5 is in flight to follower 2; the leader received the delayed \
+             {response_text}, and sent that follower {sent_text}"
         );
     }
     situations::snapshots_for_a_voter()
@@ -140,8 +142,8 @@ pub fn late_report_changes_nothing() -> Check {
         let mut peer = leader()?;
         let snapshot = reject_until_snapshot(LATE_REPORT, &mut peer)?;
         let mut models = [ModelFollower::new(2, &[])];
-        if let Some(answer) = models[0].answer(&snapshot)? {
-            peer.receive(answer)?;
+        if let Some(response) = models[0].answer(&snapshot)? {
+            peer.receive(response)?;
         }
         peer.exchange_for(1, &mut models)?;
         peer.call().report_snapshot(2, status);
@@ -194,14 +196,14 @@ pub fn snapshots_are_for_members() -> Check {
     let mut models = [ModelFollower::new(2, &[1; 8]), ModelFollower::new(4, &[])];
     peer.exchange_for(4, &mut models)?;
     let (base, last) = (models[1].base().index, models[1].last());
-    let whole = base >= 5 && last == at(9, 2);
+    let is_caught_up = base >= 5 && last == at(9, 2);
     ensure!(
         MEMBERS,
-        whole,
+        is_caught_up,
         "the log begins at index 6, and the learner 4 was empty; now it has a snapshot at index {base}, and \
          its last entry is {last:?}"
     );
-    for (name, learners, taken) in [("learner", vec![4], true), ("non-member", vec![5], false)] {
+    for (name, learners, should_install) in [("learner", vec![4], true), ("non-member", vec![5], false)] {
         let mut peer = Setup::raw(4, 3).log(&[1, 1]).hard(4, 0, 1).start()?;
         peer.receive(msg::heartbeat(2, 4, 4, 0))?;
         peer.take_messages();
@@ -209,17 +211,17 @@ pub fn snapshots_are_for_members() -> Check {
         let members = ConfState { voters: vec![1, 2, 3], learners };
         let snapshot = Some(msg::snapshot_of(at(10, 3), &members));
         peer.receive(Message { snapshot, ..msg::snapshot(2, 4, 4, at(10, 3), &[]) })?;
-        let (status, known) = (peer.status(), peer.core.conf_state());
-        let right = match taken {
-            true => status.last == at(10, 3) && known.learners == [4] && known.voters == [1, 2, 3],
+        let (status, conf_state) = (peer.status(), peer.core.conf_state());
+        let is_expected = match should_install {
+            true => status.last == at(10, 3) && conf_state.learners == [4] && conf_state.voters == [1, 2, 3],
             false => status.last == before && status.commit == 1,
         };
         let log = describe_log(&peer.log());
         ensure!(
             MEMBERS,
-            right,
+            is_expected,
             "a snapshot at 10@3 (index@term) arrived, in whose membership the receiver 4 is a {name}; now \
-             its log is {log} and its members are {known:?}; state now: {}",
+             its log is {log} and its members are {conf_state:?}; state now: {}",
             peer.describe()
         );
     }

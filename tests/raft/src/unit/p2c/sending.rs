@@ -64,7 +64,7 @@ pub(super) fn reject_until_snapshot(promise: Promise, peer: &mut Peer) -> Check<
 /// > A follower whose next entry is still in the leader's log gets entries, and never a snapshot. If that
 /// > entry has been compacted, the leader calls `Storage::snapshot()` and sends the result in a
 /// > `MsgSnapshot`.
-const SENDS: Promise = Promise::new(
+const SENDS_SNAPSHOT: Promise = Promise::new(
     "§7, 2c-snapshots.md#send",
     "a follower whose next entry is compacted is sent the complete snapshot that the storage returns",
     "a peer that was away too long would never catch up",
@@ -73,21 +73,22 @@ const SENDS: Promise = Promise::new(
 /// Checks that a follower with an empty log is sent a snapshot.
 pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     let mut peer = leader()?;
-    let message = reject_until_snapshot(SENDS, &mut peer)?;
+    let message = reject_until_snapshot(SENDS_SNAPSHOT, &mut peer)?;
     let meta = message.snapshot.clone().unwrap_or_default().metadata.unwrap_or_default();
     let (id, voters) = (at(meta.index, meta.term), meta.conf_state.unwrap_or_default().voters);
     let applied = peer.status().applied;
-    let right = id.index >= 5 && id.index <= applied && peer.core.log_term(id.index) == Some(id.term);
+    let is_valid_snapshot =
+        id.index >= 5 && id.index <= applied && peer.core.log_term(id.index) == Some(id.term);
     ensure!(
-        SENDS,
-        right && voters == [1, 2, 3],
+        SENDS_SNAPSHOT,
+        is_valid_snapshot && voters == [1, 2, 3],
         "the applied index is {applied}; the leader sent a snapshot at {}@{} (index@term) with the voters \
          {voters:?}",
         id.index,
         id.term
     );
     ensure!(
-        SENDS,
+        SENDS_SNAPSHOT,
         message.term == 2,
         "the leader of term 2 sent a snapshot message with another term: {}",
         msg::describe(&message)
@@ -98,17 +99,17 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     peer.propose("a")?;
     peer.exchange_for(2, &mut models)?;
     let log = describe_log(&models[0].log());
-    let whole = models[0].base().index >= 5 && models[0].last() == at(10, 2) && models[0].commit == 10;
+    let is_caught_up = models[0].base().index >= 5 && models[0].last() == at(10, 2) && models[0].commit == 10;
     ensure!(
-        SENDS,
-        whole,
+        SENDS_SNAPSHOT,
+        is_caught_up,
         "10 entries are committed; follower 2 has a snapshot at index {} and the log {log}, with commit \
          index {}",
         models[0].base().index,
         models[0].commit
     );
-    let none = msg::of_kind(&models[1].heard, MsgSnapshot).is_empty();
-    ensure!(SENDS, none, "follower 3 has the log up to index 8, but was sent a snapshot");
+    let has_no_snapshot = msg::of_kind(&models[1].heard, MsgSnapshot).is_empty();
+    ensure!(SENDS_SNAPSHOT, has_no_snapshot, "follower 3 has the log up to index 8, but was sent a snapshot");
     Ok(())
 }
 
@@ -122,21 +123,21 @@ const PREFERS_LOG: Promise = Promise::new(
 /// Tests that a follower whose missing entries are still in the log is sent entries, not a snapshot. The test
 /// uses followers whose logs end at and after the leader's compacted index.
 pub fn follower_within_the_log_gets_entries() -> Check {
-    for held in 5..=8 {
+    for follower_last in 5..=8 {
         let mut peer = leader()?;
-        let mut models = [ModelFollower::new(2, &vec![1; held])];
+        let mut models = [ModelFollower::new(2, &vec![1; follower_last])];
         peer.exchange_for(3, &mut models)?;
         let snapshots = msg::of_kind(&models[0].heard, MsgSnapshot).len();
         ensure!(
             PREFERS_LOG,
             snapshots == 0,
-            "the log begins at index 6, and follower 2 has it up to index {held}; the leader sent \
+            "the log begins at index 6, and follower 2 has it up to index {follower_last}; the leader sent \
              {snapshots} snapshots"
         );
         ensure!(
             PREFERS_LOG,
             models[0].last() == at(9, 2),
-            "follower 2 had the log up to index {held}; now it has {}",
+            "follower 2 had the log up to index {follower_last}; now it has {}",
             models[0].last().index
         );
     }
@@ -147,7 +148,7 @@ pub fn follower_within_the_log_gets_entries() -> Check {
 /// > `SnapshotTemporarilyUnavailable`.
 ///
 /// > Send nothing, and retry when the follower next responds.
-const BUSY: Promise = Promise::new(
+const RETRIES_UNAVAILABLE_SNAPSHOT: Promise = Promise::new(
     "2c-snapshots.md#send",
     "while the storage has no snapshot ready (temporarily unavailable), none is sent, and the leader asks again later",
     "the peer would crash, or the follower wait forever, because making a snapshot takes a while",
@@ -163,11 +164,15 @@ pub fn busy_storage_is_asked_again() -> Check {
     peer.propose("a")?;
     peer.exchange_with(&mut models)?;
     let sent = msg::of_kind(&models[0].heard, MsgSnapshot).len();
-    ensure!(BUSY, sent == 0, "the storage had no snapshot ready, but the leader sent {sent} snapshots");
+    ensure!(
+        RETRIES_UNAVAILABLE_SNAPSHOT,
+        sent == 0,
+        "the storage had no snapshot ready, but the leader sent {sent} snapshots"
+    );
     peer.core.storage_mut().snapshot_busy = false;
     peer.exchange_for(4, &mut models)?;
     ensure!(
-        BUSY,
+        RETRIES_UNAVAILABLE_SNAPSHOT,
         models[0].last() == at(10, 2),
         "4 heartbeat intervals after the snapshot became available, the log of follower 2 ends at index {}",
         models[0].last().index
@@ -188,19 +193,19 @@ pub fn one_snapshot_at_a_time() -> Check {
     let mut peer = leader()?;
     reject_until_snapshot(ONE_AT_A_TIME, &mut peer)?;
     peer.propose("a")?;
-    let more = run_heartbeats(&mut peer, 8)?;
-    let second = more.iter().any(|message| msg::is(message, MsgSnapshot));
+    let later_messages = run_heartbeats(&mut peer, 8)?;
+    let second = later_messages.iter().any(|message| msg::is(message, MsgSnapshot));
     ensure!(
         ONE_AT_A_TIME,
         !second,
         "a snapshot is still in flight, but within 8 heartbeat intervals the leader sent another: {}",
-        msg::describe_all(&more)
+        msg::describe_all(&later_messages)
     );
     situations::owned_in_snapshots(situations::Responses::Repeated)
 }
 
 /// > The leader sends another snapshot when the follower next responds.
-const FAILED: Promise = Promise::new(
+const RESENDS_AFTER_FAILURE: Promise = Promise::new(
     "2c-snapshots.md#send",
     "when the application reports that a snapshot failed, the leader sends another once it hears from the \
      follower",
@@ -210,16 +215,16 @@ const FAILED: Promise = Promise::new(
 /// Tests that a leader sends another snapshot after the transport reports the first one as failed.
 pub fn failed_snapshot_is_sent_again() -> Check {
     let mut peer = leader()?;
-    reject_until_snapshot(FAILED, &mut peer)?;
+    reject_until_snapshot(RESENDS_AFTER_FAILURE, &mut peer)?;
     peer.call().report_snapshot(2, SnapshotStatus::Failure);
     peer.handle_readys()?;
-    reject_until_snapshot(FAILED, &mut peer)?;
+    reject_until_snapshot(RESENDS_AFTER_FAILURE, &mut peer)?;
     situations::owned_in_snapshots(situations::Responses::Once)
 }
 
 /// > The follower acknowledges the snapshot's index or a later one, or the caller calls
 /// > `report_snapshot(Finish)`. The leader continues with the entries after the snapshot.
-const GOES_ON: Promise = Promise::new(
+const CONTINUES_AFTER_SNAPSHOT: Promise = Promise::new(
     "§7, 2c-snapshots.md#send",
     "once a snapshot has arrived, the leader continues with the entries after it",
     "the follower would get snapshot after snapshot, and never the end of the log",
@@ -231,13 +236,13 @@ const GOES_ON: Promise = Promise::new(
 pub fn entries_follow_the_snapshot() -> Check {
     for acknowledged in [true, false] {
         let mut peer = leader()?;
-        let snapshot = reject_until_snapshot(GOES_ON, &mut peer)?;
+        let snapshot = reject_until_snapshot(CONTINUES_AFTER_SNAPSHOT, &mut peer)?;
         peer.propose("a")?;
         peer.take_messages();
         let mut models = [ModelFollower::new(2, &[])];
-        let answer = models[0].answer(&snapshot)?;
-        match answer {
-            Some(answer) if acknowledged => peer.receive(answer)?,
+        let response = models[0].answer(&snapshot)?;
+        match response {
+            Some(response) if acknowledged => peer.receive(response)?,
             _ => {
                 peer.call().report_snapshot(2, SnapshotStatus::Finish);
                 peer.handle_readys()?;
@@ -251,17 +256,21 @@ pub fn entries_follow_the_snapshot() -> Check {
             "the application reported that the snapshot arrived"
         };
         ensure!(
-            GOES_ON,
+            CONTINUES_AFTER_SNAPSHOT,
             last == at(10, 2),
             "{name}; the leader's log ends at 10@2 (index@term), and follower 2's at {}@{}",
             last.index,
             last.term
         );
-        let again = msg::of_kind(&models[0].heard[1..], MsgSnapshot).len();
-        ensure!(GOES_ON, again == 0, "{name}, but {again} more snapshots were sent");
+        let resent_count = msg::of_kind(&models[0].heard[1..], MsgSnapshot).len();
+        ensure!(
+            CONTINUES_AFTER_SNAPSHOT,
+            resent_count == 0,
+            "{name}, but {resent_count} more snapshots were sent"
+        );
         let matched = peer.progress(2).map(|progress| progress.matched);
         ensure!(
-            GOES_ON,
+            CONTINUES_AFTER_SNAPSHOT,
             matched == Some(10),
             "follower 2 has 10 entries; the leader's match index for it is {matched:?}"
         );

@@ -13,7 +13,7 @@ use crate::unit::{Check, Promise, ensure, msg};
 /// > A peer does not campaign while it has a committed but unapplied change, even if it is told to campaign.
 /// > That change can be anywhere among its unapplied entries. Unapplied entries of other types do not prevent
 /// > a campaign, and neither do entries that a snapshot has replaced.
-const ANYWHERE: Promise = Promise::new(
+const ANY_UNAPPLIED_CHANGE_BLOCKS: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#conf-change",
     "a peer does not campaign while any entry after its applied index and up to its commit index is a \
      membership change; other unapplied entries do not prevent a campaign",
@@ -51,14 +51,14 @@ fn entry(index: Index, change: bool, data: Bytes) -> Entry {
 }
 
 fn check_campaign_with_backlog(mut peer: Peer, change: Index, commit: Index, applied: Index) -> Check {
-    let waits = (applied + 1..=commit).contains(&change);
+    let is_unapplied = (applied + 1..=commit).contains(&change);
     peer.answer = peer.call().campaign();
-    let stands = peer.role() == Role::Candidate && peer.term() == 2;
+    let is_candidate = peer.role() == Role::Candidate && peer.term() == 2;
     let name = format!(
         "a peer with a membership change at index {change}, commit index {commit} and applied index \
          {applied} was told to campaign"
     );
-    ensure!(ANYWHERE, stands != waits, "{name}; {}", peer.describe());
+    ensure!(ANY_UNAPPLIED_CHANGE_BLOCKS, is_candidate != is_unapplied, "{name}; {}", peer.describe());
     Ok(())
 }
 
@@ -97,17 +97,17 @@ fn snapshot_is_no_backlog() -> Check {
     peer.persist_ready(&ready);
     peer.call().advance(ready);
     // The peer may also wait for the host instead of campaigning.
-    let answer = peer.call().campaign();
+    let result = peer.call().campaign();
     ensure!(
-        ANYWHERE,
-        answer.is_ok(),
-        "a snapshot at index 10 is persisted but not applied; campaign() returned {answer:?}"
+        ANY_UNAPPLIED_CHANGE_BLOCKS,
+        result.is_ok(),
+        "a snapshot at index 10 is persisted but not applied; campaign() returned {result:?}"
     );
     Ok(())
 }
 
 /// > `Storage` if the log cannot be read.
-const TOLD: Promise = Promise::new(
+const RETURNS_READ_ERROR: Promise = Promise::new(
     "raft::raw_node::RawNode::campaign",
     "if a peer cannot read its log to check for an unapplied membership change, campaign() returns the \
      storage error",
@@ -124,10 +124,10 @@ fn unreadable_backlog_is_reported() -> Check {
     let Some(result) = allow_panic(|| peer.call().campaign()) else { return Ok(()) };
     peer.answer = result;
     peer.core.storage_mut().unreadable = false;
-    let right = peer.answer.is_err() || peer.role() == Role::Candidate;
+    let errs_or_campaigns = peer.answer.is_err() || peer.role() == Role::Candidate;
     ensure!(
-        TOLD,
-        right,
+        RETURNS_READ_ERROR,
+        errs_or_campaigns,
         "entry 1 is not applied and cannot be read; campaign() returned {:?}; state now: {}",
         peer.answer,
         peer.describe()

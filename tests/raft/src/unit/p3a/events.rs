@@ -54,7 +54,7 @@ fn commit_and_apply(peer: &mut Peer) -> Check {
 /// > A full election timeout has passed since the request.
 ///
 /// > It stops accepting proposals, so that its log no longer grows.
-const ENDS: Promise = Promise::new(
+const TRANSFER_ENDS: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "a leader transfer ends on a higher term and on its timeout, whatever has happened since it started",
     "the leader would reject writes forever",
@@ -63,7 +63,7 @@ const ENDS: Promise = Promise::new(
 /// Tests that a leader transfer ends on a higher term and on its timeout. That must also hold after a further
 /// request or the target's removal, which may or may not have ended or replaced the transfer.
 pub fn hand_over_ends_with_each_of_its_events() -> Check {
-    let meanwhile: [Event; 5] = [
+    let intermediate_events: [Event; 5] = [
         ("nothing else happens", |_| Ok(())),
         ("the application requests a transfer to leader 1 itself", |peer| request_transfer(peer, 1)),
         ("a follower forwards a request to transfer to leader 1", |peer| {
@@ -72,24 +72,24 @@ pub fn hand_over_ends_with_each_of_its_events() -> Check {
         ("the application requests a transfer to follower 2", |peer| request_transfer(peer, 2)),
         ("follower 3 is removed", commit_and_apply),
     ];
-    let ends: [Event; 2] = [
+    let ending_events: [Event; 2] = [
         ("two election timeouts pass", |peer| peer.tick(2 * ELECTION)),
         ("follower 2 becomes leader of the next term", |peer| peer.receive(msg::heartbeat(2, 1, 2, 1))),
     ];
-    for (first, happens) in meanwhile {
-        for (then, ends_it) in ends {
-            let mut peer = leader_in_transfer(ENDS, Some(&msg::remove(3)))?;
-            happens(&mut peer)?;
-            ends_it(&mut peer)?;
-            ensure_transferee(ENDS, &mut peer, &format!("{first}, and {then}"), NONE)?;
+    for (first, trigger) in intermediate_events {
+        for (second, end_transfer) in ending_events {
+            let mut peer = leader_in_transfer(TRANSFER_ENDS, Some(&msg::remove(3)))?;
+            trigger(&mut peer)?;
+            end_transfer(&mut peer)?;
+            ensure_transferee(TRANSFER_ENDS, &mut peer, &format!("{first}, and {second}"), NONE)?;
         }
     }
     Ok(())
 }
 
-fn ensure_transferee(promise: Promise, peer: &mut Peer, what: &str, expected: PeerId) -> Check {
+fn ensure_transferee(promise: Promise, peer: &mut Peer, description: &str, expected: PeerId) -> Check {
     let status = peer.status();
-    let name = format!("follower 3 was the transfer target, and then {what}");
+    let name = format!("follower 3 was the transfer target, and then {description}");
     ensure!(
         promise,
         status.transferee == expected,
@@ -107,7 +107,7 @@ fn ensure_transferee(promise: Promise, peer: &mut Peer, what: &str, expected: Pe
 }
 
 /// > Proposals, responses and repeated requests must not end it
-const GOES_ON: Promise = Promise::new(
+const TRANSFER_CONTINUES: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "a leader transfer is not ended by responses, rejected proposals or a repeated request",
     "transfers would fail in a busy group, and the scheduler could not move leaders",
@@ -125,10 +125,10 @@ pub fn nothing_else_ends_a_hand_over() -> Check {
         ("a proposal is rejected", |peer| peer.propose("b")),
         ("half an election timeout passes", |peer| peer.tick(ELECTION / 2)),
     ];
-    for (what, happens) in events {
-        let mut peer = leader_in_transfer(GOES_ON, None)?;
-        happens(&mut peer)?;
-        ensure_transferee(GOES_ON, &mut peer, what, 3)?;
+    for (description, trigger) in events {
+        let mut peer = leader_in_transfer(TRANSFER_CONTINUES, None)?;
+        trigger(&mut peer)?;
+        ensure_transferee(TRANSFER_CONTINUES, &mut peer, description, 3)?;
     }
     Ok(())
 }
@@ -136,7 +136,7 @@ pub fn nothing_else_ends_a_hand_over() -> Check {
 /// > It replicates its log until the transferee has all of it, using a snapshot if necessary.
 ///
 /// > As soon as the transferee is up to date, the leader sends it `MsgTimeoutNow`.
-const FROM_A_SNAPSHOT: Promise = Promise::new(
+const TRANSFER_AFTER_SNAPSHOT: Promise = Promise::new(
     "thesis §3.10, §7, 3a-membership.md#transfer",
     "a transfer target that needs a snapshot is sent the snapshot, then the entries after it, and then \
      MsgTimeoutNow",
@@ -150,10 +150,10 @@ pub fn target_on_a_snapshot_is_told_in_the_end() -> Check {
     [false, true].into_iter().try_for_each(check_transfer_after_snapshot)
 }
 
-fn check_transfer_after_snapshot(whole: bool) -> Check {
+fn check_transfer_after_snapshot(is_committed: bool) -> Check {
     let mut peer = Setup::raw(1, 3).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
     peer.win_election()?;
-    if whole {
+    if is_committed {
         peer.receive(msg::append_ok(2, 1, 2, 9))?;
     }
     let mut models = [ModelFollower::new(3, &[])];
@@ -162,8 +162,8 @@ fn check_transfer_after_snapshot(whole: bool) -> Check {
         for message in peer.take_messages().into_iter().filter(|message| message.to == 3) {
             if msg::is(&message, MsgSnapshot) {
                 snapshot = Some(message);
-            } else if let Some(answer) = models[0].answer(&message)? {
-                peer.receive(answer)?;
+            } else if let Some(response) = models[0].answer(&message)? {
+                peer.receive(response)?;
             }
         }
         if snapshot.is_some() {
@@ -172,20 +172,20 @@ fn check_transfer_after_snapshot(whole: bool) -> Check {
         peer.tick(1)?;
     }
     let Some(snapshot) = snapshot else {
-        return Err(FROM_A_SNAPSHOT.broken(
+        return Err(TRANSFER_AFTER_SNAPSHOT.broken(
             "the log begins at index 6, and follower 3 is empty, but it gets no snapshot".to_owned(),
         ));
     };
     request_transfer(&mut peer, 3)?;
-    if let Some(answer) = models[0].answer(&snapshot)? {
-        peer.receive(answer)?;
+    if let Some(response) = models[0].answer(&snapshot)? {
+        peer.receive(response)?;
     }
     peer.exchange_for(1, &mut models)?;
-    let told = !msg::of_kind(&models[0].heard, MsgTimeoutNow).is_empty();
+    let got_timeout_now = !msg::of_kind(&models[0].heard, MsgTimeoutNow).is_empty();
     let last = models[0].last().index;
     ensure!(
-        FROM_A_SNAPSHOT,
-        told,
+        TRANSFER_AFTER_SNAPSHOT,
+        got_timeout_now,
         "the transfer target 3 got its snapshot and has {last} of 9 entries, but was not sent MsgTimeoutNow"
     );
     Ok(())

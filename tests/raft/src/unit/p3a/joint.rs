@@ -12,7 +12,7 @@ use crate::unit::{Check, Promise, ensure, msg};
 /// > A group can therefore grow and shrink one peer at a time, while it keeps serving requests.
 ///
 /// > It takes effect on a peer when the caller applies the entry and calls `apply_conf_change`.
-const GROWS: Promise = Promise::new(
+const GROWS_AND_SHRINKS: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#conf-change",
     "a group grows and shrinks peer by peer without an outage, and all members agree on who belongs to it",
     "moving data to another machine would stop the group, or split it",
@@ -21,11 +21,11 @@ const GROWS: Promise = Promise::new(
 /// Proposes one membership change on `leader`, then delivers messages and heartbeats.
 fn change_membership(net: &mut Net, leader: PeerId, change: &proto::eraftpb::ConfChange) -> Check {
     net.peer(leader).propose_conf_change(change)?;
-    let answer = net.peer(leader).answer.clone();
+    let result = net.peer(leader).answer.clone();
     ensure!(
-        GROWS,
-        answer.is_ok(),
-        "leader {leader} rejected the change {:?} {}: {answer:?}",
+        GROWS_AND_SHRINKS,
+        result.is_ok(),
+        "leader {leader} rejected the change {:?} {}: {result:?}",
         change.change_type(),
         change.node_id
     );
@@ -55,11 +55,11 @@ pub fn group_changes_peer_by_peer() -> Check {
         }
         change_membership(&mut net, 1, &msg::add(4))?;
         for id in 1..=4 {
-            let known = voters_of(&mut net, id);
+            let actual_voters = voters_of(&mut net, id);
             ensure!(
-                GROWS,
-                known == [1, 2, 3, 4],
-                "member 4 joined; the members according to member {id} are {known:?}"
+                GROWS_AND_SHRINKS,
+                actual_voters == [1, 2, 3, 4],
+                "member 4 joined; the members according to member {id} are {actual_voters:?}"
             );
         }
         net.propose(1, "c")?;
@@ -67,7 +67,7 @@ pub fn group_changes_peer_by_peer() -> Check {
         net.peer(1).handle_readys()?;
         net.settle()?;
         ensure!(
-            GROWS,
+            GROWS_AND_SHRINKS,
             net.leaders() == [4],
             "member 4 joined, and a transfer to it was requested; state now: {}",
             net.describe()
@@ -76,17 +76,17 @@ pub fn group_changes_peer_by_peer() -> Check {
         net.propose(4, "d")?;
         net.run_heartbeats(4, 2)?;
         for id in 2..=4 {
-            let known = voters_of(&mut net, id);
+            let actual_voters = voters_of(&mut net, id);
             ensure!(
-                GROWS,
-                known == [2, 3, 4],
-                "member 1 was removed; the members according to member {id} are {known:?}"
+                GROWS_AND_SHRINKS,
+                actual_voters == [2, 3, 4],
+                "member 1 was removed; the members according to member {id} are {actual_voters:?}"
             );
             let digest = net.peer(id).core.storage().durable().digest;
-            let same = digest == net.peer(4).core.storage().durable().digest;
+            let digests_match = digest == net.peer(4).core.storage().durable().digest;
             ensure!(
-                GROWS,
-                same,
+                GROWS_AND_SHRINKS,
+                digests_match,
                 "the commands a, b, c and d were proposed, but members {id} and 4 applied different \
                  entries: {:?} and {:?}",
                 net.applied_data(id),
@@ -99,10 +99,11 @@ pub fn group_changes_peer_by_peer() -> Check {
         for _ in 0..40 {
             net.tick()?;
         }
-        let kept = net.leaders().contains(&4) && !net.leaders().contains(&2) && !net.leaders().contains(&3);
+        let is_leader_4 =
+            net.leaders().contains(&4) && !net.leaders().contains(&2) && !net.leaders().contains(&3);
         ensure!(
-            GROWS,
-            kept,
+            GROWS_AND_SHRINKS,
+            is_leader_4,
             "member 4 is the leader, and member 1 was removed 40 ticks ago; state now: {}",
             net.describe()
         );
@@ -126,25 +127,25 @@ pub fn membership_survives_a_restart() -> Check {
     change_membership(&mut net, 1, &msg::remove(3))?;
     for id in [1, 2] {
         net.restart(id)?;
-        let known = voters_of(&mut net, id);
+        let actual_voters = voters_of(&mut net, id);
         ensure!(
             PERSISTS,
-            known == [1, 2],
-            "member 3 was removed, and then member {id} restarted with the members {known:?}"
+            actual_voters == [1, 2],
+            "member 3 was removed, and then member {id} restarted with the members {actual_voters:?}"
         );
     }
     net.isolate(3);
     net.elect(2)?;
     net.propose(2, "a")?;
     net.run_heartbeats(2, 1)?;
-    let given = net.applied_data(1);
-    ensure!(PERSISTS, given == ["a"], "the members are 1 and 2; member 1 applied the commands {given:?}");
+    let applied = net.applied_data(1);
+    ensure!(PERSISTS, applied == ["a"], "the members are 1 and 2; member 1 applied the commands {applied:?}");
     Ok(())
 }
 
 /// > A learner receives the log, but does not count towards a quorum and cannot be a transferee. Adding it as
 /// > a voter promotes it.
-const LEARNS: Promise = Promise::new(
+const LEARNER_DOES_NOT_COUNT: Promise = Promise::new(
     "thesis §4.2.1, 3a-membership.md#conf-change",
     "a learner receives the log, but does not count towards a majority until it is promoted to voter",
     "a new peer without data would delay commits, which learners exist to avoid",
@@ -157,43 +158,51 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
     let learner = ConfChange { change_type: ConfChangeType::AddLearnerNode as i32, ..msg::add(4) };
     peer.propose_conf_change(&learner)?;
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
-    let known = peer.core.conf_state();
-    let right = known.voters == [1, 2, 3] && known.learners == [4];
-    ensure!(LEARNS, right, "member 4 was added as a learner; the members are {known:?}");
+    let conf_state = peer.core.conf_state();
+    let has_expected_members = conf_state.voters == [1, 2, 3] && conf_state.learners == [4];
+    ensure!(
+        LEARNER_DOES_NOT_COUNT,
+        has_expected_members,
+        "member 4 was added as a learner; the members are {conf_state:?}"
+    );
     let stored = peer.core.storage().durable().conf_state.clone();
     ensure!(
-        LEARNS,
-        *stored == known,
-        "the members are {known:?}, but apply_conf_change() returned {stored:?} for the application to \
+        LEARNER_DOES_NOT_COUNT,
+        *stored == conf_state,
+        "the members are {conf_state:?}, but apply_conf_change() returned {stored:?} for the application to \
          persist"
     );
     let mut models = [ModelFollower::new(4, &[])];
     peer.exchange_for(3, &mut models)?;
-    let seen = msg::describe_entries(models[0].entries());
+    let entries_text = msg::describe_entries(models[0].entries());
     ensure!(
-        LEARNS,
+        LEARNER_DOES_NOT_COUNT,
         models[0].entries() == peer.disk_entries(),
-        "member 4 has been a learner for 3 heartbeat intervals, but has only the entries {seen}"
+        "member 4 has been a learner for 3 heartbeat intervals, but has only the entries {entries_text}"
     );
     peer.propose("a")?;
     peer.receive(msg::append_ok(4, 1, 1, 3))?;
     ensure!(
-        LEARNS,
+        LEARNER_DOES_NOT_COUNT,
         peer.commit() == 2,
         "only one of the voters 1, 2 and 3, and a learner, have entry 3; state now: {}",
         peer.describe()
     );
     peer.receive(msg::append_ok(3, 1, 1, 3))?;
     ensure!(
-        LEARNS,
+        LEARNER_DOES_NOT_COUNT,
         peer.commit() == 3,
         "two of the voters 1, 2 and 3 have entry 3; state now: {}",
         peer.describe()
     );
     peer.propose_conf_change(&msg::add(4))?;
     peer.receive(msg::append_ok(3, 1, 1, 4))?;
-    let known = peer.core.conf_state();
-    let right = known.voters == [1, 2, 3, 4] && known.learners.is_empty();
-    ensure!(LEARNS, right, "the learner 4 was added as a voter; the members are {known:?}");
+    let conf_state = peer.core.conf_state();
+    let has_expected_members = conf_state.voters == [1, 2, 3, 4] && conf_state.learners.is_empty();
+    ensure!(
+        LEARNER_DOES_NOT_COUNT,
+        has_expected_members,
+        "the learner 4 was added as a voter; the members are {conf_state:?}"
+    );
     Ok(())
 }

@@ -18,7 +18,7 @@ fn sends_messages_to(peer: &mut Peer, other: PeerId) -> Check<bool> {
 
 /// > A membership change is a log entry of type `EntryConfChange`, which is replicated and committed like any
 /// > other.
-const AN_ENTRY: Promise = Promise::new(
+const CHANGE_IS_AN_ENTRY: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#conf-change",
     "a membership change is an entry of its own type: it is replicated, committed and returned like any other, with its \
      content",
@@ -31,13 +31,14 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
     let mut peer = leader(3)?;
     let change = ConfChange { context: "address of 4".into(), ..msg::add(4) };
     peer.propose_conf_change(&change)?;
-    ensure!(AN_ENTRY, peer.answer.is_ok(), "the leader rejected the change: {:?}", peer.answer);
+    ensure!(CHANGE_IS_AN_ENTRY, peer.answer.is_ok(), "the leader rejected the change: {:?}", peer.answer);
     let entry = peer.disk_entries().pop().unwrap_or_default();
     let decoded = ConfChange::decode(entry.data.clone()).unwrap_or_default();
-    let right = entry.entry_type() == EntryType::EntryConfChange && decoded == change && entry.index == 2;
+    let is_expected_entry =
+        entry.entry_type() == EntryType::EntryConfChange && decoded == change && entry.index == 2;
     ensure!(
-        AN_ENTRY,
-        right,
+        CHANGE_IS_AN_ENTRY,
+        is_expected_entry,
         "AddNode 4 was proposed, and should be a membership change at index 2; the last entry has index {} \
          and type {:?}, and holds {decoded:?}",
         entry.index,
@@ -50,19 +51,19 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
     }
     let sent = peer.take_messages();
     for to in [2, 3] {
-        let carried = sent.iter().any(|message| message.to == to && message.entries.contains(&entry));
+        let is_sent = sent.iter().any(|message| message.to == to && message.entries.contains(&entry));
         ensure!(
-            AN_ENTRY,
-            carried,
+            CHANGE_IS_AN_ENTRY,
+            is_sent,
             "AddNode 4 was proposed, but its entry was not sent to follower {to}; the leader sent {}",
             msg::describe_all(&sent)
         );
     }
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
-    let given = peer.applied.last() == Some(&entry);
+    let is_applied = peer.applied.last() == Some(&entry);
     ensure!(
-        AN_ENTRY,
-        given,
+        CHANGE_IS_AN_ENTRY,
+        is_applied,
         "the membership change is committed, but the entries returned for applying are {}",
         msg::describe_entries(&peer.applied)
     );
@@ -72,7 +73,7 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
 /// > It takes effect on a peer when the caller applies the entry and calls `apply_conf_change`.
 ///
 /// > Elections and commits count only the voters of the current membership.
-const WHEN_APPLIED: Promise = Promise::new(
+const EFFECTIVE_WHEN_APPLIED: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#conf-change, 3a-membership.md#invariants-to-keep-in-mind",
     "a membership change takes effect when it is applied, which is at the same index on every peer. Until \
      then, the old membership counts",
@@ -86,37 +87,41 @@ pub fn change_takes_effect_when_applied() -> Check {
     let mut peer = leader(3)?;
     peer.propose_conf_change(&msg::add(4))?;
     let members = peer.core.conf_state().voters;
-    let early = members != [1, 2, 3] || sends_messages_to(&mut peer, 4)?;
+    let took_effect_early = members != [1, 2, 3] || sends_messages_to(&mut peer, 4)?;
     ensure!(
-        WHEN_APPLIED,
-        !early,
+        EFFECTIVE_WHEN_APPLIED,
+        !took_effect_early,
         "AddNode 4 is not committed, but the members have changed or the new member 4 was sent a message; \
          the members are {members:?}"
     );
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     ensure!(
-        WHEN_APPLIED,
+        EFFECTIVE_WHEN_APPLIED,
         peer.commit() == 2,
         "two of the voters 1, 2 and 3 have entry 2 (AddNode 4); state now: {}",
         peer.describe()
     );
     let members = peer.core.conf_state().voters;
-    ensure!(WHEN_APPLIED, members == [1, 2, 3, 4], "AddNode 4 was applied; the members are {members:?}");
+    ensure!(
+        EFFECTIVE_WHEN_APPLIED,
+        members == [1, 2, 3, 4],
+        "AddNode 4 was applied; the members are {members:?}"
+    );
     let mut peer = leader(4)?;
     peer.propose_conf_change(&msg::remove(4))?;
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     ensure!(
-        WHEN_APPLIED,
+        EFFECTIVE_WHEN_APPLIED,
         peer.commit() == 1,
         "two of the voters 1 to 4 have entry 2 (RemoveNode 4); state now: {}",
         peer.describe()
     );
     peer.receive(msg::append_ok(3, 1, 1, 2))?;
     let members = peer.core.conf_state().voters;
-    let done = peer.commit() == 2 && members == [1, 2, 3];
+    let is_committed_only = peer.commit() == 2 && members == [1, 2, 3];
     ensure!(
-        WHEN_APPLIED,
-        done,
+        EFFECTIVE_WHEN_APPLIED,
+        is_committed_only,
         "three of four voters have the entry RemoveNode 4; the members are {members:?}; state now: {}",
         peer.describe()
     );
@@ -132,10 +137,10 @@ pub fn change_takes_effect_when_applied() -> Check {
     let before = follower.core.conf_state().voters;
     follower.receive(msg::append(2, 1, 1, msg::at(1, 1), &[], 1))?;
     let after = follower.core.conf_state().voters;
-    let right = before == [1, 2, 3] && after == [1, 2, 3, 4];
+    let has_expected_members = before == [1, 2, 3] && after == [1, 2, 3, 4];
     ensure!(
-        WHEN_APPLIED,
-        right,
+        EFFECTIVE_WHEN_APPLIED,
+        has_expected_members,
         "a follower's members were {before:?} after it received AddNode 4, and {after:?} after the entry \
          was committed"
     );
@@ -144,7 +149,7 @@ pub fn change_takes_effect_when_applied() -> Check {
 
 /// > A new peer starts with an empty log. The leader creates a progress for it in the Probe state, and a new
 /// > voter counts towards the quorum immediately.
-const JOINS: Promise = Promise::new(
+const NEW_MEMBER_COUNTS: Promise = Promise::new(
     "thesis §4.1, §4.2.1, 3a-membership.md#conf-change",
     "a new member is sent the log, and counts in every majority from then on",
     "the new member would stay empty, or entries would be committed without a majority of the new group",
@@ -157,18 +162,18 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
     peer.propose_conf_change(&msg::add(4))?;
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let Some(ProgressStatus { matched, next, .. }) = peer.progress(4) else {
-        return Err(JOINS.broken(
+        return Err(NEW_MEMBER_COUNTS.broken(
             "AddNode 4 was applied, but the leader does not track the progress of member 4".to_owned(),
         ));
     };
     ensure!(
-        JOINS,
+        NEW_MEMBER_COUNTS,
         matched == 0 && (1..=3).contains(&next),
         "member 4 joined, and the leader's log ends at index 2; the member's match index is {matched} and \
          its next index is {next}"
     );
     ensure!(
-        JOINS,
+        NEW_MEMBER_COUNTS,
         sends_messages_to(&mut peer, 4)?,
         "member 4 joined, but was sent nothing for 2 heartbeat intervals"
     );
@@ -176,23 +181,33 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
     peer.exchange_for(3, &mut models)?;
     let log = msg::describe_log(&models[0].log());
     ensure!(
-        JOINS,
+        NEW_MEMBER_COUNTS,
         models[0].entries() == peer.disk_entries(),
         "member 4 joined 3 heartbeat intervals ago, and holds {log}; {}",
         msg::compare_entries(&peer.disk_entries(), models[0].entries())
     );
     peer.propose("a")?;
     peer.receive(msg::append_ok(2, 1, 1, 3))?;
-    ensure!(JOINS, peer.commit() == 2, "two of four voters have entry 3; state now: {}", peer.describe());
+    ensure!(
+        NEW_MEMBER_COUNTS,
+        peer.commit() == 2,
+        "two of four voters have entry 3; state now: {}",
+        peer.describe()
+    );
     peer.receive(msg::append_ok(4, 1, 1, 3))?;
-    ensure!(JOINS, peer.commit() == 3, "three of four voters have entry 3; state now: {}", peer.describe());
+    ensure!(
+        NEW_MEMBER_COUNTS,
+        peer.commit() == 3,
+        "three of four voters have entry 3; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }
 
 /// > Adding a peer that is already a member, or removing one that is not, changes nothing.
 ///
 /// > If the peer is already a member, the leader keeps its existing progress.
-const AGAIN: Promise = Promise::new(
+const REPEATED_ADD_IGNORED: Promise = Promise::new(
     "3a-membership.md#invariants-to-keep-in-mind, 3a-membership.md#conf-change",
     "adding an existing member changes nothing: the leader keeps that member's progress",
     "the member's match index would fall to 0, and commits could stall until it responds again",
@@ -206,13 +221,13 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let (now, members) = (peer.progress(2), peer.core.conf_state().voters);
     ensure!(
-        AGAIN,
+        REPEATED_ADD_IGNORED,
         members == [1, 2, 3],
         "member 2 was added again to the group 1, 2, 3; the members are {members:?}"
     );
     let matched = now.map(|progress| progress.matched);
     ensure!(
-        AGAIN,
+        REPEATED_ADD_IGNORED,
         matched == Some(2),
         "member 2 had the log up to index 2, and was added again; its progress was {before:?}, and is now \
          {now:?}"
@@ -220,7 +235,7 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
     peer.propose("a")?;
     peer.receive(msg::append_ok(3, 1, 1, 3))?;
     ensure!(
-        AGAIN,
+        REPEATED_ADD_IGNORED,
         peer.commit() == 3,
         "two of the voters 1, 2 and 3 have entry 3; state now: {}",
         peer.describe()
@@ -229,7 +244,7 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
 }
 
 /// > that peer's votes and acknowledgements no longer count.
-const LEAVES: Promise = Promise::new(
+const REMOVED_MEMBER_DOES_NOT_COUNT: Promise = Promise::new(
     "thesis §4.1, §4.2, 3a-membership.md#conf-change",
     "neither the acknowledgements nor the votes of a removed member count",
     "removed peers could commit entries, and elect leaders",
@@ -238,7 +253,7 @@ const LEAVES: Promise = Promise::new(
 /// > The leader sends nothing more to a removed peer
 ///
 /// > `progress` returns its record of each member, and `None` for any other peer.
-const FORGETS: Promise = Promise::new(
+const DROPS_REMOVED_PROGRESS: Promise = Promise::new(
     "3a-membership.md#conf-change, 2a-election.md#roles",
     "a leader drops the progress of a removed member, and no peer sends it further requests",
     "messages would keep going to a peer that no longer exists",
@@ -251,59 +266,68 @@ pub fn removed_member_counts_for_nothing() -> Check {
     peer.propose_conf_change(&msg::remove(3))?;
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let members = peer.core.conf_state().voters;
-    ensure!(LEAVES, members == [1, 2], "RemoveNode 3 was applied; the members are {members:?}");
+    ensure!(
+        REMOVED_MEMBER_DOES_NOT_COUNT,
+        members == [1, 2],
+        "RemoveNode 3 was applied; the members are {members:?}"
+    );
     let progress = peer.progress(3);
     ensure!(
-        FORGETS,
+        DROPS_REMOVED_PROGRESS,
         progress.is_none(),
         "RemoveNode 3 was applied; the progress of member 3 is {progress:?}"
     );
     ensure!(
-        FORGETS,
+        DROPS_REMOVED_PROGRESS,
         !sends_messages_to(&mut peer, 3)?,
         "member 3 was removed, but the leader still sends it messages"
     );
     peer.propose("a")?;
     peer.receive(msg::append_ok(3, 1, 1, 3))?;
     ensure!(
-        LEAVES,
+        REMOVED_MEMBER_DOES_NOT_COUNT,
         peer.commit() == 2,
         "only leader 1 and the removed member 3 have entry 3; state now: {}",
         peer.describe()
     );
     peer.receive(msg::append_ok(2, 1, 1, 3))?;
     ensure!(
-        LEAVES,
+        REMOVED_MEMBER_DOES_NOT_COUNT,
         peer.commit() == 3,
         "both remaining members, 1 and 2, have entry 3; state now: {}",
         peer.describe()
     );
     peer.receive(msg::heartbeat(2, 1, 2, 3))?;
     peer.campaign()?;
-    let asked = peer.take_messages_of_type(MsgRequestVote);
-    let only_members = asked.iter().all(|request| request.to == 2);
+    let requests = peer.take_messages_of_type(MsgRequestVote);
+    let only_members = requests.iter().all(|request| request.to == 2);
     ensure!(
-        FORGETS,
-        only_members && !asked.is_empty(),
+        DROPS_REMOVED_PROGRESS,
+        only_members && !requests.is_empty(),
         "the members are 1 and 2; the candidate should request only the vote of member 2, but sent {}",
-        msg::describe_all(&asked)
+        msg::describe_all(&requests)
     );
     peer.receive(msg::grant(3, 1, 3))?;
     ensure!(
-        LEAVES,
+        REMOVED_MEMBER_DOES_NOT_COUNT,
         peer.role() == Role::Candidate,
         "the removed member 3 granted its vote; state now: {}",
         peer.describe()
     );
     peer.receive(msg::grant(2, 1, 3))?;
-    ensure!(LEAVES, peer.role() == Role::Leader, "voter 2 granted its vote; state now: {}", peer.describe());
+    ensure!(
+        REMOVED_MEMBER_DOES_NOT_COUNT,
+        peer.role() == Role::Leader,
+        "voter 2 granted its vote; state now: {}",
+        peer.describe()
+    );
     let mut peer = Setup::raw(1, 1).learners(&[4]).leader()?;
     peer.propose_conf_change(&msg::remove(4))?;
     let members = peer.core.conf_state();
-    let gone = members.learners.is_empty() && peer.progress(4).is_none();
+    let is_removed = members.learners.is_empty() && peer.progress(4).is_none();
     ensure!(
-        FORGETS,
-        gone,
+        DROPS_REMOVED_PROGRESS,
+        is_removed,
         "the learner 4 was removed; the members are {members:?}, and its progress is {:?}",
         peer.progress(4)
     );
@@ -311,7 +335,7 @@ pub fn removed_member_counts_for_nothing() -> Check {
 }
 
 /// > The quorum may now be smaller, so the leader must check whether it can commit more.
-pub(super) const SMALLER: Promise = Promise::new(
+pub(super) const SMALLER_QUORUM_COMMITS: Promise = Promise::new(
     "thesis §4.2, 3a-membership.md#conf-change",
     "when a member leaves, entries that a majority of the smaller group holds already are committed by the \
      next tick",
@@ -324,20 +348,25 @@ pub fn removal_commits_what_the_smaller_group_holds() -> Check {
     let mut peer = leader(2)?;
     peer.propose_conf_change(&msg::remove(2))?;
     peer.propose("a")?;
-    ensure!(SMALLER, peer.commit() == 1, "only leader 1 has entries 2 and 3; state now: {}", peer.describe());
+    ensure!(
+        SMALLER_QUORUM_COMMITS,
+        peer.commit() == 1,
+        "only leader 1 has entries 2 and 3; state now: {}",
+        peer.describe()
+    );
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     peer.tick(1)?;
     let commit = peer.commit();
     ensure!(
-        SMALLER,
+        SMALLER_QUORUM_COMMITS,
         commit == 3,
         "entry 2 (RemoveNode 2) was applied, so leader 1 is the only voter, and it has entry 3; the commit \
          index is {commit}"
     );
-    let given = peer.applied.last().is_some_and(|entry| entry.data == "a");
+    let is_applied = peer.applied.last().is_some_and(|entry| entry.data == "a");
     ensure!(
-        SMALLER,
-        given,
+        SMALLER_QUORUM_COMMITS,
+        is_applied,
         "entry 3 is committed; the leader applied {}",
         msg::describe_entries(&peer.applied)
     );
@@ -349,7 +378,7 @@ pub fn removal_commits_what_the_smaller_group_holds() -> Check {
     peer.tick(1)?;
     let commit = peer.commit();
     ensure!(
-        SMALLER,
+        SMALLER_QUORUM_COMMITS,
         commit == 3,
         "RemoveNode 4 was applied, and two of the voters 1, 2 and 3 have entry 3; the commit index is \
          {commit}"
@@ -360,7 +389,7 @@ pub fn removal_commits_what_the_smaller_group_holds() -> Check {
 /// > A leader can remove itself.
 ///
 /// > A peer that is not in its own membership does not campaign.
-const SELF: Promise = Promise::new(
+const LEADER_REMOVES_ITSELF: Promise = Promise::new(
     "thesis §4.2.2, 3a-membership.md#conf-change",
     "a leader can remove itself, and never campaigns again",
     "a peer outside of the group would depose its leaders",
@@ -388,7 +417,7 @@ pub fn leader_can_remove_itself() -> Check {
         }
         let expected: Vec<PeerId> = (2..=voters).collect();
         ensure!(
-            SELF,
+            LEADER_REMOVES_ITSELF,
             members == expected,
             "leader 1, in a group of {voters} voters, removed itself; the members are {members:?}"
         );
@@ -400,13 +429,13 @@ pub fn leader_can_remove_itself() -> Check {
         );
         peer.take_messages();
         peer.tick(5 * ELECTION)?;
-        let asked = peer.take_messages_of_type(MsgRequestVote);
-        let quiet = asked.is_empty() && peer.term() == 1;
-        let all = msg::describe_all(&asked);
+        let requests = peer.take_messages_of_type(MsgRequestVote);
+        let has_not_campaigned = requests.is_empty() && peer.term() == 1;
+        let requests_text = msg::describe_all(&requests);
         ensure!(
-            SELF,
-            quiet,
-            "the leader was removed {} ticks ago; {}; it sent {all}",
+            LEADER_REMOVES_ITSELF,
+            has_not_campaigned,
+            "the leader was removed {} ticks ago; {}; it sent {requests_text}",
             5 * ELECTION,
             peer.describe()
         );
@@ -415,7 +444,7 @@ pub fn leader_can_remove_itself() -> Check {
 }
 
 /// > Also by convention, it first sends its commit index to the other peers once more
-const TOLD: Convention = Convention::new(
+const SENDS_FINAL_COMMIT: Convention = Convention::new(
     "thesis §4.2.2, 3a-membership.md#conf-change",
     "a leader that has applied its own removal sends its commit index once more",
     "after one lost message, the others would count votes in the old membership",
@@ -443,10 +472,10 @@ pub fn removed_leader_tells_the_others() -> Check {
     peer.call().advance_apply(applied);
     peer.handle_readys()?;
     let sent = peer.take_messages();
-    let told = sent.iter().any(|message| message.to == 2 && message.commit == 2);
+    let is_commit_sent = sent.iter().any(|message| message.to == 2 && message.commit == 2);
     advise!(
-        TOLD,
-        told,
+        SENDS_FINAL_COMMIT,
+        is_commit_sent,
         "follower 2 acknowledged the removal of leader 1, which was then applied; the leader sent {}",
         msg::describe_all(&sent)
     );

@@ -27,16 +27,16 @@ fn leader(voters: u64) -> Check<Peer> {
 
 /// Returns a leader of the group {1, 2, 3}, or a follower, with a membership change at index 2. The entry is
 /// committed and was returned for applying, but is not applied yet.
-fn peer_with_unapplied_change(leads: bool) -> Check<Peer> {
+fn peer_with_unapplied_change(is_leader: bool) -> Check<Peer> {
     let change = msg::add(4);
     let mut append = msg::append(2, 1, 1, msg::at(0, 0), &[1, 1], 2);
     append.entries[1].set_entry_type(EntryType::EntryConfChange);
     append.entries[1].data = change.encode_to_vec().into();
-    let mut peer = if leads { leader(3)? } else { Setup::raw(1, 3).start()? };
-    if leads {
+    let mut peer = if is_leader { leader(3)? } else { Setup::raw(1, 3).start()? };
+    if is_leader {
         peer.propose_conf_change(&change)?;
     }
-    peer.answer = peer.call().step(if leads { msg::append_ok(2, 1, 1, 2) } else { append });
+    peer.answer = peer.call().step(if is_leader { msg::append_ok(2, 1, 1, 2) } else { append });
     // An entry may be returned for applying in the `Ready` that persists it, or in a later one.
     for _ in 0..3 {
         let ready = peer.call().ready();

@@ -28,7 +28,7 @@ fn unapplied_changes(peer: &Peer, applied: Index) -> Vec<Index> {
 /// Proposes a second membership change to the leader `peer`, and checks that its log gains no such change.
 /// The leader may return an error, or append an entry without effect instead. `applied` is its applied index,
 /// and `when` starts the failure text.
-fn ensure_second_change_rejected(peer: &mut Peer, applied: Index, when: &str) -> Check {
+fn ensure_second_change_rejected(peer: &mut Peer, applied: Index, context: &str) -> Check {
     let before = unapplied_changes(peer, applied).len();
     peer.answer = peer.call().propose_conf_change(&msg::add(7));
     let ready = peer.core.has_ready().then(|| peer.call().ready());
@@ -40,7 +40,7 @@ fn ensure_second_change_rejected(peer: &mut Peer, applied: Index, when: &str) ->
     ensure!(
         ONE_AT_A_TIME,
         changes.len() == before,
-        "{when}; proposing another change returned {:?}; the log has membership changes at the indexes \
+        "{context}; proposing another change returned {:?}; the log has membership changes at the indexes \
          {changes:?}",
         peer.answer
     );
@@ -48,7 +48,7 @@ fn ensure_second_change_rejected(peer: &mut Peer, applied: Index, when: &str) ->
 }
 
 /// > The error holds the index of that previous change.
-const NAMED: Promise = Promise::new(
+const ERROR_HAS_PENDING_INDEX: Promise = Promise::new(
     "3a-membership.md#conf-change",
     "if a membership change is rejected because another is pending, the error contains the pending change's \
      log index",
@@ -58,13 +58,13 @@ const NAMED: Promise = Promise::new(
 /// Checks that if the peer's last proposal failed with `ConfChangePending`, the error names the membership
 /// change at `index`.
 fn ensure_error_has_pending_index(peer: &Peer, index: Index) -> Check {
-    let right = match peer.answer {
-        Err(Error::ConfChangePending(named)) => named == index,
+    let has_pending_index = match peer.answer {
+        Err(Error::ConfChangePending(pending_index)) => pending_index == index,
         _ => true,
     };
     ensure!(
-        NAMED,
-        right,
+        ERROR_HAS_PENDING_INDEX,
+        has_pending_index,
         "the change at index {index} is pending, among other entries; proposing another returned {:?}",
         peer.answer
     );
@@ -87,11 +87,11 @@ pub fn one_change_at_a_time() -> Check {
     ensure_error_has_pending_index(&peer, 2)?;
     peer.answer = peer.call().step(msg::append_ok(2, 1, 1, 2));
     let ready = peer.call().ready();
-    let handed: Vec<Index> = ready.committed_entries.iter().map(|entry| entry.index).collect();
+    let returned: Vec<Index> = ready.committed_entries.iter().map(|entry| entry.index).collect();
     ensure!(
         ONE_AT_A_TIME,
-        handed.contains(&2),
-        "AddNode 4 at index 2 is committed; the Ready returned the indexes {handed:?} for applying"
+        returned.contains(&2),
+        "AddNode 4 at index 2 is committed; the Ready returned the indexes {returned:?} for applying"
     );
     peer.persist_ready(&ready);
     peer.call().advance(ready);
@@ -160,7 +160,7 @@ pub fn new_leader_waits_for_inherited_changes() -> Check {
 /// > At most one membership change is pending (appended but not yet applied) at a time.
 ///
 /// > It rejects a further change with `ConfChangePending` until it has applied the previous one.
-const AMONG_OTHERS: Promise = Promise::new(
+const PENDING_WITHIN_BATCH: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#invariants-to-keep-in-mind, 3a-membership.md#conf-change",
     "a membership change is pending until it is applied, even if it was proposed after other entries in one \
      message. Of two changes that are proposed together, at most one takes effect",
@@ -188,7 +188,7 @@ pub fn change_among_other_entries_is_pending() -> Check {
     peer.receive(propose(vec![data.clone(), data.clone(), change(4)]))?;
     let changes = unapplied_changes(&peer, 0);
     ensure!(
-        AMONG_OTHERS,
+        PENDING_WITHIN_BATCH,
         peer.answer.is_ok() && changes == [4],
         "AddNode 4 should be at index 4, but the log has membership changes at the indexes {changes:?}; \
          the proposal returned {:?}",
@@ -206,7 +206,7 @@ pub fn change_among_other_entries_is_pending() -> Check {
     peer.receive(propose(vec![change(4), data, change(5)]))?;
     let changes = unapplied_changes(&peer, 0);
     ensure!(
-        AMONG_OTHERS,
+        PENDING_WITHIN_BATCH,
         changes.len() <= 1,
         "AddNode 4 and AddNode 5 were proposed together; the log has membership changes at the indexes \
          {changes:?}"
@@ -215,7 +215,7 @@ pub fn change_among_other_entries_is_pending() -> Check {
 }
 
 /// > Only the leader accepts a membership change.
-const REFUSED: Promise = Promise::new(
+const ONLY_LEADER_APPENDS: Promise = Promise::new(
     "3a-membership.md#conf-change",
     "only a leader appends a proposed membership change",
     "two logs could have different entries with the same index and term",
@@ -234,7 +234,7 @@ pub fn only_a_leader_takes_changes() -> Check {
         peer.propose_conf_change(&msg::add(4))?;
         let last = peer.status().last.index;
         ensure!(
-            REFUSED,
+            ONLY_LEADER_APPENDS,
             last == 1,
             "proposing AddNode 4 returned {:?}; the last index is {last}; state now: {}",
             peer.answer,
@@ -247,7 +247,7 @@ pub fn only_a_leader_takes_changes() -> Check {
 /// > A peer does not campaign while it has a committed but unapplied change, even if it is told to campaign.
 ///
 /// > A peer that cannot read its log to find out does not campaign.
-const KNOWS_ITS_GROUP: Promise = Promise::new(
+const NO_CAMPAIGN_BEFORE_APPLY: Promise = Promise::new(
     "thesis §4.1, 3a-membership.md#conf-change",
     "a peer does not campaign while it has a membership change that is committed and not applied",
     "the peer would count votes in an outdated membership, which allows two leaders",
@@ -258,41 +258,43 @@ const KNOWS_ITS_GROUP: Promise = Promise::new(
 /// timer expire. It tries each before and after the change is applied. It also covers a peer that cannot read
 /// its log, which may stop with a panic.
 pub fn no_campaign_before_a_change_is_applied() -> Check {
-    type Act = fn(&mut Peer);
-    let acts: [(&str, Act); 3] = [
+    type Trigger = fn(&mut Peer);
+    let triggers: [(&str, Trigger); 3] = [
         ("the application told it to campaign", |peer| peer.answer = peer.call().campaign()),
         ("its leader told it to campaign", |peer| peer.answer = peer.call().step(msg::timeout_now(2, 1, 1))),
         ("it received nothing for two election timeouts", |peer| {
             (0..2 * ELECTION).for_each(|_| peer.call().tick())
         }),
     ];
-    for ((what, act), unreadable) in acts.into_iter().flat_map(|act| [(act, false), (act, true)]) {
+    for ((description, trigger), unreadable) in
+        triggers.into_iter().flat_map(|trigger| [(trigger, false), (trigger, true)])
+    {
         let mut peer = Setup::raw(1, 3).start()?;
         peer.answer = peer.call().step(append_adding_peer_4(1));
-        let mut given = Vec::new();
-        while peer.core.has_ready() && given.is_empty() {
+        let mut returned = Vec::new();
+        while peer.core.has_ready() && returned.is_empty() {
             let ready = peer.call().ready();
             peer.persist_ready(&ready);
-            given.extend(ready.committed_entries.iter().map(|entry| entry.index));
+            returned.extend(ready.committed_entries.iter().map(|entry| entry.index));
             peer.call().advance(ready);
         }
         ensure!(
-            KNOWS_ITS_GROUP,
-            given == [1],
-            "AddNode 4 at index 1 is committed; the Ready returned the indexes {given:?} for applying"
+            NO_CAMPAIGN_BEFORE_APPLY,
+            returned == [1],
+            "AddNode 4 at index 1 is committed; the Ready returned the indexes {returned:?} for applying"
         );
         peer.core.storage_mut().unreadable = unreadable;
         if !unreadable {
-            act(&mut peer);
-        } else if allow_panic(|| act(&mut peer)).is_none() {
+            trigger(&mut peer);
+        } else if allow_panic(|| trigger(&mut peer)).is_none() {
             continue;
         }
         peer.core.storage_mut().unreadable = false;
-        let quiet = peer.role() == Role::Follower && peer.term() == 1;
+        let has_not_campaigned = peer.role() == Role::Follower && peer.term() == 1;
         ensure!(
-            KNOWS_ITS_GROUP,
-            quiet,
-            "AddNode 4 is not applied yet, and {what}; state now: {}",
+            NO_CAMPAIGN_BEFORE_APPLY,
+            has_not_campaigned,
+            "AddNode 4 is not applied yet, and {description}; state now: {}",
             peer.describe()
         );
         peer.call().apply_conf_change(1, &msg::add(4));
@@ -300,13 +302,13 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
         peer.handle_readys()?;
         peer.take_messages();
         peer.campaign()?;
-        let asked = peer.take_messages_of_type(MsgRequestVote);
-        let all = (2..=4).all(|voter| asked.iter().any(|request| request.to == voter));
+        let requests = peer.take_messages_of_type(MsgRequestVote);
+        let asks_all_voters = (2..=4).all(|voter| requests.iter().any(|request| request.to == voter));
         ensure!(
-            KNOWS_ITS_GROUP,
-            all,
+            NO_CAMPAIGN_BEFORE_APPLY,
+            asks_all_voters,
             "AddNode 4 is applied, and the peer campaigned; it sent {}",
-            msg::describe_all(&asked)
+            msg::describe_all(&requests)
         );
     }
     vote_requests_carry_the_commit_index()
@@ -314,7 +316,7 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
 
 /// > To prevent this, vote requests and their rejections carry the index and term of the sender's last
 /// > committed entry, in `commit` and `commit_term`.
-const TELLS_COMMIT: Promise = Promise::new(
+const VOTE_REQUEST_CARRIES_COMMIT: Promise = Promise::new(
     "3a-membership.md#conf-change",
     "a vote request carries the index and term of its sender's last committed entry, in `commit` and \
      `commit_term`",
@@ -328,7 +330,7 @@ fn vote_requests_carry_the_commit_index() -> Check {
     for request in peer.take_messages_of_type(MsgRequestVote) {
         let Message { commit, commit_term, .. } = request;
         ensure!(
-            TELLS_COMMIT,
+            VOTE_REQUEST_CARRIES_COMMIT,
             (commit, commit_term) == (2, 2),
             "the candidate's last committed entry is 2@2 (index@term), but its vote request has commit \
              {commit} and commit_term {commit_term}"
@@ -338,7 +340,7 @@ fn vote_requests_carry_the_commit_index() -> Check {
 }
 
 /// > A change with `node_id` 0 has no effect.
-const NOBODY: Promise = Promise::new(
+const EMPTY_CHANGE_IGNORED: Promise = Promise::new(
     "3a-membership.md#conf-change",
     "a change with node_id 0 has no effect when it is applied, which is how an application cancels a change",
     "a peer that does not exist would count in every majority",
@@ -347,18 +349,18 @@ const NOBODY: Promise = Promise::new(
 /// Tests that a membership change without a peer id has no effect. The test applies each change type with
 /// node id 0, on a leader and on a follower.
 pub fn empty_change_changes_nothing() -> Check {
-    for leads in [false, true] {
+    for is_leader in [false, true] {
         for kind in [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode] {
-            let mut peer = peer_with_unapplied_change(leads)?;
+            let mut peer = peer_with_unapplied_change(is_leader)?;
             let before = (peer.status(), peer.core.conf_state());
             let empty = ConfChange { change_type: kind as i32, ..ConfChange::default() };
-            let told = peer.call().apply_conf_change(2, &empty);
+            let result = peer.call().apply_conf_change(2, &empty);
             let after = (peer.status(), peer.core.conf_state());
             ensure!(
-                NOBODY,
-                after == before && told == before.1 && peer.progress(0).is_none(),
+                EMPTY_CHANGE_IGNORED,
+                after == before && result == before.1 && peer.progress(0).is_none(),
                 "{kind:?} with node_id 0 was applied; the members were {:?} and are now {:?}, and the call \
-                 returned {told:?}; state now: {}; the progress of member 0 is {:?}",
+                 returned {result:?}; state now: {}; the progress of member 0 is {:?}",
                 before.1,
                 after.1,
                 peer.describe(),

@@ -16,7 +16,7 @@ fn request_transfer(peer: &mut Peer, target: PeerId) -> Check {
 }
 
 /// > As soon as the transferee is up to date, the leader sends it `MsgTimeoutNow`.
-const AT_ONCE: Promise = Promise::new(
+const TIMEOUT_NOW_AT_ONCE: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "a transfer target whose log is up to date is sent MsgTimeoutNow immediately",
     "the transfer would be delayed unnecessarily",
@@ -33,13 +33,14 @@ pub fn caught_up_target_is_told_at_once() -> Check {
         } else {
             request_transfer(&mut peer, 3)?;
         }
-        let told = peer.take_messages_of_type(MsgTimeoutNow);
-        let right = !told.is_empty() && told.iter().all(|order| (order.to, order.term) == (3, 1));
+        let timeout_nows = peer.take_messages_of_type(MsgTimeoutNow);
+        let is_sent_to_target = !timeout_nows.is_empty()
+            && timeout_nows.iter().all(|message| (message.to, message.term) == (3, 1));
         ensure!(
-            AT_ONCE,
-            right,
+            TIMEOUT_NOW_AT_ONCE,
+            is_sent_to_target,
             "the transfer target 3 has the whole log; the leader sent {}",
-            msg::describe_all(&told)
+            msg::describe_all(&timeout_nows)
         );
     }
     Ok(())
@@ -48,7 +49,7 @@ pub fn caught_up_target_is_told_at_once() -> Check {
 /// > It replicates its log until the transferee has all of it, using a snapshot if necessary.
 ///
 /// > As soon as the transferee is up to date, the leader sends it `MsgTimeoutNow`.
-const FIRST_THE_LOG: Promise = Promise::new(
+const TARGET_CATCHES_UP_FIRST: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "a transfer target is sent MsgTimeoutNow when it has all entries, and not before",
     "the target would lose its election, and the group be without a leader meanwhile",
@@ -63,30 +64,30 @@ pub fn lagging_target_catches_up_first() -> Check {
     peer.take_messages();
     request_transfer(&mut peer, 3)?;
     let sent = peer.take_messages();
-    let all = msg::describe_all(&sent);
-    let early = !msg::of_kind(&sent, MsgTimeoutNow).is_empty();
+    let sent_text = msg::describe_all(&sent);
+    let is_sent_early = !msg::of_kind(&sent, MsgTimeoutNow).is_empty();
     ensure!(
-        FIRST_THE_LOG,
-        !early,
-        "the transfer target 3 is known to have 1 of 2 entries; the leader sent {all}"
+        TARGET_CATCHES_UP_FIRST,
+        !is_sent_early,
+        "the transfer target 3 is known to have 1 of 2 entries; the leader sent {sent_text}"
     );
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     peer.receive(msg::append_ok(3, 1, 1, 1))?;
-    let early = peer.take_messages_of_type(MsgTimeoutNow);
+    let early_messages = peer.take_messages_of_type(MsgTimeoutNow);
     ensure!(
-        FIRST_THE_LOG,
-        early.is_empty(),
+        TARGET_CATCHES_UP_FIRST,
+        early_messages.is_empty(),
         "the transfer target still has only 1 of 2 entries; the leader sent {}",
-        msg::describe_all(&early)
+        msg::describe_all(&early_messages)
     );
     peer.receive(msg::append_ok(3, 1, 1, 2))?;
-    let told = peer.take_messages_of_type(MsgTimeoutNow);
-    let right = !told.is_empty() && told.iter().all(|message| message.to == 3);
+    let timeout_nows = peer.take_messages_of_type(MsgTimeoutNow);
+    let is_sent_to_target = !timeout_nows.is_empty() && timeout_nows.iter().all(|message| message.to == 3);
     ensure!(
-        FIRST_THE_LOG,
-        right,
+        TARGET_CATCHES_UP_FIRST,
+        is_sent_to_target,
         "the transfer target 3 now has both entries; the leader sent {}",
-        msg::describe_all(&told)
+        msg::describe_all(&timeout_nows)
     );
     Ok(())
 }
@@ -100,7 +101,7 @@ const NO_PROPOSALS: Promise = Promise::new(
     "new entries would make the target's log stale again: under load the transfer never ends",
 );
 /// > After sending `MsgTimeoutNow`, the leader stays the leader and still rejects proposals
-const WAITS: Convention = Convention::new(
+const STAYS_LEADER: Convention = Convention::new(
     "3a-membership.md#transfer",
     "a leader that has sent MsgTimeoutNow keeps leading and rejecting proposals until the \
      transfer ends",
@@ -123,9 +124,9 @@ pub fn no_proposals_during_a_transfer() -> Check {
     );
     peer.receive(msg::append_ok(3, 1, 1, 2))?;
     if peer.role() != Role::Leader {
-        WAITS.note(format!("the target 3 has not campaigned yet, but {}", peer.describe()));
+        STAYS_LEADER.note(format!("the target 3 has not campaigned yet, but {}", peer.describe()));
     } else if let Some(accepted) = accepted_proposal(&mut peer)? {
-        WAITS.note(format!("the transfer target 3 was sent MsgTimeoutNow; {accepted}"));
+        STAYS_LEADER.note(format!("the transfer target 3 was sent MsgTimeoutNow; {accepted}"));
     }
     Ok(())
 }
@@ -133,10 +134,11 @@ pub fn no_proposals_during_a_transfer() -> Check {
 /// Proposes a command and then a membership change, and describes the first that `peer` does not reject.
 fn accepted_proposal(peer: &mut Peer) -> Check<Option<String>> {
     let before = peer.status().last.index;
-    let describe = |peer: &Peer, what: &str| {
+    let describe = |peer: &Peer, description: &str| {
         let last = peer.status().last.index;
-        (peer.answer.is_ok() || last != before)
-            .then(|| format!("proposing {what} returned {:?}, and the last index is {last}", peer.answer))
+        (peer.answer.is_ok() || last != before).then(|| {
+            format!("proposing {description} returned {:?}, and the last index is {last}", peer.answer)
+        })
     };
     peer.propose("b")?;
     if let Some(accepted) = describe(peer, "a command") {
@@ -169,30 +171,30 @@ pub fn second_target_replaces_the_first() -> Check {
     request_transfer(&mut peer, 3)?;
     peer.take_messages();
     request_transfer(&mut peer, 2)?;
-    let told = peer.take_messages_of_type(MsgTimeoutNow);
-    let right = !told.is_empty() && told.iter().all(|order| order.to == 2);
+    let timeout_nows = peer.take_messages_of_type(MsgTimeoutNow);
+    let is_sent_to_target = !timeout_nows.is_empty() && timeout_nows.iter().all(|message| message.to == 2);
     let is_replaced = advise!(
         REPLACED,
-        right,
+        is_sent_to_target,
         "a transfer to the lagging follower 3 was requested, and then one to the up-to-date follower 2; the \
          leader sent {}",
-        msg::describe_all(&told)
+        msg::describe_all(&timeout_nows)
     );
     peer.receive(msg::append_ok(3, 1, 1, 2))?;
-    let told = peer.take_messages_of_type(MsgTimeoutNow);
-    let first = told.iter().any(|message| message.to == 3);
+    let timeout_nows = peer.take_messages_of_type(MsgTimeoutNow);
+    let first = timeout_nows.iter().any(|message| message.to == 3);
     ensure!(
         ONE_TARGET,
         !(is_replaced && first),
         "follower 2 replaced follower 3 as the transfer target, and then follower 3 caught up; the leader \
          sent {}",
-        msg::describe_all(&told)
+        msg::describe_all(&timeout_nows)
     );
     Ok(())
 }
 
 /// > A request that names a learner, a non-member or the leader itself starts no transfer.
-const NOTHING_TO_DO: Promise = Promise::new(
+const INVALID_TARGET_IGNORED: Promise = Promise::new(
     "3a-membership.md#transfer",
     "a transfer to the leader itself, or to a peer that is not a voter, does nothing: the leader goes on \
      taking proposals",
@@ -207,22 +209,22 @@ pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
             peer.receive(msg::append_ok(member, 1, 1, 1))?;
         }
         request_transfer(&mut peer, target)?;
-        let told = peer.take_messages_of_type(MsgTimeoutNow);
+        let timeout_nows = peer.take_messages_of_type(MsgTimeoutNow);
         ensure!(
-            NOTHING_TO_DO,
-            told.is_empty(),
+            INVALID_TARGET_IGNORED,
+            timeout_nows.is_empty(),
             "a transfer to {target} was requested; the leader sent {}",
-            msg::describe_all(&told)
+            msg::describe_all(&timeout_nows)
         );
         peer.propose("a")?;
         ensure!(
-            NOTHING_TO_DO,
+            INVALID_TARGET_IGNORED,
             peer.answer.is_ok(),
             "a transfer to {target} was requested; then a proposal returned {:?}",
             peer.answer
         );
         ensure!(
-            NOTHING_TO_DO,
+            INVALID_TARGET_IGNORED,
             peer.role() == Role::Leader,
             "a transfer to {target} was requested; state now: {}",
             peer.describe()
@@ -260,7 +262,7 @@ const NO_LEADER: Promise = Promise::new(
 );
 
 /// > No other message of the current term or an older one may restart it.
-const NO_RESET: Promise = Promise::new(
+const REQUEST_KEEPS_TIMER: Promise = Promise::new(
     "§5.2, 2a-election.md#timers",
     "a transfer request does not restart a follower's election timer",
     "a caller that keeps retrying would stop the group from replacing a failed leader",
@@ -274,13 +276,13 @@ pub fn follower_passes_the_request_on() -> Check {
         peer.receive(msg::heartbeat(2, 1, 4, 0))?;
         peer.take_messages();
         request_transfer(&mut peer, target)?;
-        let asked = format!("a follower of leader 2 in term 4 was asked for a transfer to {target}");
-        let follows = (peer.role(), peer.term()) == (Role::Follower, 4);
-        ensure!(NO_CAMPAIGN, follows, "{asked}; now {}", peer.describe());
+        let context = format!("a follower of leader 2 in term 4 was asked for a transfer to {target}");
+        let is_follower = (peer.role(), peer.term()) == (Role::Follower, 4);
+        ensure!(NO_CAMPAIGN, is_follower, "{context}; now {}", peer.describe());
         let sent = peer.take_messages_of_type(MsgTransferLeader);
-        let seen = format!("{asked}; it sent {}", msg::describe_all(&sent));
-        ensure!(SAME_TARGET, sent.iter().all(|request| request.from == target), "{seen}");
-        advise!(FORWARDED, sent.iter().any(|request| (request.to, request.term) == (2, 4)), "{seen}");
+        let observed = format!("{context}; it sent {}", msg::describe_all(&sent));
+        ensure!(SAME_TARGET, sent.iter().all(|request| request.from == target), "{observed}");
+        advise!(FORWARDED, sent.iter().any(|request| (request.to, request.term) == (2, 4)), "{observed}");
     }
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 4, 0))?;
@@ -289,11 +291,11 @@ pub fn follower_passes_the_request_on() -> Check {
         peer.tick(1)?;
     }
     let campaigns = !peer.take_messages_of_type(MsgRequestVote).is_empty();
-    let silence = 10 * ELECTION;
+    let idle_ticks = 10 * ELECTION;
     ensure!(
-        NO_RESET,
+        REQUEST_KEEPS_TIMER,
         campaigns,
-        "the follower received only transfer requests for {silence} ticks, and nothing from its leader; \
+        "the follower received only transfer requests for {idle_ticks} ticks, and nothing from its leader; \
          state now: {}",
         peer.describe()
     );
@@ -324,26 +326,26 @@ pub fn timeout_now_starts_a_campaign() -> Check {
     peer.take_messages();
     peer.receive(msg::timeout_now(2, 1, 4))?;
     let status = peer.status();
-    let stands = status.role == Role::Candidate && (status.term, status.vote) == (5, 1);
+    let is_candidate = status.role == Role::Candidate && (status.term, status.vote) == (5, 1);
     ensure!(
         CAMPAIGNS,
-        stands,
+        is_candidate,
         "leader 2 of term 4 sent the follower MsgTimeoutNow; state now: {}",
         peer.describe()
     );
-    let asked = peer.take_messages_of_type(MsgRequestVote);
-    let voters: BTreeSet<PeerId> = asked.iter().map(|request| request.to).collect();
+    let requests = peer.take_messages_of_type(MsgRequestVote);
+    let voters: BTreeSet<PeerId> = requests.iter().map(|request| request.to).collect();
     ensure!(
         CAMPAIGNS,
         voters == [2, 3].into(),
         "the new candidate should request votes from members 2 and 3, but sent {}",
-        msg::describe_all(&asked)
+        msg::describe_all(&requests)
     );
     Ok(())
 }
 
 /// > A peer ignores `MsgTimeoutNow` if the message is from an older term, or if the peer is not a voter.
-const NOT_ANY_MORE: Promise = Promise::new(
+const STALE_TIMEOUT_NOW_IGNORED: Promise = Promise::new(
     "§5.1, thesis §3.10, 3a-membership.md#transfer",
     "MsgTimeoutNow of an older term, or for a peer that is not a member (any more), starts no campaign",
     "a message that comes late would disturb a healthy group",
@@ -355,10 +357,10 @@ pub fn old_or_misdirected_order_is_ignored() -> Check {
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 4, 0))?;
     peer.receive(msg::timeout_now(3, 1, 3))?;
-    let follows = peer.role() == Role::Follower && peer.term() == 4 && peer.status().leader_id == 2;
+    let is_follower = peer.role() == Role::Follower && peer.term() == 4 && peer.status().leader_id == 2;
     ensure!(
-        NOT_ANY_MORE,
-        follows,
+        STALE_TIMEOUT_NOW_IGNORED,
+        is_follower,
         "in term 4, the peer received a MsgTimeoutNow of term 3; state now: {}",
         peer.describe()
     );
@@ -366,14 +368,14 @@ pub fn old_or_misdirected_order_is_ignored() -> Check {
     peer.receive(msg::heartbeat(2, 1, 4, 0))?;
     peer.take_messages();
     peer.receive(msg::timeout_now(2, 1, 4))?;
-    let asked = peer.take_messages_of_type(MsgRequestVote);
-    let quiet = peer.role() == Role::Follower && peer.term() == 4 && asked.is_empty();
+    let requests = peer.take_messages_of_type(MsgRequestVote);
+    let has_not_campaigned = peer.role() == Role::Follower && peer.term() == 4 && requests.is_empty();
     ensure!(
-        NOT_ANY_MORE,
-        quiet,
+        STALE_TIMEOUT_NOW_IGNORED,
+        has_not_campaigned,
         "the receiver 1 is not among the members 2, 3 and 4, and must ignore MsgTimeoutNow; {}; it sent {}",
         peer.describe(),
-        msg::describe_all(&asked)
+        msg::describe_all(&requests)
     );
     Ok(())
 }

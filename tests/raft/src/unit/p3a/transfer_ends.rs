@@ -3,7 +3,7 @@
 use raft::{Config, NONE, Role};
 
 use super::leader;
-use super::members::SMALLER;
+use super::members::SMALLER_QUORUM_COMMITS;
 use crate::unit::fixture::{ELECTION, Mode, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::net::Net;
@@ -12,7 +12,7 @@ use crate::unit::{Check, Convention, Promise, advise, ensure, msg};
 /// > A full election timeout has passed since the request.
 ///
 /// > The leader aborts the transfer, and accepts proposals again.
-const GIVES_UP: Promise = Promise::new(
+const ABORTS_ON_TIMEOUT: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "if a transfer has not finished after an election timeout, the leader aborts it and accepts proposals \
      again",
@@ -40,7 +40,7 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
             peer.receive(msg::heartbeat_ok(2, 1, 1))?;
         }
         ensure!(
-            GIVES_UP,
+            ABORTS_ON_TIMEOUT,
             peer.role() == Role::Leader && peer.term() == 1,
             "no peer campaigned; state now: {}",
             peer.describe()
@@ -48,14 +48,14 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
         let transferee = peer.status().transferee;
         let ticks = 2 * ELECTION;
         ensure!(
-            GIVES_UP,
+            ABORTS_ON_TIMEOUT,
             transferee == NONE,
             "a transfer to follower 3, which does not respond, was requested {ticks} ticks ago; the \
              transfer target is {transferee} (0: none)"
         );
         peer.propose("b")?;
         ensure!(
-            GIVES_UP,
+            ABORTS_ON_TIMEOUT,
             peer.answer.is_ok(),
             "a transfer to follower 3, which does not respond, was requested {ticks} ticks ago; a proposal \
              returned {:?}",
@@ -66,7 +66,7 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
 }
 
 /// > Each transfer gets a full election timeout from its request
-const FULL_TIME: Convention = Convention::new(
+const GETS_FULL_TIMEOUT: Convention = Convention::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "a transfer gets a full election timeout from its start, regardless of the leader's timer \
      at that moment",
@@ -76,26 +76,26 @@ const FULL_TIME: Convention = Convention::new(
 /// Tests that a leader transfer gets a full election timeout, whenever it starts. The test starts a transfer
 /// at every possible value of the leader's timer.
 pub fn hand_over_has_its_full_time() -> Check {
-    for late in 0..2 * ELECTION {
+    for delay_ticks in 0..2 * ELECTION {
         let mut peer = leader(3)?;
         peer.propose("a")?;
         peer.receive(msg::append_ok(2, 1, 1, 2))?;
-        peer.tick(late)?;
+        peer.tick(delay_ticks)?;
         peer.call().transfer_leader(3);
         peer.handle_readys()?;
         peer.tick(ELECTION / 2)?;
         let transferee = peer.status().transferee;
         let name = format!(
-            "a transfer to follower 3 was requested {late} ticks into the term; {} ticks later",
+            "a transfer to follower 3 was requested {delay_ticks} ticks into the term; {} ticks later",
             ELECTION / 2
         );
-        advise!(FULL_TIME, transferee == 3, "{name}, the transfer target is {transferee} (0: none)");
+        advise!(GETS_FULL_TIMEOUT, transferee == 3, "{name}, the transfer target is {transferee} (0: none)");
     }
-    replacing_transfer_has_its_full_time()
+    replacing_transfer_gets_a_full_timeout()
 }
 
 /// Replaces a transfer shortly before it times out.
-fn replacing_transfer_has_its_full_time() -> Check {
+fn replacing_transfer_gets_a_full_timeout() -> Check {
     let (first_ticks, second_ticks) = (ELECTION - 2, ELECTION / 2);
     let mut peer = leader(3)?;
     peer.propose("a")?;
@@ -110,7 +110,7 @@ fn replacing_transfer_has_its_full_time() -> Check {
     }
     let transferee = peer.status().transferee;
     advise!(
-        FULL_TIME,
+        GETS_FULL_TIMEOUT,
         transferee == 3,
         "a transfer to follower 3 replaced one that was {first_ticks} ticks old; {second_ticks} ticks later, \
          the transfer target is {transferee} (0: none) instead of 3"
@@ -119,7 +119,7 @@ fn replacing_transfer_has_its_full_time() -> Check {
 }
 
 /// > A repeated request for the same transferee is ignored, and does not extend the timeout.
-const NO_LONGER: Promise = Promise::new(
+const REPEAT_KEEPS_DEADLINE: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "a repeated request for the same target changes nothing: the transfer still times out at its original \
      deadline",
@@ -133,27 +133,27 @@ pub fn repeated_request_prolongs_nothing() -> Check {
         let mut peer = leader(3)?;
         peer.propose("a")?;
         peer.receive(msg::append_ok(2, 1, 1, 2))?;
-        let mut given_up = false;
+        let mut is_aborted = false;
         for tick in 0..2 * ELECTION {
             if tick % interval == 0 {
                 peer.call().transfer_leader(3);
                 peer.handle_readys()?;
             }
             peer.tick(1)?;
-            given_up |= peer.status().transferee == NONE;
+            is_aborted |= peer.status().transferee == NONE;
         }
         let ticks = 2 * ELECTION;
         let name = format!(
             "a transfer to follower 3, which does not respond, was requested every {interval} ticks for \
              {ticks} ticks"
         );
-        ensure!(NO_LONGER, given_up, "{name}; the transfer never ended");
+        ensure!(REPEAT_KEEPS_DEADLINE, is_aborted, "{name}; the transfer never ended");
     }
     Ok(())
 }
 
 /// > The removal of the transferee aborts the transfer
-const TARGET_GONE: Convention = Convention::new(
+const TARGET_REMOVAL_ABORTS: Convention = Convention::new(
     "thesis §3.10, §4.2, 3a-membership.md#transfer",
     "a transfer is aborted if its target is removed from the group",
     "the leader would reject writes for up to an election timeout, for a transfer that cannot succeed",
@@ -169,14 +169,14 @@ pub fn transfer_ends_when_the_target_is_removed() -> Check {
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let (transferee, members) = (peer.status().transferee, peer.core.conf_state().voters);
     advise!(
-        TARGET_GONE,
+        TARGET_REMOVAL_ABORTS,
         members == [1, 2] && transferee == NONE,
         "the transfer target 3 was removed; the members are {members:?}, and the leader's \
          Status::transferee is {transferee}"
     );
     peer.propose("a")?;
     advise!(
-        TARGET_GONE,
+        TARGET_REMOVAL_ABORTS,
         peer.answer.is_ok(),
         "the transfer target 3 was removed; a proposal returned {:?}",
         peer.answer
@@ -195,7 +195,7 @@ fn removal_of_the_target_commits() -> Check {
     peer.tick(1)?;
     let commit = peer.commit();
     ensure!(
-        SMALLER,
+        SMALLER_QUORUM_COMMITS,
         commit == 3,
         "the transfer target 2 was removed, so leader 1 is the only voter, and it has entry 3; the commit \
          index is {commit} instead of 3"
@@ -204,7 +204,7 @@ fn removal_of_the_target_commits() -> Check {
 }
 
 /// > If it is elected again later, it starts without a transfer.
-const FRESH_START: Promise = Promise::new(
+const NOT_RESUMED_IN_NEW_TERM: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "a re-elected leader does not resume a transfer from an earlier term",
     "the leader would reject writes from the start of its new term",
@@ -220,14 +220,14 @@ pub fn next_leadership_starts_without_a_transfer() -> Check {
     peer.win_election()?;
     let transferee = peer.status().transferee;
     ensure!(
-        FRESH_START,
+        NOT_RESUMED_IN_NEW_TERM,
         transferee == NONE,
         "the leader was re-elected in term 3; it should have no transfer in progress, but its transfer \
          target is {transferee}"
     );
     peer.propose("a")?;
     ensure!(
-        FRESH_START,
+        NOT_RESUMED_IN_NEW_TERM,
         peer.answer.is_ok(),
         "the leader was re-elected in term 3; a proposal returned {:?}",
         peer.answer
@@ -239,7 +239,7 @@ pub fn next_leadership_starts_without_a_transfer() -> Check {
 /// > because its log is up to date and no other peer is campaigning yet.
 ///
 /// > It replicates its log until the transferee has all of it, using a snapshot if necessary.
-const WORKS: Promise = Promise::new(
+const TARGET_BECOMES_LEADER: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
     "in a healthy group the target leads the next term without any timeout, and nothing is lost",
     "moving a leader would cost an outage",
@@ -247,7 +247,7 @@ const WORKS: Promise = Promise::new(
 
 /// > A leader transfer overrides the wait. The transferee campaigns without a pre-vote, and marks its vote
 /// > requests in `context`, so that the voters handle them.
-const OVERRIDES: Promise = Promise::new(
+const OVERRIDES_LEASE: Promise = Promise::new(
     "thesis §4.2.3, 2a-extensions.md#check-quorum",
     "with check-quorum, a transfer's campaign needs no pre-vote, and wins although the voters have just \
      heard from their leader",
@@ -268,7 +268,7 @@ pub fn leadership_moves_to_the_target() -> Check {
 
 fn check_transfer_in_mode(mode: Mode) -> Check {
     let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3).mode(mode)))?;
-    let promise = if mode == Mode::Plain { WORKS } else { OVERRIDES };
+    let promise = if mode == Mode::Plain { TARGET_BECOMES_LEADER } else { OVERRIDES_LEASE };
     net.elect_in_any_mode(1)?;
     net.propose(1, "a")?;
     net.run_heartbeats(1, 1)?;
@@ -277,10 +277,10 @@ fn check_transfer_in_mode(mode: Mode) -> Check {
         net.peer(from).call().transfer_leader(to);
         net.peer(from).handle_readys()?;
         net.settle()?;
-        let moved = net.leaders() == [to] && net.peer(to).term() == term + 1;
+        let is_transferred = net.leaders() == [to] && net.peer(to).term() == term + 1;
         ensure!(
             promise,
-            moved,
+            is_transferred,
             "in mode {mode:?}, member {from} led term {term} and transferred leadership to member {to}; \
              state now: {}",
             net.describe()
@@ -289,7 +289,7 @@ fn check_transfer_in_mode(mode: Mode) -> Check {
         net.run_heartbeats(to, 1)?;
         let transferee = net.peer(to).status().transferee;
         ensure!(
-            WORKS,
+            TARGET_BECOMES_LEADER,
             transferee == NONE,
             "member {to} has just become the leader, and should have no transfer in progress, but its \
              transfer target is {transferee}"
@@ -311,8 +311,12 @@ fn check_transfer_in_mode(mode: Mode) -> Check {
     );
     net.run_heartbeats(3, 2)?;
     for id in 1..=3 {
-        let given = net.applied_data(id);
-        ensure!(WORKS, given == ["a", "b", "b", "b", "c"], "peer {id} applied the commands {given:?}");
+        let applied = net.applied_data(id);
+        ensure!(
+            TARGET_BECOMES_LEADER,
+            applied == ["a", "b", "b", "b", "c"],
+            "peer {id} applied the commands {applied:?}"
+        );
     }
     Ok(())
 }

@@ -52,7 +52,7 @@ const APPLIED: Scoped = Promise::new(
 .needed();
 /// > It is never returned for applying before it has been returned for writing, although both can happen in
 /// > the same `Ready`.
-const WRITTEN_FIRST: Scoped = Promise::new(
+const PERSIST_BEFORE_APPLY: Scoped = Promise::new(
     "2a-rawnode.md#advance",
     "an entry is returned for writing no later than for applying",
     "after a crash, the state machine would be ahead of the log",
@@ -61,14 +61,14 @@ const WRITTEN_FIRST: Scoped = Promise::new(
 /// > The hard state and the soft state have not changed since the start.
 ///
 /// > Nothing is returned for writing, because the log is already on disk.
-const STARTS_QUIETLY: Scoped = Promise::new(
+const FIRST_READY_ONLY_COMMITTED: Scoped = Promise::new(
     "2a-rawnode.md#restart",
     "the first Ready after a start contains only committed entries",
     "the caller would persist and report changes that did not happen",
 )
 .needed();
 /// > It rejects local message types with an error, and changes nothing.
-const LOCAL: Scoped = Promise::new(
+const REJECTS_LOCAL_MESSAGES: Scoped = Promise::new(
     "2a-rawnode.md#step",
     "RawNode::step rejects local message types in every role, whatever their term",
     "a remote peer could make this one campaign or send heartbeats",
@@ -185,8 +185,8 @@ impl Driver {
     }
 
     /// Makes one call, and logs it as "peer 1 `what`". Handles no `Ready`.
-    pub fn call(&mut self, what: &str, input: Input<'_>) -> Check<CallResult> {
-        story::note_at(ID, 0, format!("peer {ID} {what}"));
+    pub fn call(&mut self, description: &str, input: Input<'_>) -> Check<CallResult> {
+        story::note_at(ID, 0, format!("peer {ID} {description}"));
         self.call_unlogged(input)
     }
 
@@ -326,7 +326,7 @@ impl Driver {
         let Some(last) = entries.last() else { return Ok(()) };
         let is_written = self.host.disk().view().term(last.index) == Some(last.term);
         ensure!(
-            WRITTEN_FIRST,
+            PERSIST_BEFORE_APPLY,
             is_written || self.api == CoreApi::Bare,
             "peer {ID} returned {} for applying, but not for writing",
             msg::describe_entries(entries)
@@ -392,7 +392,7 @@ impl Driver {
         if self.api == CoreApi::Raw && self.core().has_ready() {
             let rest = Ready { committed_entries: Vec::new(), ..self.core().clone().ready() };
             ensure!(
-                STARTS_QUIETLY,
+                FIRST_READY_ONLY_COMMITTED,
                 self.has_nothing_new(&rest),
                 "the first Ready of peer {ID} also contains {rest:?}"
             );
@@ -410,7 +410,7 @@ impl Driver {
                 let result = core.step(message.clone());
                 let is_rejected = result.is_err() && core.status() == before && !core.has_ready();
                 ensure!(
-                    LOCAL,
+                    REJECTS_LOCAL_MESSAGES,
                     is_rejected,
                     "step returned {result:?} for {}; before it, {}; after it, {}, and has_ready() is {}",
                     msg::describe(&message),

@@ -17,7 +17,7 @@ use crate::unit::{Check, Convention, Promise, Scoped, advise, ensure};
 
 /// > Adopt that term, become a follower, and then handle the message. If the message is an append, a
 /// > heartbeat or a snapshot, its sender is the new leader. Otherwise the leader is not known yet.
-const HIGHER: Scoped = Promise::new(
+const HIGHER_TERM: Scoped = Promise::new(
     "2a-election.md#terms",
     "a message with a higher term makes its receiver a follower in that term, of the sender if that is a \
      leader",
@@ -28,7 +28,7 @@ const HIGHER: Scoped = Promise::new(
 /// > follower
 ///
 /// > Leader of `term`, or NONE if not known.
-const FOLLOWS: Scoped = Promise::new(
+const FOLLOWS_LEADER: Scoped = Promise::new(
     "2a-election.md#roles, raft::status::Status",
     "a peer that receives a message from the leader of its term follows that leader",
     "the peer would depose the leader, or could not tell clients who leads",
@@ -50,7 +50,7 @@ const KEEPS_ROLE: Scoped = Promise::new(
 /// > be at least as up to date as the voter's (§5.4.1).
 ///
 /// > A peer decides on a request without consulting its membership
-const GRANTS: Scoped = Promise::new(
+const GRANTS_VOTE: Scoped = Promise::new(
     "2a-election.md#votes",
     "a peer that knows no leader grants its vote to the first candidate whose log is up to date",
     "a candidate that should win would lose",
@@ -71,7 +71,7 @@ const CONTEXT: Scoped = Promise::new(
 )
 .needed();
 /// > The peer receives a heartbeat, an append or a snapshot from the leader of the current term.
-const RESTARTS: Scoped = Promise::new(
+const TIMER_RESETS: Scoped = Promise::new(
     "2a-election.md#timers",
     "the election timer restarts on each message from the leader, and at the start of a campaign",
     "the peer would campaign against a leader or a candidate that has had no time",
@@ -79,21 +79,21 @@ const RESTARTS: Scoped = Promise::new(
 .needed();
 /// > By convention the timer also restarts when the peer grants a vote, which gives that candidate time to
 /// > win.
-const VOTED: Convention = Convention::new(
+const GRANT_RESETS_TIMER: Convention = Convention::new(
     "2a-election.md#timers",
     "a peer that grants a vote restarts its election timer",
     "the voter could campaign before the winner has sent its first heartbeat",
 )
 .owned_by("2aa::given_vote_restarts_the_wait");
 /// > The peer stops being the leader.
-const DEPOSED: Scoped = Promise::new(
+const STEP_DOWN_RESETS_TIMER: Scoped = Promise::new(
     "2a-election.md#timers",
     "the election timer restarts when a leader steps down",
     "the old leader could campaign before its successor has sent a heartbeat",
 )
 .owned_by("2aa::new_leader_restarts_the_wait");
 /// > No other message of the current term or an older one may restart it.
-const RUNS_ON: Scoped = Promise::new(
+const TIMER_KEEPS_RUNNING: Scoped = Promise::new(
     "2a-election.md#timers",
     "a response, a rejected vote request or a message of an older term does not restart the election timer",
     "such messages could keep a group without a leader forever",
@@ -110,7 +110,7 @@ const TIMES_OUT: Scoped = Promise::new(
 )
 .needed();
 /// > It is drawn again for each term, and differently by each peer, even if all peers have the same seed.
-const DRAWN: Scoped = Promise::new(
+const TIMEOUT_REDRAWN: Scoped = Promise::new(
     "2a-election.md#timers",
     "the election timeout is drawn again for each term, also if the peer learns of the term from a leader",
     "two followers that once drew the same timeout would split the votes after every failure of a leader",
@@ -118,7 +118,7 @@ const DRAWN: Scoped = Promise::new(
 .owned_by("2aa::timeout_is_random");
 /// > To campaign, a peer enters the next term, votes for itself, and sends a vote request to every other
 /// > voter.
-const ASKS: Scoped = Promise::new(
+const REQUESTS_VOTES: Scoped = Promise::new(
     "2a-election.md#campaign",
     "every campaign enters the next term and asks every other voter",
     "a candidate that could win would not",
@@ -128,7 +128,7 @@ const ASKS: Scoped = Promise::new(
 /// > vote is a majority.
 ///
 /// > A single rejection does not end the campaign while a majority is still possible.
-const WINS: Scoped = Promise::new(
+const MAJORITY_ELECTS: Scoped = Promise::new(
     "2a-election.md#campaign",
     "a candidate wins once a majority of the voters has granted its vote, whatever the other peers respond",
     "the group would have no leader",
@@ -136,14 +136,14 @@ const WINS: Scoped = Promise::new(
 .needed();
 /// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
 /// > local message `MsgBeat`. Only leaders send heartbeats.
-const BEATS: Scoped = Promise::new(
+const SENDS_HEARTBEATS: Scoped = Promise::new(
     "2a-election.md#heartbeats",
     "a leader, and no other peer, sends every other member a heartbeat in each interval and on MsgBeat",
     "followers would campaign against a healthy leader",
 )
 .needed();
 /// > It leads until it sees a higher term, even if it receives no messages.
-const LEADS_ON: Scoped = Promise::new(
+const STAYS_LEADER: Scoped = Promise::new(
     "2a-election.md#roles",
     "without check-quorum, ticks never end a leadership",
     "a short outage of the network would cost an election, although check-quorum is off",
@@ -157,7 +157,7 @@ pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check<Vec<Mess
     peer.step(message)?;
     peer.handle_readys()?;
     let (after, sent, kind) = (peer.status(), peer.take_messages(), message.msg_type());
-    let seen = || format!("now {}; it sent {}", peer.describe(), msg::describe_all(&sent));
+    let describe = || format!("now {}; it sent {}", peer.describe(), msg::describe_all(&sent));
     let responses = || sent.iter().filter(|sent| sent.to == message.from && sent.term == after.term);
     if message.term < before.term {
         return Ok(sent);
@@ -167,38 +167,39 @@ pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check<Vec<Mess
         return Ok(sent);
     }
     let leader = if is_from_leader(kind) { message.from } else { NONE };
-    let follows = (after.term, after.role, after.leader_id) == (message.term, Role::Follower, leader);
+    let is_follower = (after.term, after.role, after.leader_id) == (message.term, Role::Follower, leader);
     if message.term > before.term {
-        ensure!(HIGHER, follows, "{}", seen());
+        ensure!(HIGHER_TERM, is_follower, "{}", describe());
     } else if is_from_leader(kind) {
-        ensure!(FOLLOWS, follows, "{}", seen());
+        ensure!(FOLLOWS_LEADER, is_follower, "{}", describe());
     } else if before.role != Role::Candidate || kind != MsgRequestVoteResponse {
         // A voter may forget the leader until that leader's next message.
         let keeps_leader =
             after.leader_id == before.leader_id || (kind == MsgRequestVote && after.leader_id == NONE);
-        ensure!(KEEPS_ROLE, after.role == before.role && keeps_leader, "{}", seen());
+        ensure!(KEEPS_ROLE, after.role == before.role && keeps_leader, "{}", describe());
     }
     if kind == MsgRequestVote {
         let mut votes = responses().filter(|sent| msg::is(sent, MsgRequestVoteResponse));
         let is_due = deserves_vote(&before, message);
-        ensure!(GRANTS, !is_due || votes.any(|vote| !vote.reject), "{}", seen());
+        ensure!(GRANTS_VOTE, !is_due || votes.any(|vote| !vote.reject), "{}", describe());
     }
     if kind == MsgHeartbeat {
-        let mut beats = responses().filter(|sent| msg::is(sent, MsgHeartbeatResponse)).peekable();
-        ensure!(HEARTBEAT, beats.peek().is_some(), "{}", seen());
+        let mut heartbeat_responses =
+            responses().filter(|sent| msg::is(sent, MsgHeartbeatResponse)).peekable();
+        ensure!(HEARTBEAT, heartbeat_responses.peek().is_some(), "{}", describe());
         ensure!(
             CONTEXT,
-            !Config::EXTENSIONS || beats.any(|beat| beat.context == message.context),
+            !Config::EXTENSIONS || heartbeat_responses.any(|beat| beat.context == message.context),
             "{}",
-            seen()
+            describe()
         );
     }
     Ok(sent)
 }
 
 fn deserves_vote(voter: &Status, request: &Message) -> bool {
-    let is_free = voter.leader_id == NONE && voter.vote == NONE;
-    (request.term > voter.term || is_free) && at(request.index, request.log_term) >= voter.last
+    let can_vote = voter.leader_id == NONE && voter.vote == NONE;
+    (request.term > voter.term || can_vote) && at(request.index, request.log_term) >= voter.last
 }
 
 /// Ticks a copy of `peer` at most `ticks` times, and returns the tick at which it campaigns.
@@ -220,7 +221,7 @@ pub fn check_timer_resets(state: &Driver, messages: &[Message]) -> Check {
     let mut state = state.clone();
     let before = state.status();
     state.tick(timeout - 1)?;
-    ensure!(RESTARTS, state.status().term == before.term, "now {}", state.describe());
+    ensure!(TIMER_RESETS, state.status().term == before.term, "now {}", state.describe());
     messages.iter().try_for_each(|message| {
         state.check_on_copy(|peer| {
             let sent = deliver_and_check(peer, message)?;
@@ -228,21 +229,30 @@ pub fn check_timer_resets(state: &Driver, messages: &[Message]) -> Check {
             let grants = sent.iter().any(|sent| msg::is(sent, MsgRequestVoteResponse) && !sent.reject);
             let is_deposed = before.role == Role::Leader && after.role != Role::Leader;
             let is_new_vote = grants && (after.term, after.vote) != (before.term, before.vote);
-            let hears_leader = is_from_leader(message.msg_type()) && message.term >= before.term;
-            if hears_leader || is_deposed || is_new_vote {
+            let is_leader_message = is_from_leader(message.msg_type()) && message.term >= before.term;
+            if is_leader_message || is_deposed || is_new_vote {
                 let ticks = ticks_until_campaign(peer, timeout - 1);
-                let seen = format!("peer {ID} campaigns {} ticks later", ticks.unwrap_or(0));
-                if hears_leader || is_deposed {
-                    ensure!(if hears_leader { RESTARTS } else { DEPOSED }, ticks.is_none(), "{seen}");
+                let observed = format!("peer {ID} campaigns {} ticks later", ticks.unwrap_or(0));
+                if is_leader_message || is_deposed {
+                    ensure!(
+                        if is_leader_message { TIMER_RESETS } else { STEP_DOWN_RESETS_TIMER },
+                        ticks.is_none(),
+                        "{observed}"
+                    );
                 } else {
-                    advise!(VOTED, ticks.is_none(), "after {}, {seen}", msg::describe(message));
+                    advise!(
+                        GRANT_RESETS_TIMER,
+                        ticks.is_none(),
+                        "after {}, {observed}",
+                        msg::describe(message)
+                    );
                 }
             } else if !grants && after == before && after.role != Role::Leader {
-                let undisturbed = ticks_until_campaign(&state, timeout_ticks_max(timeout));
+                let baseline_ticks = ticks_until_campaign(&state, timeout_ticks_max(timeout));
                 // A peer may draw its timeout again without restarting the timer.
-                let ticks = undisturbed.unwrap_or(0).max(timeout + 2);
+                let ticks = baseline_ticks.unwrap_or(0).max(timeout + 2);
                 ensure!(
-                    RUNS_ON,
+                    TIMER_KEEPS_RUNNING,
                     ticks_until_campaign(peer, ticks).is_some(),
                     "peer {ID} has not campaigned {ticks} ticks later"
                 );
@@ -261,7 +271,11 @@ pub fn check_timeout_varies() -> Check {
         deliver_and_check(&mut peer, &msg::heartbeat(2, ID, term, 0))?;
         timeouts.insert(ticks_until_campaign(&peer, timeout_ticks_max(peer.config.election_ticks) + 1));
     }
-    ensure!(DRAWN, timeouts.len() > 1, "peer {ID} had the same election timeout in all {TERMS} terms");
+    ensure!(
+        TIMEOUT_REDRAWN,
+        timeouts.len() > 1,
+        "peer {ID} had the same election timeout in all {TERMS} terms"
+    );
     Ok(())
 }
 
@@ -277,7 +291,7 @@ pub fn check_ticks_and_local_messages(state: &Driver) -> Check {
         state.check_on_copy(|peer| {
             for _ in 0..2 * election_ticks / heartbeat_ticks {
                 peer.tick(heartbeat_ticks)?;
-                ensure!(LEADS_ON, peer.is_leader(), "now {}", peer.describe());
+                ensure!(STAYS_LEADER, peer.is_leader(), "now {}", peer.describe());
                 if !peer.is_leader() {
                     break;
                 }
@@ -311,7 +325,13 @@ fn check_heartbeats(peer: &mut Driver, is_due: bool) -> Check {
     let (sent, ConfState { voters, learners }) = (peer.take_messages(), peer.core().conf_state());
     for member in voters.into_iter().chain(learners).filter(|&member| member != ID) {
         let is_sent = sent.iter().any(|sent| sent.to == member && msg::is(sent, MsgHeartbeat));
-        ensure!(BEATS, is_sent == is_due, "{}; it sent {}", peer.describe(), msg::describe_all(&sent));
+        ensure!(
+            SENDS_HEARTBEATS,
+            is_sent == is_due,
+            "{}; it sent {}",
+            peer.describe(),
+            msg::describe_all(&sent)
+        );
     }
     Ok(())
 }
@@ -321,15 +341,22 @@ pub fn campaign(peer: &mut Driver) -> Check {
     let term = peer.status().term + 1;
     drop(peer.call("is told to campaign", Input::Campaign)?);
     peer.handle_readys()?;
-    let is_asked = |voter: PeerId| {
+    let has_request_to = |voter: PeerId| {
         voter == ID
             || peer
                 .sent
                 .iter()
                 .any(|sent| msg::is(sent, MsgRequestVote) && (sent.to, sent.term) == (voter, term))
     };
-    let asks = peer.status().term == term && peer.core().conf_state().voters.into_iter().all(is_asked);
-    ensure!(ASKS, asks, "now {}; it sent {}", peer.describe(), msg::describe_all(&peer.sent));
+    let asks_all_voters =
+        peer.status().term == term && peer.core().conf_state().voters.into_iter().all(has_request_to);
+    ensure!(
+        REQUESTS_VOTES,
+        asks_all_voters,
+        "now {}; it sent {}",
+        peer.describe(),
+        msg::describe_all(&peer.sent)
+    );
     Ok(())
 }
 
@@ -344,7 +371,7 @@ pub fn grant_votes(peer: &mut Driver) -> Check {
     for &voter in &voters[1..=voters.len() / 2] {
         peer.step(&msg::grant(voter, ID, term))?;
     }
-    ensure!(WINS, peer.is_leader(), "now {}", peer.describe());
+    ensure!(MAJORITY_ELECTS, peer.is_leader(), "now {}", peer.describe());
     Ok(())
 }
 
@@ -352,9 +379,9 @@ pub fn grant_votes(peer: &mut Driver) -> Check {
 /// The learners respond first, then as many voters reject as can without deciding, and each response is
 /// duplicated.
 pub fn votes_are_counted() -> Check {
-    let mut alone = Setup::bare(ID, 1).learners(&[8, 9]).start()?;
-    alone.campaign()?;
-    ensure!(WINS, alone.role() == Role::Leader, "now {}", alone.describe());
+    let mut single_voter = Setup::bare(ID, 1).learners(&[8, 9]).start()?;
+    single_voter.campaign()?;
+    ensure!(MAJORITY_ELECTS, single_voter.role() == Role::Leader, "now {}", single_voter.describe());
     for (size, learners_reject) in (2..=5).flat_map(|size| [(size, false), (size, true)]) {
         let members = ConfState { voters: (1..=size).collect(), learners: vec![8, 9] };
         let mut peer = Driver::start(CoreApi::Bare, Config::new(ID), Disk::with_conf_state(members))?;
@@ -371,7 +398,7 @@ pub fn votes_are_counted() -> Check {
                     deliver_and_check(&mut peer, &Message { reject, ..msg::grant(from, ID, term) })?;
                 }
             }
-            ensure!(WINS, peer.is_leader(), "now {}", peer.describe());
+            ensure!(MAJORITY_ELECTS, peer.is_leader(), "now {}", peer.describe());
             peer.restart()?;
         }
     }

@@ -12,7 +12,7 @@ use crate::unit::{Check, Convention, Promise, Scoped, advise, ensure, msg};
 
 /// > A follower that has this preceding entry accepts the append. It responds with the last index that this
 /// > message proves to match, which is `index + entries.len()`.
-const ACCEPTS: Scoped = Promise::new(
+const ACCEPTS_MATCHING_APPEND: Scoped = Promise::new(
     "2a-replication.md#append",
     "a follower that has the entry before an append stores and acknowledges the append, even if it is late \
      or duplicated",
@@ -24,7 +24,7 @@ const ACCEPTS: Scoped = Promise::new(
 /// > `index` repeats the `index` of the rejected append.
 ///
 /// > A rejected append changes neither the follower's log nor its commit index.
-const REJECTS: Scoped = Promise::new(
+const REJECTS_MISMATCH: Scoped = Promise::new(
     "2a-replication.md#append, 2a-replication.md#conflicts",
     "a follower that lacks the entry before an append rejects it, and keeps its log and its commit index",
     "the logs would diverge, or the leader could not find where they match",
@@ -58,7 +58,7 @@ const HEARTBEAT_COMMITS: Scoped = Promise::new(
 /// > If its index is at or below the commit index, ignore it, and respond with the commit index.
 ///
 /// > If the snapshot lists this peer neither as a voter nor as a learner, ignore it in the same way.
-const IGNORES: Scoped = Promise::new(
+const IGNORES_STALE_SNAPSHOT: Scoped = Promise::new(
     "2c-snapshots.md#restore",
     "a snapshot that is stale, or that omits its receiver, changes neither the log nor the commit index nor \
      the membership",
@@ -66,7 +66,7 @@ const IGNORES: Scoped = Promise::new(
 )
 .needed();
 /// > Commit up to that entry, and keep the entries after it (§7).
-const KEEPS: Scoped = Promise::new(
+const KEEPS_LATER_ENTRIES: Scoped = Promise::new(
     "2c-snapshots.md#restore",
     "a follower whose log has the snapshot's last entry keeps the later entries, persisted or not",
     "acknowledged entries could be lost",
@@ -84,7 +84,7 @@ const SNAPSHOT_COMMITS: Scoped = Promise::new(
 ///
 /// > Until more entries follow, the snapshot's last entry counts as the last entry of the log, including in
 /// > elections and after a restart.
-const RESTORES: Scoped = Promise::new(
+const RESTORES_SNAPSHOT: Scoped = Promise::new(
     "2c-snapshots.md#restore",
     "any other snapshot replaces the membership and the whole log, including entries that are not persisted \
      yet",
@@ -155,20 +155,27 @@ fn describe(peer: &Driver, responses: &[Message]) -> String {
 
 fn check_append(peer: &Driver, before: &StateBefore, append: &Message, responses: &[Message]) -> Check {
     let (after, end) = (peer.status(), msg::end_of(append));
-    let seen = || describe(peer, responses);
+    let observed = || describe(peer, responses);
     if append.index < before.status.commit {
         // The follower may ignore the entries of such an append, but must not reject it.
         let rejects = responses.iter().any(|response| response.reject);
-        ensure!(ACCEPTS, !rejects && acknowledges(responses, end.min(before.status.commit)), "{}", seen());
+        ensure!(
+            ACCEPTS_MATCHING_APPEND,
+            !rejects && acknowledges(responses, end.min(before.status.commit)),
+            "{}",
+            observed()
+        );
     } else if before.has_matching_entry {
         let is_stored =
             append.entries.iter().all(|entry| peer.core().log_term(entry.index) == Some(entry.term));
-        ensure!(ACCEPTS, is_stored && acknowledges(responses, end), "{}", seen());
-        ensure!(COMMITS, after.commit >= append.commit.min(end), "{}", seen());
+        ensure!(ACCEPTS_MATCHING_APPEND, is_stored && acknowledges(responses, end), "{}", observed());
+        ensure!(COMMITS, after.commit >= append.commit.min(end), "{}", observed());
     } else {
         let is_unchanged = (after.last, after.commit) == (before.status.last, before.status.commit);
         let rejection = responses.iter().find(|response| response.reject && response.index == append.index);
-        let Some(rejection) = rejection.filter(|_| is_unchanged) else { return Err(REJECTS.broken(seen())) };
+        let Some(rejection) = rejection.filter(|_| is_unchanged) else {
+            return Err(REJECTS_MISMATCH.broken(observed()));
+        };
         let (hint, shared) = (rejection.reject_hint, history::last_common_index(append.term, peer));
         // The paper's hint (§5.3) skips all entries of the conflicting term, although some may be shared.
         let term_at = |index| peer.core().log_term(index);
@@ -177,42 +184,44 @@ fn check_append(peer: &Driver, before: &StateBefore, append: &Message, responses
             .take_while(|&index| term_at(index) == term_at(append.index.min(after.last.index)));
         let is_valid = hint + skipped.count() as Index >= shared
             && term_at(hint).is_none_or(|term| term == rejection.log_term);
-        advise!(HINTS, is_valid, "the logs match up to index {shared}; {}", seen());
+        advise!(HINTS, is_valid, "the logs match up to index {shared}; {}", observed());
     }
     Ok(())
 }
 
 fn check_snapshot(peer: &Driver, before: &StateBefore, message: &Message, responses: &[Message]) -> Check {
     let (after, id, members) = (peer.status(), msg::snapshot_id(message), peer.core().conf_state());
-    let listed = message
+    let listed_members = message
         .snapshot
         .iter()
         .find_map(|snapshot| snapshot.metadata.clone()?.conf_state)
         .unwrap_or_default();
-    let seen =
+    let observed =
         || format!("{}; its members are {}", describe(peer, responses), msg::describe_members(&members));
     let log = (after.last, after.commit);
-    if id.index <= before.status.commit || !(listed.voters.contains(&ID) || listed.learners.contains(&ID)) {
+    if id.index <= before.status.commit
+        || !(listed_members.voters.contains(&ID) || listed_members.learners.contains(&ID))
+    {
         ensure!(
-            IGNORES,
+            IGNORES_STALE_SNAPSHOT,
             log == (before.status.last, before.status.commit) && members == before.members,
             "{}",
-            seen()
+            observed()
         );
     } else if before.has_matching_entry {
-        ensure!(KEEPS, after.last == before.status.last, "{}", seen());
-        ensure!(SNAPSHOT_COMMITS, after.commit == id.index, "{}", seen());
+        ensure!(KEEPS_LATER_ENTRIES, after.last == before.status.last, "{}", observed());
+        ensure!(SNAPSHOT_COMMITS, after.commit == id.index, "{}", observed());
     } else {
         // The checker compares the membership, in which the order of the peers does not matter.
         ensure!(
-            RESTORES,
+            RESTORES_SNAPSHOT,
             log == (id, id.index) && after.first_index == id.index + 1,
             "{}; its first index is {}",
-            seen(),
+            observed(),
             after.first_index
         );
     }
-    advise!(ACKNOWLEDGES, acknowledges(responses, after.commit), "{}", seen());
+    advise!(ACKNOWLEDGES, acknowledges(responses, after.commit), "{}", observed());
     Ok(())
 }
 

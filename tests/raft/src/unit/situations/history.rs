@@ -109,23 +109,23 @@ fn leaders(peer: &Driver) -> impl Iterator<Item = &'static Leader> {
 /// Returns appends with no, one and three entries from every position. One is enough for an older term.
 pub fn appends(peer: &Driver) -> Vec<Message> {
     let status = peer.status();
-    let mut all = Vec::new();
+    let mut messages = Vec::new();
     for leader in leaders(peer) {
         let end = (leader.log.len() as Index).min(ADDS_A_LEARNER - 1);
         if leader.term < status.term {
-            all.push(leader.append(3, end, leader.commit));
+            messages.push(leader.append(3, end, leader.commit));
             continue;
         }
         for prev in 0..=end.min(status.last.index + 1) {
-            let mut lasts = [prev, prev + 1, prev + 3].map(|last| last.min(end)).to_vec();
-            lasts.dedup();
-            all.extend(lasts.into_iter().map(|last| leader.append(prev, last, leader.commit)));
+            let mut last_indexes = [prev, prev + 1, prev + 3].map(|last| last.min(end)).to_vec();
+            last_indexes.dedup();
+            messages.extend(last_indexes.into_iter().map(|last| leader.append(prev, last, leader.commit)));
         }
     }
     // An append that later ones have overtaken, with the commit index that the leader had at first.
-    all.push(FOURTH.append(8, 8, SECOND.commit));
-    all.push(FOURTH.append(ADDS_A_LEARNER, ADDS_A_LEARNER + 1, ADDS_A_LEARNER));
-    all
+    messages.push(FOURTH.append(8, 8, SECOND.commit));
+    messages.push(FOURTH.append(ADDS_A_LEARNER, ADDS_A_LEARNER + 1, ADDS_A_LEARNER));
+    messages
 }
 
 /// Returns every fourth of [`appends`]. That step is coprime to their three lengths.
@@ -136,24 +136,28 @@ pub fn some_appends(peer: &Driver) -> Vec<Message> {
 /// Returns snapshots below, inside and beyond the logs.
 pub fn snapshots(peer: &Driver) -> Vec<Message> {
     let is_voter = peer.is_voter(ID);
-    let later = [2, 5, 6, 7, ADDS_A_LEARNER, REMOVES_THE_PEER].map(|index| FOURTH.snapshot(index, is_voter));
-    [SECOND.snapshot(3, is_voter)].into_iter().chain(later).collect()
+    let later_snapshots =
+        [2, 5, 6, 7, ADDS_A_LEARNER, REMOVES_THE_PEER].map(|index| FOURTH.snapshot(index, is_voter));
+    [SECOND.snapshot(3, is_voter)].into_iter().chain(later_snapshots).collect()
 }
 
 /// Returns vote requests for this term and the next, from candidates whose logs end near the log of `peer` or
 /// near its disk.
 pub fn votes(peer: &Driver) -> Vec<Message> {
     let status = peer.status();
-    let ends =
+    let last_indexes =
         [status.last.index.saturating_sub(1), status.last.index, peer.core().storage().view().last_index()];
-    let ends_of =
-        |leader: &'static Leader| ends.map(|index| leader.log_id_at(index.min(leader.log.len() as Index)));
-    let mut lasts: Vec<LogId> = leaders(peer).flat_map(ends_of).collect();
-    lasts.sort_unstable();
-    lasts.dedup();
-    let next = lasts.iter().map(|&last| msg::vote(5, ID, status.term.max(last.term) + 1, last));
-    let current =
-        lasts.iter().filter(|last| last.term < status.term).map(|&last| msg::vote(6, ID, status.term, last));
+    let last_ids_of = |leader: &'static Leader| {
+        last_indexes.map(|index| leader.log_id_at(index.min(leader.log.len() as Index)))
+    };
+    let mut last_ids: Vec<LogId> = leaders(peer).flat_map(last_ids_of).collect();
+    last_ids.sort_unstable();
+    last_ids.dedup();
+    let next = last_ids.iter().map(|&last| msg::vote(5, ID, status.term.max(last.term) + 1, last));
+    let current = last_ids
+        .iter()
+        .filter(|last| last.term < status.term)
+        .map(|&last| msg::vote(6, ID, status.term, last));
     next.chain(current).collect()
 }
 
@@ -165,10 +169,10 @@ pub fn votes_and_heartbeats(peer: &Driver) -> Vec<Message> {
 /// Returns an early and a late heartbeat of each leader.
 pub fn heartbeats(peer: &Driver) -> Vec<Message> {
     let acknowledged = |term| peer.acknowledged.get(&term).copied().unwrap_or(0);
-    let beats = leaders(peer).flat_map(|leader| {
+    let heartbeats = leaders(peer).flat_map(|leader| {
         [2, leader.commit].map(|commit| heartbeat(leader.term, commit.min(acknowledged(leader.term))))
     });
-    beats.collect()
+    heartbeats.collect()
 }
 
 /// Returns a sample of the appends, and all vote requests and heartbeats.
@@ -179,24 +183,24 @@ pub fn sample_messages(peer: &Driver) -> Vec<Message> {
 /// Returns the messages of a group whose logs are empty, from the previous term to the one after the next.
 pub fn election_messages(peer: &Driver) -> Vec<Message> {
     let now = peer.status().term;
-    let mut all = Vec::new();
+    let mut messages = Vec::new();
     for term in now.saturating_sub(1).max(1)..=now + 2 {
-        all.extend([5, NEW_MEMBER].map(|from| msg::vote(from, ID, term, at(0, 0))));
+        messages.extend([5, NEW_MEMBER].map(|from| msg::vote(from, ID, term, at(0, 0))));
         if peer.has_led(term) {
-            all.push(msg::heartbeat_ok(2, ID, term));
+            messages.push(msg::heartbeat_ok(2, ID, term));
         } else {
-            all.push(heartbeat(term, 0));
+            messages.push(heartbeat(term, 0));
         }
         if peer.campaign_terms.contains(&term) {
-            all.push(msg::grant(2, ID, term));
+            messages.push(msg::grant(2, ID, term));
         }
         if peer.campaign_terms.first().is_some_and(|&first| first <= term) {
-            all.push(msg::refuse(7, ID, term));
+            messages.push(msg::refuse(7, ID, term));
         }
         // The response to a heartbeat that the peer sent as the leader of an earlier term.
-        if (1..term).any(|earlier| peer.has_led(earlier)) && !peer.has_led(term) {
-            all.push(msg::append_reject(7, ID, term, 0, at(0, 0)));
+        if (1..term).any(|earlier_term| peer.has_led(earlier_term)) && !peer.has_led(term) {
+            messages.push(msg::append_reject(7, ID, term, 0, at(0, 0)));
         }
     }
-    all
+    messages
 }

@@ -13,14 +13,14 @@ use crate::unit::{Check, Convention, Promise, Scoped, advise, ensure, msg};
 /// > A successful response raises `matched` to the response's `index`
 ///
 /// > `next` is at most the last index plus one.
-const TRACKS: Scoped = Promise::new(
+const TRACKS_PROGRESS: Scoped = Promise::new(
     "2a-replication.md#responses",
     "a member's match index covers its latest acknowledgement, and its next index is within the log",
     "entries would never be committed, or the leader would try to send entries that do not exist",
 )
 .needed();
 /// > By convention `matched` never decreases during a term
-const NEVER_BACK: Convention = Convention::new(
+const MATCH_NEVER_DECREASES: Convention = Convention::new(
     "2a-replication.md#responses",
     "a delayed acknowledgement does not lower the match index",
     "the leader would send entries again that the member has",
@@ -40,7 +40,7 @@ const COMMITS: Scoped = Promise::new(
 ///
 /// > A leader gives each proposed entry, even one without data, the next index and the current term, appends
 /// > it to its log, and sends it to all other members.
-const SENDS: Scoped = Promise::new(
+const SENDS_WITHOUT_TICK: Scoped = Promise::new(
     "2a-replication.md#responses, 2a-replication.md#append",
     "a member that has acknowledged all its appends is sent the next entries without waiting for a tick",
     "every entry would wait for a heartbeat",
@@ -61,7 +61,7 @@ const NO_OP_SENT: Scoped = Promise::new(
 )
 .owned_by("2ab::new_leader_appends_an_empty_entry");
 /// > An append carries the leader's commit index
-const ANNOUNCES: Scoped = Promise::new(
+const APPEND_CARRIES_COMMIT: Scoped = Promise::new(
     "2a-replication.md#commit",
     "every append carries the commit index",
     "the member would apply entries late",
@@ -76,7 +76,7 @@ const RESUMES: Scoped = Promise::new(
 )
 .owned_by("2ab::lost_appends_are_sent_again");
 /// > If the commit index did not change, the leader sends nothing to the other followers.
-const QUIET: Scoped = Promise::new(
+const NO_BROADCAST_WITHOUT_COMMIT: Scoped = Promise::new(
     "2a-replication.md#responses",
     "an acknowledgement that commits nothing causes no message to other followers",
     "the number of messages would grow with the square of the group's size",
@@ -103,7 +103,7 @@ const RETRIES: Scoped = Promise::new(
 )
 .owned_by("2ab::refused_append_is_tried_again_at_once");
 /// > the leader moves `next` back no further than the hint requires
-const NEAR: Scoped = Promise::new(
+const BACKS_UP_TO_HINT: Scoped = Promise::new(
     "2a-replication.md#responses",
     "after a rejection, the leader goes back no further than the hint requires",
     "the leader would send entries again that the member has",
@@ -130,14 +130,14 @@ const WINDOW_BYTES: Scoped = Promise::new(
 .owned_by("2ab::unanswered_bytes_are_limited");
 /// > An append carries at most `max_message_bytes` of entry data, but always at least one entry if there is
 /// > one to send.
-const SIZE: Scoped = Promise::new(
+const MESSAGE_SIZE_LIMIT: Scoped = Promise::new(
     "2a-replication.md#flow-control",
     "an append with several entries carries at most max_message_bytes of data",
     "a message could be too large for the transport",
 )
 .owned_by("2ab::appends_respect_the_byte_limit");
 /// > A follower whose next entry is still in the leader's log gets entries, and never a snapshot.
-const NEEDLESS: Scoped = Promise::new(
+const NO_NEEDLESS_SNAPSHOT: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "a member whose next entry is in the log gets no snapshot",
     "snapshots are by far the largest messages",
@@ -146,14 +146,14 @@ const NEEDLESS: Scoped = Promise::new(
 /// > In this state, the leader sends the follower only heartbeats
 ///
 /// > Delayed responses to earlier appends do not end the state.
-const WAITS: Scoped = Promise::new(
+const PAUSED_DURING_SNAPSHOT: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "until a snapshot is acknowledged or reported, its receiver gets only heartbeats",
     "the follower could reject the appends, and be sent another snapshot",
 )
 .owned_by("2c-raft::one_snapshot_at_a_time");
 /// > The leader continues with the entries after the snapshot.
-const CONTINUES: Scoped = Promise::new(
+const CONTINUES_AFTER_SNAPSHOT: Scoped = Promise::new(
     "2c-snapshots.md#send",
     "once a snapshot has arrived, the receiver's next index is after it",
     "the follower would be sent the snapshot again",
@@ -222,7 +222,11 @@ pub struct Group {
 }
 
 impl Group {
-    pub fn new(leader: Driver, slow: PeerId, models: impl IntoIterator<Item = ModelFollower>) -> Group {
+    pub fn new(
+        leader: Driver,
+        slow_member: PeerId,
+        models: impl IntoIterator<Item = ModelFollower>,
+    ) -> Group {
         let member = |model| Member { model, inbox: Vec::new(), link: Link::default() };
         Group {
             leader,
@@ -230,7 +234,7 @@ impl Group {
             is_pipelining: false,
             is_in_order: true,
             commit: 0,
-            slow_member: slow,
+            slow_member,
         }
     }
 
@@ -267,12 +271,13 @@ impl Group {
         let is_probed =
             |id| self.progress(id).is_some_and(|now| now.paused && now.state == ProgressState::Probe);
         let caught_up = self.members.iter().filter(|member| member.link.acknowledged == last);
-        let due: Vec<PeerId> = caught_up.map(|member| member.model.id).filter(|&id| !is_probed(id)).collect();
+        let expected_receivers: Vec<PeerId> =
+            caught_up.map(|member| member.model.id).filter(|&id| !is_probed(id)).collect();
         if self.leader.propose()?.is_err() || !self.leader.is_leader() {
             return Ok(());
         }
         let sent = self.handle_readys()?;
-        due.into_iter().try_for_each(|id| self.check_sent(&SENDS, id, &sent))
+        expected_receivers.into_iter().try_for_each(|id| self.check_sent(&SENDS_WITHOUT_TICK, id, &sent))
     }
 
     pub fn report_unreachable(&mut self, id: PeerId) -> Check {
@@ -292,8 +297,8 @@ impl Group {
         link.has_snapshot_failed = snapshot.is_some() && status == SnapshotStatus::Failure;
         let delivered = snapshot.filter(|_| status == SnapshotStatus::Finish);
         link.highest_sent_index = link.highest_sent_index.max(delivered.unwrap_or(0));
-        let what = format!("is told that the snapshot for member {id} ended with {status:?}");
-        drop(self.leader.call(&what, Input::ReportSnapshot(id, status))?);
+        let description = format!("is told that the snapshot for member {id} ended with {status:?}");
+        drop(self.leader.call(&description, Input::ReportSnapshot(id, status))?);
         self.handle_readys()?;
         let after = self.progress(id);
         ensure!(
@@ -369,7 +374,7 @@ impl Group {
     ) -> Check {
         let (status, Message { from, index, .. }) = (self.leader.status(), response);
         let is_quiet = status.commit > commit || sent.iter().all(|sent| sent.to == *from);
-        ensure!(QUIET, is_quiet, "peer {ID} sent {}", msg::describe_all(sent));
+        ensure!(NO_BROADCAST_WITHOUT_COMMIT, is_quiet, "peer {ID} sent {}", msg::describe_all(sent));
         // A late acknowledgement below the place that is being probed need not end the probe's pause.
         let is_below_probe =
             |now: ProgressStatus| now.state == ProgressState::Probe && now.paused && *index + 1 < now.next;
@@ -381,7 +386,7 @@ impl Group {
             None if *index > old.acknowledged
                 && (old.highest_sent_index..status.last.index).contains(index) =>
             {
-                self.check_sent(&SENDS, *from, sent)
+                self.check_sent(&SENDS_WITHOUT_TICK, *from, sent)
             }
             _ => Ok(()),
         }
@@ -409,12 +414,12 @@ impl Group {
             };
             let hinted = (0..=response.reject_hint.min(response.index - 1)).rfind(may_match).unwrap_or(0);
             // After pipelining, a leader may go back to its match index, which is at most one window.
-            let is_near = after.next > hinted
+            let is_within_hint = after.next > hinted
                 || before.state != ProgressState::Probe
                 || after.state != ProgressState::Probe;
             ensure!(
-                NEAR,
-                is_near || !self.is_pipelining,
+                BACKS_UP_TO_HINT,
+                is_within_hint || !self.is_pipelining,
                 "the logs may match at index {hinted}, but the progress is {after:?}"
             );
             return self.check_sent(&RETRIES, response.from, sent);
@@ -442,10 +447,10 @@ impl Group {
 
     fn check_replication_continues(&self, id: PeerId, snapshot: Index) -> Check {
         let progress = self.progress(id);
-        let continues = progress.is_none_or(|now| now.next > snapshot);
+        let is_past_snapshot = progress.is_none_or(|now| now.next > snapshot);
         ensure!(
-            CONTINUES,
-            continues,
+            CONTINUES_AFTER_SNAPSHOT,
+            is_past_snapshot,
             "the snapshot is at index {snapshot}, and the progress is {progress:?}"
         );
         Ok(())
@@ -475,26 +480,26 @@ impl Group {
         let (voters, mut stored) = (self.leader.core().conf_state().voters, vec![status.last.index]);
         for Member { model, link, .. } in &self.members {
             let progress = self.leader.core().progress(model.id);
-            let is_right = |now: ProgressStatus| {
+            let is_valid = |now: ProgressStatus| {
                 // The next index has no use while a snapshot is in flight.
                 let is_in_log = (1..=status.last.index + 1).contains(&now.next);
                 (link.last_acknowledged..=link.acknowledged).contains(&now.matched)
                     && (is_in_log || now.state == ProgressState::Snapshot)
             };
             let (id, acknowledged) = (model.id, link.acknowledged);
-            let seen = || {
+            let observed = || {
                 format!("member {id} has acknowledged index {acknowledged}, and its progress is {progress:?}")
             };
-            ensure!(TRACKS, progress.is_some_and(is_right), "{}", seen());
+            ensure!(TRACKS_PROGRESS, progress.is_some_and(is_valid), "{}", observed());
             let matched = progress.map_or(0, |now| now.matched);
-            advise!(NEVER_BACK, matched == acknowledged, "{}", seen());
+            advise!(MATCH_NEVER_DECREASES, matched == acknowledged, "{}", observed());
             self.is_pipelining |= progress.is_some_and(|now| now.state == ProgressState::Replicate);
             stored.extend(voters.contains(&model.id).then_some(matched));
         }
         stored.sort_unstable();
         let index = stored[(stored.len() - 1) / 2];
-        let waits = index > status.commit && self.leader.core().log_term(index) == Some(status.term);
-        ensure!(COMMITS, !waits, "a majority has index {index}; {}", self.leader.describe());
+        let is_committable = index > status.commit && self.leader.core().log_term(index) == Some(status.term);
+        ensure!(COMMITS, !is_committable, "a majority has index {index}; {}", self.leader.describe());
         Ok(())
     }
 
@@ -504,24 +509,24 @@ impl Group {
         let probes = self.is_pipelining
             && self.progress(message.to).is_some_and(|now| now.state == ProgressState::Probe);
         let link = &mut self.members[message.to as usize - 2].link;
-        let seen = || format!("peer {ID} sent {}", msg::describe(message));
+        let observed = || format!("peer {ID} sent {}", msg::describe(message));
         let commit = if msg::is(message, MsgAppend) { self.commit } else { 0 };
         ensure!(
-            ANNOUNCES,
+            APPEND_CARRIES_COMMIT,
             message.commit >= commit,
             "{}, which should carry the commit index {commit}",
-            seen()
+            observed()
         );
         if !is_append_or_snapshot(message) {
             return Ok(());
         }
-        ensure!(WAITS, link.snapshot.is_none(), "{}", seen());
+        ensure!(PAUSED_DURING_SNAPSHOT, link.snapshot.is_none(), "{}", observed());
         if msg::is(message, MsgSnapshot) {
             ensure!(
-                NEEDLESS,
+                NO_NEEDLESS_SNAPSHOT,
                 link.acknowledged + 1 < first_index,
                 "{}, although its log starts at {first_index}",
-                seen()
+                observed()
             );
             let snapshot = Some(msg::snapshot_id(message).index);
             *link = Link {
@@ -539,19 +544,20 @@ impl Group {
         }
         let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
         ensure!(
-            SIZE,
+            MESSAGE_SIZE_LIMIT,
             message.entries.len() == 1 || bytes <= config.max_message_bytes,
             "{}, with {bytes} bytes",
-            seen()
+            observed()
         );
-        let (count, held) = (link.inflight.len(), link.inflight.iter().map(|(_, bytes)| bytes).sum::<u64>());
+        let (count, inflight_bytes) =
+            (link.inflight.len(), link.inflight.iter().map(|(_, bytes)| bytes).sum::<u64>());
         let fits = count < if probes { 1 } else { config.max_inflight_messages };
-        ensure!(WINDOW, fits, "{}, although {count} appends were in flight", seen());
+        ensure!(WINDOW, fits, "{}, although {count} appends were in flight", observed());
         ensure!(
             WINDOW_BYTES,
-            held < config.max_inflight_bytes,
-            "{}, although {held} bytes were in flight",
-            seen()
+            inflight_bytes < config.max_inflight_bytes,
+            "{}, although {inflight_bytes} bytes were in flight",
+            observed()
         );
         link.inflight.push((msg::end_of(message), bytes));
         Ok(())

@@ -15,9 +15,9 @@ use crate::unit::msg::{self, at};
 use crate::unit::{Check, Promise, Scoped, ensure, story};
 
 /// The member that responds promptly. It is a voter, unless the leader is the only one.
-const PROMPT: PeerId = 2;
+const PROMPT_MEMBER: PeerId = 2;
 /// The most heartbeat intervals that a member may need to catch up once nothing is lost.
-const BEATS_MAX: usize = 12;
+const HEARTBEAT_INTERVALS_MAX: usize = 12;
 /// The most round trips of one exchange. No correct leader reaches it with logs as short as these.
 const ROUNDS_MAX: usize = 200;
 
@@ -33,7 +33,7 @@ const CATCHES_UP: Scoped = Promise::new(
 )
 .needed();
 /// > Any response to an append or a heartbeat counts, even a rejection
-const ALIVE: Scoped = Promise::new(
+const RESPONSES_KEEP_LEADER: Scoped = Promise::new(
     "2a-extensions.md#check-quorum",
     "with check-quorum, a leader stays the leader while a majority responds, even if the responses report \
      nothing new",
@@ -113,7 +113,7 @@ struct Run {
 impl Run {
     /// Starts a group of four, of which the first `voters` are voters. The log of member 3 conflicts with the
     /// leader's, and that of member 4 is short.
-    fn start(api: CoreApi, voters: PeerId, slow: PeerId, config: Config) -> Check<Run> {
+    fn start(api: CoreApi, voters: PeerId, slow_member: PeerId, config: Config) -> Check<Run> {
         let log = [1, 1, 1, 3, 3];
         let members = ConfState { voters: (1..=voters).collect(), learners: (voters + 1..=4).collect() };
         let mut disk = Disk::with_conf_state(members);
@@ -125,20 +125,20 @@ impl Run {
             ModelFollower::with_poor_hints(3, &[1, 1, 2, 2, 2, 2]),
             ModelFollower::new(4, &[1]),
         ];
-        Ok(Run { group: Group::new(Driver::start(api, config, disk)?, slow, models) })
+        Ok(Run { group: Group::new(Driver::start(api, config, disk)?, slow_member, models) })
     }
 
     /// Runs `steps`, and calls `check` with all responses so far after each step that affects the leader.
     fn run_steps(mut self, steps: &[Step], check: fn(&Run, &[Message]) -> Check) -> Check {
-        let mut all: Vec<Message> = Vec::new();
+        let mut messages: Vec<Message> = Vec::new();
         for &step in steps {
             for response in self.step(step)? {
-                if !all.contains(&response) {
-                    all.push(response);
+                if !messages.contains(&response) {
+                    messages.push(response);
                 }
             }
             if !matches!(step, Lose | LoseOneAppend | Lag) {
-                check(&self, &all)?;
+                check(&self, &messages)?;
             }
         }
         Ok(())
@@ -146,28 +146,32 @@ impl Run {
 
     /// Carries out `step`, and returns the slow member's responses.
     fn step(&mut self, step: Step) -> Check<Vec<Message>> {
-        let (slow, group) = (self.group.slow_member, &mut self.group);
+        let (slow_member, group) = (self.group.slow_member, &mut self.group);
         match step {
             Elect => group.elect()?,
-            Depose => {
-                group.deliver(&msg::append_reject(PROMPT, ID, group.leader.status().term + 1, 0, at(0, 0)))?
-            }
+            Depose => group.deliver(&msg::append_reject(
+                PROMPT_MEMBER,
+                ID,
+                group.leader.status().term + 1,
+                0,
+                at(0, 0),
+            ))?,
             Restart => group.leader.restart()?,
             Propose(count) => (0..count).try_for_each(|_| group.propose())?,
             Beat => group.run_heartbeat_interval()?,
-            Respond => return self.respond(slow),
-            Delay => return self.handle_inbox(slow),
-            Exchange => return self.exchange(slow, true),
-            Lose => self.drop_messages_to(slow),
+            Respond => return self.respond(slow_member),
+            Delay => return self.handle_inbox(slow_member),
+            Exchange => return self.exchange(slow_member, true),
+            Lose => self.drop_messages_to(slow_member),
             LoseOneAppend => {
-                story::note(format!("the first append to member {slow} is lost"));
-                let inbox = &mut group.member(slow).inbox;
+                story::note(format!("the first append to member {slow_member} is lost"));
+                let inbox = &mut group.member(slow_member).inbox;
                 let first =
                     inbox.iter().position(|sent| msg::is(sent, MsgAppend) && !sent.entries.is_empty());
                 drop(first.map(|first| inbox.remove(first)));
             }
-            Unreachable => group.report_unreachable(slow)?,
-            Compact(kept) => group.leader.compact(group.leader.status().last.index - kept)?,
+            Unreachable => group.report_unreachable(slow_member)?,
+            Compact(kept_entries) => group.leader.compact(group.leader.status().last.index - kept_entries)?,
             Busy(is_busy) => {
                 story::note(format!(
                     "the snapshot of peer {ID} is {}",
@@ -176,15 +180,15 @@ impl Run {
                 group.leader.disk_mut().snapshot_busy = is_busy;
             }
             Lag => group.leader.stop_applying(),
-            Report(status) if group.member(slow).link.snapshot.is_some() => {
-                group.report_snapshot(slow, status)?
+            Report(status) if group.member(slow_member).link.snapshot.is_some() => {
+                group.report_snapshot(slow_member, status)?
             }
             Report(_) => {}
         }
-        if !self.group.member(PROMPT).inbox.is_empty() {
-            story::branch(|| self.exchange(PROMPT, false).map(drop))?;
+        if !self.group.member(PROMPT_MEMBER).inbox.is_empty() {
+            story::branch(|| self.exchange(PROMPT_MEMBER, false).map(drop))?;
             story::note(format!(
-                "member {PROMPT} responds to all its messages; now {}",
+                "member {PROMPT_MEMBER} responds to all its messages; now {}",
                 self.group.leader.describe()
             ));
         }
@@ -244,48 +248,48 @@ impl Run {
 
     /// Loses all messages to the slow member, and checks that heartbeats alone bring it up to date.
     fn check_catch_up(&mut self) -> Check {
-        let slow = self.group.slow_member;
+        let slow_member = self.group.slow_member;
         if !self.group.leader.is_leader() {
             return Ok(());
         }
-        self.drop_messages_to(slow);
+        self.drop_messages_to(slow_member);
         if self.group.leader.core().storage().snapshot_busy {
             self.step(Busy(false))?;
         }
-        if self.group.member(slow).link.snapshot.is_some() {
+        if self.group.member(slow_member).link.snapshot.is_some() {
             self.step(Report(SnapshotStatus::Failure))?;
         }
-        for _ in 0..BEATS_MAX {
+        for _ in 0..HEARTBEAT_INTERVALS_MAX {
             self.step(Beat)?;
-            self.exchange(slow, false)?;
+            self.exchange(slow_member, false)?;
             let last = self.group.leader.status().last;
-            let model = &self.group.member(slow).model;
+            let model = &self.group.member(slow_member).model;
             if (model.last(), model.commit) == (last, last.index) {
                 return Ok(());
             }
         }
-        let (leader, model) = (self.group.leader.describe(), &self.group.member(slow).model);
+        let (leader, model) = (self.group.leader.describe(), &self.group.member(slow_member).model);
         let (last, commit) = (msg::describe_log(&[model.last()]), model.commit);
         Err(CATCHES_UP.broken(format!(
-            "after {BEATS_MAX} heartbeats, the log of member {slow} ends with {last}, and its commit index \
-             is {commit}; {leader}"
+            "after {HEARTBEAT_INTERVALS_MAX} heartbeats, the log of member {slow_member} ends with {last}, \
+             and its commit index is {commit}; {leader}"
         )))
     }
 }
 
 /// Delivers each of `responses` to a copy of `run`, and each possible report about a snapshot.
 fn deliver_late(run: &Run, responses: &[Message]) -> Check {
-    let (slow, term) = (run.group.slow_member, run.group.leader.status().term);
-    let before = run.group.progress(slow);
+    let (slow_member, term) = (run.group.slow_member, run.group.leader.status().term);
+    let before = run.group.progress(slow_member);
     run.check_on_copy(|run| (0..3).try_for_each(|_| run.group.propose()))?;
     run.check_on_copy(Run::check_catch_up)?;
     // The leader drops responses of older terms whatever they contain, so the last few are enough.
-    let older = responses.iter().rev().filter(|response| response.term < term).take(2);
-    for response in responses.iter().filter(|response| response.term >= term).chain(older) {
+    let stale_responses = responses.iter().rev().filter(|response| response.term < term).take(2);
+    for response in responses.iter().filter(|response| response.term >= term).chain(stale_responses) {
         let mut is_new = false;
         run.check_on_copy(|run| {
             run.group.deliver(response)?;
-            is_new = run.group.progress(slow) != before;
+            is_new = run.group.progress(slow_member) != before;
             if is_new {
                 run.group.deliver(response)?;
                 run.group.propose()?;
@@ -302,18 +306,20 @@ fn deliver_late(run: &Run, responses: &[Message]) -> Check {
         }
     }
     run.possible_reports().iter().try_for_each(|&status| {
-        run.check_on_copy(|run| run.group.report_snapshot(slow, status).and_then(|()| run.check_catch_up()))
+        run.check_on_copy(|run| {
+            run.group.report_snapshot(slow_member, status).and_then(|()| run.check_catch_up())
+        })
     })
 }
 
 /// Does what [`deliver_late`] does, without the slow checks that the member then catches up.
 fn deliver_late_briefly(run: &Run, responses: &[Message]) -> Check {
-    let (slow, term) = (run.group.slow_member, run.group.leader.status().term);
-    let before = run.group.progress(slow);
+    let (slow_member, term) = (run.group.slow_member, run.group.leader.status().term);
+    let before = run.group.progress(slow_member);
     responses.iter().filter(|response| response.term == term).try_for_each(|response| {
         run.check_on_copy(|Run { group }| {
             group.deliver(response)?;
-            if group.progress(slow) == before {
+            if group.progress(slow_member) == before {
                 Ok(())
             } else {
                 group.deliver(response).and_then(|()| group.propose())
@@ -336,10 +342,12 @@ fn propose_and_report(run: &Run, _: &[Message]) -> Check {
 fn check_repeated_responses(run: &Run, responses: &[Message]) -> Check {
     let leader = &run.group.leader;
     let (status, Config { election_ticks, heartbeat_ticks, .. }) = (leader.status(), &leader.config);
-    let counts =
+    let counts_as_activity =
         |response: &&Message| matches!(response.msg_type(), MsgAppendResponse | MsgHeartbeatResponse);
-    for response in
-        responses.iter().filter(counts).filter(|response| response.term == status.term && leader.is_leader())
+    for response in responses
+        .iter()
+        .filter(counts_as_activity)
+        .filter(|response| response.term == status.term && leader.is_leader())
     {
         let mut core = leader.core().clone();
         for tick in 0..2 * election_ticks {
@@ -350,7 +358,7 @@ fn check_repeated_responses(run: &Run, responses: &[Message]) -> Check {
         }
         let role = core.status().role;
         ensure!(
-            ALIVE,
+            RESPONSES_KEEP_LEADER,
             role == status.role,
             "peer {ID} then received {} every {heartbeat_ticks} ticks, but became a {role:?}",
             msg::describe(response)
@@ -405,9 +413,9 @@ pub fn owned_in_elections() -> Check {
 /// Part 2ab: the running test's own promises, while a voter or a learner needs entries.
 pub fn owned_in_replication(responses: Responses) -> Check {
     [(4, 3, small_window_config()), (3, 4, byte_window_config())].into_iter().try_for_each(
-        |(voters, slow, config)| {
+        |(voters, slow_member, config)| {
             only_owned(|| {
-                Run::start(CoreApi::Bare, voters, slow, config)?.run_steps(APPENDS, responses.check())
+                Run::start(CoreApi::Bare, voters, slow_member, config)?.run_steps(APPENDS, responses.check())
             })
         },
     )
@@ -415,9 +423,10 @@ pub fn owned_in_replication(responses: Responses) -> Check {
 
 /// Part 2c: the running test's own promises, while a voter or a learner needs snapshots.
 pub fn owned_in_snapshots(responses: Responses) -> Check {
-    [3, 4].into_iter().try_for_each(|slow| {
+    [3, 4].into_iter().try_for_each(|slow_member| {
         only_owned(|| {
-            Run::start(CoreApi::Raw, 3, slow, small_window_config())?.run_steps(SNAPSHOTS, responses.check())
+            Run::start(CoreApi::Raw, 3, slow_member, small_window_config())?
+                .run_steps(SNAPSHOTS, responses.check())
         })
     })
 }
@@ -436,8 +445,8 @@ pub fn responses_of_a_learner() -> Check {
 
 /// Part 2ab: a member catches up after every step, with a sole voter and in a group of three voters.
 pub fn catch_up_in_other_groups() -> Check {
-    [(1, 4), (3, 3)].into_iter().try_for_each(|(voters, slow)| {
-        Run::start(CoreApi::Bare, voters, slow, small_window_config())?
+    [(1, 4), (3, 3)].into_iter().try_for_each(|(voters, slow_member)| {
+        Run::start(CoreApi::Bare, voters, slow_member, small_window_config())?
             .run_steps(APPENDS, |run, _| run.check_on_copy(Run::check_catch_up))
     })
 }

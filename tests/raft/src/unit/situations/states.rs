@@ -89,8 +89,8 @@ impl Condition {
 
 /// Returns the sequences of messages that lead to the states.
 fn message_sequences(logs: Logs, is_voter: bool) -> Vec<Vec<Message>> {
-    let long = || vec![SECOND.append(0, 3, 1), SECOND.append(3, 7, 3)];
-    let then = |more: &[Message]| [&long(), more].concat();
+    let long_log = || vec![SECOND.append(0, 3, 1), SECOND.append(3, 7, 3)];
+    let long_log_then = |extra: &[Message]| [&long_log(), extra].concat();
     let vote = msg::vote(5, ID, 4, at(0, 0));
     match logs {
         Logs::Empty => vec![
@@ -101,20 +101,20 @@ fn message_sequences(logs: Logs, is_voter: bool) -> Vec<Vec<Message>> {
         ],
         Logs::Entries => vec![
             vec![],
-            long(),
-            then(&[THIRD.append(3, 5, 3)]),
-            then(&[FOURTH.append(5, 6, 3)]),
-            then(&[vote]),
-            then(&[THIRD.append(3, 6, 3), FOURTH.append(3, 8, 6)]),
+            long_log(),
+            long_log_then(&[THIRD.append(3, 5, 3)]),
+            long_log_then(&[FOURTH.append(5, 6, 3)]),
+            long_log_then(&[vote]),
+            long_log_then(&[THIRD.append(3, 6, 3), FOURTH.append(3, 8, 6)]),
         ],
         Logs::Snapshots => {
             let snapshot = |index| FOURTH.snapshot(index, is_voter);
             vec![
-                long(),
+                long_log(),
                 vec![SECOND.append(0, 1, 0), SECOND.snapshot(3, is_voter), SECOND.append(3, 7, 3)],
-                then(&[snapshot(6)]),
-                then(&[snapshot(6), FOURTH.append(6, 8, 7)]),
-                then(&[snapshot(7), snapshot(9)]),
+                long_log_then(&[snapshot(6)]),
+                long_log_then(&[snapshot(6), FOURTH.append(6, 8, 7)]),
+                long_log_then(&[snapshot(7), snapshot(9)]),
             ]
         }
     }

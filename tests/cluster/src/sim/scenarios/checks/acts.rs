@@ -35,17 +35,17 @@ enum Phase {
     Chaos,
     /// The faults have ended, or the crashed leader has restarted, and the run waits for the cluster to
     /// converge.
-    Settle,
+    Converge,
     /// The cluster has converged and must serve requests: clients read every key, and each client writes
     /// once.
     Serve,
     /// The run's final fault: the leader loses power and restarts. `leader` is the index of its store, and
-    /// `life` is how often that store had been started before this crash.
-    Fall { leader: usize, life: u64 },
+    /// `incarnation` is how often that store had been started before this crash.
+    Failover { leader: usize, incarnation: u64 },
     /// The last stage before a run ends, in which it waits for the stores to compact their logs.
-    Tidy,
+    AwaitCompaction,
     /// The run has ended.
-    Over,
+    Finished,
 }
 
 /// The progress of a simulated run through its stages. A run injects faults, waits for the cluster to
@@ -123,12 +123,12 @@ impl Phases {
 
     /// Returns whether the run has ended.
     pub fn is_over(&self) -> bool {
-        self.current == Phase::Over
+        self.current == Phase::Finished
     }
 
     /// Returns whether the run may end at any moment, so that no new operation should start.
     pub fn is_closing(&self) -> bool {
-        self.current == Phase::Tidy
+        self.current == Phase::AwaitCompaction
     }
 
     /// Returns whether the faults have ended.
@@ -147,9 +147,9 @@ impl World<'_> {
             Phase::Chaos => {
                 self.heal()?;
                 self.phases.converges_at_us = self.now + GRACE_US;
-                self.enter_phase(Phase::Settle);
+                self.enter_phase(Phase::Converge);
             }
-            Phase::Settle => {
+            Phase::Converge => {
                 if self.now >= self.phases.converges_at_us && self.has_converged() && self.are_clients_idle()
                 {
                     self.queue_final_requests();
@@ -161,13 +161,13 @@ impl World<'_> {
                 }
             }
             Phase::Serve => self.check_requests_served()?,
-            Phase::Fall { leader, life } => self.drive_failover(leader, life),
-            Phase::Tidy => {
+            Phase::Failover { leader, incarnation } => self.drive_failover(leader, incarnation),
+            Phase::AwaitCompaction => {
                 if self.is_cleaned_up() {
-                    self.enter_phase(Phase::Over);
+                    self.enter_phase(Phase::Finished);
                 }
             }
-            Phase::Over => {}
+            Phase::Finished => {}
         }
         if self.phases.is_over() {
             return self.check_end();
@@ -212,8 +212,8 @@ impl World<'_> {
     /// Makes a client scan all keys at regular intervals, while the clients are idle and the cluster has not
     /// converged. Without a scheduler, only a client wakes a hibernating region whose leader has failed.
     fn wake_regions_by_scan(&mut self) {
-        let is_time = self.now.is_multiple_of(WAKE_US);
-        if is_time && self.are_clients_idle() && !self.has_converged() {
+        let is_wake_due = self.now.is_multiple_of(WAKE_US);
+        if is_wake_due && self.are_clients_idle() && !self.has_converged() {
             let keys = self.plan.knobs.store.keys;
             self.add_request(0, Request::Scan { from: 0, to: keys, limit: keys + 1, reverse: false });
         }
@@ -257,7 +257,7 @@ impl World<'_> {
         }
         if self.are_clients_idle() && self.has_converged() {
             if self.phases.has_crashed_leader {
-                self.enter_phase(Phase::Tidy);
+                self.enter_phase(Phase::AwaitCompaction);
             } else if let Some(leader) = self.leader() {
                 self.begin_failover(leader);
             }
@@ -270,13 +270,13 @@ impl World<'_> {
     fn begin_failover(&mut self, leader: usize) {
         self.phases.has_crashed_leader = true;
         self.phases.serving_since_us = u64::MAX;
-        let life = self.stores[leader].incarnation;
+        let incarnation = self.stores[leader].incarnation;
         let calls = self.noise.below(Stream::Fuse, 0, 0, 16);
         self.schedule_power_loss(leader, calls, DOWN_MS);
         for client in 0..self.clients.all.len() {
             self.add_request(client, Request::Put { key: client as u64 % self.plan.knobs.store.keys });
         }
-        self.enter_phase(Phase::Fall { leader, life });
+        self.enter_phase(Phase::Failover { leader, incarnation });
     }
 
     /// Waits for the leader to crash and restart, which is the last fault of a simulated run.
@@ -284,10 +284,10 @@ impl World<'_> {
     /// The leader should lose power while it handles one put from each client. If it is still up when the
     /// puts have completed, or after 100 ms, this function crashes it.
     ///
-    /// `leader` is the index of the leader's store. `life` is how often that store had been started before
-    /// the crash.
-    fn drive_failover(&mut self, leader: usize, life: u64) {
-        if self.stores[leader].incarnation == life && self.stores[leader].is_up() {
+    /// `leader` is the index of the leader's store. `incarnation` is how often that store had been started
+    /// before the crash.
+    fn drive_failover(&mut self, leader: usize, incarnation: u64) {
+        if self.stores[leader].incarnation == incarnation && self.stores[leader].is_up() {
             if self.now > self.phases.progress_timeout.since + 100_000 || self.are_clients_idle() {
                 self.crash_store(leader, true, DOWN_MS);
             }
@@ -295,7 +295,7 @@ impl World<'_> {
         }
         if self.stores[leader].is_up() {
             self.phases.converges_at_us = self.now;
-            self.enter_phase(Phase::Settle);
+            self.enter_phase(Phase::Converge);
         }
     }
 
@@ -307,19 +307,19 @@ impl World<'_> {
     /// Returns whether all logs are compacted and the data of removed regions is deleted.
     fn is_cleaned_up(&self) -> bool {
         let knobs = &self.plan.knobs;
-        let most = knobs.compact_entries.max(knobs.store.log_gc_count_limit) + SPARE_ENTRIES;
+        let entries_max = knobs.compact_entries.max(knobs.store.log_gc_count_limit) + SPARE_ENTRIES;
         // The data of removed regions is deleted in the background.
-        let clears = |store: &Store| {
+        let has_region_work = |store: &Store| {
             self.scheduler.is_some() && store.is_up() && store.is_work_scheduled[Duty::Region as usize]
         };
-        if self.stores.iter().any(clears) {
+        if self.stores.iter().any(has_region_work) {
             return false;
         }
         knobs.store.log_gc_ticks == 0
             || (self.has_converged()
                 && self.all_peer_statuses().all(|peer| {
                     self.is_exempt_from_compaction(&peer)
-                        || peer.raft.last.index <= truncated_index(&peer) + most
+                        || peer.raft.last.index <= truncated_index(&peer) + entries_max
                 }))
     }
 
@@ -368,7 +368,7 @@ impl World<'_> {
             return Ok(());
         }
         if !self.layers.liveness {
-            self.phases.current = Phase::Over;
+            self.phases.current = Phase::Finished;
             return self.check_end();
         }
         let (rule, node, seen) = self.diagnose_stall();
@@ -379,19 +379,19 @@ impl World<'_> {
     fn diagnose_stall(&self) -> (&'static Rule, u64, String) {
         let ms = self.phases.progress_timeout.most_ms();
         let state = self.all_peer_statuses().map(|peer| describe(&peer)).collect::<Vec<_>>().join("; ");
-        let quiet = format!(
+        let stall_text = format!(
             "for {ms} virtual ms, although all stores are running and every message arrives: {state}"
         );
         if let Some(not_converged) = self.why_not_converged() {
             let (rule, node, seen) = not_converged.explain();
-            return (rule, node, format!("{seen} {quiet}{}", self.describe_outlier(&not_converged)));
+            return (rule, node, format!("{seen} {stall_text}{}", self.describe_outlier(&not_converged)));
         }
-        let leads = self.leader().map_or(0, |i| i as u64 + 1);
-        if self.phases.current == Phase::Tidy {
-            return (&laws::COMPACTS, leads, format!("the log is not compacted {quiet}"));
+        let leader_id = self.leader().map_or(0, |i| i as u64 + 1);
+        if self.phases.current == Phase::AwaitCompaction {
+            return (&laws::COMPACTS, leader_id, format!("the log is not compacted {stall_text}"));
         }
         let waiting = self.clients.describe_in_flight().join("; ");
-        (&laws::ANSWERS, leads, format!("{waiting}: no response {quiet}"))
+        (&laws::ANSWERS, leader_id, format!("{waiting}: no response {stall_text}"))
     }
 
     /// Runs the checks that apply at the end of a run.

@@ -34,18 +34,19 @@ impl World<'_> {
     ) -> Result<(), Wrong> {
         let i = node as usize - 1;
         let committed = self.all_peer_statuses().map(|peer| peer.raft.commit).max().unwrap_or(0);
-        let lacks = committed.saturating_sub(self.applied_index_sum(i));
+        let missing_entries = committed.saturating_sub(self.applied_index_sum(i));
         let sent = self.snapshots_sent_to(i, since_ms);
-        let spent = (self.now / 1_000).saturating_sub(since_ms);
-        let held_up = self.peer_status(i, self.region.id).is_none_or(|peer| peer.applying_snapshot);
-        let seen = if lacks > lag_entries || held_up {
+        let elapsed_ms = (self.now / 1_000).saturating_sub(since_ms);
+        let is_unavailable = self.peer_status(i, self.region.id).is_none_or(|peer| peer.applying_snapshot);
+        let seen = if missing_entries > lag_entries || is_unavailable {
             format!(
-                "n{node} has been back for {spent} virtual ms under a write load, and still lacks {lacks} of \
-                 the {committed} committed entries; it was sent {sent} snapshots"
+                "n{node} has been back for {elapsed_ms} virtual ms under a write load, and still lacks \
+                 {missing_entries} of the {committed} committed entries; it was sent {sent} snapshots"
             )
         } else if sent > snapshots_max {
             format!(
-                "n{node} was sent {sent} snapshots within {spent} virtual ms; the limit is {snapshots_max}"
+                "n{node} was sent {sent} snapshots within {elapsed_ms} virtual ms; the limit is \
+                 {snapshots_max}"
             )
         } else {
             return Ok(());
@@ -55,10 +56,11 @@ impl World<'_> {
 
     fn check_served(&self, since_ms: u64, gap_ms: u64, reads: bool) -> Result<(), Wrong> {
         let since = since_ms * 1_000;
-        let answered = self.clients.history.operations.iter();
-        let answered = answered.filter(|done| request::is_write(&done.call) != reads);
-        let answered = answered.filter(|done| matches!(done.outcome, Outcome::Ok(_)));
-        let mut times: Vec<u64> = answered.map(|done| done.returned).filter(|at| *at >= since).collect();
+        let succeeded = self.clients.history.operations.iter();
+        let succeeded = succeeded.filter(|operation| request::is_write(&operation.call) != reads);
+        let succeeded = succeeded.filter(|operation| matches!(operation.outcome, Outcome::Ok(_)));
+        let mut times: Vec<u64> =
+            succeeded.map(|operation| operation.returned).filter(|at| *at >= since).collect();
         times.push(self.now);
         let mut last = since;
         for at in times {
@@ -80,12 +82,12 @@ impl World<'_> {
         let stopped =
             self.stores.iter().find(|store| store.stopped_at.is_some_and(|at| at >= since_ms * 1_000));
         let Some(store) = stopped else { return Ok(()) };
-        let full = self.plan.faults.iter().any(|fault| {
+        let had_full_disk = self.plan.faults.iter().any(|fault| {
             matches!(fault.what, verdict::Fault::Store(StoreFault::FullDisk { node, .. }) if node == store.id)
         });
-        let why = if full { "its disk was full" } else { "nothing had failed" };
+        let cause = if had_full_disk { "its disk was full" } else { "nothing had failed" };
         let seen =
-            format!("n{} stopped at {} virtual ms; {why}", store.id, store.stopped_at.unwrap_or(0) / 1_000);
+            format!("n{} stopped at {} virtual ms; {cause}", store.id, store.stopped_at.unwrap_or(0) / 1_000);
         Err(Violation { rule: &laws::STAYS_UP, node: store.id, seen }.into())
     }
 
@@ -103,7 +105,7 @@ mod tests {
 
     use crate::sim::scenarios::profile::{AWAY, FLOOD, FULL_DISK, SLOW_STORE, StoreTest};
 
-    fn broken(plan: &Plan, test: StoreTest) -> Option<&'static str> {
+    fn violated_rule(plan: &Plan, test: StoreTest) -> Option<&'static str> {
         match test.play(plan, Layers::ALL, false).result {
             Ok(()) => None,
             Err(Wrong::Broken(violation)) => Some(violation.rule.id),
@@ -112,66 +114,69 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_that_is_slow_does_not_serve() {
+    fn slow_majority_violates_the_liveness_requirement() {
         for seed in 0..4 {
             let mut plan = SLOW_STORE.draw_plan(seed);
-            assert_eq!(broken(&plan, SLOW_STORE), None, "seed {seed}: one is slow");
-            let slow = |node| StoreFault::SlowApply { node, wait_ms: 5_000, for_ms: 5_000 };
+            assert_eq!(violated_rule(&plan, SLOW_STORE), None, "seed {seed}: one is slow");
+            let slow_apply = |node| StoreFault::SlowApply { node, wait_ms: 5_000, for_ms: 5_000 };
             plan.faults =
-                (1..=3).map(|node| Timed { at_us: 500_000, what: Fault::Store(slow(node)) }).collect();
-            assert_eq!(broken(&plan, SLOW_STORE), Some("SL6"), "seed {seed}: all are slow");
+                (1..=3).map(|node| Timed { at_us: 500_000, what: Fault::Store(slow_apply(node)) }).collect();
+            assert_eq!(violated_rule(&plan, SLOW_STORE), Some("SL6"), "seed {seed}: all are slow");
         }
     }
 
     #[test]
-    fn a_store_that_is_never_away_needs_no_snapshot_and_one_that_stays_away_lags() {
+    fn catch_up_check_passes_without_faults_and_fails_for_a_partitioned_store() {
         let mut plan = AWAY.draw_plan(0);
         plan.faults.clear();
-        assert_eq!(broken(&plan, AWAY), None);
+        assert_eq!(violated_rule(&plan, AWAY), None);
         let for_ms = plan.knobs.chaos_ms;
         plan.faults = vec![Timed { at_us: 1_000_000, what: Fault::Partition { side: 1, for_ms } }];
-        assert_eq!(broken(&plan, AWAY), Some("SL5"));
+        assert_eq!(violated_rule(&plan, AWAY), Some("SL5"));
     }
 
     #[test]
-    fn a_disk_with_room_stops_nobody_and_a_full_one_stops_who_does_not_look() {
+    fn store_stopped_by_a_full_disk_is_a_violation() {
         let mut plan = FULL_DISK.draw_plan(0);
-        let full = plan.faults[0];
+        let full_disk = plan.faults[0];
         plan.faults.clear();
-        assert_eq!(broken(&plan, FULL_DISK), None);
-        let Fault::Store(StoreFault::FullDisk { node, for_ms, .. }) = full.what else { panic!("{full:?}") };
-        let full = StoreFault::FullDisk { node, room_bytes: 10, for_ms };
-        plan.faults = vec![Timed { at_us: 800_000, what: Fault::Store(full) }];
-        assert_eq!(broken(&plan, FULL_DISK), Some("SC5"), "nothing at all can be written");
+        assert_eq!(violated_rule(&plan, FULL_DISK), None);
+        let Fault::Store(StoreFault::FullDisk { node, for_ms, .. }) = full_disk.what else {
+            panic!("{full_disk:?}")
+        };
+        let full_disk = StoreFault::FullDisk { node, room_bytes: 10, for_ms };
+        plan.faults = vec![Timed { at_us: 800_000, what: Fault::Store(full_disk) }];
+        assert_eq!(violated_rule(&plan, FULL_DISK), Some("SC5"), "nothing at all can be written");
     }
 
     #[test]
-    fn a_budget_that_is_exceeded_is_told() {
+    fn exceeding_the_memory_budget_is_a_violation() {
         let mut plan = FLOOD.draw_plan(0);
         plan.knobs.store.beyond.held_bytes_max = 10_000;
-        assert_eq!(broken(&plan, FLOOD), Some("SB4"));
+        assert_eq!(violated_rule(&plan, FLOOD), Some("SB4"));
     }
 
     #[test]
-    fn it_is_the_limits_that_keep_a_store_up_and_within_its_budget() {
+    fn flood_and_full_disk_runs_fail_without_their_limits() {
         for (test, limit, rule) in
             [(FLOOD, "raft_unapplied_bytes_max", "SB4"), (FULL_DISK, "disk_reserve_bytes", "SC5")]
         {
             let breaks_without = |seed| {
                 let mut plan = test.draw_plan(seed);
-                assert_eq!(broken(&plan, test), None, "seed {seed}, with {limit}");
+                assert_eq!(violated_rule(&plan, test), None, "seed {seed}, with {limit}");
                 plan.knobs.store.beyond.limits.remove(limit);
-                broken(&plan, test) == Some(rule)
+                violated_rule(&plan, test) == Some(rule)
             };
             assert!((0..8).any(breaks_without), "{limit} is never needed");
         }
     }
 
     #[test]
-    fn without_a_log_behind_its_snapshot_nobody_catches_up_under_writes() {
+    fn store_cannot_catch_up_under_writes_if_the_log_limit_is_too_small() {
         let mut plan = AWAY.draw_plan(0);
-        let short = ["raft_log_gc_bytes_limit", "raft_log_bytes_max"].map(|name| (name.to_owned(), 10_000));
-        plan.knobs.store.beyond.limits.extend(short);
-        assert_eq!(broken(&plan, AWAY), Some("SL5"));
+        let small_log_limits =
+            ["raft_log_gc_bytes_limit", "raft_log_bytes_max"].map(|name| (name.to_owned(), 10_000));
+        plan.knobs.store.beyond.limits.extend(small_log_limits);
+        assert_eq!(violated_rule(&plan, AWAY), Some("SL5"));
     }
 }

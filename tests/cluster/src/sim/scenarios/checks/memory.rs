@@ -20,7 +20,7 @@ use crate::sim::world::laws;
 use crate::witness::answer;
 
 /// The interval between measurements of the stores' memory and disk usage, in microseconds.
-const WEIGH_US: u64 = 20_000;
+const MEASURE_INTERVAL_US: u64 = 20_000;
 
 /// The memory and disk space that a store uses for messages, its log and snapshot files, in bytes by
 /// category.
@@ -71,17 +71,17 @@ impl World<'_> {
     /// Measures the bytes that each store holds in messages, its log and snapshot files, and fails the run if
     /// a store exceeds the run's limit.
     pub fn check_memory_usage(&mut self) -> Result<(), Wrong> {
-        self.queue.push(self.now + WEIGH_US, Event::Weigh);
-        let most = self.plan.knobs.store.beyond.held_bytes_max;
+        self.queue.push(self.now + MEASURE_INTERVAL_US, Event::Weigh);
+        let bytes_max = self.plan.knobs.store.beyond.held_bytes_max;
         for i in 0..self.stores.len() {
-            let held = self.memory_usage(i);
-            if held.total_bytes() > most && self.layers.invariants {
+            let usage = self.memory_usage(i);
+            if usage.total_bytes() > bytes_max && self.layers.invariants {
                 let node = i as u64 + 1;
                 let seen = format!(
-                    "n{node} holds {} bytes in messages, logs and snapshot files, but the limit is {most} \
-                     bytes: {}",
-                    held.total_bytes(),
-                    held.describe()
+                    "n{node} holds {} bytes in messages, logs and snapshot files, but the limit is \
+                     {bytes_max} bytes: {}",
+                    usage.total_bytes(),
+                    usage.describe()
                 );
                 return Err(Violation { rule: &laws::HOLDS_LITTLE, node, seen }.into());
             }
@@ -92,32 +92,33 @@ impl World<'_> {
     /// Returns the bytes that store `i` now holds in messages, its log and snapshot files.
     pub fn memory_usage(&mut self, i: usize) -> MemoryUsage {
         let store = &mut self.stores[i];
-        let mut held = MemoryUsage {
+        let mut usage = MemoryUsage {
             in_flight: self.net.bytes_from(i),
             files: answer(|| store.snapshot_dir.bytes()),
             ..MemoryUsage::default()
         };
-        let Some(machine) = &mut store.machine else { return held };
-        (held.mailboxes, held.unapplied) = machine.call(|running| running.router.waiting_bytes());
+        let Some(machine) = &mut store.machine else { return usage };
+        (usage.mailboxes, usage.unapplied) = machine.call(|process| process.router.waiting_bytes());
         let (image, kv) = (machine.raft.image(), machine.kv.image());
-        let marks = |region: u64| {
+        let log_positions = |region: u64| {
             let applied = states::load_apply_state(&kv, region).ok().flatten();
             let state = states::load_raft_state(&image, region).ok().flatten();
-            let commit = state.and_then(|state| state.hard_state).map_or(0, |hard| hard.commit);
+            let commit = state.and_then(|state| state.hard_state).map_or(0, |hard_state| hard_state.commit);
             (applied.map_or(0, |state| state.applied_index), commit)
         };
-        let mut known: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
+        let mut positions_by_region: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         for (key, value) in image.pairs(Cf::Raft) {
             let Some((region, index)) = keys::decode_raft_log_key(key) else { continue };
-            let (applied, commit) = *known.entry(region).or_insert_with(|| marks(region));
+            let (applied, commit) =
+                *positions_by_region.entry(region).or_insert_with(|| log_positions(region));
             let part = match index {
-                index if index <= applied => &mut held.log,
+                index if index <= applied => &mut usage.log,
                 index if index <= commit => continue,
-                _ => &mut held.uncommitted,
+                _ => &mut usage.uncommitted,
             };
             *part += value.len() as u64;
         }
-        held
+        usage
     }
 }
 
@@ -126,9 +127,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_grew_is_named_first() {
-        let held = MemoryUsage { log: 3, unapplied: 9, ..MemoryUsage::default() };
-        assert_eq!(held.total_bytes(), 12);
-        assert!(held.describe().starts_with("unapplied entries 9, applied log entries 3"), "{held:?}");
+    fn memory_description_lists_the_largest_consumer_first() {
+        let usage = MemoryUsage { log: 3, unapplied: 9, ..MemoryUsage::default() };
+        assert_eq!(usage.total_bytes(), 12);
+        assert!(usage.describe().starts_with("unapplied entries 9, applied log entries 3"), "{usage:?}");
     }
 }

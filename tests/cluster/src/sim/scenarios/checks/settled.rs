@@ -51,13 +51,13 @@ impl World<'_> {
         for peer in self.all_peer_statuses() {
             regions.entry(peer.region.id).or_default().push(peer);
         }
-        let (mut found, mut lagging) = (Vec::new(), None);
+        let (mut found_regions, mut lagging) = (Vec::new(), None);
         // Periodic consistency checks keep proposing entries, so the regions are never all idle at once.
-        let compares = self.plan.knobs.store.beyond.limits.contains_key("consistency_check_ticks");
-        let spare = if compares { SPARE_ENTRIES } else { 0 };
+        let checks_consistency = self.plan.knobs.store.beyond.limits.contains_key("consistency_check_ticks");
+        let spare = if checks_consistency { SPARE_ENTRIES } else { 0 };
         for (region_id, peers) in regions {
-            let leading = peers.iter().filter(|peer| peer.raft.role == Role::Leader);
-            let Some(leader) = leading.max_by_key(|peer| peer.raft.term) else {
+            let leader_peers = peers.iter().filter(|peer| peer.raft.role == Role::Leader);
+            let Some(leader) = leader_peers.max_by_key(|peer| peer.raft.term) else {
                 return Some(NotConverged::NoLeader(region_id));
             };
             if let Some(not_converged) = find_disagreement(leader, &peers) {
@@ -65,19 +65,20 @@ impl World<'_> {
             }
             // Logs keep growing a little, so report a lagging peer only if nothing else is wrong.
             lagging = lagging.or_else(|| find_lagging_peer(leader, &peers, spare));
-            found.push(Region::clone(&leader.region));
+            found_regions.push(Region::clone(&leader.region));
         }
-        found.sort_by(|a, b| a.start_key.cmp(&b.start_key));
-        let ends = std::iter::once(&[][..]).chain(found.iter().map(|region| &region.end_key[..]));
-        let starts = found.iter().map(|region| &region.start_key[..]).chain([&[][..]]);
-        if !ends.eq(starts) {
-            return Some(NotConverged::Gap(found));
+        found_regions.sort_by(|a, b| a.start_key.cmp(&b.start_key));
+        let end_keys = std::iter::once(&[][..]).chain(found_regions.iter().map(|region| &region.end_key[..]));
+        let starts = found_regions.iter().map(|region| &region.start_key[..]).chain([&[][..]]);
+        if !end_keys.eq(starts) {
+            return Some(NotConverged::Gap(found_regions));
         }
         let Some(scheduler) = &self.scheduler else { return lagging };
-        let known = scheduler.regions();
-        let is_known =
-            |region: &Region| known.iter().any(|info| info.region == *region && info.leader.is_some());
-        let unknown = found.into_iter().find(|region| !is_known(region));
+        let scheduler_regions = scheduler.regions();
+        let is_known = |region: &Region| {
+            scheduler_regions.iter().any(|info| info.region == *region && info.leader.is_some())
+        };
+        let unknown = found_regions.into_iter().find(|region| !is_known(region));
         unknown.map(|region| NotConverged::Unknown(region.into())).or(lagging)
     }
 
@@ -98,8 +99,9 @@ impl World<'_> {
                     .and_then(|(_, i)| self.peer_status(*i, peer.region.id));
                 let leader = leader.filter(|leader| !is_same_region(&peer.region, &leader.region));
                 leader.map_or(String::new(), |leader| {
-                    let [own, other] = [&peer.region, &leader.region].map(|region| describe_region(region));
-                    format!(". The peer has {own}, but its leader has {other}")
+                    let [peer_region, leader_region] =
+                        [&peer.region, &leader.region].map(|region| describe_region(region));
+                    format!(". The peer has {peer_region}, but its leader has {leader_region}")
                 })
             }
             _ => String::new(),
@@ -108,14 +110,14 @@ impl World<'_> {
 
     /// Checks that replicas with the same applied index hold the same data.
     pub fn check_replicas(&self) -> Result<(), Wrong> {
-        let mut seen: BTreeMap<(u64, u64), usize> = BTreeMap::new();
+        let mut first_replica: BTreeMap<(u64, u64), usize> = BTreeMap::new();
         for i in 0..self.stores.len() {
             let Some(machine) = &self.stores[i].machine else { continue };
             for peer in self.peer_statuses(i).iter().filter(|peer| !peer.applying_snapshot) {
                 // Read the index from kvdb, because a peer learns its applied index only after it is written.
                 let state = states::load_apply_state(&machine.kv.image(), peer.region.id).ok().flatten();
                 let applied = state.unwrap_or_default().applied_index;
-                if let Some(other) = seen.insert((peer.region.id, applied), i) {
+                if let Some(other) = first_replica.insert((peer.region.id, applied), i) {
                     self.check_same_data(&peer.region, applied, other, i)?;
                 }
             }
@@ -127,11 +129,11 @@ impl World<'_> {
         &self,
         region: &Region,
         applied: Index,
-        one: usize,
-        other: usize,
+        first: usize,
+        second: usize,
     ) -> Result<(), Wrong> {
         let image = |i: usize| self.stores[i].machine.as_ref().map(|machine| machine.kv.image());
-        let (Some(left), Some(right)) = (image(one), image(other)) else { return Ok(()) };
+        let (Some(left), Some(right)) = (image(first), image(second)) else { return Ok(()) };
         for cf in Cf::DATA {
             let [mut left, mut right] = [&left, &right].map(|image| {
                 image.pairs(cf).filter(move |(key, _)| check_key_in_region(key, region).is_ok())
@@ -145,8 +147,8 @@ impl World<'_> {
                     let seen = format!(
                         "n{} and n{} have both applied {applied} entries of region {}, but their data \
                          differs in {}: the first has {left:?}, and the second has {right:?}",
-                        one + 1,
-                        other + 1,
+                        first + 1,
+                        second + 1,
                         region.id,
                         cf.name()
                     );
@@ -169,8 +171,8 @@ fn find_disagreement(leader: &PeerStatus, peers: &[PeerStatus]) -> Option<NotCon
             return Some(NotConverged::Strays(peer.clone().into(), leader.peer.store_id));
         }
     }
-    let is_there = |id: u64| peers.iter().any(|peer| peer.peer.id == id);
-    let missing = leader.region.peers.iter().find(|member| !is_there(member.id))?;
+    let exists = |id: u64| peers.iter().any(|peer| peer.peer.id == id);
+    let missing = leader.region.peers.iter().find(|member| !exists(member.id))?;
     Some(NotConverged::Missing(leader.region.id, missing.store_id))
 }
 
@@ -206,12 +208,12 @@ impl NotConverged {
     pub fn explain(&self) -> (&'static Rule, u64, String) {
         match self {
             NotConverged::NoLeader(region) => (&laws::LEADER, 0, format!("region {region} has no leader")),
-            NotConverged::Strays(peer, leads) => {
+            NotConverged::Strays(peer, leader_id) => {
                 let node = peer.peer.store_id;
                 (
                     &laws::LEADER,
                     node,
-                    format!("n{node} does not follow the leader n{leads} ({})", describe(peer)),
+                    format!("n{node} does not follow the leader n{leader_id} ({})", describe(peer)),
                 )
             }
             NotConverged::Lags(peer) => {

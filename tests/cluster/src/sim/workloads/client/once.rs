@@ -12,23 +12,23 @@ use crate::sim::world::reply::Reply;
 impl World<'_> {
     /// Sends `call` to the peer `to`. Returns the client's id in the history, or `None` if no client is idle.
     pub fn send_once(&mut self, to: &PeerStatus, call: Call) -> Option<u64> {
-        let at = self.clients.all.iter().position(|client| client.current_request.is_none())?;
-        let client = &mut self.clients.all[at];
-        client.routing = Routing::new(self.plan, at as u64);
+        let client_index = self.clients.all.iter().position(|client| client.current_request.is_none())?;
+        let client = &mut self.clients.all[client_index];
+        client.routing = Routing::new(self.plan, client_index as u64);
         client.routing.cache.insert(Region::clone(&to.region), Some(to.peer));
         let id = client.history_id;
         // Only `call` is sent. The numbered request matters for compare-and-swaps, which these runs lack.
         let request = ClientRequest { client: id, request: Request::Get { key: 0 }, oddity: Oddity::None };
-        self.begin_call(at, request, call);
-        self.send_attempt(at);
+        self.begin_call(client_index, request, call);
+        self.send_attempt(client_index);
         Some(id)
     }
 
     /// Ends the request of the client at position `at` if it is waiting for a retry.
-    pub fn cancel_retry(&mut self, at: usize) {
-        let current = self.clients.all[at].current_request.as_ref();
+    pub fn cancel_retry(&mut self, client_index: usize) {
+        let current = self.clients.all[client_index].current_request.as_ref();
         if let Some(current) = current.filter(|current| current.attempt.is_none()) {
-            self.on_timeout(at, current.number);
+            self.on_timeout(client_index, current.number);
         }
     }
 
