@@ -328,7 +328,7 @@ impl StoreContext {
         let collector = Collector {
             pd: control.pd(),
             board: self.board.clone(),
-            service: requests.by_way_of(Arc::new(LongReads::new(backend.storage()))),
+            service: requests.with_storage(Arc::new(LongReads::new(backend.storage()))),
             life_ms: self.config.server.version_life_ms,
         };
         tokio::spawn(collector.run(stopping));

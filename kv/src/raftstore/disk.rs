@@ -241,7 +241,7 @@ mod tests {
         }
         let without_reserve = Disk::new(files.clone(), 0);
         files.set_free_bytes(Some(1));
-        without_reserve.look();
+        without_reserve.refresh_usage();
         assert!(without_reserve.has_room(), "no reserve");
     }
 

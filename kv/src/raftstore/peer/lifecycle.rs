@@ -201,11 +201,14 @@ mod tests {
             let stages = [Alive, Leaving, Halted, Ending, Ended, Fading, Destroyed];
             stages.into_iter().filter_map(transition_from).collect::<Vec<_>>()
         };
-        assert_eq!(transitions(Lifecycle::leave), [(Alive, Leaving)]);
+        assert_eq!(transitions(Lifecycle::mark_removed), [(Alive, Leaving)]);
         assert_eq!(transitions(Lifecycle::halt), [(Alive, Halted)]);
-        assert_eq!(transitions(Lifecycle::begin_end), [(Alive, Ending), (Leaving, Ending), (Halted, Ending)]);
+        assert_eq!(
+            transitions(Lifecycle::begin_destroy),
+            [(Alive, Ending), (Leaving, Ending), (Halted, Ending)]
+        );
         assert_eq!(transitions(Lifecycle::on_apply_stopped), [(Ending, Ended)]);
-        assert_eq!(transitions(Lifecycle::fade), [(Ended, Fading)]);
+        assert_eq!(transitions(Lifecycle::on_tombstone_queued), [(Ended, Fading)]);
         assert_eq!(transitions(|lifecycle| _ = lifecycle.maybe_finish_destroy()), [(Fading, Destroyed)]);
     }
 }

@@ -42,7 +42,7 @@ mod tests {
     #[test]
     fn transfer_targets_are_tried_best_first_then_cyclically() {
         let mut targets = TransferTargets::default();
-        assert_eq!([(); 4].map(|()| targets.ask(&[2, 4, 3], |id| id)), [4, 3, 2, 4].map(Some));
-        assert_eq!(targets.ask(&[], |id| id), None);
+        assert_eq!([(); 4].map(|()| targets.pick_next(&[2, 4, 3], |id| id)), [4, 3, 2, 4].map(Some));
+        assert_eq!(targets.pick_next(&[], |id| id), None);
     }
 }

@@ -17,7 +17,7 @@ use crate::control::{describe_operator, list_operators};
 impl Placement for Service {
     async fn set_leaving(&self, request: Request<SetLeavingRequest>) -> Reply<SetLeavingResponse> {
         let SetLeavingRequest { store_id, leaving } = *request.get_ref();
-        let change = if leaving { Cluster::leave } else { Cluster::stay };
+        let change = if leaving { Cluster::decommission } else { Cluster::cancel_decommission };
         self.with_ready_cluster(|cluster, _| change(cluster, store_id)).await?.map_err(rejected)?;
         let progress = if leaving { "has started" } else { "is cancelled" };
         log_change(&request, format_args!("the decommissioning of store {store_id} {progress}"));

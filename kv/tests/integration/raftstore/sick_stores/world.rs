@@ -137,11 +137,11 @@ impl World {
 
     fn start_scheduling(&mut self) {
         match self.case.decision {
-            Decision::Transfer => self.scheduler.tune("balance-leader", Some(1)),
-            Decision::Add => self.scheduler.tune("replicas", Some(4)),
-            Decision::Remove => self.scheduler.tune("replicas", Some(3)),
-            Decision::Drain => self.scheduler.leave(3),
-            Decision::Balance => self.scheduler.tune("balance-region", Some(1)),
+            Decision::Transfer => self.scheduler.override_option("balance-leader", Some(1)),
+            Decision::Add => self.scheduler.override_option("replicas", Some(4)),
+            Decision::Remove => self.scheduler.override_option("replicas", Some(3)),
+            Decision::Drain => self.scheduler.decommission(3),
+            Decision::Balance => self.scheduler.override_option("balance-region", Some(1)),
         }
         .unwrap();
     }
