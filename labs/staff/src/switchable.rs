@@ -17,7 +17,6 @@
 //! path = "raft::election::Raft::handle_request_vote"
 //! find = "self.vote == candidate || can_vote"     # occurs once in the body, ignoring whitespace
 //! replace = "true"
-//! catalogue = "AA-01"                             # its row in the catalogue of student bugs, if it has one
 //!
 //! [[variant.edit]]                                # or [[bug.edit]]: further changes, or all of them
 //! path = "…"                                      # with find and replace
@@ -77,8 +76,7 @@ pub struct Injection {
     /// it is correct.
     #[serde(default, alias = "why_legal")]
     pub misconception: String,
-    /// An optional reference code for this planted bug, such as `AA-01`, or an empty string. It identifies
-    /// the bug in a list of students' mistakes that is kept separately from the bug definitions.
+    /// A label that nothing reads. It is accepted because the entries of earlier releases have it.
     #[serde(default)]
     pub catalogue: String,
     #[serde(default)]
