@@ -7,7 +7,7 @@ use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::store::Store;
 use crate::unit::{Check, Convention, Promise, ensure};
 
-/// > The kind of an error, and its other fields, are those that the doc comments name.
+/// > Each defect of a command has the error that the table of `pre_propose_raft_command` names.
 pub(super) const ERROR_KIND: Convention = Convention::new(
     "2b-store.md#propose",
     "an error has the kind and the fields that the doc comment names, for the first defect if there are \
