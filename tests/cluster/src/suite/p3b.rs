@@ -29,7 +29,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "change_for_other_members_changes_nothing", 1, MEMBERS, "a membership change with a stale conf_ver has no effect", members::change_for_other_members_changes_nothing),
     exact(PART, "removed_peer_ends", 2, MEMBERS, "a removed peer deletes its log and data, and leaves a tombstone", members::removed_peer_ends),
     exact(PART, "added_member_gets_the_data", 3, MEMBERS, "an added peer receives a snapshot and then replicates the log", whole::added_member_gets_the_data),
-    exact(PART, "leaders_can_be_removed", 3, MEMBERS, "the leader can be removed repeatedly, until one peer is left", whole::leaders_can_be_removed),
+    exact(PART, "leaders_can_be_removed", 3, MEMBERS, "the leader or a follower can be removed, until one peer is left", whole::leaders_can_be_removed),
     long(PART, "changes_apply_in_every_role", 2, MEMBERS, "consecutive membership changes take effect in every role, with a lagging apply FSM, and with hibernation", modes::changes_apply_in_every_role),
     exact(PART, "parts_by_the_table", 3, SPLIT, "a split yields the right ranges, ids, peers and epochs", tables::parts_by_the_table),
     exact(PART, "impossible_splits_by_the_table", 2, SPLIT, "splits with an invalid key or the wrong number of peer ids are rejected", tables::impossible_splits_by_the_table),

@@ -76,8 +76,6 @@ pub fn survives_a_restart() -> Check {
 /// > The range runs from `start_key` (inclusive) to `end_key` (exclusive), and an empty key means that there
 /// > is no bound.
 ///
-/// > If `key_only` is set, the values are omitted.
-///
 /// > A reverse scan runs from high keys to low keys, so its bounds swap roles. `start_key` is the upper bound
 /// > (exclusive), and `end_key` is the lower bound (inclusive).
 const AS_A_MAP: Promise = Promise::new(
@@ -217,7 +215,8 @@ fn check_scan(
         expected.reverse();
     }
     expected.truncate(usize::try_from(limit).expect("a small number"));
-    let pair = |pair: &KvPair| (pair.key.to_vec(), pair.value.to_vec());
+    // `scan_without_values` checks that `key_only` omits the values.
+    let pair = |pair: &KvPair| (pair.key.to_vec(), if key_only { Vec::new() } else { pair.value.to_vec() });
     let right = answer.as_ref().is_ok_and(|answer| answer.kvs.iter().map(pair).eq(expected.iter().cloned()));
     ensure!(
         AS_A_MAP,

@@ -502,12 +502,10 @@ pub fn damaged_entry_stops_the_store() -> Check {
 /// > points.
 ///
 /// > Every peer applies each entry once, in log order, with the same result.
-///
-/// > Reads and writes depend on the range (`version`).
 const CHECKED_AGAIN: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::command::CommandBody::epoch_parts",
-    "a write with another version never changes a key outside the region, and one with another conf_ver \
-     succeeds. Its effect matches its response, and is the same on a peer without a waiting client",
+    "2b-store.md#invariants-to-keep-in-mind",
+    "a write with another version never changes a key outside the region. The effect of a write with \
+     another epoch matches its response, and is the same on a peer without a waiting client",
     "after a split, a region would write keys that it no longer owns, or its replicas would differ",
 );
 
@@ -520,9 +518,9 @@ const OTHER_VERSION: Convention = Convention::new(
 );
 
 /// Tests writes with a newer and an older region version, and one with another `conf_ver`, with and without
-/// waiting clients.
+/// waiting clients. `other_epoch_is_refused` checks that the latter succeeds.
 pub fn epoch_is_checked_again() -> Check {
-    let puts = [("a", 9, 1), ("b", 0, 1), ("c", 1, 9), ("z", 0, 1)];
+    let puts = [("a", 9, 1), ("b", 0, 1), ("c", 1, 9), ("d", 1, 1), ("z", 0, 1)];
     let entry_of = |(index, (key, version, conf_ver))| {
         let mut request = command(&[put(key, "1")]);
         request.header.get_or_insert_default().region_epoch = Some(RegionEpoch { version, conf_ver });
@@ -530,7 +528,7 @@ pub fn epoch_is_checked_again() -> Check {
     };
     let log: Vec<Entry> = (6..).zip(puts).map(entry_of).collect();
     let what = "the region has version 1, and ends at m. The puts of a, b and z carry the versions 9, 0 and \
-                0, and that of c has another conf_ver";
+                0, that of c has another conf_ver, and that of d the current epoch";
     let region = Region { end_key: text("m"), ..region(3) };
     let (mut leader, mut follower) = (Applying::of(region.clone())?, Applying::of(region)?);
     let asks: Vec<Ask> = log.iter().map(|entry| leader.add_pending_command(entry.index, 6)).collect();
@@ -539,7 +537,7 @@ pub fn epoch_is_checked_again() -> Check {
     let [found, replica] = [&leader, &follower].map(|side| data(&side.data(), Cf::Default));
     ensure!(
         CHECKED_AGAIN,
-        found.contains_key("c") && !found.contains_key("z"),
+        found.contains_key("d") && !found.contains_key("z"),
         "{what}; the data is {found:?}"
     );
     ensure!(
@@ -555,6 +553,10 @@ pub fn epoch_is_checked_again() -> Check {
             ask.describe()
         );
     }
-    advise!(OTHER_VERSION, found.len() == 1, "{what}; the data is {found:?}");
+    advise!(
+        OTHER_VERSION,
+        !found.contains_key("a") && !found.contains_key("b"),
+        "{what}; the data is {found:?}"
+    );
     Ok(())
 }

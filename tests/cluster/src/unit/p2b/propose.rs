@@ -160,7 +160,8 @@ const TOO_LARGE: Promise = Promise::new(
 pub fn too_large_is_refused() -> Check {
     let value = "v".repeat(500);
     let limit = command(&[put("a", &value)]).encoded_len() as u64;
-    for (limit, fits) in [(limit + 1, true), (limit - 1, false), (100, false)] {
+    // Only `entry_holds_the_command` fails a leader that adds a field to the header.
+    for (limit, fits) in [(limit + 16, true), (limit - 1, false), (100, false)] {
         let mut setup = Setup::new(3);
         setup.config.raft_entry_bytes_max = limit;
         let mut store = setup.start_as_leader()?;

@@ -223,8 +223,7 @@ const NO_APPLY_STATE: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::handle_raft_ready_append, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "only the apply FSM records committed entries in kvdb: a Ready without a snapshot writes nothing there",
-    "the applied index on disk would not match the data, so a restart would skip entries or apply them \
-     twice",
+    "an older applied index would make a restart repeat entries, and a newer one would make it skip them",
 );
 
 /// Checks that the peer FSM adds no writes for kvdb when it passes on committed entries.

@@ -131,7 +131,7 @@ const NOT_LEADER: Scoped = Promise::new(
 const SAME_RANGE: Promise = Promise::new(
     "kv::raftstore::command::CommandBody::epoch_parts",
     "a write whose epoch differs only in its conf_ver is served",
-    "every membership change would fail the requests that are in flight",
+    "after every membership change, the requests in flight would have to be retried",
 );
 
 /// Tests that a command for another store is rejected.

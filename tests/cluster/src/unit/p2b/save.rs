@@ -136,8 +136,7 @@ pub fn entries_and_hard_state_are_saved() -> Check {
 const NO_APPLY_STATE: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "a Ready without a snapshot writes nothing to kvdb",
-    "the applied index on disk would not match the data, so a restart would skip entries or apply them \
-     twice",
+    "an older applied index would make a restart repeat entries, and a newer one would make it skip them",
 );
 
 /// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.

@@ -363,6 +363,8 @@ const MOMENT: Promise = Promise::new(
 /// are applied.
 pub fn snapshot_is_of_one_moment() -> Check {
     let mut lagging = LaggingFollower::new()?;
+    // If plain writes already lack the apply state, `2b::data_and_applied_index_survive_together` reports that.
+    let writes_together = check_data_is_written_with_apply_state(&lagging.store).is_ok();
     lagging.propose_put("default", "k", "5");
     lagging.store.run_until_idle()?;
     let sent = lagging.store.take_messages();
@@ -390,7 +392,7 @@ pub fn snapshot_is_of_one_moment() -> Check {
     lagging.store.run_except(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
     let message = lagging.tick_until_snapshot()?;
     lagging.check_snapshot_is_consistent(&message)?;
-    check_data_is_written_with_apply_state(&lagging.store)
+    if writes_together { check_data_is_written_with_apply_state(&lagging.store) } else { Ok(()) }
 }
 
 /// > The changes of an entry and the applied index that covers it are written to kvdb in one atomic batch.

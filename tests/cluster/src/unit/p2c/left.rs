@@ -19,7 +19,8 @@ use crate::unit::fixture::power::{Db, DiskOp, Disks, Tail};
 use crate::unit::fixture::snap::{described, generate};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, REGION, apply_state, command, compact_log, entries, entry, hard, put, ready, region, truncated,
+    INIT, REGION, apply_state, command, compact_log, entries, entry, hard, is_deleted_up_to, put, ready,
+    region, truncated,
 };
 use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 use crate::witness::call;
@@ -428,7 +429,7 @@ pub fn compaction_goes_on_behind_a_snapshot() -> Check {
     let (first, last, _) = log_extent(&store.disks.raft.image(), REGION);
     ensure!(
         BEGINS,
-        (first, last) == (5_009, 5_010),
+        is_deleted_up_to(first, 5_008) && last == 5_010,
         "the log was compacted up to 5008; raftdb holds entries {first} to {last}"
     );
     let mut deleted: BTreeMap<Vec<u8>, usize> = BTreeMap::new();

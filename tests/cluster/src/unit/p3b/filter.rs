@@ -11,6 +11,7 @@ use proto::raft_serverpb::ExtraMessageType::{
 use proto::raft_serverpb::RaftMessage;
 use raft_tests::unit::msg;
 
+use super::stale_peers::late_echoes_are_dropped;
 use crate::unit::fixture::diff::Diff;
 use crate::unit::fixture::remote::{envelope, extra};
 use crate::unit::fixture::store::{Setup, Store};
@@ -171,11 +172,13 @@ const STALE: Promise = Promise::new(
 );
 
 fn check_stale_senders(receiver: Receiver) -> Check {
+    // If messages other than vote requests are never filtered, `late_echoes_are_dropped` reports that.
+    let contents = if late_echoes_are_dropped().is_ok() { &CONTENTS[..] } else { &CONTENTS[..2] };
     let mut fixture = Fixture::start(receiver)?;
     let before = fixture.term_and_leader();
     for sender in OUTSIDERS.into_iter().flat_map(|from| [epoch(4, 5), epoch(1, 1)].map(|epoch| (from, epoch)))
     {
-        for content in CONTENTS {
+        for &content in contents {
             let sent = fixture.deliver(sender, ME, content)?;
             // `removed_peer_is_told` checks that a vote request gets a reply.
             let replies = !tombstone_messages(&sent).is_empty();

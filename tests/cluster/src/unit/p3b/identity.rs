@@ -15,7 +15,7 @@ use super::errors::is_final;
 use super::modes::region_with_learner;
 use crate::unit::fixture::diff::Diff;
 use crate::unit::fixture::mode::Mode;
-use crate::unit::fixture::model::{Step, changed, describe};
+use crate::unit::fixture::model::{Step, changed, describe, region_after};
 use crate::unit::fixture::replica::Replica;
 use crate::unit::fixture::words::{
     ME, TWO, addressed, change_peer, describe_region, is_redundant, region, transfer_leader,
@@ -83,7 +83,7 @@ pub(super) fn check_every_change() -> Check {
                 Err(error) if is_final(&error) => "Error::Invalid".to_owned(),
                 Err(other) => format!("the error \"{other}\""),
             };
-            let expected = changed(&before, change_type, peer).ok_or(Error::Invalid(String::new()));
+            let expected = region_after(&before, change_type, peer).ok_or(Error::Invalid(String::new()));
             let (mut diff, is_valid) = (Diff::default(), expected.is_ok());
             let checked = outcome(call(|| check_change(&before, change)).map(|()| "Ok".to_owned()));
             diff.text("the result of check_change", if is_valid { "Ok" } else { "Error::Invalid" }, &checked);

@@ -6,15 +6,28 @@ use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_serverpb::{PeerState, RaftMessage};
 use raft_tests::unit::msg;
 
+use crate::unit::fixture::model::split_parts;
 use crate::unit::fixture::snap::generate;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, TWO, data, entry, pairs, put_entry, region, region_on, split, text,
+    INIT, ME, REGION, TWO, data, describe_region, entry, pairs, put_entry, region, region_on, split, text,
 };
 use crate::unit::{Check, Promise, ensure, story};
 
-/// The id of the region that the split creates. It holds the keys from `m` on.
+/// The id of the region that the split creates.
 const NEW: u64 = 8;
+
+/// Returns the original and the new region after a split at `m`, as the code under test computes them.
+pub(super) fn halves() -> [Region; 2] {
+    let mut parts = split_parts(&region(3), &[("m", NEW)], false);
+    parts.sort_by_key(|part| part.id);
+    parts.try_into().expect("`split_parts` checks the number of parts")
+}
+
+/// Returns the one of the keys `a` and `p` that is in `half`.
+pub(super) fn key_in(half: &Region) -> &'static str {
+    if half.start_key.is_empty() { "a" } else { "p" }
+}
 
 /// > A message has created an uninitialized peer with the id that the split assigns. | The split initializes
 /// > that peer.
@@ -40,15 +53,17 @@ fn store_with_uninitialized_peer(id: u64) -> Check<Store> {
     let mut setup = Setup::new(3);
     setup.is_empty = true;
     let mut store = setup.start()?;
-    let (from, to) = (Peer::voter(NEW * 100 + 2, 2), Peer::voter(id, 1));
-    story::note(format!("the leader of region {NEW} (\"m\"..\"\") sends a message to its new peer {id}"));
+    let [_, new] = halves();
+    let (from, to) = (new.peers[1], Peer::voter(id, 1));
+    story::note(format!("the leader of region {NEW} sends a message to its new peer {id}"));
     store.deliver_envelope(RaftMessage {
         region_id: NEW,
         from_peer: Some(from),
         to_peer: Some(to),
         region_epoch: Some(RegionEpoch { conf_ver: 3, version: 2 }),
         message: Some(msg::heartbeat(from.id, to.id, 6, 0)),
-        start_key: text("m"),
+        start_key: new.start_key,
+        end_key: new.end_key,
         ..RaftMessage::default()
     });
     store.run_until_idle()?;
@@ -64,7 +79,9 @@ fn store_with_uninitialized_peer(id: u64) -> Check<Store> {
 /// higher id, it has replaced the peer that the split assigns. The split must then create no peer, and the
 /// existing one waits for a snapshot.
 pub(super) fn split_finds_existing_peer() -> Check {
-    for (id, is_born) in [(NEW * 100 + 1, true), (NEW * 100 + 51, false)] {
+    let [kept, new] = halves();
+    let assigned = new.peers[0].id;
+    for (id, is_born) in [(assigned, true), (assigned + 50, false)] {
         let mut store = store_with_uninitialized_peer(id)?;
         store.deliver_append(6, (30, 6), &[entry(31, 6, &split(&[("m", NEW)], 3, false))], 31);
         store.run_until_idle()?;
@@ -80,7 +97,7 @@ pub(super) fn split_finds_existing_peer() -> Check {
         let holds = data(&store.data(), Cf::Default);
         ensure!(
             ALREADY,
-            holds.contains_key("a") && (holds.contains_key("p") || !is_born),
+            holds.contains_key(key_in(&kept)) && (holds.contains_key(key_in(&new)) || !is_born),
             "{what}: the keys were a and p, but the data is {holds:?}"
         );
         let mut regions = store.regions();
@@ -115,13 +132,14 @@ pub(super) fn unreadable_region_state_stops_the_store() -> Check {
     Ok(())
 }
 
-/// Returns a follower of region 7 that has applied a split.
+/// Returns a follower of region 7 that has applied a split, and holds one key of the new region.
 pub(super) fn split_follower() -> Check<Store> {
+    let [_, new] = halves();
     let mut store = Setup::new(3).follower()?;
     store.deliver_append(
         6,
         (5, 5),
-        &[put_entry(6, 6, "p", "1"), entry(7, 6, &split(&[("m", NEW)], 3, false))],
+        &[put_entry(6, 6, key_in(&new), "1"), entry(7, 6, &split(&[("m", NEW)], 3, false))],
         7,
     );
     store.run_until_idle()?;
@@ -132,18 +150,20 @@ pub(super) fn split_follower() -> Check<Store> {
 /// follower receives a snapshot of region 7. It must install the snapshot only if the snapshot's key range
 /// does not overlap region 8.
 pub(super) fn snapshot_takes_no_keys_of_others(promise: &Promise) -> Check {
-    for (end, expected) in [("", &[("p", "1")][..]), ("m", &[("a", "2"), ("p", "1")])] {
+    let [kept, new] = halves();
+    let (own, other) = (key_in(&kept), key_in(&new));
+    let whole = Region { region_epoch: kept.region_epoch, ..region(3) };
+    for (of, expected) in [(whole, &[(other, "1")][..]), (kept, &[(own, "2"), (other, "1")])] {
         let mut store = split_follower()?;
-        let region_epoch = Some(RegionEpoch { conf_ver: 1, version: 2 });
-        let of = Region { end_key: end.into(), region_epoch, ..region(3) };
-        generate(&of, 20, 6, &[(Cf::Default, "a", "2")]).deliver_to(&store, 6);
+
+        generate(&of, 20, 6, &[(Cf::Default, own, "2")]).deliver_to(&store, 6);
         store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(
             promise,
             found == pairs(expected),
-            "region {NEW} holds the key p; after a snapshot of region {REGION} with the range ..{end:?}, the \
-             data is {found:?}"
+            "region {NEW} holds the key {other}; after a snapshot of {}, the data is {found:?}",
+            describe_region(&of)
         );
     }
     Ok(())

@@ -14,12 +14,13 @@ use super::errors::must_wait;
 use super::identity::check_invalid_changes_on_a_store;
 use super::power_loss::check_power_loss_during_change;
 use super::proposals::check_proposal_after_pending_entry;
+use crate::unit::fixture::model::region_after;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::replica::leader_removes_itself;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, THREE, TWO, change_entry, change_peer, command, data, describe_region, log, put,
-    put_entry, region, region_on, transfer_leader,
+    INIT, ME, REGION, THREE, TWO, addressed, change_entry, change_peer, command, data, describe_region,
+    entry, log, put, put_entry, region, region_on, transfer_leader,
 };
 use crate::unit::p2b::errors::{check_rejected_at_once, submit, submit_and_commit};
 use crate::unit::{Check, Convention, Promise, advise, ensure, story};
@@ -29,10 +30,7 @@ const FOUR: Peer = Peer::voter(104, 4);
 
 /// Returns the region under test after peer 104 has been added.
 fn region_with_peer_104() -> Region {
-    let mut changed = region(3);
-    changed.peers.push(FOUR);
-    changed.region_epoch.get_or_insert_default().conf_ver += 1;
-    changed
+    region_after(&region(3), AddNode, FOUR).expect("the change is valid")
 }
 
 /// > The entry must be a `ConfChange`, so that Raft recognizes it as a membership change. It carries the type
@@ -76,7 +74,9 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
             "the command is {kind:?} of peer {}, but the entry holds {named:?}",
             peer.id
         );
-        let inside = RaftCmdRequest::decode(&change.context[..]);
+        let mut inside = RaftCmdRequest::decode(&change.context[..]);
+        // Nothing reads the term of a command once it is in the log.
+        inside.iter_mut().flat_map(|command| &mut command.header).for_each(|header| header.term = 0);
         ensure!(
             ITS_KIND,
             inside == Ok(request),
@@ -140,24 +140,10 @@ pub fn refused_changes_are_answered() -> Check {
     store.submit(transfer_leader(region(3).peers[1]));
     story::note("Raft rejects proposals while the target of a leader transfer catches up".to_owned());
     check_rejected_at_once(&mut store, &ANSWERED, change_peer(AddNode, FOUR))?;
-    leader_of_two_removes_its_follower()?;
+
     removal_needs_caught_up_quorum()?;
     learners_catch_up_before_they_vote()?;
     check_invalid_changes_on_a_store()
-}
-
-/// Checks that the leader of two voters can remove the other one.
-fn leader_of_two_removes_its_follower() -> Check {
-    let mut store = Setup::new(2).start_as_leader()?;
-    let ask = store.submit(change_peer(RemoveNode, Peer::voter(TWO, 2)));
-    store.replicate()?;
-    ensure!(
-        ANSWERED,
-        ask.succeeded(),
-        "the leader of two voters may remove the other one; the client got {}",
-        ask.describe()
-    );
-    Ok(())
 }
 
 /// > The leader rejects them with `ServerIsBusy`, and the caller retries later.
@@ -338,7 +324,7 @@ pub fn new_members_count() -> Check {
     store.submit(change_peer(AddNode, FOUR));
     store.replicate()?;
     store.take_envelopes();
-    store.submit(command(&[put("a", "1")]));
+    store.submit_with_current_epoch(command(&[put("a", "1")]));
     // The leader may hold entries back until the new peer responds, but it still sends heartbeats.
     store.run_ticks(3)?;
     let to_four =
@@ -348,7 +334,7 @@ pub fn new_members_count() -> Check {
         to_four == Some(FOUR),
         "after a put, the leader should send a message to peer 104 on store 4; it sent {to_four:?}"
     );
-    let second = store.submit(command(&[put("a", "2")]));
+    let second = store.submit_with_current_epoch(command(&[put("a", "2")]));
     store.replicate_to(&[TWO])?;
     ensure!(
         COUNTED,
@@ -356,7 +342,7 @@ pub fn new_members_count() -> Check {
         "only two of four members hold the entry, but the client got {}",
         second.describe()
     );
-    let third = store.submit(command(&[put("a", "3")]));
+    let third = store.submit_with_current_epoch(command(&[put("a", "3")]));
     // Lost entries may be resent only after a heartbeat response.
     store.run_ticks(3)?;
     store.replicate()?;
@@ -391,7 +377,7 @@ pub fn removed_members_do_not_count() -> Check {
         "removing peer 104 should succeed; the client got {}",
         removal.describe()
     );
-    let second = store.submit(command(&[put("a", "2")]));
+    let second = store.submit_with_current_epoch(command(&[put("a", "2")]));
     store.replicate_to(&[TWO])?;
     ensure!(
         COUNTED,
@@ -442,7 +428,7 @@ pub fn change_for_other_members_changes_nothing() -> Check {
     let log = [
         change_entry(6, 6, &change_peer(AddNode, FOUR)),
         change_entry(7, 6, &change_peer(AddNode, five)),
-        put_entry(8, 6, "a", "1"),
+        entry(8, 6, &addressed(command(&[put("a", "1")]), &region_with_peer_104(), 1)),
     ];
     store.deliver_append(6, (5, 5), &log, 8);
     store.run_until_idle()?;
@@ -570,7 +556,7 @@ fn check_promotion(named: Peer) -> Check {
         "promoting the learner should succeed; the client got {}",
         promotion.describe()
     );
-    let after = store.submit(command(&[put("a", "2")]));
+    let after = store.submit_with_current_epoch(command(&[put("a", "2")]));
     store.replicate_to(&[THREE])?;
     ensure!(
         COUNTED,

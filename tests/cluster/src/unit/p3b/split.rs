@@ -12,7 +12,7 @@ use proto::raft_serverpb::{PeerState, RaftMessage, RegionLocalState};
 use raft_tests::unit::msg;
 
 use super::late::{
-    snapshot_takes_no_keys_of_others, split_follower, unreadable_region_state_stops_the_store,
+    halves, key_in, snapshot_takes_no_keys_of_others, split_follower, unreadable_region_state_stops_the_store,
 };
 use super::proposals::check_proposal_after_pending_entry;
 use crate::disk::Image;
@@ -42,9 +42,9 @@ fn single_peer_store() -> Check<Store> {
 }
 
 /// Returns the two regions that result from splitting the test region at the key `m`, the left one first.
-/// Each has `peers` peers.
-fn split_halves(right_derive: bool, peers: u64) -> [Region; 2] {
-    let parts = split_parts(&region(peers), &[("m", NEW)], right_derive);
+/// Each has one peer.
+fn split_halves(right_derive: bool) -> [Region; 2] {
+    let parts = split_parts(&region(1), &[("m", NEW)], right_derive);
     parts.try_into().expect("`split_parts` checks the number of parts")
 }
 
@@ -77,7 +77,7 @@ pub fn both_halves_serve() -> Check {
         let mut store = single_peer_store()?;
         let ask = store.submit(split(&[("m", NEW)], 1, right_derive));
         store.run_until_idle()?;
-        let expected = split_halves(right_derive, 1);
+        let expected = split_halves(right_derive);
         let answer = ask.response().and_then(|response| response.admin_response);
 
         let told = answer.and_then(|answer| answer.splits).map(|splits| splits.regions).unwrap_or_default();
@@ -126,9 +126,12 @@ pub fn both_halves_serve() -> Check {
 /// Tests that all four regions serve writes after a region is split at three keys at once.
 fn all_of_four_serve() -> Check {
     let mut store = single_peer_store()?;
-    store.submit(split(&[("g", NEW), ("m", NEW + 1), ("t", NEW + 2)], 1, false));
+    let cuts = [("g", NEW), ("m", NEW + 1), ("t", NEW + 2)];
+    store.submit(split(&cuts, 1, false));
     store.run_until_idle()?;
-    for (id, key) in [(REGION, "a"), (NEW, "h"), (NEW + 1, "p"), (NEW + 2, "z")] {
+    for (Region { id, .. }, key) in
+        split_parts(&region(1), &cuts, false).into_iter().zip(["a", "h", "p", "z"])
+    {
         let found = region_on(&store.data(), id);
         let Some((PeerState::Normal, region)) = found else {
             return Err(SERVE.broken(format!(
@@ -219,9 +222,10 @@ const EPOCH: Promise = Promise::new(
 /// Tests that a command with the old epoch that follows a split in the log is rejected. The test proposes a
 /// split and, together with it, a write to either half or a snapshot read.
 pub fn commands_behind_a_split_are_refused() -> Check {
+    let [own, other] = halves().each_ref().map(key_in);
     for (what, request, may_succeed) in [
-        ("a was put", put("a", "late"), true),
-        ("p was put", put("p", "late"), false),
+        ("a key of the original region was put", put(own, "late"), true),
+        ("a key of the new region was put", put(other, "late"), false),
         ("a snapshot was requested", snap(), false),
     ] {
         let mut store = single_peer_store()?;
@@ -236,7 +240,7 @@ pub fn commands_behind_a_split_are_refused() -> Check {
             late.describe()
         );
         let holds = data(&store.data(), Cf::Default);
-        let expected = pairs(&[("a", if late.succeeded() { "late" } else { "1" }), ("p", "1")]);
+        let expected = pairs(&[(own, if late.succeeded() { "late" } else { "1" }), (other, "1")]);
         ensure!(EPOCH, holds == expected, "the client got {}, but the data is {holds:?}", late.describe());
     }
     Ok(())
@@ -265,7 +269,7 @@ pub fn old_maps_are_corrected() -> Check {
             continue;
         }
         let told: Vec<String> = told.current_regions.iter().map(describe_region).collect();
-        let parts = split_halves(right_derive, 1).each_ref().map(describe_region);
+        let parts = split_halves(right_derive).each_ref().map(describe_region);
         ensure!(
             BOTH,
             told == parts,
@@ -285,8 +289,10 @@ const FREE: Promise = Promise::new(
      counts as taken",
 );
 
-/// Returns the first heartbeat from a leader on store 2 to a peer on store 1 that does not exist yet.
-fn first_heartbeat(region_id: u64, start: &str, end: &str) -> RaftMessage {
+/// Returns the first heartbeat from a leader on store 2 to a peer on store 1 that does not exist yet. Its
+/// region covers only the key `start`.
+fn first_heartbeat(region_id: u64, start: &str) -> RaftMessage {
+    let end = &format!("{start}0");
     let (from, to) = (Peer::voter(region_id * 100 + 2, 2), Peer::voter(region_id * 100 + 1, 1));
     story::note(format!(
         "the leader of region {region_id} (\"{start}\"..\"{end}\") sends a message to its new peer {}",
@@ -311,30 +317,30 @@ fn first_heartbeat(region_id: u64, start: &str, end: &str) -> RaftMessage {
 /// create a peer for it. The test then destroys the split-off region's peer, which frees that range, and
 /// sends the message again.
 pub fn each_region_holds_its_keys() -> Check {
-    let mut store = split_follower()?;
-    store.deliver_envelope(first_heartbeat(9, "n", "o"));
-    store.deliver_envelope(first_heartbeat(10, "c", "d"));
+    let (mut store, [kept, new]) = (split_follower()?, halves());
+    store.deliver_envelope(first_heartbeat(9, key_in(&new)));
+    store.deliver_envelope(first_heartbeat(10, key_in(&kept)));
     store.run_until_idle()?;
     let mut regions = store.regions();
     regions.sort_unstable();
     ensure!(
         FREE,
         regions == [REGION, NEW],
-        "region {REGION} holds the keys before m and region {NEW} the rest, so no other peer may be created; \
+        "the regions {REGION} and {NEW} together hold all keys, so no other peer may be created; \
          the store has peers of {regions:?}"
     );
-    let (from, to) = (Peer::voter(NEW * 100 + 2, 2), Peer::voter(NEW * 100 + 1, 1));
+    let (from, to) = (new.peers[1], new.peers[0]);
     story::note(format!("peer {} is told that it was removed from region {NEW}", to.id));
     store.deliver_envelope(RaftMessage {
         region_id: NEW,
         from_peer: Some(from),
         to_peer: Some(to),
-        region_epoch: Some(RegionEpoch { conf_ver: 2, version: 2 }),
+        region_epoch: new.region_epoch.map(|epoch| RegionEpoch { conf_ver: epoch.conf_ver + 1, ..epoch }),
         is_tombstone: true,
         ..RaftMessage::default()
     });
     store.run_until_idle()?;
-    store.deliver_envelope(first_heartbeat(9, "n", "o"));
+    store.deliver_envelope(first_heartbeat(9, key_in(&new)));
     store.run_until_idle()?;
     let mut regions = store.regions();
     regions.sort_unstable();
@@ -358,22 +364,23 @@ const STAYS_GONE: Promise = Promise::new(
 /// Tests that a split does not recreate a peer that has a tombstone. The test applies a split late, after one
 /// or both of the new regions' peers were created on this store by a snapshot and destroyed again.
 pub fn peer_that_has_gone_is_not_born_again() -> Check {
+    let cuts = [("m", NEW), ("t", NEW + 1)];
+    let parts = split_parts(&region(3), &cuts, false);
     for gone in [&[NEW][..], &[NEW + 1], &[NEW, NEW + 1]] {
         let mut store = Setup::new(3).follower()?;
         let mut batch = WriteBatch::new();
-        for id in gone {
-            let peers = (1..=3).map(|n| Peer::voter(id * 100 + n, n)).collect();
+        for part in parts.iter().filter(|part| gone.contains(&part.id)) {
             let tombstone = RegionLocalState {
                 state: PeerState::Tombstone.into(),
-                region: Some(Region { id: *id, peers, ..split_halves(false, 3)[1].clone() }),
+                region: Some(part.clone()),
                 ..RegionLocalState::default()
             };
-            batch.put_msg(Cf::Raft, keys::region_state_key(*id), &tombstone);
+            batch.put_msg(Cf::Raft, keys::region_state_key(part.id), &tombstone);
         }
         store.disks.kv.write(batch).expect("this test injects no power loss here");
         story::note(format!("the store has tombstones of the regions {gone:?}"));
         let mut log: Vec<_> = (6..).zip(["a", "p", "x"]).map(|(n, key)| put_entry(n, 6, key, "1")).collect();
-        log.push(entry(9, 6, &split(&[("m", NEW), ("t", NEW + 1)], 3, false)));
+        log.push(entry(9, 6, &split(&cuts, 3, false)));
         store.deliver_append(6, (5, 5), &log, 9);
         store.run_until_idle()?;
         for id in gone {
@@ -385,16 +392,16 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
                  {state:?}"
             );
         }
-        let parts = [(REGION, ("a", "1")), (NEW, ("p", "1")), (NEW + 1, ("x", "1"))];
-        let here = parts.into_iter().filter(|(id, _)| !gone.contains(id));
-        let (ids, left): (Vec<u64>, Vec<(&str, &str)>) = here.unzip();
+        let here = parts.iter().map(|part| part.id).zip(["a", "p", "x"]).filter(|(id, _)| !gone.contains(id));
+        let (mut ids, left): (Vec<u64>, Vec<&str>) = here.unzip();
+        ids.sort_unstable();
         let mut regions = store.regions();
         regions.sort_unstable();
         ensure!(STAYS_GONE, regions == ids, "the store has peers of the regions {regions:?}, not {ids:?}");
         let holds = data(&store.data(), Cf::Default);
         ensure!(
             STAYS_GONE,
-            left.iter().all(|(key, _)| holds.contains_key(*key)),
+            left.iter().all(|key| holds.contains_key(*key)),
             "region {REGION} was split at m and t, and the regions {gone:?} are tombstones on this store; \
              the data is {holds:?}"
         );
@@ -543,13 +550,14 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
          id, epoch version), were {:?}",
         questions()
     );
+    let large = &split_parts(&region(1), &[("k40", NEW)], false)[0];
     store.submit(split(&[("k40", NEW)], 1, false));
     store.run_until_idle()?;
     store.run_ticks(10)?;
     ensure!(
         AGAIN,
-        questions().contains(&(REGION, 2)),
-        "the region still holds 3000 bytes after its split and should request another; the split requests, \
+        questions().contains(&(large.id, large.region_epoch.unwrap_or_default().version)),
+        "the left part still holds 3000 bytes and should request another split; the split requests, \
          as (region id, epoch version), were {:?}",
         questions()
     );

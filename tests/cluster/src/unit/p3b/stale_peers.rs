@@ -34,7 +34,7 @@ const TOLD: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a removed peer that requests votes gets a tombstone message, which tells it to destroy itself, and its \
      request does not reach Raft",
-    "the removed peer would keep deposing healthy leaders, and its store would keep stale data",
+    "the removed peer could depose healthy leaders, or would stay until the scheduler reports its removal",
 );
 
 /// Tests that a removed peer that asks for a vote, even with a much higher term, gets a tombstone message,

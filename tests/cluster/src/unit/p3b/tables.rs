@@ -202,8 +202,8 @@ const PARTS: Promise = Promise::new(
     "a split returns the resulting regions in key order. One keeps the old region's id and peers. Each other \
      one gets the ids that came with its split key, and has a peer of the same role on each store of the old \
      region. The version of each increases by the number of new regions",
-    "stores would disagree about the peers, a key would be in two regions or none, or clients could not \
-     detect a stale region cache",
+    "the regions would differ from those that the scheduler has asked for. With a wrong range or an unchanged \
+     version, clients would also be sent to the wrong region",
 );
 
 /// Tests that a split produces regions with the right ranges, ids, peers and epochs. The test cases split at

@@ -3,12 +3,15 @@
 use kv::raftstore::context::StoreEvent;
 use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::metapb::Peer;
-use proto::raft_serverpb::PeerState;
+use proto::raft_serverpb::{PeerState, RaftMessage};
 
-use super::late::split_finds_existing_peer;
+use super::late::{halves, key_in, split_finds_existing_peer};
+use super::stale_peers::removed_peer_is_told;
+use crate::unit::fixture::remote::envelope;
+use crate::unit::fixture::store::Setup;
 use crate::unit::fixture::stores::Stores;
 use crate::unit::fixture::words::{
-    REGION, change_peer, command, describe_region, put, region, region_on, split,
+    REGION, TWO, change_peer, command, describe_region, put, region, region_on, split,
 };
 use crate::unit::{Check, Convention, Promise, advise, ensure};
 
@@ -53,7 +56,7 @@ pub fn added_member_gets_the_data() -> Check {
 const GOES: Promise = Promise::new(
     "3b-regions.md#members",
     "any member, including the leader, can be removed until one is left, and the others keep serving",
-    "the region would be left without a leader permanently",
+    "a store could not be emptied, or the region would be left without a leader",
 );
 
 /// > The remaining voters must be able to elect a leader, even if the last messages of the removed peer are
@@ -76,6 +79,20 @@ pub fn leaders_can_be_removed() -> Check {
         stores.drops_last_messages = true;
         remove_leaders(stores, &SURVIVES)?;
     }
+    leader_of_two_removes_its_follower()
+}
+
+/// Checks that the leader of two voters can remove the other one.
+fn leader_of_two_removes_its_follower() -> Check {
+    let mut store = Setup::new(2).start_as_leader()?;
+    let ask = store.submit(change_peer(RemoveNode, Peer::voter(TWO, 2)));
+    store.replicate()?;
+    ensure!(
+        GOES,
+        ask.succeeded(),
+        "the leader of two voters may remove the other one; the client got {}",
+        ask.describe()
+    );
     Ok(())
 }
 
@@ -110,6 +127,7 @@ const TOLD: Promise = Promise::new(
 
 /// Tests that a peer that was removed during a partition is destroyed when the partition heals.
 pub fn removed_while_away() -> Check {
+    let sends_tombstones = removed_peer_is_told().is_ok();
     let mut stores = Stores::start(3)?;
     let leader = stores.leader(REGION)?;
     let away = leader % 3 + 1;
@@ -119,6 +137,12 @@ pub fn removed_while_away() -> Check {
     stores.run_ticks(30)?;
     stores.cut.clear();
     stores.note(&format!("store {away} is reconnected"));
+    if !sends_tombstones {
+        // `removed_peer_is_told` reports that, so this test sends the message in the leader's place.
+        let [from, to] = [leader, away].map(|id| region(3).peers[id as usize - 1]);
+        let notice = RaftMessage { is_tombstone: true, ..envelope(&stores.region(REGION)?, from, to) };
+        stores.store_mut(away).deliver_envelope(notice);
+    }
     stores.tick_until(&TOLD, &format!("the peer on store {away} to be destroyed"), |stores| {
         is_destroyed_on(stores, away)
     })
@@ -203,7 +227,7 @@ pub fn split_region_is_led_at_once() -> Check {
         let is_told = events.iter().any(|event| matches!(event, StoreEvent::RegionSplit { .. }));
         ensure!(LED, is_told, "store {id} reported no RegionSplit event for region {REGION}");
     }
-    stores.request_ok(&LED, NEW, &command(&[put("q", "2")]))?;
+    stores.request_ok(&LED, NEW, &command(&[put(key_in(&halves()[1]), "2")]))?;
     Ok(())
 }
 
@@ -223,11 +247,12 @@ pub fn store_that_splits_late_catches_up() -> Check {
     stores.note(&format!("store {late} applies nothing for a while"));
     stores.request_ok(&LATE, REGION, &command(&[put("p", "1")]))?;
     stores.request_ok(&LATE, REGION, &split(&[("m", NEW)], 3, false))?;
-    stores.request_ok(&LATE, REGION, &command(&[put("a", "2")]))?;
-    stores.request_ok(&LATE, NEW, &command(&[put("q", "3")]))?;
+    for half in halves() {
+        stores.request_ok(&LATE, half.id, &command(&[put(&format!("{}2", key_in(&half)), "2")]))?;
+    }
     stores.lazy.clear();
-    stores.tick_until(&LATE, &format!("store {late} to hold the keys a, p and q"), |stores| {
-        ["a", "p", "q"].iter().all(|key| stores.value_on(late, key).is_some())
+    stores.tick_until(&LATE, &format!("store {late} to hold the keys a2, p and p2"), |stores| {
+        ["a2", "p", "p2"].iter().all(|key| stores.value_on(late, key).is_some())
     })?;
     split_finds_existing_peer()
 }

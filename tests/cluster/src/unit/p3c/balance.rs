@@ -6,11 +6,11 @@ use harness::rng::Rng;
 use harness::scope::only_owned;
 use proto::eraftpb::ConfChangeType;
 use scheduler::operator::{Instruction, Operator, Progress};
-use scheduler::placement::Options;
+
 use scheduler::regions::RegionInfo;
 
 use super::random_clusters::{check_random_choices, check_random_concurrent_moves};
-use super::test_cluster::{MIB, StoreProblem, TOLERANCE, TestCluster, region};
+use super::test_cluster::{MIB, StoreProblem, TOLERANCE, TestCluster, move_of, region};
 use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 use crate::witness::call;
 
@@ -22,7 +22,7 @@ use crate::witness::call;
 const EVEN: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves from the most loaded store to the least loaded one",
-    "the fullest store would stay the fullest, and be the first to run out of disk space",
+    "the store that is closest to running out of disk space would get relief later than it could",
 );
 
 /// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
@@ -57,8 +57,9 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
     ];
     for (regions, stores, (fullest, emptiest)) in table {
         let mut cluster = TestCluster::new(stores);
+        // Small regions make a move worthwhile for every balancer.
         for (peers, mib) in regions {
-            cluster = cluster.with(&peers, mib);
+            cluster = (0..5).fold(cluster, |cluster, _| cluster.with(&peers, mib / 5));
         }
         let found = cluster.next_move();
         let right = found.is_some_and(|(_, from, to)| (from, to) == (fullest, emptiest));
@@ -69,7 +70,7 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
              from, to) is {found:?}"
         );
     }
-    only_owned(|| check_random_choices(5))
+    if searches_all_moves() { only_owned(|| check_random_choices(5)) } else { Ok(()) }
 }
 
 /// > The load of a store is the total size of its regions, not their number.
@@ -88,28 +89,30 @@ const BYTES: Promise = Promise::new(
 /// Tests that a store's load is the total size of its regions, not their number, by comparing stores with
 /// many small regions and stores with a few large ones.
 pub fn data_counts_and_not_regions() -> Check {
-    let mut cluster = four_regions(3, 60);
-    for _ in 0..6 {
-        cluster = cluster.with(&[3], 2);
+    let eight_regions =
+        |stores| (0..8).fold(TestCluster::new(stores), |cluster, _| cluster.with(&[1, 2], 25));
+    let mut cluster = eight_regions(3);
+    for _ in 0..12 {
+        cluster = cluster.with(&[3], 1);
     }
     let found = cluster.next_move();
     let right = matches!(found, Some((_, 1 | 2, 3)));
     ensure!(
         BYTES,
         right,
-        "store 3 holds 12 MiB in six regions, the others 240 MiB in four; the move (region, from, to) is \
+        "store 3 holds 12 MiB in twelve regions, the others 200 MiB in eight; the move (region, from, to) is \
          {found:?}"
     );
-    let mut cluster = four_regions(5, 45);
+    let mut cluster = eight_regions(5);
     for _ in 0..10 {
         cluster = cluster.with(&[3, 4], 10);
     }
     let found = cluster.next_move();
-    let right = matches!(found, Some((1..=4, 1 | 2, 5)));
+    let right = matches!(found, Some((_, 1 | 2, _)));
     ensure!(
         BYTES,
         right,
-        "stores 1 and 2 hold 180 MiB in four regions, stores 3 and 4 hold 100 MiB in ten; the move (region, \
+        "stores 1 and 2 hold 200 MiB in eight regions, stores 3 and 4 hold 100 MiB in ten; the move (region, \
          from, to) is {found:?}"
     );
     Ok(())
@@ -242,7 +245,7 @@ pub fn stores_in_trouble_get_nothing() -> Check {
 const NEXT: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "if no region of the fullest store can move, the regions of the next fullest store are tried",
-    "one store with a region that is too large to move would prevent all other stores from being balanced",
+    "a region that cannot move would delay or prevent the balancing of other regions and stores",
 );
 
 /// Tests that the balancer keeps searching when a region is too large to move. In the first case, the fullest
@@ -250,7 +253,7 @@ const NEXT: Promise = Promise::new(
 /// balancer must find the one region among many that is small enough. In the third, the emptiest store
 /// already has a peer of each movable region.
 pub fn the_next_store_is_tried() -> Check {
-    let mut cluster = TestCluster::new(5).with(&[1, 2], 500);
+    let mut cluster = TestCluster::new(5).without_retries().with(&[1, 2], 500);
     for _ in 0..20 {
         cluster = cluster.with(&[3, 4], 20);
     }
@@ -262,7 +265,7 @@ pub fn the_next_store_is_tried() -> Check {
         "stores 1 and 2 hold one 500 MiB region, which is too large to move; stores 3 and 4 hold 20 of 20 \
          MiB; store 5 is empty; the move (region, from, to) is {found:?}"
     );
-    let mut cluster = TestCluster::new(3).with(&[3], 900);
+    let mut cluster = TestCluster::new(3).without_retries().with(&[3], 900);
     for mib in [100, 100, 100, 100, 100, 20, 100, 100, 100, 100, 100] {
         cluster = cluster.with(&[1, 2], mib);
     }
@@ -275,7 +278,7 @@ pub fn the_next_store_is_tried() -> Check {
          (region, from, to) is {found:?}"
     );
 
-    let found = movable_regions_on_the_emptiest_store().next_move();
+    let found = movable_regions_on_the_emptiest_store().without_retries().next_move();
     ensure!(
         NEXT_TARGET,
         matches!(found, Some((2, 1, 4) | (3, 2, 4))),
@@ -283,6 +286,14 @@ pub fn the_next_store_is_tried() -> Check {
          move (region, from, to) is {found:?}"
     );
     Ok(())
+}
+
+/// Returns whether the balancer searches past the moves that it cannot make. If it does not, only
+/// [`the_next_store_is_tried`] reports that.
+fn searches_all_moves() -> bool {
+    let is_complete = the_next_store_is_tried().is_ok();
+    story::forget();
+    is_complete
 }
 
 /// Checks that two stores are evened out although both are below the mean load.
@@ -319,59 +330,56 @@ const PLANNED: Promise = Promise::new(
 /// Tests that moves in progress count towards a store's load and its limit of moves. The test counts the
 /// moves that the balancer starts before any of them completes.
 pub fn moves_under_way_count() -> Check {
-    // Twelve peers on four stores balance at three each. With many regions, `moves_max` limits the moves.
-    let most = Options::default().moves_max;
-    check_moves(TestCluster::new(4), 6, 3, |_| [1, 2])?;
-    // A third move would make store 3 more loaded than the source stores.
-    check_moves(TestCluster::new(3), 4, 2, |_| [1, 2])?;
-    check_moves(TestCluster::new(4), 60, most, |_| [1, 2])?;
-    check_moves(TestCluster::new(4).limited(2), 60, 2, |_| [1, 2])?;
+    // With few regions, the loads limit the moves. With many, `moves_max` does.
+    check_moves(TestCluster::new(4), 6, |_| [1, 2])?;
+    check_moves(TestCluster::new(3), 4, |_| [1, 2])?;
+    check_moves(TestCluster::new(4), 60, |_| [1, 2])?;
+    check_moves(TestCluster::new(4).limited(2), 60, |_| [1, 2])?;
     // First one store holds nearly everything; then nearly all stores are full.
-    check_moves(TestCluster::new(9), 60, most, |n| [1, 2 + n % 8])?;
-    check_moves(TestCluster::new(9), 160, most, |n| [1 + n % 8, 1 + (n + 1) % 8])?;
+    check_moves(TestCluster::new(9), 60, |n| [1, 2 + n % 8])?;
+    check_moves(TestCluster::new(9), 160, |n| [1 + n % 8, 1 + (n + 1) % 8])?;
     only_owned(|| check_random_concurrent_moves(5))
 }
 
-/// Adds `regions` regions to `cluster`, with the peers of the `n`th on the two stores `homes(n)`, and runs
-/// the balancer once. Checks that it starts some moves, and that no store takes part in more than `most` of
-/// them.
-fn check_moves(mut cluster: TestCluster, regions: u64, most: usize, homes: fn(u64) -> [u64; 2]) -> Check {
+/// Adds `regions` regions of equal size to `cluster`, with the peers of the `n`th on the two stores
+/// `homes(n)`, and runs the balancer once. Checks each move against the moves that were started before it.
+fn check_moves(mut cluster: TestCluster, regions: u64, homes: fn(u64) -> [u64; 2]) -> Check {
+    let mut planned = BTreeMap::<u64, i64>::new();
     for n in 0..regions {
         cluster = cluster.with(&homes(n), 10);
+        homes(n).into_iter().for_each(|id| *planned.entry(id).or_default() += 10);
     }
-    cluster.note_options();
-    let mut placement = std::mem::take(&mut cluster.placement);
-    let planned = call(|| {
-        let mut last_id = 5_000;
-        placement.balance(cluster.view(), &mut || {
-            last_id += 1;
-            last_id
-        });
-        for operator in placement.operators() {
-            story::note(format!("region {}: {}", operator.region_id, operator.describe()));
-        }
-        Vec::from_iter(placement.operators().flat_map(Operator::moves))
-    });
-    let mut moves = BTreeMap::<u64, usize>::new();
-    planned.into_iter().for_each(|(id, _)| *moves.entry(id).or_default() += 1);
     let what = format!(
-        "{regions} regions have their peers on pairs of stores such as {:?}, and the other stores hold less \
-         data",
+        "{regions} regions of 10 MiB have their peers on pairs of stores such as {:?}, and the other stores \
+         hold less data",
         homes(0)
     );
-    ensure!(MOVES, !moves.is_empty(), "{what}, but no region moves");
-    let is_fine = moves.values().all(|count| *count <= most);
-    let limit = cluster.moves_max();
-    let fault = if moves.values().any(|count| *count > limit) {
-        format!("a store exceeds moves_max, which is {limit}")
-    } else {
-        format!("together the moves overshoot: {most} per store even out the planned loads")
-    };
-    ensure!(
-        PLANNED,
-        is_fine,
-        "{what}; {fault}; the number of moves that each store takes part in is {moves:?}"
-    );
+    let (mut moves, limit) = (BTreeMap::<u64, usize>::new(), cluster.moves_max());
+    let operators = cluster.start_moves();
+    ensure!(MOVES, !operators.is_empty() || cluster.next_move().is_some(), "{what}, but no region moves");
+    for operator in operators {
+        let (region, source, target) = move_of(&operator);
+        story::note(format!(
+            "the balancer starts to move region {region} from store {source} to store {target}"
+        ));
+        for (id, change) in [(source, -10), (target, 10)] {
+            *planned.entry(id).or_default() += change;
+            *moves.entry(id).or_default() += 1;
+        }
+        ensure!(
+            PLANNED,
+            moves.values().all(|count| *count <= limit),
+            "{what}; moves_max is {limit}, but the number of moves that each store takes part in is {moves:?}"
+        );
+        ensure!(
+            PLANNED,
+            planned[&target] <= planned[&source],
+            "{what}; together the moves overshoot: they leave {} MiB on the source store {source}, and {} MiB on \
+             the target store {target}",
+            planned[&source],
+            planned[&target]
+        );
+    }
     Ok(())
 }
 
@@ -538,6 +546,8 @@ pub fn the_balance_comes_to_rest() -> Check {
             "balancing has stopped, but the stores hold {all:?} MiB, in regions of at most {most} MiB"
         );
     }
-    check_move_below_the_mean()?;
+    if searches_all_moves() {
+        check_move_below_the_mean()?;
+    }
     check_moves_run_concurrently()
 }

@@ -349,7 +349,11 @@ fn balance_one_by_one(mut model: Model) -> Check {
             let [source, target] = [(other.source, chosen.source), (other.target, chosen.target)]
                 .map(|(other, chosen)| loads[&other].cmp(&loads[&chosen]));
             let is_same_replica = (other.region_id, other.source) == (chosen.region_id, chosen.source);
-            (source.is_gt() && target.is_le()) || (is_same_replica && target.is_lt())
+            // A balancer shows with its choice how large a gap it finds worthwhile for a region's size.
+            let [gap, chosen_gap] = [**other, chosen].map(|step| loads[&step.source] - loads[&step.target]);
+            let [size, chosen_size] = [**other, chosen].map(|step| size_mib(&model.regions[&step.region_id]));
+            let is_as_worthwhile = gap * chosen_size >= chosen_gap * size || gap > TOLERANCE * LARGEST;
+            (source.is_gt() && target.is_le() && is_as_worthwhile) || (is_same_replica && target.is_lt())
         };
         if let Some(better) = required.iter().find(is_better).filter(|_| PREFERRED.is_enforced()) {
             let [better, chosen] = [*better, chosen].map(|step| model.describe(step));

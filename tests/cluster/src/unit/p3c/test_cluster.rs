@@ -21,6 +21,9 @@ pub const MIB: u64 = 1 << 20;
 pub(super) const TOLERANCE: u64 = 3;
 /// The scheduler's current time, in milliseconds.
 const NOW_MS: u64 = 1_000_000;
+/// The number of consecutive milliseconds in which the balancer is asked for a move. As in a real scheduler,
+/// one that examines only some regions in each call gets further calls.
+const ATTEMPTS: u64 = 200;
 
 /// Ids allocated for new peers are greater than this.
 const FIRST_ID: u64 = 1000;
@@ -37,6 +40,8 @@ pub struct TestCluster {
     /// region, for example to move a peer.
     pub placement: Placement,
     last_id: u64,
+    attempts: u64,
+    now_ms: u64,
 }
 
 /// A way in which a store can be unhealthy.
@@ -87,6 +92,8 @@ impl TestCluster {
             options: default_options(),
             placement: Placement::default(),
             last_id: FIRST_ID,
+            attempts: ATTEMPTS,
+            now_ms: NOW_MS,
         };
         for id in 1..=stores {
             cluster.stores.insert(id, Store { id, address: format!("n{id}"), ..Store::default() });
@@ -120,6 +127,12 @@ impl TestCluster {
     /// Lets the scheduler move at most `moves_max` regions to or from each store at a time.
     pub fn limited(mut self, moves_max: usize) -> TestCluster {
         self.options.moves_max = moves_max;
+        self
+    }
+
+    /// Makes each request for a move a single call of the balancer.
+    pub(super) fn without_retries(mut self) -> TestCluster {
+        self.attempts = 1;
         self
     }
 
@@ -178,7 +191,7 @@ impl TestCluster {
             regions: self.regions.inner(),
             replicas: self.replicas,
             options: &self.options,
-            now_ms: NOW_MS,
+            now_ms: self.now_ms,
         }
     }
 
@@ -190,13 +203,7 @@ impl TestCluster {
     /// Returns the balancer's next move as (region, source store, target store).
     pub fn next_move(&mut self) -> Option<(u64, u64, u64)> {
         let operator = self.propose();
-        let found = operator.as_ref().map(|operator| {
-            let (region, moves) =
-                operator.call(|operator| (operator.region_id, Vec::from_iter(operator.moves())));
-            let place =
-                |comes: bool| moves.iter().find(|(_, other)| *other == comes).map_or(0, |(id, _)| *id);
-            (region, place(false), place(true))
-        });
+        let found = operator.as_ref().map(move_of);
         story::note(match found {
             Some((region, from, to)) => {
                 format!("the balancer moves region {region} from store {from} to store {to}")
@@ -210,15 +217,18 @@ impl TestCluster {
     /// or `None` if no region should move.
     pub fn propose(&mut self) -> Option<Tested<Operator>> {
         self.note_options();
-        let (operator, last_id) = call(|| {
-            let mut last_id = self.last_id;
-            let operator = balance::region(self.view(), &self.placement, &mut || {
-                last_id += 1;
-                last_id
+        let (operator, (last_id, now_ms)) = call(|| {
+            let (mut last_id, mut view) = (self.last_id, self.view());
+            let operator = (NOW_MS..NOW_MS + self.attempts).find_map(|now_ms| {
+                view.now_ms = now_ms;
+                balance::region(view, &self.placement, &mut || {
+                    last_id += 1;
+                    last_id
+                })
             });
-            (operator.map(Tested::new), last_id)
+            (operator.map(Tested::new), (last_id, view.now_ms))
         });
-        self.last_id = last_id;
+        (self.last_id, self.now_ms) = (last_id, now_ms);
         operator
     }
 
@@ -270,6 +280,14 @@ impl TestCluster {
         info.region.region_epoch.get_or_insert_default().conf_ver += 3;
         self.learns(info);
     }
+}
+
+/// Returns the move that `operator` makes, as (region, source store, target store).
+pub(super) fn move_of(operator: &Tested<Operator>) -> (u64, u64, u64) {
+    let (region, moves) = operator.call(|operator| (operator.region_id, Vec::from_iter(operator.moves())));
+    let store =
+        |is_target: bool| moves.iter().find(|(_, other)| *other == is_target).map_or(0, |(id, _)| *id);
+    (region, store(false), store(true))
 }
 
 /// Returns region `number` with `mib` MiB, peers on the stores `peers`, and a key range derived from its

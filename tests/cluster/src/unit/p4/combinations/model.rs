@@ -45,8 +45,10 @@ pub fn allowed_outcomes(command: &Command, keys: &[KeyState]) -> Vec<Outcome> {
             [Error::retry, Error::abort].into_iter().flat_map(outcomes).collect()
         }
         Command::Status { current_ts, rollback_if_not_exist } => {
-            let (reply, after) = status(first, current_ts, rollback_if_not_exist);
-            vec![Outcome { replies: vec![reply], keys: vec![after] }]
+            // A rollback is always safe. `living_transactions_are_left_alone` checks that the flag prevents it.
+            let outcomes =
+                [rollback_if_not_exist, true].map(|rolls_back| status(first, current_ts, rolls_back));
+            outcomes.map(|(reply, after)| Outcome { replies: vec![reply], keys: vec![after] }).into()
         }
         Command::Rollback { start_ts } => {
             let outcomes = |error| all_or_one_error(keys, |state| rollback(state, start_ts, error));
