@@ -1,7 +1,7 @@
 //! The graded tests of part 5, the transaction client.
 //!
 //! The client runs against a model of a cluster, so its grade does not depend on the student's earlier parts.
-//! Unit tests and simulations share the model and all checks. They differ in how they choose their faults.
+//! Unit tests and simulations share the model and the checks for harm. They differ in how they choose faults.
 //!
 //! | module | contents |
 //! |---|---|

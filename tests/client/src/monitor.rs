@@ -3,7 +3,7 @@
 //! The checks must accept every design. They assume nothing about which key is the primary key, how keys are
 //! grouped into requests, or in which order the requests are sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use harness::isolation::{self, Anomaly, Seen};
@@ -13,7 +13,7 @@ use percolator::{Error, Request, Response, RpcError, physical_ms};
 use proto::kvrpcpb::{Op, PrewriteRequest};
 
 use crate::describe::{self, key};
-use crate::process::{Operation, Outcome, Reply};
+use crate::process::{Call, Operation, Outcome, Reply};
 use crate::rules::*;
 use crate::store::{self, Change, End};
 
@@ -24,6 +24,23 @@ const RETRY_US_MIN: u64 = 9_000_000;
 const LOCK_MS_MIN: u64 = 1_000;
 /// The longest time for which a lock is valid after its prewrite was sent, in milliseconds.
 const LOCK_MS_MAX: u64 = 5_000;
+/// The validity in milliseconds beyond which a lock is harmful: its keys would not recover from a crash of its
+/// client within the time limit of an operation.
+const HARMFUL_LOCK_MS: u64 = 60_000;
+
+/// A requirement of the chapter that a client can break without harm. One unit test enforces each of them,
+/// and no simulation does.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Requirement {
+    /// A commit without writes returns `Ok(None)`.
+    EmptyCommit,
+    /// A lock is valid for [`LOCK_MS_MIN`] to [`LOCK_MS_MAX`].
+    LockTtl,
+    /// A client rolls back the primary key of another transaction only after its TTL has expired.
+    WaitsForTtl,
+    /// An operation retries for [`RETRY_US_MIN`], and returns `Unknown` only if it cannot know its outcome.
+    GivesUpLate,
+}
 
 pub type Verdict<T = ()> = Result<T, Violation>;
 
@@ -92,7 +109,11 @@ struct Txn {
 /// The state of the checks in one run.
 #[derive(Default)]
 pub struct Monitor {
+    /// The requirement that the running unit test owns.
+    pub enforced: Option<Requirement>,
     txns: BTreeMap<u64, Txn>,
+    /// The clients whose current operation has met a failed call or another transaction.
+    obstructed: BTreeSet<usize>,
 }
 
 impl Monitor {
@@ -104,6 +125,7 @@ impl Monitor {
 
     /// Notes that the client has called `operation`.
     pub fn on_operation(&mut self, origin: Origin, operation: &Operation) {
+        self.obstructed.remove(&origin.client);
         let Some(txn) = self.txns.get_mut(&origin.start_ts) else { return };
         match operation {
             Operation::Write(key, value) => _ = txn.observed.writes.insert(key.clone(), value.clone()),
@@ -119,7 +141,8 @@ impl Monitor {
             .map_err(|why| violation(&VALID_REQUESTS, format!("{}, but {why}", sent())))?;
         match (request, self.txns.get_mut(&origin.start_ts)) {
             (Request::Prewrite(prewrite), Some(txn)) if txn.is_committing => {
-                txn.check_prewrite(now, origin, prewrite)
+                txn.check_prewrite(prewrite)?;
+                txn.check_ttl(now, origin, prewrite.lock_ttl, self.enforced == Some(Requirement::LockTtl))
             }
             (Request::Prewrite(_), _) => Err(violation(&PREWRITES, format!("{} outside `commit`", sent()))),
             (Request::Commit(commit), Some(txn)) if commit.start_version == origin.start_ts => {
@@ -130,13 +153,16 @@ impl Monitor {
         }
     }
 
-    /// Notes that the client has received `reply` to `request`.
-    pub fn on_reply(&mut self, origin: Origin, request: &Request, reply: &Reply) {
-        let Some(txn) = self.txns.get_mut(&origin.start_ts) else { return };
+    /// Notes that the client has received `reply` to `call`.
+    pub fn on_reply(&mut self, origin: Origin, call: &Call, reply: &Reply) {
         let response = if let Reply::Response(response) = reply { Some(&**response) } else { None };
+        if matches!(reply, Reply::Failed(_)) || response.is_some_and(has_key_error) {
+            self.obstructed.insert(origin.client);
+        }
+        let (Call::Send(_, request), Some(txn)) = (call, self.txns.get_mut(&origin.start_ts)) else { return };
         txn.has_met_conflict |=
             matches!(response, Some(Response::Prewrite(prewrite)) if !prewrite.errors.is_empty());
-        if matches!(request, Request::Commit(commit) if commit.start_version == origin.start_ts) {
+        if matches!(&**request, Request::Commit(commit) if commit.start_version == origin.start_ts) {
             txn.commits_in_doubt -= u64::from(!matches!(reply, Reply::Failed(RpcError::Timeout)));
             txn.knows_commit |= matches!(response, Some(Response::Commit(commit)) if commit.error.is_none());
         }
@@ -167,7 +193,12 @@ impl Monitor {
                 txn.check_commit(key, commit_ts, issued)?;
             } else if origin.client != txn.client {
                 txn.has_met_conflict = true;
-                txn.check_foreign_rollback(now, origin, key)?;
+                txn.check_foreign_rollback(
+                    now,
+                    origin,
+                    key,
+                    self.enforced == Some(Requirement::WaitsForTtl),
+                )?;
             }
             txn.record_end(key, commit_ts)?;
         }
@@ -239,15 +270,22 @@ impl Monitor {
                 reads.into_iter().try_for_each(|(key, found)| txn.record_read(operation, &key, found))?;
             }
             (Operation::Commit, Outcome::Committed(_) | Outcome::Failed(_), Some(txn)) => {
-                txn.check_outcome(outcome)
+                txn.check_outcome(outcome, self.enforced)
                     .map_err(|why| violation(&OUTCOME, format!("{}, but {why}", said())))?;
             }
             (Operation::Write(..), Outcome::Written, _) | (_, Outcome::Failed(Error::Unavailable), _) => {}
             _ => return Err(violation(&OUTCOME, format!("{}, which only `commit` may return", said()))),
         }
+        let is_early = gives_up && took < RETRY_US_MIN;
+        require!(
+            RETURNS,
+            !is_early || self.obstructed.contains(&origin.client),
+            "{}, although none of its calls failed or met another transaction",
+            said()
+        );
         require!(
             PERSISTS,
-            !gives_up || took >= RETRY_US_MIN,
+            !is_early || self.enforced != Some(Requirement::GivesUpLate),
             "{} after only {} ms, but must retry for at least {} ms",
             said(),
             took / 1_000,
@@ -268,6 +306,17 @@ impl Monitor {
             Err(Anomaly::NotAtomic(seen)) => (&ATOMIC, seen),
         };
         Err(violation(rule, shorten_timestamps(&seen).replace("transaction ", "txn ")))
+    }
+}
+
+/// Returns whether `response` reports a lock, a conflict or a rollback.
+fn has_key_error(response: &Response) -> bool {
+    match response {
+        Response::Get(get) => get.error.is_some(),
+        Response::Scan(scan) => scan.pairs.iter().any(|pair| pair.error.is_some()),
+        Response::Prewrite(prewrite) => !prewrite.errors.is_empty(),
+        Response::Commit(commit) => commit.error.is_some(),
+        _ => false,
     }
 }
 
@@ -303,7 +352,7 @@ impl Txn {
         Ok(())
     }
 
-    fn check_prewrite(&mut self, now: u64, origin: Origin, prewrite: &PrewriteRequest) -> Verdict {
+    fn check_prewrite(&mut self, prewrite: &PrewriteRequest) -> Verdict {
         let (name, primary) = (self.name(), &prewrite.primary_lock);
         require!(
             PREWRITES,
@@ -339,26 +388,30 @@ impl Txn {
                 })
             );
         }
-        let expiry = physical_ms(self.observed.start_ts).saturating_add(prewrite.lock_ttl);
+        Ok(())
+    }
+
+    /// Checks the TTL of a prewrite that is sent at the time `now`. Unless `is_strict` is set, only a harmful
+    /// TTL is a violation.
+    fn check_ttl(&self, now: u64, origin: Origin, ttl_ms: u64, is_strict: bool) -> Verdict {
+        let expiry = physical_ms(self.observed.start_ts).saturating_add(ttl_ms);
+        let valid_ms_max = if is_strict { LOCK_MS_MAX } else { HARMFUL_LOCK_MS };
         // The client and the scheduler each round their clock to milliseconds.
         let tolerance = self.begin_duration_ms + 2;
         let locks = || {
-            format!(
-                "{name} prewrote locks with the TTL {} ms, which expire at {expiry} ms",
-                prewrite.lock_ttl
-            )
+            format!("{} prewrote locks with the TTL {ttl_ms} ms, which expire at {expiry} ms", self.name())
         };
         let (called_ms, now_ms) = (origin.called_at / 1_000, now / 1_000);
         require!(
             LOCK_TTL,
-            expiry.saturating_add(tolerance) >= called_ms + LOCK_MS_MIN,
+            !is_strict || expiry.saturating_add(tolerance) >= called_ms + LOCK_MS_MIN,
             "{}, less than {LOCK_MS_MIN} ms after `commit` was called at {called_ms} ms",
             locks()
         );
         require!(
             LOCK_TTL,
-            expiry <= now_ms + LOCK_MS_MAX + tolerance,
-            "{}, more than {LOCK_MS_MAX} ms after it sent the request at {now_ms} ms",
+            expiry <= now_ms + valid_ms_max + tolerance,
+            "{}, more than {valid_ms_max} ms after it sent the request at {now_ms} ms",
             locks()
         );
         Ok(())
@@ -402,7 +455,8 @@ impl Txn {
         Ok(())
     }
 
-    fn check_foreign_rollback(&self, now: u64, origin: Origin, name: &Bytes) -> Verdict {
+    /// Checks that another client may roll back the key `name`. The TTL counts only if `must_wait` is set.
+    fn check_foreign_rollback(&self, now: u64, origin: Origin, name: &Bytes, must_wait: bool) -> Verdict {
         let rollback = format!("{} rolled back {} on {}", origin.name(), self.name(), key(name));
         if !self.is_primary(name) {
             let primary = key(self.primary.as_deref().unwrap_or_default());
@@ -418,7 +472,7 @@ impl Txn {
         let expiry = self.locked.get(name).map(|(_, expiry)| *expiry).or(earliest).unwrap_or(0);
         require!(
             LIVE_LOCKS,
-            now / 1_000 >= expiry,
+            !must_wait || now / 1_000 >= expiry,
             "{rollback} at {} ms, but its TTL lasts until {expiry} ms",
             now / 1_000
         );
@@ -445,11 +499,15 @@ impl Txn {
     }
 
     /// Checks the result of `commit`. The error is the fact that contradicts it.
-    fn check_outcome(&mut self, outcome: &Outcome) -> Result<(), String> {
+    fn check_outcome(&mut self, outcome: &Outcome, enforced: Option<Requirement>) -> Result<(), String> {
         let commit_ts = self.observed.commit_ts;
         let why = match *outcome {
             Outcome::Committed(None) if self.observed.writes.is_empty() => return Ok(()),
-            _ if self.observed.writes.is_empty() => "the transaction has written nothing",
+            Outcome::Committed(_) if self.observed.writes.is_empty() => match enforced {
+                Some(Requirement::EmptyCommit) => "the transaction has written nothing",
+                _ => return Ok(()),
+            },
+            Outcome::Failed(Error::Unknown) if enforced != Some(Requirement::GivesUpLate) => return Ok(()),
             Outcome::Committed(Some(ts)) if ts == commit_ts && ts > 0 => return Ok(()),
             Outcome::Failed(Error::Unknown) if self.knows_commit => "a store has confirmed the commit",
             Outcome::Failed(Error::Unknown) if self.commits_in_doubt == 0 => {
@@ -486,8 +544,23 @@ mod tests {
         let mut reader = Txn { observed: Seen { start_ts: 3, ..Seen::default() }, ..Txn::default() };
         reader.record_read(&Operation::Get(name.clone()), &name, Some(&"1".into())).unwrap();
         reader.record_read(&scan, &name, None).unwrap();
-        let monitor = Monitor { txns: BTreeMap::from([(1, writer), (3, reader)]) };
+        let monitor = Monitor { txns: BTreeMap::from([(1, writer), (3, reader)]), ..Monitor::default() };
         let seen = monitor.check_history().unwrap_err().seen;
         assert!(seen.contains("read e as nothing in scan(a..z, limit 5), but"), "{seen}");
+    }
+
+    #[test]
+    fn giving_up_early_needs_an_obstacle_and_fails_only_the_owner() {
+        let broken_rule = |enforced, reply: Reply| {
+            let (mut monitor, origin) = (Monitor { enforced, ..Monitor::default() }, Origin::default());
+            monitor.on_reply(origin, &Call::Timestamp, &reply);
+            let outcome = (&Operation::Begin, &Outcome::Failed(Error::Unavailable));
+            let verdict = monitor.on_outcome(1_000, origin, outcome, (&[], [].iter()));
+            verdict.err().map(|violation| violation.rule.id)
+        };
+        let failure = || Reply::Failed(RpcError::Unavailable);
+        assert_eq!(broken_rule(None, Reply::Timestamp(1)), Some(RETURNS.id));
+        assert_eq!(broken_rule(None, failure()), None);
+        assert_eq!(broken_rule(Some(Requirement::GivesUpLate), failure()), Some(PERSISTS.id));
     }
 }

@@ -364,9 +364,7 @@ impl World {
             );
         }
         let reply = reply.take().unwrap_or(Reply::Failed(RpcError::Timeout));
-        if let Call::Send(_, request) = call {
-            self.monitor.on_reply(origin, request, &reply);
-        }
+        self.monitor.on_reply(origin, call, &reply);
         self.run_client(origin.client, |process, clock| process.deliver(clock, number, reply))
     }
 

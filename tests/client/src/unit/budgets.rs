@@ -179,12 +179,19 @@ pub fn waiting_backs_off() -> Check {
         for outage in [4_200 * MILLISECOND, 5_200 * MILLISECOND, 6_600 * MILLISECOND, 8_300 * MILLISECOND] {
             run_case("", "a=1", |fixture| {
                 // The time that the client has waited in the first outage must not count in the second.
-                (0..2).try_for_each(|_| {
+                for is_first in [true, false] {
                     fixture.begin(CLIENT, if matches!(operation, Operation::Commit) { "a=2" } else { "" })?;
                     fixture.schedule_faults(&[(0, Fault::Outage(outage))]);
                     fixture.start(CLIENT, operation.clone())?;
-                    expect_backoff(fixture, &operation, fixture.world.now + outage)
-                })
+                    let cleared_at = fixture.world.now + outage;
+                    fixture.wait(outage)?;
+                    if is_first && fixture.world.clients[CLIENT].operation.is_none() {
+                        // The client has given up early, which `outages_are_reported_truthfully` reports.
+                        break;
+                    }
+                    expect_backoff(fixture, &operation, cleared_at)?;
+                }
+                Ok(())
             })?;
         }
     }

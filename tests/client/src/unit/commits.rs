@@ -6,6 +6,7 @@ use percolator::Error;
 
 use super::fixture::{CLIENT, Fixture, get, run_case};
 use crate::describe;
+use crate::monitor::Requirement;
 use crate::process::{Operation, Outcome};
 use crate::world::SECOND;
 
@@ -37,6 +38,7 @@ pub fn commits_write_all_keys() -> Check {
     for splits in ["", "c", "b c d e"] {
         for writes in ["", "a=5", "e", "c= a d=6", "a=5 a=6 b b=7 c=8 c", "a=5 b=6 c=7 d=8 e=9"] {
             run_case(splits, "a=1 c=3", |fixture| {
+                fixture.enforce(Requirement::EmptyCommit);
                 // Different transactions of one client do not share their writes.
                 for writes in [writes, "b=0"] {
                     fixture.begin(CLIENT, writes)?;
@@ -80,6 +82,7 @@ pub fn conflicts_abort_the_commit() -> Check {
 pub fn old_transactions_get_valid_locks() -> Check {
     for age in [0, 4 * SECOND, 40 * SECOND, 3_600 * SECOND] {
         run_case("b", "a=1", |fixture| {
+            fixture.enforce(Requirement::LockTtl);
             // The client is older than its transaction.
             fixture.begin(CLIENT, "")?;
             fixture.wait(100 * SECOND)?;

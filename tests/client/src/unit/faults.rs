@@ -2,8 +2,11 @@
 
 use harness::exact::Check;
 
-use super::fixture::{CLIENT, Fault, Fixture, OTHER, PAUSE, fault_pairs, for_each_call, get, run_case, scan};
-use crate::process::Operation;
+use super::fixture::{
+    CLIENT, Fault, Fixture, OTHER, PAUSE, expect_success, fault_pairs, for_each_call, get, run_case, scan,
+};
+use crate::monitor::Requirement;
+use crate::process::{Operation, Outcome};
 use crate::world::{MILLISECOND, SECOND};
 
 const SPLITS: &str = "c";
@@ -147,6 +150,7 @@ pub fn outages_are_reported_truthfully() -> Check {
             outages(nth).into_iter().try_fold(false, |any, faults| {
                 let is_complete = run_case(SPLITS, DATA, |fixture| {
                     prepare(fixture, &operation, false)?;
+                    fixture.enforce(Requirement::GivesUpLate);
                     fixture.schedule_faults(&faults);
                     fixture.run(CLIENT, operation.clone()).map(drop)
                 })?;
@@ -156,6 +160,8 @@ pub fn outages_are_reported_truthfully() -> Check {
     }
     // No error of a retry removes the doubt about an earlier attempt, and only a timeout creates it.
     check_fault_pairs(Some(Fault::Outage(FOREVER)), |fixture, arm| {
+        fixture.enforce(Requirement::GivesUpLate);
+
         prepare(fixture, &Operation::Commit, false)?;
         arm(fixture);
         fixture.run(CLIENT, Operation::Commit).map(drop)
@@ -169,6 +175,7 @@ fn check_partial_outages() -> Check {
         for_each_call(|nth| {
             run_case(SPLITS, DATA, |fixture| {
                 prepare(fixture, &Operation::Commit, false)?;
+                fixture.enforce(Requirement::GivesUpLate);
                 fixture.schedule_faults(&[(nth, Fault::LoseResponsesFor(key))]);
                 fixture.run(CLIENT, Operation::Commit).map(drop)
             })
@@ -177,10 +184,28 @@ fn check_partial_outages() -> Check {
     Ok(())
 }
 
-/// Reads all keys with the second client, in the given order.
+/// Reads all keys with the second client, in the given order. A read that gives up at a lock is repeated after
+/// that lock has expired, because only `old_transactions_get_valid_locks` limits the TTL.
 fn read_all(fixture: &mut Fixture, keys: [&str; 4]) -> Check {
     fixture.begin(OTHER, "")?;
-    keys.into_iter().try_for_each(|key| fixture.run_expecting_success(OTHER, get(key)).map(drop))
+    for key in keys {
+        let called_ms = fixture.world.now / MILLISECOND;
+        let mut outcome = fixture.run(OTHER, get(key))?;
+        let expiry_ms = fixture
+            .world
+            .store
+            .keys
+            .values()
+            .filter_map(|records| Some(records.lock.as_ref()?.expiry_ms()))
+            .max();
+        if let (Outcome::Failed(_), Some(expiry_ms)) = (&outcome, expiry_ms.filter(|ms| *ms > called_ms)) {
+            fixture.wait((expiry_ms * MILLISECOND).saturating_sub(fixture.world.now) + SECOND)?;
+            fixture.begin(OTHER, "")?;
+            outcome = fixture.run(OTHER, get(key))?;
+        }
+        expect_success(&get(key), &outcome)?;
+    }
+    Ok(())
 }
 
 pub fn crashes_leave_all_or_nothing() -> Check {

@@ -14,7 +14,7 @@ use proto::kvrpcpb::{BatchRollbackRequest, CommitRequest, Mutation, Op, Prewrite
 
 use crate::cluster::{HEARTBEAT_US, STORES};
 use crate::describe;
-use crate::monitor::Origin;
+use crate::monitor::{Origin, Requirement};
 use crate::process::{Call, Operation, Outcome};
 use crate::store::keys_of;
 use crate::world::{Delivery, MILLISECOND, Notice, SECOND, Usage, World};
@@ -206,6 +206,11 @@ fn is_retry(call: &Call, earlier: &Call) -> bool {
 }
 
 impl Fixture {
+    /// Makes this case also check `requirement`, which the running test must be the only one to enforce.
+    pub fn enforce(&mut self, requirement: Requirement) {
+        self.world.monitor.enforced = Some(requirement);
+    }
+
     /// Schedules `faults`. Their numbers count the calls of [`CLIENT`] from now on, starting at 0.
     pub fn schedule_faults(&mut self, faults: &[(u64, Fault)]) {
         (self.faults, self.call_count) = (faults.to_vec(), 0);

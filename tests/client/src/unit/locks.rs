@@ -4,6 +4,7 @@ use harness::exact::Check;
 use percolator::Error;
 
 use super::fixture::{CLIENT, Fixture, expect_success, get, run_case, scan};
+use crate::monitor::Requirement;
 use crate::process::{Operation, Outcome};
 use crate::world::{MILLISECOND, SECOND};
 
@@ -113,6 +114,7 @@ pub fn live_locks_are_left_alone() -> Check {
     ] {
         for operation in conflicting_operations() {
             run_case(SPLITS, DATA, |fixture| {
+                fixture.enforce(Requirement::WaitsForTtl);
                 let txn = fixture.begin_scripted(WRITES);
                 fixture.wait(20 * SECOND)?;
                 fixture.prewrite(&txn, SECONDARIES, if state == OnlyPrimaryIsValid { 0 } else { 4_000 })?;
