@@ -276,18 +276,23 @@ impl Monitor {
             (Operation::Write(..), Outcome::Written, _) | (_, Outcome::Failed(Error::Unavailable), _) => {}
             _ => return Err(violation(&OUTCOME, format!("{}, which only `commit` may return", said()))),
         }
-        let is_early = gives_up && took < RETRY_US_MIN;
+        if gives_up { self.check_giving_up(origin, took, &said()) } else { Ok(()) }
+    }
+
+    /// Checks an operation that has given up after `took` microseconds. `report` describes its outcome.
+    fn check_giving_up(&self, origin: Origin, took: u64, report: &str) -> Verdict {
+        let is_early = took < RETRY_US_MIN;
         require!(
             RETURNS,
             !is_early || self.obstructed.contains(&origin.client),
             "{}, although none of its calls failed or met another transaction",
-            said()
+            report
         );
         require!(
             PERSISTS,
             !is_early || self.enforced != Some(Requirement::GivesUpLate),
             "{} after only {} ms, but must retry for at least {} ms",
-            said(),
+            report,
             took / 1_000,
             RETRY_US_MIN / 1_000
         );

@@ -95,7 +95,8 @@ const EACH_SPLIT: Promise = Promise::new(
      kv::raftstore::operation::split::Peer::on_ready_split",
     "every peer applies each valid split to its disk, its region, its size estimate and the store map, and \
      starts the new peers, whatever its role is, and even if it applies several splits at once",
-    "the stores would disagree about the regions, or a later leader would report a size that is too large",
+    "the regions would differ from those that the log describes, and possibly between the stores, or a later \
+     leader would report a size that is too large",
 );
 
 /// Tests two splits in a row in every mode, in all combinations of the half that keeps the region's id. Also

@@ -19,6 +19,8 @@ use crate::witness::call;
 ///
 /// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
 /// > propose a move.
+///
+/// > The balancer therefore computes loads as if all moves in progress had finished
 const EVEN: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves from the most loaded store to the least loaded one",
@@ -70,7 +72,23 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
              from, to) is {found:?}"
         );
     }
+    check_order_of_planned_loads()?;
     if searches_all_moves() { only_owned(|| check_random_choices(5)) } else { Ok(()) }
+}
+
+/// Checks that a move in progress counts when the balancer ranks two equal sources and two equal targets.
+fn check_order_of_planned_loads() -> Check {
+    let mut cluster = (0..20).fold(TestCluster::new(4), |cluster, _| cluster.with(&[1, 2], 1));
+    let moves = Vec::from_iter(cluster.start_moves().iter().map(move_of));
+    let [first, second, ..] = moves[..] else { return Ok(()) };
+    ensure!(
+        EVEN,
+        first.1 != second.1 && first.2 != second.2,
+        "stores 1 and 2 are equally loaded, and stores 3 and 4 are empty. With the move (region, from, to) \
+         {first:?} in progress, the other two are the most and the least loaded, but the next move is \
+         {second:?}"
+    );
+    Ok(())
 }
 
 /// > The load of a store is the total size of its regions, not their number.
