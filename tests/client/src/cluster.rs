@@ -129,9 +129,9 @@ impl Cluster {
         self.report_routes(now);
     }
 
-    /// Transfers the leadership of each region that satisfies `is_meant` to the store with the next id.
-    pub fn transfer_leaders(&mut self, now: u64, is_meant: impl Fn(&Route) -> bool) {
-        for (route, _) in self.regions.iter_mut().filter(|(route, _)| is_meant(route)) {
+    /// Transfers the leadership of each region that satisfies `is_selected` to the store with the next id.
+    pub fn transfer_leaders(&mut self, now: u64, is_selected: impl Fn(&Route) -> bool) {
+        for (route, _) in self.regions.iter_mut().filter(|(route, _)| is_selected(route)) {
             route.leader = peer(route.region.id, route.leader.store_id % STORES + 1);
         }
         self.report_routes(now);

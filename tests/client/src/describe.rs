@@ -123,21 +123,21 @@ pub fn reply(reply: &Reply) -> String {
 }
 
 fn response(response: &Response) -> String {
-    let or_ok = |error: &Option<KeyError>| error.as_ref().map_or("ok".to_owned(), key_error);
+    let error_or_ok = |error: &Option<KeyError>| error.as_ref().map_or("ok".to_owned(), key_error);
     let pair = |pair: &KvPair| match &pair.error {
         Some(error) => key_error(error),
         None => format!("{} = {}", key(&pair.key), value(Some(&pair.value))),
     };
     match response {
         Response::Get(get) if get.error.is_none() => value(Some(&get.value).filter(|_| !get.not_found)),
-        Response::Get(get) => or_ok(&get.error),
+        Response::Get(get) => error_or_ok(&get.error),
         Response::Scan(scan) => format!("[{}]", list(scan.pairs.iter().map(pair))),
         Response::Prewrite(prewrite) if prewrite.errors.is_empty() => "ok".to_owned(),
         Response::Prewrite(prewrite) => list(prewrite.errors.iter().map(key_error)),
-        Response::Commit(commit) => or_ok(&commit.error),
-        Response::BatchRollback(rollback) => or_ok(&rollback.error),
+        Response::Commit(commit) => error_or_ok(&commit.error),
+        Response::BatchRollback(rollback) => error_or_ok(&rollback.error),
         Response::CheckTxnStatus(check) => check.error.as_ref().map_or_else(|| status(check), key_error),
-        Response::ResolveLock(resolve) => or_ok(&resolve.error),
+        Response::ResolveLock(resolve) => error_or_ok(&resolve.error),
     }
 }
 
@@ -191,6 +191,6 @@ pub fn records(records: &Records) -> String {
         }
         End::RolledBack => format!("{}: rollback", timestamp(*ts)),
     };
-    let more = (writes.len() > WRITES_SHOWN).then(|| "…".to_owned());
-    format!("{lock}; writes [{}]", list(writes.iter().take(WRITES_SHOWN).map(write).chain(more)))
+    let ellipsis = (writes.len() > WRITES_SHOWN).then(|| "…".to_owned());
+    format!("{lock}; writes [{}]", list(writes.iter().take(WRITES_SHOWN).map(write).chain(ellipsis)))
 }

@@ -52,8 +52,8 @@ impl Log {
         let transaction = if origin.start_ts == 0 { String::new() } else { timestamp(origin.start_ts) };
         let text = if origin.start_ts == 0 { text.to_owned() } else { format!("txn {transaction}: {text}") };
         // The trace viewer recognizes the end of a transaction by an empty list.
-        let own = (!details.is_end).then(|| transaction.clone());
-        let affected = own.into_iter().chain(details.other_txns.into_iter().map(timestamp)).collect();
+        let open_txn = (!details.is_end).then(|| transaction.clone());
+        let affected = open_txn.into_iter().chain(details.other_txns.into_iter().map(timestamp)).collect();
         let step = TransactionStep {
             client: origin.client as u64,
             transaction,
@@ -80,10 +80,10 @@ impl Log {
         let words: Vec<&str> = seen.split([' ', ',', ';', '(', ')']).collect();
         let is_named = |name: &String| !name.is_empty() && words.contains(&name.as_str());
         let steps = events.iter().enumerate().filter_map(|(at, event)| Some((at, step_of(event)?)));
-        let names_any = steps.clone().any(|(_, step)| is_named(&step.transaction));
+        let mentions_txn = steps.clone().any(|(_, step)| is_named(&step.transaction));
         // Other clients matter where they have committed or rolled back a named transaction.
         let is_relevant = |step: &TransactionStep| {
-            !names_any
+            !mentions_txn
                 || is_named(&step.transaction)
                 || changes_records(step) && step.affected.iter().any(is_named)
         };
@@ -92,11 +92,11 @@ impl Log {
         let skipped = shown.len().saturating_sub(LINES_MAX);
         shown.drain(..skipped);
         let period = match (shown.first(), shown.last()) {
-            (Some(first), Some(last)) if names_any => *first..last + 1,
+            (Some(first), Some(last)) if mentions_txn => *first..last + 1,
             (first, _) => first.copied().filter(|_| skipped > 0).unwrap_or(0)..events.len(),
         };
-        let newest = |is_wanted: fn(&EventKind) -> bool, most: usize| {
-            Vec::from_iter(period.clone().rev().filter(|at| is_wanted(&events[*at].kind)).take(most))
+        let newest = |is_wanted: fn(&EventKind) -> bool, limit: usize| {
+            Vec::from_iter(period.clone().rev().filter(|at| is_wanted(&events[*at].kind)).take(limit))
         };
         let mut all =
             [shown.clone(), newest(|kind| matches!(kind, EventKind::Fault), LINES_MAX / 4)].concat();
@@ -141,10 +141,10 @@ fn without_retries(events: &[Event], positions: &[usize]) -> Vec<usize> {
 }
 
 fn format_line(event: &Event) -> String {
-    let (who, marker) = match (&event.kind, step_of(event).map_or(0, |step| step.client)) {
+    let (actor, marker) = match (&event.kind, step_of(event).map_or(0, |step| step.client)) {
         (EventKind::Output, _) => ("--".to_owned(), output::MARKER),
         (_, 0) => ("--".to_owned(), ""),
         (_, client) => (format!("c{client}"), ""),
     };
-    format!("{:>9.3} ms  {who}  {marker}{}", event.at_us as f64 / 1_000.0, event.text)
+    format!("{:>9.3} ms  {actor}  {marker}{}", event.at_us as f64 / 1_000.0, event.text)
 }

@@ -138,7 +138,7 @@ impl Monitor {
     pub fn on_send(&mut self, now: u64, origin: Origin, request: &Request) -> Verdict {
         let sent = || format!("{} sent {}", origin.name(), describe::request(request));
         store::validate(request)
-            .map_err(|why| violation(&VALID_REQUESTS, format!("{}, but {why}", sent())))?;
+            .map_err(|reason| violation(&VALID_REQUESTS, format!("{}, but {reason}", sent())))?;
         match (request, self.txns.get_mut(&origin.start_ts)) {
             (Request::Prewrite(prewrite), Some(txn)) if txn.is_committing => {
                 txn.check_prewrite(prewrite)?;
@@ -171,20 +171,21 @@ impl Monitor {
     /// Checks the `changes` that one request has made at the time `now`. `issued` lists all timestamps of the
     /// scheduler in order.
     pub fn on_changes(&mut self, now: u64, origin: Origin, changes: &[Change], issued: &[u64]) -> Verdict {
-        let mut ends = Vec::new();
+        let mut outcomes = Vec::new();
         for change in changes {
             match change {
                 Change::Locked(key, lock) => {
-                    let moment = (issued.last().copied().unwrap_or(0), lock.expiry_ms());
-                    self.txns.entry(lock.start_ts).or_default().locked.insert(key.clone(), moment);
+                    let ts_and_expiry = (issued.last().copied().unwrap_or(0), lock.expiry_ms());
+                    self.txns.entry(lock.start_ts).or_default().locked.insert(key.clone(), ts_and_expiry);
                 }
-                Change::Ended(key, start_ts, End::Committed(ts, _)) => ends.push((key, *start_ts, *ts)),
-                Change::Ended(key, start_ts, End::RolledBack) => ends.push((key, *start_ts, 0)),
+                Change::Ended(key, start_ts, End::Committed(ts, _)) => outcomes.push((key, *start_ts, *ts)),
+                Change::Ended(key, start_ts, End::RolledBack) => outcomes.push((key, *start_ts, 0)),
             }
         }
         // A request is atomic, so it ends the primary key no later than its other keys.
-        ends.sort_by_key(|(key, start_ts, _)| self.txns.get(start_ts).is_none_or(|txn| !txn.is_primary(key)));
-        for (key, start_ts, commit_ts) in ends {
+        outcomes
+            .sort_by_key(|(key, start_ts, _)| self.txns.get(start_ts).is_none_or(|txn| !txn.is_primary(key)));
+        for (key, start_ts, commit_ts) in outcomes {
             let Some(txn) = self.txns.get_mut(&start_ts).filter(|txn| txn.observed.writes.contains_key(key))
             else {
                 continue;
@@ -205,20 +206,20 @@ impl Monitor {
         Ok(())
     }
 
-    /// Checks the `outcome` with which `operation` returns at the time `now`. `universe` lists all keys that
+    /// Checks the `outcome` with which `operation` returns at the time `now`. `all_keys` lists all keys that
     /// a store may hold.
     pub fn on_outcome<'a>(
         &mut self,
         now: u64,
         origin: Origin,
         (operation, outcome): (&Operation, &Outcome),
-        (issued, universe): (&[u64], impl Iterator<Item = &'a Bytes>),
+        (issued, all_keys): (&[u64], impl Iterator<Item = &'a Bytes>),
     ) -> Verdict {
-        let said = || {
+        let report = || {
             let (operation, outcome) = (describe::operation(operation), describe::outcome(outcome));
             format!("{operation} of {} returned {outcome}", origin.name())
         };
-        let took = now - origin.called_at;
+        let elapsed = now - origin.called_at;
         let gives_up = matches!(outcome, Outcome::Failed(Error::Unavailable | Error::Unknown));
         match (operation, outcome, self.txns.get_mut(&origin.start_ts)) {
             (Operation::Begin, Outcome::Began(start_ts), _) => {
@@ -228,7 +229,7 @@ impl Monitor {
                     is_new && issued.binary_search(start_ts).is_ok(),
                     "{}, which the scheduler has not issued for this call: its latest timestamp before the call \
                      was {}",
-                    said(),
+                    report(),
                     timestamp(origin.last_ts_before_call)
                 );
                 let seen = Seen { start_ts: *start_ts, ..Seen::default() };
@@ -237,7 +238,7 @@ impl Monitor {
                     Txn {
                         client: origin.client,
                         observed: seen,
-                        begin_duration_ms: took.div_ceil(1_000),
+                        begin_duration_ms: elapsed.div_ceil(1_000),
                         ..Txn::default()
                     },
                 );
@@ -251,19 +252,19 @@ impl Monitor {
                     SNAPSHOT_READ,
                     pairs.is_sorted_by(|a, b| a.0 < b.0),
                     "{}, whose keys do not ascend",
-                    said()
+                    report()
                 );
                 require!(
                     SNAPSHOT_READ,
                     pairs.iter().all(|(key, _)| in_range(key)),
                     "{}, with a key outside the range",
-                    said()
+                    report()
                 );
-                require!(SNAPSHOT_READ, pairs.len() <= *limit, "{}, which exceeds the limit", said());
+                require!(SNAPSHOT_READ, pairs.len() <= *limit, "{}, which exceeds the limit", report());
                 // A result that reaches its limit says nothing about the keys after its last one.
                 let is_covered =
                     |key: &Bytes| pairs.len() < *limit || pairs.last().is_some_and(|last| *key <= last.0);
-                let keys = universe.cloned().chain(txn.observed.writes.keys().cloned());
+                let keys = all_keys.cloned().chain(txn.observed.writes.keys().cloned());
                 let mut reads: BTreeMap<_, _> =
                     keys.filter(|key| in_range(key) && is_covered(key)).map(|key| (key, None)).collect();
                 reads.extend(pairs.iter().map(|(key, value)| (key.clone(), Some(value))));
@@ -271,17 +272,17 @@ impl Monitor {
             }
             (Operation::Commit, Outcome::Committed(_) | Outcome::Failed(_), Some(txn)) => {
                 txn.check_outcome(outcome, self.enforced)
-                    .map_err(|why| violation(&OUTCOME, format!("{}, but {why}", said())))?;
+                    .map_err(|reason| violation(&OUTCOME, format!("{}, but {reason}", report())))?;
             }
             (Operation::Write(..), Outcome::Written, _) | (_, Outcome::Failed(Error::Unavailable), _) => {}
-            _ => return Err(violation(&OUTCOME, format!("{}, which only `commit` may return", said()))),
+            _ => return Err(violation(&OUTCOME, format!("{}, which only `commit` may return", report()))),
         }
-        if gives_up { self.check_giving_up(origin, took, &said()) } else { Ok(()) }
+        if gives_up { self.check_giving_up(origin, elapsed, &report()) } else { Ok(()) }
     }
 
-    /// Checks an operation that has given up after `took` microseconds. `report` describes its outcome.
-    fn check_giving_up(&self, origin: Origin, took: u64, report: &str) -> Verdict {
-        let is_early = took < RETRY_US_MIN;
+    /// Checks an operation that has given up after `elapsed` microseconds. `report` describes its outcome.
+    fn check_giving_up(&self, origin: Origin, elapsed: u64, report: &str) -> Verdict {
+        let is_early = elapsed < RETRY_US_MIN;
         require!(
             RETURNS,
             !is_early || self.obstructed.contains(&origin.client),
@@ -293,7 +294,7 @@ impl Monitor {
             !is_early || self.enforced != Some(Requirement::GivesUpLate),
             "{} after only {} ms, but must retry for at least {} ms",
             report,
-            took / 1_000,
+            elapsed / 1_000,
             RETRY_US_MIN / 1_000
         );
         Ok(())
@@ -340,15 +341,15 @@ impl Txn {
     }
 
     fn record_read(&mut self, source: &Operation, name: &Bytes, found: Option<&Bytes>) -> Verdict {
-        let Some(own) = self.observed.writes.get(name) else {
+        let Some(own_write) = self.observed.writes.get(name) else {
             self.observed.reads.push((name.clone(), found.cloned()));
             self.read_sources.push(source.clone());
             return Ok(());
         };
-        let [found_text, own_text] = [found, own.as_ref()].map(describe::value);
+        let [found_text, own_text] = [found, own_write.as_ref()].map(describe::value);
         require!(
             SNAPSHOT_READ,
-            found == own.as_ref(),
+            found == own_write.as_ref(),
             "{} read {} as {found_text} in {}, but had itself set it to {own_text}",
             self.name(),
             key(name),
@@ -506,7 +507,7 @@ impl Txn {
     /// Checks the result of `commit`. The error is the fact that contradicts it.
     fn check_outcome(&mut self, outcome: &Outcome, enforced: Option<Requirement>) -> Result<(), String> {
         let commit_ts = self.observed.commit_ts;
-        let why = match *outcome {
+        let reason = match *outcome {
             Outcome::Committed(None) if self.observed.writes.is_empty() => return Ok(()),
             Outcome::Committed(_) if self.observed.writes.is_empty() => match enforced {
                 Some(Requirement::EmptyCommit) => "the transaction has written nothing",
@@ -531,7 +532,7 @@ impl Txn {
             }
             _ => "its primary key is not committed",
         };
-        Err(why.to_owned())
+        Err(reason.to_owned())
     }
 }
 
@@ -540,7 +541,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_read_names_the_call_that_returned_it() {
+    fn wrong_read_report_names_the_call_that_returned_it() {
         let name = Bytes::from("e");
         let scan = Operation::Scan { start: "a".into(), end: "z".into(), limit: 5 };
         let writes = BTreeMap::from([(name.clone(), Some("1".into()))]);
@@ -555,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn giving_up_early_needs_an_obstacle_and_fails_only_the_owner() {
+    fn early_give_up_after_a_fault_fails_only_the_test_of_retries() {
         let broken_rule = |enforced, reply: Reply| {
             let (mut monitor, origin) = (Monitor { enforced, ..Monitor::default() }, Origin::default());
             monitor.on_reply(origin, &Call::Timestamp, &reply);

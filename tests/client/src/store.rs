@@ -82,7 +82,7 @@ pub fn keys_of(request: &Request) -> Vec<Bytes> {
 /// The reason why it does not.
 pub fn validate(request: &Request) -> Result<(), &'static str> {
     let keys = keys_of(request);
-    let is_plain = |mutation: &Mutation| [Op::Put.into(), Op::Del.into()].contains(&mutation.op);
+    let is_put_or_delete = |mutation: &Mutation| [Op::Put.into(), Op::Del.into()].contains(&mutation.op);
     match request {
         _ if keys.iter().any(Bytes::is_empty) => Err("a key is empty"),
         Request::Scan(scan) if scan.reverse || scan.key_only => {
@@ -93,7 +93,7 @@ pub fn validate(request: &Request) -> Result<(), &'static str> {
         {
             Err("only optimistic two-phase commit is supported")
         }
-        Request::Prewrite(prewrite) if !prewrite.mutations.iter().all(is_plain) => {
+        Request::Prewrite(prewrite) if !prewrite.mutations.iter().all(is_put_or_delete) => {
             Err("a mutation's operation is neither `Put` nor `Del`")
         }
         Request::Prewrite(_) if BTreeSet::from_iter(&keys).len() < keys.len() => Err("a key occurs twice"),

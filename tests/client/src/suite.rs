@@ -54,7 +54,7 @@ mod tests {
     use super::SUITES;
 
     #[test]
-    fn the_list_is_consistent() {
+    fn list_of_graded_tests_is_consistent() {
         proof::of_the_list(&SUITES);
     }
 

@@ -193,7 +193,7 @@ impl World {
             );
         }
         self.notices.retain(|notice| match notice {
-            Notice::Called { client: of, .. } | Notice::Returned { client: of, .. } => *of != client,
+            Notice::Called { client: owner, .. } | Notice::Returned { client: owner, .. } => *owner != client,
             Notice::Timer(_) => true,
         });
     }
@@ -219,20 +219,20 @@ impl World {
     }
 
     /// Sends the call `message` through the network.
-    pub fn transmit(&mut self, message: usize, fate: Delivery) {
-        self.messages[message].delivery = Some(fate);
+    pub fn transmit(&mut self, message: usize, delivery: Delivery) {
+        self.messages[message].delivery = Some(delivery);
         let Message { origin, call, .. } = &self.messages[message];
-        if let Some(delay) = fate.request_delay {
+        if let Some(delay) = delivery.request_delay {
             self.queue.push(self.now + delay, Event::Arrive(message));
         }
-        if fate.request_delay.is_none_or(|delay| delay >= TIMEOUT) {
+        if delivery.request_delay.is_none_or(|delay| delay >= TIMEOUT) {
             self.queue.push(self.now + TIMEOUT, Event::Deliver(message));
             if let Some(log) = &mut self.log {
-                let what = if fate.request_delay.is_some() { "delayed" } else { "lost" };
+                let effect = if delivery.request_delay.is_some() { "delayed" } else { "lost" };
                 log.step(
                     self.now,
                     *origin,
-                    &format!("{} is {what}", describe::call(call)),
+                    &format!("{} is {effect}", describe::call(call)),
                     TxnEventDetails::default(),
                 );
             }
@@ -288,16 +288,19 @@ impl World {
 
     /// Handles a call at the store or the scheduler, and schedules its reply.
     fn handle_arrival(&mut self, message: usize) -> Verdict {
-        let Message { origin, sent_at, delivery: fate, ref call, .. } = self.messages[message];
-        let (call, fate, deadline) =
-            (call.clone(), fate.expect("a call arrives after it was sent"), sent_at + TIMEOUT);
+        let Message { origin, sent_at, delivery, ref call, .. } = self.messages[message];
+        let (call, delivery, deadline) =
+            (call.clone(), delivery.expect("a call arrives after it was sent"), sent_at + TIMEOUT);
         let receiver = if let Call::Send(route, _) = &call { route.leader.store_id } else { 0 };
         let health = usize::try_from(receiver).ok().and_then(|at| self.cluster.health.get(at)).copied();
         let is_cut_off = health.is_some_and(|health| self.now < health.drop_requests_until);
-        let is_down = fate.is_rejected || health.is_none_or(|health| self.now < health.down_until);
-        let is_mute = is_cut_off || health.is_some_and(|health| self.now < health.drop_responses_until);
-        let replies_at =
-            fate.response_delay.map(|delay| self.now + delay).filter(|at| *at < deadline && !is_mute);
+        let is_down = delivery.is_rejected || health.is_none_or(|health| self.now < health.down_until);
+        let drops_response =
+            is_cut_off || health.is_some_and(|health| self.now < health.drop_responses_until);
+        let replies_at = delivery
+            .response_delay
+            .map(|delay| self.now + delay)
+            .filter(|at| *at < deadline && !drops_response);
         let remark = match replies_at {
             _ if self.now >= deadline => " (the request arrives after its timeout)",
             None => " (the response is lost)",

@@ -168,7 +168,7 @@ pub fn error_from_rs(error: rs::Error) -> Error {
         rs::Error::ProposalDropped => Error::ProposalDropped,
         rs::Error::StepLocalMsg => Error::LocalMessage("local"),
         rs::Error::StepPeerNotFound => Error::Malformed("response", "its sender is not a member"),
-        rs::Error::ConfigInvalid(why) => Error::InvalidConfig(why),
+        rs::Error::ConfigInvalid(reason) => Error::InvalidConfig(reason),
         rs::Error::Store(rs::StorageError::Compacted) => StorageError::Compacted.into(),
         rs::Error::Store(rs::StorageError::Unavailable) => StorageError::Unavailable.into(),
         other => StorageError::Failed(other.to_string()).into(),

@@ -71,19 +71,19 @@ pub fn run(root: &Path, part: &str, seed: u64, out: &Path) -> Result<u8> {
 
 /// Returns the part `id`, if it has simulations.
 fn simulated_part<'a>(root: &Path, stamper: &'a Stamper, id: &str) -> Result<&'a Part> {
-    let (mut with, mut without) = (Vec::new(), Vec::new());
+    let (mut with_sims, mut without_sims) = (Vec::new(), Vec::new());
     for part in &stamper.course().parts {
         let has_simulations = !matrix::caught_by_simulations(root, &part.id)?.is_empty();
         if has_simulations && (part.id == id || part.target() == id) {
             return Ok(part);
         }
-        if has_simulations { &mut with } else { &mut without }.push(&*part.id);
+        if has_simulations { &mut with_sims } else { &mut without_sims }.push(&*part.id);
     }
     bail!(
         "there is no check-off for `{id}`: choose one of the parts {}. The parts {} have no simulations, from which \
          the questions are made",
-        with.join(", "),
-        without.join(", ")
+        with_sims.join(", "),
+        without_sims.join(", ")
     )
 }
 
@@ -131,11 +131,11 @@ fn find_questions(root: &Path, stamper: &Stamper, part: &Part, seed: u64) -> Res
     let mut bugs = Vec::from_iter(build.of(Kind::Bug).filter(is_promising));
     bugs.sort_by_key(|bug| draw(seed, &bug.id));
     let (progress, mut found) = (Progress::new("finding questions", QUESTIONS as u64), Vec::<Found>::new());
-    for (tried, bug) in bugs.iter().enumerate() {
-        progress.update(found.len() as u64, format!("{tried} of {} planted bugs tried", bugs.len()));
+    for (attempt, bug) in bugs.iter().enumerate() {
+        progress.update(found.len() as u64, format!("{attempt} of {} planted bugs tried", bugs.len()));
         // A student can show only code of their own: a hole, or their design of a module that student trees omit.
         let is_written = |path: &String| match course.hole(path) {
-            Some((of, _)) => of.order <= part.order,
+            Some((bug_part, _)) => bug_part.order <= part.order,
             None => part.drops.iter().any(|module| path.starts_with(&format!("{}::", module.path))),
         };
         let functions = Vec::from_iter(switchable::bodies(stamper, bug)?.into_keys().filter(is_written));
@@ -143,8 +143,8 @@ fn find_questions(root: &Path, stamper: &Stamper, part: &Part, seed: u64) -> Res
             continue;
         }
         let is_wanted = |rule: &str| {
-            let asked = found.iter().filter(|(other, ..)| other.finding.rule == rule).count();
-            rules.iter().any(|id| id == rule) && asked < PER_RULE_MAX
+            let rule_count = found.iter().filter(|(other, ..)| other.finding.rule == rule).count();
+            rules.iter().any(|id| id == rule) && rule_count < PER_RULE_MAX
         };
         let (seed, faulty) = (draw(seed, ("run", &bug.id)), build.with(bug, part));
         let runs = runs::record(part, (&faulty, &correct), &shuffled(seed, tests.clone()), seed, &is_wanted)?;

@@ -38,9 +38,9 @@ pub struct Question {
     /// Sentences that say what the steps leave out, and which options the peers have.
     pub notes: Vec<String>,
     /// The position of the wrong step in `trace`.
-    pub wrong: usize,
+    pub wrong_at: usize,
     /// The positions of the steps that the peer takes together with the wrong one.
-    pub together: Range<usize>,
+    pub same_step: Range<usize>,
     /// The event of the reference solution in place of the wrong step. `None` if that step is a response without an
     /// fsync, and the runs have differed before it.
     pub correct: Option<Event>,
@@ -50,9 +50,9 @@ pub struct Question {
 impl Question {
     /// Returns whether `other` has the same answer, apart from its numbers.
     pub fn repeats(&self, other: &Question) -> bool {
-        let words =
-            |question: &Question| question.trace.events[question.wrong].text.replace(char::is_numeric, "");
-        self.finding.rule == other.finding.rule && words(self) == words(other)
+        let answer_text =
+            |question: &Question| question.trace.events[question.wrong_at].text.replace(char::is_numeric, "");
+        self.finding.rule == other.finding.rule && answer_text(self) == answer_text(other)
     }
 }
 
@@ -74,17 +74,19 @@ pub fn suitable_rules(root: &Path) -> Result<Vec<String>> {
 pub fn select(runs: Runs, seed: u64) -> Option<Question> {
     let events = &runs.faulty.events;
     let first = first_difference(events, &runs.correct)?;
-    let (wrong, (mut shown, note)) = match choose_events(&runs, first, &same_moment(events, first)) {
-        Some(chosen) => (first, chosen),
-        None => response_without_fsync(&runs).and_then(|wrong| Some((wrong, peers(&runs, wrong)?)))?,
-    };
-    let together = same_moment(events, wrong);
-    let position = shown.iter().position(|at| *at == wrong)?;
-    let together = count_before(&shown, together.start)..count_before(&shown, together.end);
-    if shown.len() < together.end + STEPS_AFTER_MIN {
+    let (wrong_at, (mut shown, note)) =
+        match choose_events(&runs, first, &simultaneous_events(events, first)) {
+            Some(chosen) => (first, chosen),
+            None => response_without_fsync(&runs)
+                .and_then(|wrong_at| Some((wrong_at, peers(&runs, wrong_at)?)))?,
+        };
+    let same_step = simultaneous_events(events, wrong_at);
+    let position = shown.iter().position(|at| *at == wrong_at)?;
+    let same_step = count_before(&shown, same_step.start)..count_before(&shown, same_step.end);
+    if shown.len() < same_step.end + STEPS_AFTER_MIN {
         return None;
     }
-    shown.truncate(together.end + STEPS_AFTER.start + draw(seed, "end") as usize % STEPS_AFTER.len());
+    shown.truncate(same_step.end + STEPS_AFTER.start + draw(seed, "end") as usize % STEPS_AFTER.len());
     let mut steps = Vec::from_iter(shown.iter().map(|at| events[*at].clone()));
     if runs.is_scheduled {
         renumber_times(&mut steps);
@@ -94,9 +96,9 @@ pub fn select(runs: Runs, seed: u64) -> Option<Question> {
     Some(Question {
         trace: Trace { nodes, events: steps, ..Trace::default() },
         notes: [runs.notes, vec![note]].concat(),
-        wrong: position,
-        together,
-        correct: (wrong == first).then(|| runs.correct[wrong].clone()),
+        wrong_at: position,
+        same_step,
+        correct: (wrong_at == first).then(|| runs.correct[wrong_at].clone()),
         finding: runs.finding,
     })
 }
@@ -117,41 +119,43 @@ fn response_without_fsync(runs: &Runs) -> Option<usize> {
     };
     // The checks may stop the run just after it has recorded the response.
     let sent = (runs.checked_events.saturating_sub(1)..events.len()).find(|at| is_reported(&events[*at]))?;
-    let is_its_request = |event: &Event| match (&event.kind, &events[sent].kind) {
+    let is_matching_request = |event: &Event| match (&event.kind, &events[sent].kind) {
         (EventKind::Receive { from, name, .. }, EventKind::Send { to, name: response, .. }) => {
             from == to && response.strip_suffix("Response") == Some(name)
         }
         _ => false,
     };
     let mut earlier = events[..sent].iter().rev().filter(|event| event.node == finding.node);
-    let cause = earlier.find(|event| is_its_request(event) || matches!(event.kind, EventKind::Sync))?;
-    (FSYNC_RULES.contains(&&*finding.rule) && is_its_request(cause)).then_some(sent)
+    let cause = earlier.find(|event| is_matching_request(event) || matches!(event.kind, EventKind::Sync))?;
+    (FSYNC_RULES.contains(&&*finding.rule) && is_matching_request(cause)).then_some(sent)
 }
 
 /// Returns the positions of the events that one peer has at the same time as event `at`: an input and its effects.
-fn same_moment(events: &[Event], at: usize) -> Range<usize> {
+fn simultaneous_events(events: &[Event], at: usize) -> Range<usize> {
     let is_same = |other: &&Event| (other.node, other.at_us) == (events[at].node, events[at].at_us);
     at - events[..at].iter().rev().take_while(is_same).count()
         ..at + events[at..].iter().take_while(is_same).count()
 }
 
-/// Returns the positions of the events that explain the `wrong` one, with all later ones of their kind, and a note
-/// that describes the choice.
-fn choose_events(runs: &Runs, wrong: usize, together: &Range<usize>) -> Option<(Vec<usize>, String)> {
-    let (events, correct) = (&runs.faulty.events, &runs.correct[wrong]);
-    let step = &events[wrong];
+/// Returns the positions of the events that explain the `wrong_at` one, with all later ones of their kind,
+/// and a note that describes the choice.
+fn choose_events(runs: &Runs, wrong_at: usize, same_step: &Range<usize>) -> Option<(Vec<usize>, String)> {
+    let (events, correct) = (&runs.faulty.events, &runs.correct[wrong_at]);
+    let step = &events[wrong_at];
     let is_same_moment = (correct.node, correct.at_us) == (step.node, step.at_us);
     // A check may stop the run before it records a start, a request or a message.
     let is_recorded_late = matches!(step.kind, EventKind::Start | EventKind::Client | EventKind::Send { .. });
     let is_violation =
-        (together.start + usize::from(!is_recorded_late)..=together.end).contains(&runs.checked_events);
+        (same_step.start + usize::from(!is_recorded_late)..=same_step.end).contains(&runs.checked_events);
     // A wrong result shows a violation that is hidden in a store, or that is checked only at the end of the run.
     let is_wrong_result = is_same_moment && is_same_request(step, correct);
     match step.kind {
-        EventKind::Transaction(_) => (is_violation || is_wrong_result).then(|| transactions(events, wrong)),
-        _ if is_wrong_result && has_one_correct_result(events, wrong) => raw_requests(events, wrong),
+        EventKind::Transaction(_) => {
+            (is_violation || is_wrong_result).then(|| transactions(events, wrong_at))
+        }
+        _ if is_wrong_result && has_one_correct_result(events, wrong_at) => raw_requests(events, wrong_at),
         _ if is_violation && runs.finding.node == step.node && (is_same_moment || is_request(step)) => {
-            peers(runs, wrong)
+            peers(runs, wrong_at)
         }
         _ => None,
     }
@@ -165,8 +169,8 @@ fn count_before(shown: &[usize], position: usize) -> usize {
     shown.partition_point(|at| *at < position)
 }
 
-/// Chooses the latest requests that have the transaction or a key of the `wrong` one.
-fn transactions(events: &[Event], wrong: usize) -> (Vec<usize>, String) {
+/// Chooses the latest requests that have the transaction or a key of the `wrong_at` one.
+fn transactions(events: &[Event], wrong_at: usize) -> (Vec<usize>, String) {
     let name = |event: &Event| {
         if let EventKind::Transaction(request) = &event.kind {
             Some(request.transaction.clone())
@@ -174,32 +178,33 @@ fn transactions(events: &[Event], wrong: usize) -> (Vec<usize>, String) {
             None
         }
     };
-    let (keys, transaction) = (keys_of(&events[wrong]), name(&events[wrong]));
+    let (keys, transaction) = (keys_of(&events[wrong_at]), name(&events[wrong_at]));
     let mut shown = positions(events, |event| {
         name(event).is_some() && (name(event) == transaction || !keys_of(event).is_disjoint(&keys))
     });
-    shown.drain(..count_before(&shown, wrong).saturating_sub(REQUESTS_BEFORE_MAX));
+    shown.drain(..count_before(&shown, wrong_at).saturating_sub(REQUESTS_BEFORE_MAX));
     let note = "The page shows some of the run's requests, each with the records of its keys. A transaction is named by \
         its start timestamp.";
     (shown, note.to_owned())
 }
 
-/// Chooses the requests of the raw clients, or only those for the key of the `wrong` one.
-fn raw_requests(events: &[Event], wrong: usize) -> Option<(Vec<usize>, String)> {
-    let keys = keys_of(&events[wrong]);
+/// Chooses the requests of the raw clients, or only those for the key of the `wrong_at` one.
+fn raw_requests(events: &[Event], wrong_at: usize) -> Option<(Vec<usize>, String)> {
+    let keys = keys_of(&events[wrong_at]);
     let all = (positions(events, is_request), "every request");
-    let some =
+    let subset =
         (positions(events, |event| is_request(event) && keys_of(event) == keys), "the requests for one key");
-    let (shown, what) =
-        [all, some].into_iter().find(|(shown, _)| count_before(shown, wrong) <= STEPS_BEFORE_MAX)?;
+    let (shown, note) =
+        [all, subset].into_iter().find(|(shown, _)| count_before(shown, wrong_at) <= STEPS_BEFORE_MAX)?;
     let legend = "All keys are absent at first. write:k003 is k003 in the column family write, the dots in a value are \
         padding, and 0x is an empty value.";
-    Some((shown, format!("The page shows {what}, and nothing of what the stores do in between. {legend}")))
+    Some((shown, format!("The page shows {note}, and nothing of what the stores do in between. {legend}")))
 }
 
-/// Chooses the events of the peers in the region of the `wrong` one, or only the latest ones of its own peer.
-fn peers(runs: &Runs, wrong: usize) -> Option<(Vec<usize>, String)> {
-    let (events, step) = (&runs.faulty.events, &runs.faulty.events[wrong]);
+/// Chooses the events of the peers in the region of the `wrong_at` one, or only the latest ones of its own
+/// peer.
+fn peers(runs: &Runs, wrong_at: usize) -> Option<(Vec<usize>, String)> {
+    let (events, step) = (&runs.faulty.events, &runs.faulty.events[wrong_at]);
     let first_region = events.iter().map(|event| event.region).find(|region| *region != 0).unwrap_or(0);
     let region = if step.region == 0 { first_region } else { step.region };
     // An event of a whole store has the state of its first region.
@@ -215,21 +220,23 @@ fn peers(runs: &Runs, wrong: usize) -> Option<(Vec<usize>, String)> {
     let fsyncs =
         if region == first_region { "shows every fsync, and leaves out" } else { "leaves out fsyncs," };
     let all = positions(events, is_shown);
-    if count_before(&all, wrong) <= STEPS_BEFORE_MAX {
+    if count_before(&all, wrong_at) <= STEPS_BEFORE_MAX {
         return Some((all, format!("The page {fsyncs} {left_out}.")));
     }
-    let mut own = positions(events, |event| is_shown(event) && event.node == step.node);
-    let excess = count_before(&own, wrong).saturating_sub(STEPS_BEFORE_MAX);
+    let mut peer_events = positions(events, |event| is_shown(event) && event.node == step.node);
+    let excess = count_before(&peer_events, wrong_at).saturating_sub(STEPS_BEFORE_MAX);
     // Every step of a shrunk schedule matters. Only the check of a single transition needs no other peer's steps.
     if runs.is_scheduled && (excess > 0 || runs.finding.layer != "relation") {
         return None;
     }
     // The earlier ranges and epochs are needed to judge a new one.
-    let first = own.get(excess).copied().unwrap_or(0);
-    own.retain(|at| *at >= first || matches!(events[*at].kind, EventKind::Metadata(_)));
-    let has_request = own[..count_before(&own, wrong)].iter().any(|at| is_same_request(&events[*at], step));
+    let first = peer_events.get(excess).copied().unwrap_or(0);
+    peer_events.retain(|at| *at >= first || matches!(events[*at].kind, EventKind::Metadata(_)));
+    let has_request = peer_events[..count_before(&peer_events, wrong_at)]
+        .iter()
+        .any(|at| is_same_request(&events[*at], step));
     let note = format!("The page shows a part of the run of n{}. It {fsyncs} {left_out}.", step.node);
-    (has_request || !is_request(step)).then_some((own, note))
+    (has_request || !is_request(step)).then_some((peer_events, note))
 }
 
 fn is_idle(event: &Event, is_scheduled: bool) -> bool {
@@ -268,11 +275,11 @@ fn has_one_correct_result(events: &[Event], at: usize) -> bool {
         |event: &Event| is_request(event) && !event.text.contains(": get ") && keys_of(event) == keys;
     let writes = positions(&events[..at], is_write);
     let count = |verb: &str| writes.iter().filter(|write| events[**write].text.contains(verb)).count();
-    let is_last_alone = match writes[..] {
+    let is_last_unambiguous = match writes[..] {
         [.., request, response] => events[request].text.contains(" sends ") && response < sent,
         _ => true,
     };
-    is_last_alone && count(" sends ") == count(" receives: ")
+    is_last_unambiguous && count(" sends ") == count(" receives: ")
 }
 
 /// Returns the keys of a request. Those of raw clients are called `k000` and so on.
@@ -344,11 +351,11 @@ mod tests {
             notes: Vec::new(),
             is_scheduled: true,
         };
-        select(runs, 1).map(|question| question.wrong)
+        select(runs, 1).map(|question| question.wrong_at)
     }
 
     #[test]
-    fn the_first_difference_is_the_answer_only_if_the_violation_is_in_the_same_step() {
+    fn first_difference_is_the_answer_only_if_that_step_violates_a_rule() {
         let answers = [1, 2, 3].map(|checked_events| wrong_step(&["a", "b", "c"], (1, "x"), checked_events));
         assert_eq!(answers, [None, Some(1), None]);
     }
@@ -361,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_differs_is_no_answer_if_requests_for_its_key_overlap() {
+    fn differing_result_yields_no_question_if_requests_for_its_key_overlap() {
         let delete = ["client 1 sends to n1: delete k001", "client 1 receives: delete k001 → done"];
         let get = ["client 2 sends to n1: get k001", "client 2 receives: get k001 → old"];
         let correct = (3, "client 2 receives: get k001 → nothing");

@@ -32,14 +32,14 @@ pub fn answer(
     bug: &Injection,
     functions: &[String],
 ) -> String {
-    let Question { trace, wrong, together, correct, finding, .. } = question;
-    let step = &trace.events[*wrong];
-    let mut place = (wrong + 1).to_string();
-    if together.len() > 1 {
-        place += &format!(
+    let Question { trace, wrong_at, same_step, correct, finding, .. } = question;
+    let step = &trace.events[*wrong_at];
+    let mut step_label = (wrong_at + 1).to_string();
+    if same_step.len() > 1 {
+        step_label += &format!(
             " (steps {} to {} happen together, so accept any of them)",
-            together.start + 1,
-            together.end
+            same_step.start + 1,
+            same_step.end
         );
     }
     // The rule that notices wrong data inside a store may name another harm, such as replicas that differ.
@@ -49,12 +49,12 @@ pub fn answer(
         &finding.why
     };
     let functions_text = Vec::from_iter(functions.iter().map(|path| format!("`{path}`"))).join(", ");
-    let instead = correct.as_ref().map_or(FSYNC_FIRST.to_owned(), |correct| describe(correct, step));
+    let correct_step = correct.as_ref().map_or(FSYNC_FIRST.to_owned(), |correct| describe(correct, step));
     // An answer that is copied out of the sheet must be rejected too.
-    place += &format!(" <!-- {} -->", Secrets::ANSWER_SHEET_MARK);
+    step_label += &format!(" <!-- {} -->", Secrets::ANSWER_SHEET_MARK);
     let items = [
-        ("Wrong step", format!("{place}\n  {}", describe(step, correct.as_ref().unwrap_or(step)))),
-        ("Correct instead", instead),
+        ("Wrong step", format!("{step_label}\n  {}", describe(step, correct.as_ref().unwrap_or(step)))),
+        ("Correct instead", correct_step),
         ("Rule", format!("{}, {}: {}.", finding.rule, finding.title, finding.promised)),
         ("Harm", format!("{}.\n  In this bug (`{}`), {}. {}", harm, bug.id, bug.title, bug.misconception)),
         ("Ask about", functions_text),
@@ -68,8 +68,8 @@ pub fn answer(
 fn describe(event: &Event, other: &Event) -> String {
     let others = state(other);
     let differences = state(event).into_iter().filter(|part| !others.contains(part));
-    let who = if event.node == 0 { String::new() } else { format!("n{}: ", event.node) };
-    let text = format!("`{who}{}`", event.text.replace('`', "'"));
+    let node_prefix = if event.node == 0 { String::new() } else { format!("n{}: ", event.node) };
+    let text = format!("`{node_prefix}{}`", event.text.replace('`', "'"));
     differences.fold(text, |text, part| format!("{text}; then {part}"))
 }
 

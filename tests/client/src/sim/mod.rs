@@ -30,7 +30,7 @@ impl Simulation for ClientTest {
 
     fn simpler(&self, operation: &Operation) -> Option<Operation> {
         let Operation::Txn(act) = *operation else { return None };
-        let blind = TxnAct { reads: 0, scans: false, ..act };
-        Some(Operation::Txn(if blind == act { TxnAct { dies_after: 0, ..act } } else { blind }))
+        let write_only = TxnAct { reads: 0, scans: false, ..act };
+        Some(Operation::Txn(if write_only == act { TxnAct { dies_after: 0, ..act } } else { write_only }))
     }
 }

@@ -38,8 +38,8 @@ pub fn draw_plan(test: &str, profile: Profile, seed: u64) -> Plan {
     let (end_us, clients) = (knobs.chaos_ms * 1_000, rng.range(2, CLIENTS));
     let (mut operations, mut faults) = (Vec::new(), Vec::new());
     for _ in 0..10 * clients {
-        let what = Operation::Txn(draw_transaction(profile, rng.range(1, clients), rng));
-        operations.push(Timed { at_us: rng.below(end_us), what });
+        let action = Operation::Txn(draw_transaction(profile, rng.range(1, clients), rng));
+        operations.push(Timed { at_us: rng.below(end_us), what: action });
     }
     for _ in 0..rng.range(1, 4) {
         operations.push(Timed { at_us: 0, what: draw_region_change(true, rng) });
@@ -48,8 +48,8 @@ pub fn draw_plan(test: &str, profile: Profile, seed: u64) -> Plan {
         operations.push(Timed { at_us: rng.below(end_us), what: draw_region_change(rng.one_in(2), rng) });
     }
     for _ in (0..rng.below(4)).filter(|_| profile >= Profile::Crashes) {
-        let what = Fault::Pause { node: rng.range(1, clients), for_ms: rng.range(500, 8_000) };
-        faults.push(Timed { at_us: rng.below(end_us), what });
+        let action = Fault::Pause { node: rng.range(1, clients), for_ms: rng.range(500, 8_000) };
+        faults.push(Timed { at_us: rng.below(end_us), what: action });
     }
     for _ in (0..rng.below(5)).filter(|_| profile == Profile::Chaos) {
         faults.push(Timed { at_us: rng.below(end_us), what: draw_store_fault(rng) });
@@ -69,8 +69,9 @@ pub fn draw_plan(test: &str, profile: Profile, seed: u64) -> Plan {
 }
 
 fn draw_transaction(profile: Profile, client: u64, rng: &mut Rng) -> TxnAct {
-    let mut some = |most: u64| (0..rng.below(most + 1)).fold(0, |set, _| set | 1 << rng.below(KEYS));
-    let (reads, writes, removes) = (some(3), some(5), some(3));
+    let mut random_key_set =
+        |max_keys: u64| (0..rng.below(max_keys + 1)).fold(0, |set, _| set | 1 << rng.below(KEYS));
+    let (reads, writes, removes) = (random_key_set(3), random_key_set(5), random_key_set(3));
     TxnAct {
         client,
         reads,

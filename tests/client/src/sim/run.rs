@@ -158,9 +158,9 @@ impl<'a> Run<'a> {
         let delay = |direction: u64| {
             let (entity, nth) = (client as u64, 2 * script.call_count + direction);
             let is_slow = is_faulty && noise.chance(Stream::Copy, entity, nth, knobs.slow_ppm);
-            let most = if is_slow { SLOW_DELAY_MAX } else { knobs.delay_max_us };
+            let delay_max = if is_slow { SLOW_DELAY_MAX } else { knobs.delay_max_us };
             let is_lost = is_faulty && noise.chance(Stream::Fate, entity, nth, knobs.loss_ppm);
-            (!is_lost).then(|| knobs.delay_min_us + noise.below(Stream::Delay, entity, nth, most))
+            (!is_lost).then(|| knobs.delay_min_us + noise.below(Stream::Delay, entity, nth, delay_max))
         };
         self.world.transmit(
             message,
@@ -190,7 +190,7 @@ impl<'a> Run<'a> {
 
     fn inject_fault(&mut self, fault: Fault) {
         let (now, world) = (self.world.now, &mut self.world);
-        let (stores, ms, what) = match fault {
+        let (stores, ms, description) = match fault {
             Fault::Pause { node, for_ms } => {
                 let client = &mut world.clients[node.clamp(1, CLIENTS) as usize];
                 client.paused_until = client.paused_until.max(now + for_ms * MILLISECOND);
@@ -202,9 +202,9 @@ impl<'a> Run<'a> {
                 (vec![node], for_ms, format!("store {node} is cut off"))
             }
             Fault::Store(StoreFault::AllDown { power, down_ms }) => {
-                let what =
+                let description =
                     if power { "all stores and the scheduler are down" } else { "all stores are down" };
-                (Vec::from_iter(u64::from(!power)..=STORES), down_ms, what.to_owned())
+                (Vec::from_iter(u64::from(!power)..=STORES), down_ms, description.to_owned())
             }
             _ => return,
         };
@@ -220,7 +220,7 @@ impl<'a> Run<'a> {
             world.cluster.replace_leaders_on(now, store);
         }
         world.faults_end = world.faults_end.max(until);
-        world.log_step(|| format!("{what} for {ms} ms"));
+        world.log_step(|| format!("{description} for {ms} ms"));
     }
 }
 

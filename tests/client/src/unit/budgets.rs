@@ -19,7 +19,7 @@ const ROUND_TRIPS: Promise = Promise::new(
 );
 
 /// > After a split or a leader change, only the first read of a key may exceed its budget.
-const LEARNS: Promise = Promise::new(
+const UPDATES_CACHE: Promise = Promise::new(
     "5-client.md#budgets",
     "after a split or a leader change, only the first read of a key exceeds its budget",
     "every later read would go to the wrong store first",
@@ -127,7 +127,7 @@ pub fn the_cache_learns_of_changes() -> Check {
                 }
                 fixture.begin(CLIENT, "")?;
                 for key in ["c2", "c1", "c3"] {
-                    expect_budget(&LEARNS, fixture, get(key), 1, 1)?;
+                    expect_budget(&UPDATES_CACHE, fixture, get(key), 1, 1)?;
                 }
             }
             Ok(())

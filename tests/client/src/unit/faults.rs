@@ -93,10 +93,10 @@ fn check_fault_pairs(
     case: impl Fn(&mut Fixture, &dyn Fn(&mut Fixture)) -> Check,
 ) -> Check {
     fault_pairs(TRANSIENT_FAULTS).try_for_each(|[first, second]| {
-        let later = Vec::from_iter([second].into_iter().chain(last));
+        let retry_faults = Vec::from_iter([second].into_iter().chain(last));
         for_each_call(|nth| {
             run_case(SPLITS, DATA, |fixture| {
-                case(fixture, &|fixture| fixture.schedule_faults_with_retries(nth, first, &later))
+                case(fixture, &|fixture| fixture.schedule_faults_with_retries(nth, first, &retry_faults))
             })
         })
     })
@@ -106,28 +106,28 @@ pub fn lost_messages_are_retried() -> Check {
     check_retries(&LOSSES)?;
     // With the locks, the operations send every type of request except a rollback.
     for operation in sample_operations() {
-        check_fault_pairs(None, |fixture, arm| {
+        check_fault_pairs(None, |fixture, inject| {
             prepare(fixture, &operation, true)?;
-            arm(fixture);
+            inject(fixture);
             fixture.run_expecting_success(CLIENT, operation.clone()).map(drop)
         })?;
     }
-    check_fault_pairs(None, |fixture, arm| {
+    check_fault_pairs(None, |fixture, inject| {
         prepare(fixture, &Operation::Commit, false)?;
         fixture.commit_scripted("d=9")?;
-        arm(fixture);
+        inject(fixture);
         fixture.run(CLIENT, Operation::Commit).map(drop)
     })?;
     // A request has taken effect, and one of the next calls meets a second fault.
     for second in [Fault::Split, Fault::Election, Fault::LoseResponse] {
         for_each_call(|nth| {
-            (1..=3).try_fold(false, |any, later| {
+            (1..=3).try_fold(false, |any_hit, gap| {
                 let is_complete = run_case(SPLITS, DATA, |fixture| {
                     prepare(fixture, &Operation::Commit, false)?;
-                    fixture.schedule_faults(&[(nth, Fault::LoseResponse), (nth + later, second)]);
+                    fixture.schedule_faults(&[(nth, Fault::LoseResponse), (nth + gap, second)]);
                     fixture.run_expecting_success(CLIENT, Operation::Commit).map(drop)
                 })?;
-                Ok(any || is_complete)
+                Ok(any_hit || is_complete)
             })
         })?;
     }
@@ -147,23 +147,23 @@ pub fn outages_are_reported_truthfully() -> Check {
     };
     for operation in sample_operations() {
         for_each_call(|nth| {
-            outages(nth).into_iter().try_fold(false, |any, faults| {
+            outages(nth).into_iter().try_fold(false, |any_hit, faults| {
                 let is_complete = run_case(SPLITS, DATA, |fixture| {
                     prepare(fixture, &operation, false)?;
                     fixture.enforce(Requirement::GivesUpLate);
                     fixture.schedule_faults(&faults);
                     fixture.run(CLIENT, operation.clone()).map(drop)
                 })?;
-                Ok(any || is_complete)
+                Ok(any_hit || is_complete)
             })
         })?;
     }
     // No error of a retry removes the doubt about an earlier attempt, and only a timeout creates it.
-    check_fault_pairs(Some(Fault::Outage(FOREVER)), |fixture, arm| {
+    check_fault_pairs(Some(Fault::Outage(FOREVER)), |fixture, inject| {
         fixture.enforce(Requirement::GivesUpLate);
 
         prepare(fixture, &Operation::Commit, false)?;
-        arm(fixture);
+        inject(fixture);
         fixture.run(CLIENT, Operation::Commit).map(drop)
     })?;
     check_partial_outages()

@@ -217,11 +217,11 @@ impl Fixture {
         (self.retry_faults, self.faulty_call) = (VecDeque::new(), None);
     }
 
-    /// Schedules `first` for the call `nth`, as [`Fixture::schedule_faults`] does. Each of the `later` faults
-    /// hits the next retry of that call, if there is one, whichever calls the client makes in between.
-    pub fn schedule_faults_with_retries(&mut self, nth: u64, first: Fault, later: &[Fault]) {
+    /// Schedules `first` for the call `nth`, as [`Fixture::schedule_faults`] does. Each of the `retry_faults`
+    /// faults hits the next retry of that call, if there is one, whichever calls the client makes in between.
+    pub fn schedule_faults_with_retries(&mut self, nth: u64, first: Fault, retry_faults: &[Fault]) {
         self.schedule_faults(&[(nth, first)]);
-        self.retry_faults.extend(later);
+        self.retry_faults.extend(retry_faults);
     }
 
     /// Makes `client` call `operation`, without waiting for it.
@@ -292,7 +292,7 @@ impl Fixture {
     }
 
     fn on_call(&mut self, message: usize) {
-        let (mut fate, nth) = (HEALTHY, self.call_count);
+        let (mut delivery, nth) = (HEALTHY, self.call_count);
         self.call_count += 1;
         let mut faults: Vec<Fault> =
             self.faults.extract_if(.., |(at, _)| *at == nth).map(|(_, fault)| fault).collect();
@@ -305,17 +305,17 @@ impl Fixture {
         }
         for fault in &faults {
             match *fault {
-                Fault::Reject => fate.is_rejected = true,
-                Fault::LoseRequest => fate.request_delay = None,
-                Fault::LoseResponse => fate.response_delay = None,
-                Fault::DelayRequest(delay) => fate.request_delay = Some(delay),
+                Fault::Reject => delivery.is_rejected = true,
+                Fault::LoseRequest => delivery.request_delay = None,
+                Fault::LoseResponse => delivery.response_delay = None,
+                Fault::DelayRequest(delay) => delivery.request_delay = Some(delay),
                 _ => self.inject_fault(*fault),
             }
             let text = format!("{} at call {} of the operation", describe_fault(*fault), nth + 1);
             self.world.log_step(|| text.clone());
             self.injected.push(text);
         }
-        self.world.transmit(message, fate);
+        self.world.transmit(message, delivery);
         if faults.contains(&Fault::Crash) {
             self.world.crash(CLIENT);
         }

@@ -9,9 +9,9 @@ pub fn gets_read_the_snapshot() -> Check {
         run_case(splits, "a=1 b= c=3 d=4", |fixture| {
             fixture.commit_scripted("c")?;
             // The second transaction must see the commit that the first one must not see.
-            for later in ["a=5 c=6 d e=7", "b=8"] {
+            for later_writes in ["a=5 c=6 d e=7", "b=8"] {
                 fixture.begin(CLIENT, "")?;
-                fixture.commit_scripted(later)?;
+                fixture.commit_scripted(later_writes)?;
                 ["a", "b", "c", "d", "e"]
                     .into_iter()
                     .try_for_each(|key| fixture.run_expecting_success(CLIENT, get(key)).map(drop))?;

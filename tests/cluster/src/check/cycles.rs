@@ -74,15 +74,19 @@ fn snapshot_read_violation<T>(seen: String) -> Result<T, Violation> {
 fn longest_lists(history: &[Appender]) -> Result<BTreeMap<&Bytes, &[u64]>, Violation> {
     let mut longest: BTreeMap<&Bytes, &[u64]> = BTreeMap::new();
     for (key, list) in history.iter().flat_map(|txn| &txn.reads) {
-        let known = longest.entry(key).or_default();
-        let (short, long) = if list.len() > known.len() { (*known, &list[..]) } else { (&list[..], *known) };
+        let longest_list = longest.entry(key).or_default();
+        let (short, long) = if list.len() > longest_list.len() {
+            (*longest_list, &list[..])
+        } else {
+            (&list[..], *longest_list)
+        };
         if !long.starts_with(short) {
             return snapshot_read_violation(format!(
                 "{} was read as both {short:?} and {long:?}, and neither is a prefix of the other",
                 key.escape_ascii()
             ));
         }
-        *known = long;
+        *longest_list = long;
     }
     for (key, list) in &longest {
         if list.iter().collect::<BTreeSet<_>>().len() < list.len() {
@@ -118,7 +122,7 @@ impl DependencyGraph {
                 if let Some(writer) = list.last() {
                     add(&mut graph.dependencies, *writer, txn.name);
                 }
-                let next = lists.get(key).and_then(|whole| whole.get(list.len()));
+                let next = lists.get(key).and_then(|full_list| full_list.get(list.len()));
                 if let Some(next) = next {
                     add(&mut graph.anti_dependencies, txn.name, *next);
                 }
@@ -137,17 +141,17 @@ impl DependencyGraph {
     /// produce two in a row, so every cycle that they form is a violation.
     fn successors(&self, from: u64) -> BTreeSet<u64> {
         let direct = self.dependencies.get(&from).into_iter().flatten().copied();
-        let further =
+        let via_anti_dependency =
             direct.clone().flat_map(|name| self.anti_dependencies.get(&name).into_iter().flatten().copied());
-        direct.chain(further).collect()
+        direct.chain(via_anti_dependency).collect()
     }
 
     /// Describes why `to` is a successor of `from`.
     fn describe_step(&self, from: u64, to: u64) -> String {
         let direct = self.dependencies.get(&from).cloned().unwrap_or_default();
-        let misses =
-            |name: &&u64| self.anti_dependencies.get(name).is_some_and(|missed| missed.contains(&to));
-        match direct.iter().find(misses).filter(|_| !direct.contains(&to)) {
+        let has_anti_dependency =
+            |name: &&u64| self.anti_dependencies.get(name).is_some_and(|targets| targets.contains(&to));
+        match direct.iter().find(has_anti_dependency).filter(|_| !direct.contains(&to)) {
             Some(reader) => format!("Transaction {reader} saw a write of {from}, but missed one of {to}"),
             None => format!("Transaction {to} saw a write of {from}"),
         }
@@ -156,21 +160,21 @@ impl DependencyGraph {
     /// Searches the graph of dependencies between transactions for a cycle that snapshot isolation forbids.
     /// Returns the ids of the transactions on the cycle, or `None` if there is none.
     fn find_cycle(&self) -> Option<Vec<u64>> {
-        let mut over = BTreeSet::new();
+        let mut finished = BTreeSet::new();
         for start in self.dependencies.keys() {
             // The depth-first search path, with the successors of each node that remain to be visited.
-            let mut way = vec![(*start, self.successors(*start))];
-            while let Some((name, next)) = way.last_mut() {
+            let mut path = vec![(*start, self.successors(*start))];
+            while let Some((name, next)) = path.last_mut() {
                 let Some(to) = next.pop_first() else {
-                    over.insert(*name);
-                    way.pop();
+                    finished.insert(*name);
+                    path.pop();
                     continue;
                 };
-                if let Some(at) = way.iter().position(|(name, _)| *name == to) {
-                    return Some(way[at..].iter().map(|(name, _)| *name).collect());
+                if let Some(at) = path.iter().position(|(name, _)| *name == to) {
+                    return Some(path[at..].iter().map(|(name, _)| *name).collect());
                 }
-                if !over.contains(&to) {
-                    way.push((to, self.successors(to)));
+                if !finished.contains(&to) {
+                    path.push((to, self.successors(to)));
                 }
             }
         }
@@ -193,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_snapshot_isolation_allows_passes() {
+    fn histories_allowed_by_snapshot_isolation_pass() {
         for history in [
             vec![txn(1, &[("x", &[])]), txn(2, &[("x", &[1])]), txn(3, &[("x", &[1, 2])])],
             // Write skew: each transaction has an anti-dependency on the other.
@@ -214,9 +218,9 @@ mod tests {
     }
 
     #[test]
-    fn anomalies_are_found() {
+    fn isolation_anomalies_are_detected() {
         let failed = Appender { has_failed: true, ..txn(1, &[("x", &[])]) };
-        for (what, history) in [
+        for (anomaly_name, history) in [
             ("lost update", vec![txn(1, &[("x", &[])]), txn(2, &[("x", &[])]), txn(3, &[("x", &[1, 2])])]),
             ("lost version", vec![txn(3, &[("x", &[1])]), txn(4, &[("x", &[2])])]),
             ("aborted read", vec![failed, txn(2, &[("x", &[1])])]),
@@ -236,7 +240,7 @@ mod tests {
             ("twice", vec![txn(3, &[("x", &[1, 2, 1])])]),
             ("circular flow", vec![txn(1, &[("y", &[2])]), txn(2, &[("x", &[1])])]),
         ] {
-            assert!(check(&history).is_err(), "{what}");
+            assert!(check(&history).is_err(), "{anomaly_name}");
         }
     }
 }

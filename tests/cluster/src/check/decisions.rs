@@ -19,14 +19,16 @@ impl ClusterHistory {
     /// Adopts the decision that the response to the command `id` reports, if the decision was the store's.
     /// Returns whether that has reversed it.
     pub fn adopt_response(&mut self, id: CommandId, is_effective: bool) -> bool {
-        self.optional_positions.get(&id).copied().is_some_and(|place| self.confirm(place, is_effective))
+        self.optional_positions.get(&id).copied().is_some_and(|position| self.confirm(position, is_effective))
     }
 
     /// Adopts the decisions that explain why `key` has the digest `found` at `index` of a region. Changes
     /// nothing if no unconfirmed decisions explain it.
     pub fn adopt_value(&mut self, region_id: u64, index: Index, key: &DataKey, found: Option<Digest>) {
-        for (place, is_effective) in self.find_reversals((region_id, index), key, found).unwrap_or_default() {
-            self.confirm(place, is_effective);
+        for (position, is_effective) in
+            self.find_reversals((region_id, index), key, found).unwrap_or_default()
+        {
+            self.confirm(position, is_effective);
         }
     }
 
@@ -72,9 +74,9 @@ impl ClusterHistory {
         found.is_none().then_some(reversals)
     }
 
-    /// Fixes the decision on the entry at `place`, and returns whether it was the opposite one before.
-    fn confirm(&mut self, place: (u64, Index), is_effective: bool) -> bool {
-        let (region_id, index) = place;
+    /// Fixes the decision on the entry at `position`, and returns whether it was the opposite one before.
+    fn confirm(&mut self, position: (u64, Index), is_effective: bool) -> bool {
+        let (region_id, index) = position;
         let Some(entry) = self.regions.get_mut(&region_id).and_then(|group| group.committed_entry_mut(index))
         else {
             return false;
@@ -84,7 +86,7 @@ impl ClusterHistory {
             return false;
         }
         match entry.request.as_ref().and_then(stamped) {
-            Some(id) if is_effective => _ = self.applied_positions.insert(id, place),
+            Some(id) if is_effective => _ = self.applied_positions.insert(id, position),
             Some(id) => _ = self.applied_positions.remove(&id),
             None => {}
         }
@@ -92,15 +94,16 @@ impl ClusterHistory {
         true
     }
 
-    /// Computes the data of a region after the index `kept` again, and that of the regions split off since.
-    fn replay(&mut self, region_id: u64, kept: Index) {
+    /// Computes the data of a region after the index `last_kept` again, and that of the regions split off
+    /// since.
+    fn replay(&mut self, region_id: u64, last_kept: Index) {
         let parts = self.regions.values().filter_map(|part| {
             let (_, index) = part.origin.filter(|&(parent, _)| parent == region_id)?;
             Some((index, part.region_at(part.base_index).clone()))
         });
         let parts: Vec<(Index, Region)> = parts.collect();
         let Some(group) = self.regions.get_mut(&region_id) else { return };
-        for (part_id, model) in group.replay(kept, &parts) {
+        for (part_id, model) in group.replay(last_kept, &parts) {
             let Some(part) = self.regions.get_mut(&part_id) else { continue };
             part.set_initial_data(model);
             let base = part.base_index;

@@ -145,12 +145,13 @@ impl RegionHistory {
         (self.base_digest, self.model) = (model.digest(), model);
     }
 
-    /// Applies the entries after the index `kept` to the model again. `parts` lists the regions that were split
-    /// off, each with the index of its split. Returns the id and the initial data of those after `kept`.
-    pub fn replay(&mut self, kept: Index, parts: &[(Index, Region)]) -> Vec<(u64, Model)> {
-        self.model.rewind(kept);
+    /// Applies the entries after the index `last_kept` to the model again. `parts` lists the regions that
+    /// were split off, each with the index of its split. Returns the id and the initial data of those after
+    /// `last_kept`.
+    pub fn replay(&mut self, last_kept: Index, parts: &[(Index, Region)]) -> Vec<(u64, Model)> {
+        self.model.rewind(last_kept);
         let mut initial_data = Vec::new();
-        for index in kept + 1..=self.commit() {
+        for index in last_kept + 1..=self.commit() {
             let region = self.region_at(index - 1).clone();
             let entry = &mut self.log[(index - self.base_index - 1) as usize];
             if let Some(request) = entry.request.as_ref().filter(|_| entry.is_effective) {
@@ -205,8 +206,8 @@ impl RegionHistory {
 
     /// Returns the highest index that was committed in a term before `term`.
     pub fn commit_before_term(&self, term: Term) -> Index {
-        let later = self.log.iter().rev().take_while(|entry| entry.commit_term >= term).count();
-        self.commit() - later as Index
+        let later_count = self.log.iter().rev().take_while(|entry| entry.commit_term >= term).count();
+        self.commit() - later_count as Index
     }
 
     /// Appends the next committed entry.

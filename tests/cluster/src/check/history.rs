@@ -97,8 +97,8 @@ impl Range {
     /// Returns the pairs that this scan finds in `data`.
     pub fn of(&self, data: &BTreeMap<DataKey, Bytes>) -> Vec<(Bytes, Bytes)> {
         let first = DataKey { cf: self.cf, key: self.start.clone() };
-        let within = data.range(first..).take_while(|(key, _)| self.contains(key));
-        let pairs = within.map(|(key, value)| (key.key.clone(), value.clone()));
+        let in_range = data.range(first..).take_while(|(key, _)| self.contains(key));
+        let pairs = in_range.map(|(key, value)| (key.key.clone(), value.clone()));
         let pairs: Box<dyn Iterator<Item = _>> = if self.reverse {
             Box::new(pairs.collect::<Vec<_>>().into_iter().rev())
         } else {
@@ -180,12 +180,12 @@ impl History {
 pub(super) fn format_bytes(bytes: &[u8]) -> String {
     const SHOWN: usize = 24;
     let shown = &bytes[..bytes.len().min(SHOWN)];
-    let more = if bytes.len() > SHOWN { "…" } else { "" };
+    let ellipsis = if bytes.len() > SHOWN { "…" } else { "" };
     match std::str::from_utf8(shown) {
         Ok(text) if text.chars().all(|letter| letter.is_ascii_graphic()) && !text.is_empty() => {
-            format!("{text}{more}")
+            format!("{text}{ellipsis}")
         }
-        _ => format!("0x{}{more}", shown.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
+        _ => format!("0x{}{ellipsis}", shown.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
     }
 }
 
@@ -252,7 +252,7 @@ impl fmt::Display for Operation {
         let Operation { client, call, invoked, returned, outcome } = self;
         write!(f, "client {client}: {call}, sent at {}, ", format_time(*invoked))?;
         match outcome {
-            Outcome::Ok(answer) => write!(f, "returned at {}: {answer}", format_time(*returned)),
+            Outcome::Ok(response) => write!(f, "returned at {}: {response}", format_time(*returned)),
             Outcome::Failed => write!(f, "rejected at {}", format_time(*returned)),
             Outcome::Unknown => f.write_str("outcome unknown"),
         }

@@ -13,15 +13,15 @@ use super::log_order::{Applied, changes_of};
 use super::observe::{CommandId, stamped};
 
 impl Checker {
-    /// Returns the applied entries after the indexes in `known`, each with the id of its command, and
-    /// advances those indexes. `known` maps region ids to log indexes.
+    /// Returns the applied entries after the indexes in `last_seen`, each with the id of its command, and
+    /// advances those indexes. `last_seen` maps region ids to log indexes.
     pub(crate) fn entries_after(
         &self,
-        known: &mut BTreeMap<u64, Index>,
+        last_seen: &mut BTreeMap<u64, Index>,
     ) -> Vec<(Option<CommandId>, Applied)> {
         let mut entries = Vec::new();
         for (region_id, group) in &self.world.history.regions {
-            let from = known.insert(*region_id, group.commit()).unwrap_or(group.base_index);
+            let from = last_seen.insert(*region_id, group.commit()).unwrap_or(group.base_index);
             let new = (from + 1..=group.commit()).filter_map(|index| group.committed_entry(index));
             entries.extend(new.map(|entry| (entry.request.as_ref().and_then(stamped), changes_of(entry))));
         }

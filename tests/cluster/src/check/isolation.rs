@@ -41,19 +41,19 @@ pub(crate) fn to_violation(anomaly: Anomaly) -> Violation {
 /// # Errors
 /// [`ALL_OR_NOTHING`], if a transaction read all accounts and their balances do not sum to 0.
 pub fn check_sums(history: &[Seen], accounts: usize) -> Verdict {
-    for seen in history {
+    for txn in history {
         let read: BTreeMap<_, _> =
-            seen.reads.iter().map(|(key, value)| (key, balance(value.as_ref()))).collect();
+            txn.reads.iter().map(|(key, value)| (key, balance(value.as_ref()))).collect();
         let sum: i64 = read.values().sum();
         if read.len() == accounts && sum != 0 {
             let balances = read.iter().filter(|(_, balance)| **balance != 0);
             let balances = balances.map(|(key, balance)| format!("{} = {balance}", key.escape_ascii()));
-            let seen = format!(
+            let txn = format!(
                 "transaction {} read all accounts, and their balances sum to {sum} instead of 0: {}",
-                seen.start_ts,
+                txn.start_ts,
                 Vec::from_iter(balances).join(", ")
             );
-            return Err(Violation { rule: &ALL_OR_NOTHING, node: 0, seen });
+            return Err(Violation { rule: &ALL_OR_NOTHING, node: 0, seen: txn });
         }
     }
     Ok(())
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn legal_histories_pass() {
+    fn legal_transaction_histories_pass() {
         let put = txn((1, 2), &[], &[("x", "1"), ("y", "1")]);
         for history in [
             vec![put.clone(), txn((3, 4), &[("x", "1")], &[("x", "")]), txn((5, 0), &[("x", "")], &[])],
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn known_bad_histories_are_told_apart() {
+    fn each_known_bad_history_violates_its_expected_rule() {
         let put = txn((1, 2), &[], &[("x", "1"), ("y", "1")]);
         let reads = |span, reads: &[(&str, &str)]| txn(span, reads, &[]);
         for (history, rule) in [
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pessimistic_lock_moves_the_start_of_its_key() {
+    fn pessimistically_locked_key_is_checked_at_its_lock_timestamp() {
         let (first, second) = (txn((1, 2), &[], &[("x", "1")]), txn((4, 5), &[], &[("x", "2")]));
         for (locked_ts, found, writes, rule) in [
             (6, "2", &[("x", "3")][..], None),
@@ -164,21 +164,21 @@ mod tests {
     }
 
     #[test]
-    fn who_sees_all_accounts_sees_all_money() {
+    fn reads_of_all_accounts_must_sum_to_the_total() {
         let adds_up = |reads: &[(&str, &str)]| check_sums(&[txn((1, 0), reads, &[])], 2).is_ok();
         assert!(adds_up(&[("x", "-2"), ("y", "2  "), ("x", "-2")]) && adds_up(&[("x", "-2")]));
         assert!(!adds_up(&[("x", "-2"), ("y", "1")]) && !adds_up(&[("x", "-2"), ("y", "")]));
     }
 
     #[test]
-    fn what_is_left_is_what_the_last_one_has_made() {
+    fn final_data_must_match_the_last_committed_writes() {
         let history = [txn((1, 2), &[], &[("x", "1"), ("y", "1")]), txn((3, 4), &[], &[("x", "")])];
-        let left = |pairs: &[(&'static str, &'static str)]| {
+        let final_data = |pairs: &[(&'static str, &'static str)]| {
             pairs.iter().map(|(key, value)| (Bytes::from(*key), Bytes::from(*value))).collect()
         };
-        assert!(check_end(&history, &left(&[("y", "1")])).is_ok());
-        for wrong in [vec![], vec![("x", "1"), ("y", "1")], vec![("y", "2")]] {
-            assert!(check_end(&history, &left(&wrong)).is_err(), "{wrong:?}");
+        assert!(check_end(&history, &final_data(&[("y", "1")])).is_ok());
+        for wrong_data in [vec![], vec![("x", "1"), ("y", "1")], vec![("y", "2")]] {
+            assert!(check_end(&history, &final_data(&wrong_data)).is_err(), "{wrong_data:?}");
         }
     }
 }

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_of_the_store_mean_what_the_table_says() {
+    fn store_keys_parse_according_to_the_documented_layout() {
         for region in [1, 258, u64::MAX] {
             let parse = |key: bytes::Bytes| LocalKey::parse(&key);
             assert_eq!(parse(keys::raft_log_key(region, 7)), Some(LocalKey::Log(region, 7)));

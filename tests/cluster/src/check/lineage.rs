@@ -67,12 +67,12 @@ impl<'a> RegionCommand<'a> {
         let after = &outcome.region;
         let parts = Vec::from_iter(std::iter::once(after).chain(&outcome.new_regions));
         let (old, new) = (before.region_epoch.unwrap_or_default(), after.region_epoch.unwrap_or_default());
-        let named = match self {
+        let changed_id = match self {
             RegionCommand::ChangePeer(change) => change.peer.map(|peer| peer.id),
             RegionCommand::Split(_) => None,
         };
         let others = |region: &Region| {
-            Vec::from_iter(sorted_peers(region).into_iter().filter(|peer| Some(peer.id) != named))
+            Vec::from_iter(sorted_peers(region).into_iter().filter(|peer| Some(peer.id) != changed_id))
         };
         let stores = |region: &Region| BTreeSet::from_iter(region.peers.iter().map(|peer| peer.store_id));
         let ids = |region: &Region| BTreeSet::from_iter(region.peers.iter().map(|peer| peer.id));
@@ -111,7 +111,7 @@ impl<'a> RegionCommand<'a> {
                 "The members have changed without a higher `conf_ver`, so a removed peer is never destroyed",
             ),
         ];
-        faults.into_iter().find(|&(is_fault, _)| is_fault).map(|(_, why)| why)
+        faults.into_iter().find(|&(is_fault, _)| is_fault).map(|(_, reason)| reason)
     }
 
     /// Returns whether `region` is as this command requests, so that reporting success is true.
@@ -151,12 +151,12 @@ fn has_same_range(a: &Region, b: &Region) -> bool {
     (&a.start_key, &a.end_key) == (&b.start_key, &b.end_key)
 }
 
-/// Returns whether each key of `whole` is in exactly one of `parts`, and they hold no other keys.
-fn divide_range(parts: &[&Region], whole: &Region) -> bool {
+/// Returns whether each key of `parent` is in exactly one of `parts`, and they hold no other keys.
+fn divide_range(parts: &[&Region], parent: &Region) -> bool {
     let mut parts = parts.to_vec();
     parts.sort_by_key(|part| &part.start_key);
-    let starts = parts.iter().map(|part| &part.start_key).chain([&whole.end_key]);
-    let ends = std::iter::once(&whole.start_key).chain(parts.iter().map(|part| &part.end_key));
+    let starts = parts.iter().map(|part| &part.start_key).chain([&parent.end_key]);
+    let ends = std::iter::once(&parent.start_key).chain(parts.iter().map(|part| &part.end_key));
     starts.eq(ends)
         && parts.is_sorted_by(|a, b| a.start_key < b.start_key)
         && parts.iter().all(|part| contains_key(part, &part.start_key))

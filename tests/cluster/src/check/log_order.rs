@@ -91,7 +91,7 @@ pub(super) fn changes_of(entry: &Committed) -> Applied {
 /// or at the wrong time (rule H2). The violation describes both what the client saw and what the log holds.
 pub fn check(history: &History, log: &[Applied]) -> Verdict {
     let replay = Replay::new(history, log);
-    let places = match_writes(history, log)?;
+    let positions = match_writes(history, log)?;
     let mut events: Vec<(Micros, bool, usize)> = Vec::new();
     for (number, operation) in history.operations.iter().enumerate() {
         events.push((operation.invoked, false, number));
@@ -99,20 +99,20 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
     }
     // At equal times, requests sort before responses, so such operations count as concurrent.
     events.sort_unstable();
-    let mut shown = ObservedPrefix::new(log);
-    let mut known = vec![0; history.operations.len()];
-    for (_, is_answer, number) in events {
+    let mut observed = ObservedPrefix::new(log);
+    let mut min_positions = vec![0; history.operations.len()];
+    for (_, is_response, number) in events {
         let operation = &history.operations[number];
-        if !is_answer {
-            known[number] = shown.min_prefix_for(&operation.call);
+        if !is_response {
+            min_positions[number] = observed.min_prefix_for(&operation.call);
             continue;
         }
-        let Outcome::Ok(answer) = &operation.outcome else { continue };
-        let place = match places[number] {
-            Some(place) => replay.check_swap(operation, answer, place).map(|()| place)?,
-            None => replay.find_read_position(operation, answer, known[number])?,
+        let Outcome::Ok(response) = &operation.outcome else { continue };
+        let position = match positions[number] {
+            Some(position) => replay.check_swap(operation, response, position).map(|()| position)?,
+            None => replay.find_read_position(operation, response, min_positions[number])?,
         };
-        shown.record_observation(&operation.call, place);
+        observed.record_observation(&operation.call, position);
     }
     Ok(())
 }
@@ -138,17 +138,17 @@ impl<'a> ObservedPrefix<'a> {
         ObservedPrefix { has_regions, ..ObservedPrefix::default() }
     }
 
-    /// Records that a client has seen the effects of the first `place` log entries, in the response to its
+    /// Records that a client has seen the effects of the first `position` log entries, in the response to its
     /// request `call`. Later reads must not return older data.
-    fn record_observation(&mut self, call: &'a Call, place: usize) {
-        self.max_len = self.max_len.max(place);
+    fn record_observation(&mut self, call: &'a Call, position: usize) {
+        self.max_len = self.max_len.max(position);
         match call.keys() {
             _ if !self.has_regions => {}
             Ok(key) => {
-                let shown = self.keys.entry(key).or_default();
-                *shown = place.max(*shown);
+                let newest = self.keys.entry(key).or_default();
+                *newest = position.max(*newest);
             }
-            Err(range) => self.scans.push((range, place)),
+            Err(range) => self.scans.push((range, position)),
         }
     }
 
@@ -159,20 +159,20 @@ impl<'a> ObservedPrefix<'a> {
         if !self.has_regions {
             return self.max_len;
         }
-        let scans = |sees: &dyn Fn(&Range) -> bool| {
-            let those = self.scans.iter().filter(|(range, _)| sees(range));
-            those.map(|(_, place)| *place).max().unwrap_or(0)
+        let scans = |overlaps: &dyn Fn(&Range) -> bool| {
+            let matching = self.scans.iter().filter(|(range, _)| overlaps(range));
+            matching.map(|(_, position)| *position).max().unwrap_or(0)
         };
         match call.keys() {
             Ok(key) => scans(&|range| range.contains(key)).max(self.keys.get(key).copied().unwrap_or(0)),
             Err(range) => {
-                let seen = self.keys.iter().filter(|(key, _)| range.contains(key));
+                let observed = self.keys.iter().filter(|(key, _)| range.contains(key));
                 // Only scans of the same range count, because overlapping scans may have seen different parts
                 // of the overlap.
-                let same = scans(&|other| {
+                let same_range = scans(&|other| {
                     (other.cf, &other.start, &other.end) == (range.cf, &range.start, &range.end)
                 });
-                seen.map(|(_, place)| *place).max().unwrap_or(0).max(same)
+                observed.map(|(_, position)| *position).max().unwrap_or(0).max(same_range)
             }
         }
     }
@@ -190,11 +190,11 @@ impl<'a> Replay<'a> {
         let initial =
             history.initial.iter().map(|(key, value)| (key.clone(), vec![(0, Some(value.clone()))]));
         let mut versions: BTreeMap<DataKey, Vec<(usize, Option<Bytes>)>> = initial.collect();
-        for (place, entry) in (1..).zip(log) {
+        for (position, entry) in (1..).zip(log) {
             for change in &entry.changes {
                 match change {
                     Change::Set(key, value) => {
-                        versions.entry(key.clone()).or_default().push((place, value.clone()));
+                        versions.entry(key.clone()).or_default().push((position, value.clone()));
                     }
                     Change::Clear { cf, start, end } => {
                         let range = Range {
@@ -205,7 +205,7 @@ impl<'a> Replay<'a> {
                             reverse: false,
                         };
                         let cleared = versions.iter_mut().filter(|(key, _)| range.contains(key));
-                        cleared.for_each(|(_, versions)| versions.push((place, None)));
+                        cleared.for_each(|(_, versions)| versions.push((position, None)));
                     }
                 }
             }
@@ -213,19 +213,19 @@ impl<'a> Replay<'a> {
         Replay { log, versions }
     }
 
-    fn version_at(&self, key: &DataKey, place: usize) -> Option<&(usize, Option<Bytes>)> {
+    fn version_at(&self, key: &DataKey, position: usize) -> Option<&(usize, Option<Bytes>)> {
         let versions = self.versions.get(key)?;
-        versions[..versions.partition_point(|&(since, _)| since <= place)].last()
+        versions[..versions.partition_point(|&(since, _)| since <= position)].last()
     }
 
-    fn value(&self, key: &DataKey, place: usize) -> Option<&Bytes> {
-        self.version_at(key, place)?.1.as_ref()
+    fn value(&self, key: &DataKey, position: usize) -> Option<&Bytes> {
+        self.version_at(key, position)?.1.as_ref()
     }
 
-    fn scan_at(&self, range: &Range, place: usize) -> Vec<(Bytes, Bytes)> {
+    fn scan_at(&self, range: &Range, position: usize) -> Vec<(Bytes, Bytes)> {
         let first = DataKey { cf: range.cf, key: range.start.clone() };
         let keys = self.versions.range(first..).map(|(key, _)| key).take_while(|key| range.contains(key));
-        let pair = |key: &DataKey| Some((key.key.clone(), self.value(key, place)?.clone()));
+        let pair = |key: &DataKey| Some((key.key.clone(), self.value(key, position)?.clone()));
         let mut pairs: Vec<(Bytes, Bytes)> = keys.filter_map(pair).collect();
         if range.reverse {
             pairs.reverse();
@@ -234,18 +234,18 @@ impl<'a> Replay<'a> {
         pairs
     }
 
-    /// Checks that a compare-and-swap found its expected value. `place` is the one-based position of its
+    /// Checks that a compare-and-swap found its expected value. `position` is the one-based position of its
     /// entry in the log. Other writes always pass.
-    fn check_swap(&self, operation: &Operation, answer: &Answer, place: usize) -> Verdict {
-        let (Call::Cas { key, expected, .. }, Answer::Swapped { previous, .. }) = (&operation.call, answer)
+    fn check_swap(&self, operation: &Operation, response: &Answer, position: usize) -> Verdict {
+        let (Call::Cas { key, expected, .. }, Answer::Swapped { previous, .. }) = (&operation.call, response)
         else {
             return Ok(());
         };
-        let found = self.value(key, place - 1);
+        let found = self.value(key, position - 1);
         if found == expected.as_ref() && found == previous.as_ref() {
             return Ok(());
         }
-        let entry = &self.log[place - 1];
+        let entry = &self.log[position - 1];
         let found = format_value(found.map(|value| &value[..]));
         Err(log_mismatch_violation(format!(
             "{operation}. The log has this operation at index {} of region {}, and just before that entry \
@@ -254,30 +254,31 @@ impl<'a> Replay<'a> {
         )))
     }
 
-    /// Finds the point in the log at which the data equals `answer`, the result of the read `operation`.
-    /// Returns the number of entries applied at that point, and the lowest number if several match. `known`
-    /// is the minimum: clients had already seen that many entries, so an earlier match is a stale read.
+    /// Finds the point in the log at which the data equals `response`, the result of the read `operation`.
+    /// Returns the number of entries applied at that point, and the lowest number if several match.
+    /// `min_position` is the minimum: clients had already seen that many entries, so an earlier match is a
+    /// stale read.
     fn find_read_position(
         &self,
         operation: &Operation,
-        answer: &Answer,
-        known: usize,
+        response: &Answer,
+        min_position: usize,
     ) -> Result<usize, Violation> {
-        let fits = |place: usize| match (&operation.call, answer) {
-            (Call::Get { key }, Answer::Value(value)) => self.value(key, place) == value.as_ref(),
+        let matches = |position: usize| match (&operation.call, response) {
+            (Call::Get { key }, Answer::Value(value)) => self.value(key, position) == value.as_ref(),
             (Call::Cas { key, expected, .. }, Answer::Swapped { done: false, previous }) => {
-                self.value(key, place) == previous.as_ref() && previous != expected
+                self.value(key, position) == previous.as_ref() && previous != expected
             }
-            (Call::Scan(range), Answer::Pairs(pairs)) => self.scan_at(range, place) == *pairs,
+            (Call::Scan(range), Answer::Pairs(pairs)) => self.scan_at(range, position) == *pairs,
             _ => false,
         };
         let last = self.log.partition_point(|entry| entry.at <= operation.returned);
-        (known..=last).find(|&place| fits(place)).ok_or_else(|| {
-            let earlier = (0..known).rev().find(|&place| fits(place));
-            let later = (last + 1..=self.log.len()).find(|&place| fits(place));
+        (min_position..=last).find(|&position| matches(position)).ok_or_else(|| {
+            let earlier = (0..min_position).rev().find(|&position| matches(position));
+            let later = (last + 1..=self.log.len()).find(|&position| matches(position));
             log_mismatch_violation(format!(
                 "{operation}. {}",
-                self.describe_wrong_read(operation, known, last, earlier, later)
+                self.describe_wrong_read(operation, min_position, last, earlier, later)
             ))
         })
     }
@@ -285,12 +286,12 @@ impl<'a> Replay<'a> {
     fn describe_wrong_read(
         &self,
         operation: &Operation,
-        known: usize,
+        min_position: usize,
         last: usize,
         earlier: Option<usize>,
         later: Option<usize>,
     ) -> String {
-        let at = |place: usize| match place.checked_sub(1).map(|place| &self.log[place]) {
+        let at = |position: usize| match position.checked_sub(1).map(|position| &self.log[position]) {
             Some(entry) => format!("index {} of region {}", entry.index, entry.region_id),
             None => "the start".to_owned(),
         };
@@ -303,25 +304,25 @@ impl<'a> Replay<'a> {
             _ => String::new(),
         };
         match (earlier, later) {
-            (Some(place), _) => format!(
+            (Some(position), _) => format!(
                 "That was the state at {}, but the later state at {} was already known to clients before \
                  this request. {now}",
-                at(place),
-                at(known)
+                at(position),
+                at(min_position)
             ),
-            (None, Some(place)) => {
+            (None, Some(position)) => {
                 format!(
                     "The returned state exists only from {} on, and that entry was applied later than the \
                      response. {now}",
-                    at(place)
+                    at(position)
                 )
             }
             (None, None) => format!("No position in the log has the returned state. {now}"),
         }
     }
 
-    fn describe_value_at(&self, key: &DataKey, place: usize, operation: &Operation) -> String {
-        let Some((since, value)) = self.version_at(key, place) else {
+    fn describe_value_at(&self, key: &DataKey, position: usize, operation: &Operation) -> String {
+        let Some((since, value)) = self.version_at(key, position) else {
             return format!("The log never sets {key}");
         };
         let value = format_value(value.as_deref());
@@ -342,25 +343,25 @@ impl<'a> Replay<'a> {
 /// Matches the writes in the log to client operations. Returns, for each operation, the position of its entry
 /// in `log`, counted from 1, if it has one.
 fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>, Violation> {
-    let mut places = vec![None; history.operations.len()];
+    let mut positions = vec![None; history.operations.len()];
     let mut written: BTreeMap<(&DataKey, Option<&Bytes>), Vec<usize>> = BTreeMap::new();
-    for (place, entry) in (1..).zip(log) {
+    for (position, entry) in (1..).zip(log) {
         for change in &entry.changes {
             if let Change::Set(key, value) = change {
-                written.entry((key, value.as_ref())).or_default().push(place);
+                written.entry((key, value.as_ref())).or_default().push(position);
             }
         }
     }
-    let mut asked: BTreeMap<(&DataKey, Option<&Bytes>), Vec<usize>> = BTreeMap::new();
+    let mut requested: BTreeMap<(&DataKey, Option<&Bytes>), Vec<usize>> = BTreeMap::new();
     for (number, operation) in history.operations.iter().enumerate() {
         if let Some(write) = written_pair(operation) {
-            asked.entry(write).or_default().push(number);
+            requested.entry(write).or_default().push(number);
         }
     }
     for (write, points) in written {
-        let mut waiting = asked.get(&write).cloned().unwrap_or_default();
-        for place in points {
-            let entry = &log[place - 1];
+        let mut waiting = requested.get(&write).cloned().unwrap_or_default();
+        for position in points {
+            let entry = &log[position - 1];
             // Match the operation that returned first: earliest deadline first finds an assignment if one
             // exists.
             let deadline = |number: usize| match &history.operations[number] {
@@ -376,22 +377,22 @@ fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>
                 return Err(unrequested_write_violation(history, write, entry));
             };
             waiting.remove(at);
-            places[number] = Some(place);
+            positions[number] = Some(position);
         }
     }
     let is_missing = |number: &usize| {
         let operation = &history.operations[*number];
         written_pair(operation).is_some()
             && matches!(operation.outcome, Outcome::Ok(_))
-            && places[*number].is_none()
+            && positions[*number].is_none()
     };
-    match (0..places.len()).find(is_missing) {
+    match (0..positions.len()).find(is_missing) {
         Some(number) => Err(duplicate_write_violation(format!(
             "{}. No log entry applied between the request and its response contains this write: the write is \
              lost",
             history.operations[number]
         ))),
-        None => Ok(places),
+        None => Ok(positions),
     }
 }
 
@@ -410,28 +411,28 @@ fn unrequested_write_violation(
     (key, value): (&DataKey, Option<&Bytes>),
     entry: &Applied,
 ) -> Violation {
-    let asks = |operation: &&Operation| match &operation.call {
+    let requests_write = |operation: &&Operation| match &operation.call {
         Call::Put { key: at, value: to } | Call::Cas { key: at, value: to, .. } => {
             at == key && Some(to) == value
         }
         Call::Delete { key: at } => at == key && value.is_none(),
         Call::Get { .. } | Call::Scan(_) => false,
     };
-    let mut asking = history.operations.iter().filter(asks);
-    let refused = asking.clone().find(|operation| operation.outcome == Outcome::Failed);
-    let why = match (refused, asking.next()) {
-        (Some(refused), _) => format!("it was rejected as having no effect ({refused})"),
+    let mut requests = history.operations.iter().filter(requests_write);
+    let rejected = requests.clone().find(|operation| operation.outcome == Outcome::Failed);
+    let reason = match (rejected, requests.next()) {
+        (Some(rejected), _) => format!("it was rejected as having no effect ({rejected})"),
         (None, Some(other)) => {
             format!("the write takes effect twice, or not between its request and its response ({other})")
         }
         (None, None) => "no client requested it".to_owned(),
     };
-    let what = match value {
+    let change = match value {
         Some(value) => format!("{key} = {}", format_value(Some(value))),
         None => format!("the deletion of {key}"),
     };
     duplicate_write_violation(format!(
-        "The log has {what} at index {} of region {}, applied at {}, and {why}",
+        "The log has {change} at index {} of region {}, applied at {}, and {reason}",
         entry.index,
         entry.region_id,
         format_time(entry.at)

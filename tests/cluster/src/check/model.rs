@@ -100,7 +100,7 @@ impl Model {
     /// Applies a split at `index`: moves the keys of the new region `part` out of this model, and returns
     /// them as the model of `part`, whose log begins at `base`.
     pub fn split_off(&mut self, index: Index, part: &Region, base: Index) -> Model {
-        let mut born = Model::default();
+        let mut new_model = Model::default();
         let moved: Vec<(DataKey, Bytes)> = self
             .versions
             .iter()
@@ -109,9 +109,9 @@ impl Model {
             .collect();
         for (key, value) in moved {
             self.set_value(index, key.clone(), None);
-            born.set_value(base, key, Some(value));
+            new_model.set_value(base, key, Some(value));
         }
-        born
+        new_model
     }
 
     fn execute(&mut self, index: Index, request: &Request, region: &Region) {
@@ -220,9 +220,10 @@ impl Execution {
         if request.requests.is_empty() || is_read_only(request) {
             return Execution::Required;
         }
-        let meant = request.header.as_ref().and_then(|header| header.region_epoch).unwrap_or_default();
+        let request_epoch =
+            request.header.as_ref().and_then(|header| header.region_epoch).unwrap_or_default();
         let now = region.region_epoch.unwrap_or_default();
-        let has_current_version = meant.version == now.version;
+        let has_current_version = request_epoch.version == now.version;
         // An empty end key means the end of the range that the client knows.
         let mut ranges = request.requests.iter().filter_map(|request| request.delete_range.as_ref());
         let depends_on_range = ranges.any(|range| range.end_key.is_empty() && !region.end_key.is_empty());
@@ -230,7 +231,7 @@ impl Execution {
             || (depends_on_range && !has_current_version)
         {
             Execution::Forbidden
-        } else if meant == now {
+        } else if request_epoch == now {
             Execution::Required
         } else {
             Execution::Optional { has_current_version }
@@ -245,15 +246,15 @@ pub fn contains_key(region: &Region, key: &Bytes) -> bool {
 
 fn is_within_region(request: &Request, region: &Region) -> bool {
     let is_before_end = |key: &Bytes| region.end_key.is_empty() || *key < region.end_key;
-    let holds = |key: &Bytes| contains_key(region, key);
+    let in_region = |key: &Bytes| contains_key(region, key);
     match request.cmd_type() {
-        CmdType::Put => request.put.as_ref().is_none_or(|put| holds(&put.key)),
-        CmdType::Delete => request.delete.as_ref().is_none_or(|delete| holds(&delete.key)),
-        CmdType::Get => request.get.as_ref().is_none_or(|get| holds(&get.key)),
+        CmdType::Put => request.put.as_ref().is_none_or(|put| in_region(&put.key)),
+        CmdType::Delete => request.delete.as_ref().is_none_or(|delete| in_region(&delete.key)),
+        CmdType::Get => request.get.as_ref().is_none_or(|get| in_region(&get.key)),
         CmdType::DeleteRange => request.delete_range.as_ref().is_none_or(|range| {
             let end = &range.end_key;
             let ends_within = is_before_end(end) || *end == region.end_key;
-            holds(&range.start_key) && (end.is_empty() || (*end >= region.start_key && ends_within))
+            in_region(&range.start_key) && (end.is_empty() || (*end >= region.start_key && ends_within))
         }),
         CmdType::Snap | CmdType::Invalid => true,
     }

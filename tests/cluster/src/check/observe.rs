@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_read_back_and_none_is_invented() {
+    fn command_id_round_trips_and_is_absent_from_untagged_requests() {
         let mut request = RaftCmdRequest { header: Some(RaftRequestHeader::default()), ..Default::default() };
         assert_eq!(stamped(&request), None);
         request.header.get_or_insert_default().uuid = stamp(258);

@@ -42,7 +42,7 @@ pub(crate) struct Records {
 /// The outcome of each transaction, by start timestamp. The value is the commit timestamp, or the start
 /// timestamp itself if the transaction was rolled back. The outcome is recorded when the first of the
 /// transaction's locked keys is committed or rolled back.
-type Ends = BTreeMap<u64, u64>;
+type TxnOutcomes = BTreeMap<u64, u64>;
 
 /// Replays the applied `log`, and checks that each entry changes the locks, write records and values of
 /// transactions as the Percolator protocol allows. If `one_phase` is set, a transaction may also commit a key
@@ -52,30 +52,31 @@ type Ends = BTreeMap<u64, u64>;
 /// A violation of the rule [`RECORDS`], at the first entry that breaks the protocol. An example is an entry
 /// that removes a prewritten lock without a commit or rollback record.
 pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>, one_phase: bool) -> Verdict {
-    let (mut keys, mut ends) = (BTreeMap::<Vec<u8>, Records>::new(), Ends::new());
+    let (mut keys, mut outcomes) = (BTreeMap::<Vec<u8>, Records>::new(), TxnOutcomes::new());
     for entry in log {
-        let broken = |key: &[u8], what: &str| {
+        let broken = |key: &[u8], problem: &str| {
             let (index, region, key) = (entry.index, entry.region_id, key.escape_ascii());
             Violation {
                 rule: &RECORDS,
                 node: 0,
-                seen: format!("entry {index} of region {region}, at {key}: {what}"),
+                seen: format!("entry {index} of region {region}, at {key}: {problem}"),
             }
         };
         let mut before = BTreeMap::new();
         for change in &entry.changes {
-            let Change::Set(place, value) = change else { continue };
-            let (key, ts) = parse(place).ok_or_else(|| broken(&place.key, "this is not a valid MVCC key"))?;
+            let Change::Set(data_key, value) = change else { continue };
+            let (key, ts) =
+                parse(data_key).ok_or_else(|| broken(&data_key.key, "this is not a valid MVCC key"))?;
             let records = keys.entry(key.clone()).or_default();
             before.entry(key.clone()).or_insert_with(|| records.clone());
             records
-                .set(place.cf, ts, value.clone())
+                .set(data_key.cf, ts, value.clone())
                 .ok_or_else(|| broken(&key, "the record cannot be decoded"))?;
         }
         for (key, before) in before {
             keys[&key]
-                .check_transition_from(&before, &mut ends, one_phase)
-                .map_err(|what| broken(&key, &what))?;
+                .check_transition_from(&before, &mut outcomes, one_phase)
+                .map_err(|problem| broken(&key, &problem))?;
         }
     }
     Ok(())
@@ -83,8 +84,9 @@ pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>, one_phase: bool) ->
 
 /// Decodes the stored key of a lock, a write record or a value into the user key and the timestamp. A lock's
 /// key has no timestamp, so 0 is returned for it.
-pub(crate) fn parse(place: &DataKey) -> Option<(Vec<u8>, u64)> {
-    let (key, ts) = if place.cf == Cf::Lock { (&place.key[..], 0) } else { split_version(&place.key)? };
+pub(crate) fn parse(data_key: &DataKey) -> Option<(Vec<u8>, u64)> {
+    let (key, ts) =
+        if data_key.cf == Cf::Lock { (&data_key.key[..], 0) } else { split_version(&data_key.key)? };
     Some((decode_key(key)?, ts))
 }
 
@@ -105,12 +107,12 @@ impl Records {
     fn check_transition_from(
         &self,
         before: &Records,
-        ends: &mut Ends,
+        outcomes: &mut TxnOutcomes,
         one_phase: bool,
     ) -> Result<(), String> {
-        let (held, holds) = (before.lock_start_ts(), self.lock_start_ts());
+        let (old_lock_ts, new_lock_ts) = (before.lock_start_ts(), self.lock_start_ts());
         if let Some((start_ts, end)) =
-            holds.and_then(|start_ts| Some((start_ts, self.commit_or_rollback_ts(start_ts)?)))
+            new_lock_ts.and_then(|start_ts| Some((start_ts, self.commit_or_rollback_ts(start_ts)?)))
         {
             return Err(format!(
                 "transaction {start_ts} holds a lock although it has already ended on this key, with the \
@@ -119,28 +121,31 @@ impl Records {
         }
         let was_pessimistic = before.lock.as_ref().is_some_and(|lock| lock.for_update_ts().is_some());
         if !was_pessimistic
-            && let Some(held) = held
+            && let Some(old_lock_ts) = old_lock_ts
             && let Some(lock) = self.lock.as_ref().filter(|lock| lock.for_update_ts().is_some())
         {
             return Err(format!(
-                "a pessimistic lock of transaction {} has replaced the prewritten lock of transaction {held}",
+                "a pessimistic lock of transaction {} has replaced the prewritten lock of transaction \
+                 {old_lock_ts}",
                 lock.ts
             ));
         }
-        if let Some(start_ts) = held.filter(|_| holds != held && !(was_pessimistic && holds.is_none())) {
+        if let Some(start_ts) =
+            old_lock_ts.filter(|_| new_lock_ts != old_lock_ts && !(was_pessimistic && new_lock_ts.is_none()))
+        {
             let Some(end) = self.commit_or_rollback_ts(start_ts) else {
                 return Err(format!(
                     "the lock of transaction {start_ts} was removed without a commit or rollback record"
                 ));
             };
-            let first = *ends.entry(start_ts).or_insert(end);
+            let first = *outcomes.entry(start_ts).or_insert(end);
             if first != end {
-                let told =
+                let describe_outcome =
                     |ts| if ts == start_ts { "rolled back".into() } else { format!("committed at {ts}") };
                 return Err(format!(
                     "transaction {start_ts} is {} on this key, but {} on another key",
-                    told(end),
-                    told(first)
+                    describe_outcome(end),
+                    describe_outcome(first)
                 ));
             }
         }
@@ -151,15 +156,17 @@ impl Records {
             if kind == Kind::Rollback && before.writes.get(ts).is_some_and(is_same) {
                 continue;
             }
-            let own = || before.commit_or_rollback_ts(start_ts).map(|end| (end, start_ts));
-            if let Some((old_ts, owner)) = before.writes.get(ts).map(|old| (*ts, old.start_ts)).or_else(own) {
+            let recorded_outcome = || before.commit_or_rollback_ts(start_ts).map(|end| (end, start_ts));
+            if let Some((old_ts, owner)) =
+                before.writes.get(ts).map(|old| (*ts, old.start_ts)).or_else(recorded_outcome)
+            {
                 return Err(format!(
                     "a write record of transaction {start_ts} is added at timestamp {ts}, but the key \
                      already has one of transaction {owner} at timestamp {old_ts}"
                 ));
             }
-            let was_prewritten = held == Some(start_ts) && !was_pessimistic;
-            let is_one_phase = one_phase && held.is_none_or(|holder| holder == start_ts);
+            let was_prewritten = old_lock_ts == Some(start_ts) && !was_pessimistic;
+            let is_one_phase = one_phase && old_lock_ts.is_none_or(|holder| holder == start_ts);
             if kind != Kind::Rollback && *ts <= start_ts {
                 return Err(format!(
                     "transaction {start_ts} is committed at timestamp {ts}, which is not after its start"
@@ -177,10 +184,11 @@ impl Records {
     fn check_values(&self) -> Result<(), String> {
         let locked = self.lock.iter().map(|lock| (lock.ts, lock.kind, &lock.short_value));
         let written = self.writes.values().map(|write| (write.start_ts, write.kind, &write.short_value));
-        let long = locked.chain(written).filter(|(_, kind, short)| *kind == Kind::Put && short.is_none());
-        let named: BTreeSet<u64> = long.map(|(start_ts, ..)| start_ts).collect();
-        match named.symmetric_difference(&self.value_start_timestamps).next() {
-            Some(start_ts) if named.contains(start_ts) => {
+        let long_puts =
+            locked.chain(written).filter(|(_, kind, short)| *kind == Kind::Put && short.is_none());
+        let referenced: BTreeSet<u64> = long_puts.map(|(start_ts, ..)| start_ts).collect();
+        match referenced.symmetric_difference(&self.value_start_timestamps).next() {
+            Some(start_ts) if referenced.contains(start_ts) => {
                 Err(format!("the long value of transaction {start_ts} is missing"))
             }
             Some(start_ts) => {
@@ -233,7 +241,7 @@ mod tests {
     /// Runs the checker on a test log, and returns the text of the first violation, if any. In the log,
     /// transaction 5 locks `a` and `b` and commits `a` at timestamp 7, and then `entries` follow. `entries`
     /// has `;` between log entries and `,` between an entry's changes, as in `commit b 5 7, unlock b 5`.
-    fn said(entries: &str) -> Option<String> {
+    fn violation_of(entries: &str) -> Option<String> {
         let all = format!("lock a 5, value a 5, lock b 5, value b 5; commit a 5 7, unlock a 5; {entries}");
         let entry = |words: &str| Applied {
             region_id: 1,
@@ -245,9 +253,9 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_step_is_told_and_the_right_one_beside_it_is_not() {
+    fn invalid_mvcc_changes_are_reported_and_valid_ones_accepted() {
         let committed = "commit b 5 7, unlock b 5";
-        for (wrong, told, right) in [
+        for (invalid, expected, valid) in [
             ("commit b 5 7", "has already ended", committed),
             ("unlock b 5; commit b 5 7", "without a commit or rollback", "unlock b 5, commit b 5 7"),
             ("commit b 5 8, unlock b 5", "but committed at 7", committed),
@@ -261,8 +269,12 @@ mod tests {
             ("lock c 8; value c 8", "is missing", "lock c 8, value c 8"),
             ("collect a 7", "no lock or write record refers", "collect a 7, unvalue a 5"),
         ] {
-            assert!(said(wrong).is_some_and(|said| said.contains(told)), "{wrong}: {:?}", said(wrong));
-            assert_eq!(said(right), None, "{right}");
+            assert!(
+                violation_of(invalid).is_some_and(|text| text.contains(expected)),
+                "{invalid}: {:?}",
+                violation_of(invalid)
+            );
+            assert_eq!(violation_of(valid), None, "{valid}");
         }
     }
 }

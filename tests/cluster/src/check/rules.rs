@@ -160,7 +160,7 @@ mod tests {
     use super::RULES;
 
     #[test]
-    fn every_rule_has_its_own_id() {
+    fn rule_ids_are_unique() {
         let ids: BTreeSet<&str> = RULES.iter().map(|rule| rule.id).collect();
         assert_eq!(ids.len(), RULES.len());
     }

@@ -17,7 +17,7 @@ use crate::config::course_config;
 use crate::witness::{Tested, call};
 
 /// > The other two must keep serving, and reads must return the data that was written.
-const TRUE: Promise = Promise::new(
+const READS_MATCH_WRITES: Promise = Promise::new(
     "2b-store.md#the-real-thing",
     "stores on real threads and disks return the data that was written, whichever store was down in between",
     "the other tests would pass, but a real server would lose data",
@@ -26,7 +26,7 @@ const TRUE: Promise = Promise::new(
 /// > One store falls behind, and the other two delete the log entries that it lacks.
 ///
 /// > it can continue only if the store catches up from a snapshot.
-const SHORT: Promise = Promise::new(
+const LOGS_ARE_COMPACTED: Promise = Promise::new(
     "2c-store.md#the-real-thing",
     "running stores compact their logs, and a store that missed compacted entries catches up from a snapshot",
     "the other tests would pass, but a real server would fill its disk",
@@ -38,13 +38,13 @@ struct Client {
     written: BTreeMap<String, String>,
 }
 
-/// Builds the callback that receives a store's response to a request. Both arguments are functions. `$served`
-/// extracts a value from a successful response. `$answer` is then called with `Some(value)`, or with `None`
-/// if the request failed or got a region error.
+/// Builds the callback that receives a store's response to a request. Both arguments are functions.
+/// `$extract` extracts a value from a successful response. `$callback` is then called with `Some(value)`, or
+/// with `None` if the request failed or got a region error.
 macro_rules! served {
-    ($answer:expr, $served:expr) => {
+    ($callback:expr, $extract:expr) => {
         Box::new(move |result: StorageResult<_>| {
-            $answer(result.ok().filter(|said| said.region_error.is_none()).map($served));
+            $callback(result.ok().filter(|response| response.region_error.is_none()).map($extract));
         })
     };
 }
@@ -57,14 +57,14 @@ impl Client {
     fn put(&mut self, key: &str, value: &str) -> Check {
         let (key_of, value_of) = (Bytes::from(key.to_owned()), Bytes::from(value.to_owned()));
         self.cluster.call_mut(|cluster| {
-            cluster.serves(&format!("put {key}={value}"), |service, context, answer| {
+            cluster.serves(&format!("put {key}={value}"), |service, context, callback| {
                 let request = RawPutRequest {
                     context: Some(context),
                     key: key_of.clone(),
                     value: value_of.clone(),
                     ..RawPutRequest::default()
                 };
-                service.raw_put(request, served!(answer, |_: RawPutResponse| ()));
+                service.raw_put(request, served!(callback, |_: RawPutResponse| ()));
             })
         })?;
         self.written.insert(key.to_owned(), value.to_owned());
@@ -74,10 +74,10 @@ impl Client {
     fn delete(&mut self, key: &str) -> Check {
         let key_of = Bytes::from(key.to_owned());
         self.cluster.call_mut(|cluster| {
-            cluster.serves(&format!("delete {key}"), |service, context, answer| {
+            cluster.serves(&format!("delete {key}"), |service, context, callback| {
                 let (context, key) = (Some(context), key_of.clone());
                 let request = RawDeleteRequest { context, key, ..RawDeleteRequest::default() };
-                service.raw_delete(request, served!(answer, |_: RawDeleteResponse| ()));
+                service.raw_delete(request, served!(callback, |_: RawDeleteResponse| ()));
             })
         })?;
         self.written.remove(key);
@@ -88,19 +88,19 @@ impl Client {
     fn check_get(&mut self, key: &str) -> Check {
         let key_of = Bytes::from(key.to_owned());
         let found = self.cluster.call_mut(|cluster| {
-            cluster.serves(&format!("get {key}"), |service, context, answer| {
+            cluster.serves(&format!("get {key}"), |service, context, callback| {
                 let (context, key) = (Some(context), key_of.clone());
                 let request = RawGetRequest { context, key, ..RawGetRequest::default() };
                 service.raw_get(
                     request,
-                    served!(answer, |got: RawGetResponse| (!got.not_found).then_some(got.value)),
+                    served!(callback, |get: RawGetResponse| (!get.not_found).then_some(get.value)),
                 );
             })
         })?;
         let found = found.map(|value| String::from_utf8_lossy(&value).into_owned());
         let expected = self.written.get(key);
         ensure!(
-            TRUE,
+            READS_MATCH_WRITES,
             found.as_ref() == expected,
             "{key} should be {expected:?}, but a get returns {found:?}"
         );
@@ -110,17 +110,17 @@ impl Client {
     /// Scans all keys, and checks them against the acknowledged writes.
     fn check_scan(&mut self) -> Check {
         let found = self.cluster.call_mut(|cluster| {
-            cluster.serves("scan everything", |service, context, answer| {
+            cluster.serves("scan everything", |service, context, callback| {
                 let request =
                     RawScanRequest { context: Some(context), limit: 1_000, ..RawScanRequest::default() };
-                service.raw_scan(request, served!(answer, |got: RawScanResponse| got.kvs));
+                service.raw_scan(request, served!(callback, |scan: RawScanResponse| scan.kvs));
             })
         })?;
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let found: BTreeMap<String, String> =
             found.iter().map(|pair| (text(&pair.key), text(&pair.value))).collect();
         ensure!(
-            TRUE,
+            READS_MATCH_WRITES,
             found == self.written,
             "the data should be {:?}, but a scan returns {found:?}",
             self.written
@@ -149,10 +149,10 @@ pub fn stores_serve_as_they_are_run() -> Check {
     let first = client.cluster.call(|cluster| cluster.believed());
     for round in 1..=3 {
         // Two of three stores are needed, so the previously stopped store must have fully recovered.
-        let away = (first + u64::from(round)) % 3 + 1;
-        client.cluster.call_mut(|cluster| cluster.stops(away));
+        let stopped = (first + u64::from(round)) % 3 + 1;
+        client.cluster.call_mut(|cluster| cluster.stops(stopped));
         client.run_workload(round)?;
-        client.cluster.call_mut(|cluster| cluster.starts(away))?;
+        client.cluster.call_mut(|cluster| cluster.starts(stopped))?;
     }
     (1..=3).for_each(|id| client.cluster.call_mut(|cluster| cluster.stops(id)));
     (1..=3).try_for_each(|id| client.cluster.call_mut(|cluster| cluster.starts(id)))?;
@@ -176,21 +176,21 @@ pub fn store_comes_back_by_a_snapshot() -> Check {
     let mut client = Client::start(config)?;
     client.run_workload(0)?;
     let leader = client.cluster.call(|cluster| cluster.believed());
-    let (away, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    client.cluster.call_mut(|cluster| cluster.stops(away));
+    let (stopped, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    client.cluster.call_mut(|cluster| cluster.stops(stopped));
     for n in 0..30 {
         client.put(&format!("while-away-{n}"), "1")?;
     }
     // Give the running stores time to compact their logs.
     client.cluster.call_mut(|cluster| cluster.rests(20))?;
-    client.cluster.call_mut(|cluster| cluster.starts(away))?;
+    client.cluster.call_mut(|cluster| cluster.starts(stopped))?;
     client.run_workload(1)?;
     client.cluster.call_mut(|cluster| cluster.stops(other));
     client.run_workload(2)?;
     ensure!(
-        SHORT,
-        client.cluster.call(|cluster| cluster.has_installed(away)),
-        "store {away} missed 30 writes while logs keep about 10 entries, but it installed no snapshot"
+        LOGS_ARE_COMPACTED,
+        client.cluster.call(|cluster| cluster.has_installed(stopped)),
+        "store {stopped} missed 30 writes while logs keep about 10 entries, but it installed no snapshot"
     );
     client.check_scan()
 }

@@ -35,7 +35,7 @@ const QUEUED_ENTRIES_MAX: Index = 64;
 pub fn record_command(world: &mut World, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
     let region_id = request.header.as_ref().map_or(0, |header| header.region_id);
     let group = world.history.regions.get(&region_id);
-    let fresh =
+    let min_index =
         group.map_or(0, |group| if world.lease_reads { group.max_observed_index } else { group.commit() });
     let reads = is_read_only(request);
     let log = world.stores.get(&store).and_then(|view| view.raft.get(&region_id));
@@ -47,7 +47,7 @@ pub fn record_command(world: &mut World, store: StoreId, id: CommandId, request:
             store,
             region_id,
             received_at: world.now,
-            min_read_index: fresh,
+            min_read_index: min_index,
             term,
             last_index,
             is_read_only: reads,
@@ -72,13 +72,13 @@ pub fn check_response(
     let is_covered =
         view.snapshot_install_times.get(&command.region_id).is_some_and(|&at| at >= command.received_at);
     // The outcome is also unknown if the region has long been leaderless: other peers may still commit it.
-    let is_deserted =
+    let is_abandoned =
         view.proposals_abandoned_at.get(&command.region_id).is_some_and(|&at| at >= command.received_at);
-    let told = describe_command(command);
+    let description = describe_command(command);
     if command.outcome.is_some() {
         let is_lost = command.outcome == Some(CommandOutcome::Open);
         return ensure(is_lost, &ANSWERED_ONCE, store, || {
-            format!("Store {store} responds a second time to {told}")
+            format!("Store {store} responds a second time to {description}")
         });
     }
     let Ok(result) = result else {
@@ -86,13 +86,13 @@ pub fn check_response(
         // A removed peer may drop its commands. `check_all_commands_answered` verifies that the peer really
         // was removed.
         let group = world.history.regions.get(&command.region_id);
-        let is_excused = !is_up || is_covered || is_deserted;
-        if !is_excused && group.is_some_and(|group| group.region_before_last_conf_change().is_some()) {
+        let may_drop = !is_up || is_covered || is_abandoned;
+        if !may_drop && group.is_some_and(|group| group.region_before_last_conf_change().is_some()) {
             world.history.dropped_callbacks.insert(id, (store, command.region_id));
             return Ok(());
         }
-        return ensure(is_excused, &ANSWERED_ONCE, store, || {
-            format!("Store {store} drops {told} without a response, and keeps running")
+        return ensure(may_drop, &ANSWERED_ONCE, store, || {
+            format!("Store {store} drops {description} without a response, and keeps running")
         });
     };
     let error = result.response.header.as_ref().and_then(|header| header.error.as_ref());
@@ -115,18 +115,18 @@ pub fn check_response(
         Some(kind.map_or(CommandOutcome::Open, |kind| CommandOutcome::Refused(kind.to_owned())));
     let (reads, region_id) = (command.is_read_only, command.region_id);
     ensure(kind.is_some() || !error.message.is_empty(), &ANSWERED_ONCE, store, || {
-        format!("Store {store} responds to {told} with an error that has neither a kind nor a message")
+        format!("Store {store} responds to {description} with an error that has neither a kind nor a message")
     })?;
-    let place = world.history.applied_positions.get(&id).copied().filter(|_| kind.is_some() && !reads);
+    let entry_index = world.history.applied_positions.get(&id).copied().filter(|_| kind.is_some() && !reads);
     let is_reversed = kind.is_some() && world.history.adopt_response(id, false);
-    let has_no_effect = place
+    let has_no_effect = entry_index
         .is_none_or(|(_, index)| is_reversed && find_wrong_data(world, store, region_id, index).is_none());
     ensure(has_no_effect, &ANSWER_TRUE, store, || {
         format!(
-            "Store {store} responds to {told} with the error \"{}\". That error guarantees that the command \
-             has no effect, but the command took effect at log index {}",
+            "Store {store} responds to {description} with the error \"{}\". That error guarantees that the \
+             command has no effect, but the command took effect at log index {}",
             kind.unwrap_or_default(),
-            place.map_or(0, |(_, index)| index)
+            entry_index.map_or(0, |(_, index)| index)
         )
     })
 }
@@ -143,8 +143,8 @@ fn find_wrong_data(world: &mut World, store: StoreId, region_id: u64, index: Ind
 pub fn check_all_commands_answered(world: &mut World) -> Verdict {
     for (id, (store, region_id)) in &world.history.dropped_callbacks {
         ensure(world.history.tombstones.contains_key(&(*store, *region_id)), &ANSWERED_ONCE, *store, || {
-            let told = describe_command(&world.history.commands[id]);
-            format!("Store {store} dropped {told} without a response, and kept running")
+            let description = describe_command(&world.history.commands[id]);
+            format!("Store {store} dropped {description} without a response, and kept running")
         })?;
     }
     for (id, command) in world.history.commands.iter().filter(|(_, command)| command.outcome.is_none()) {
@@ -192,7 +192,7 @@ fn classify_error(error: &errorpb::Error) -> Option<&'static str> {
         ("RegionNotInitialized", error.region_not_initialized.is_some()),
         ("DiskFull", error.disk_full.is_some()),
     ];
-    kinds.into_iter().find(|&(_, is)| is).map(|(kind, _)| kind)
+    kinds.into_iter().find(|&(_, is_set)| is_set).map(|(kind, _)| kind)
 }
 
 /// Checks that a store has written the result of a membership change or split that it reports as successful. A
@@ -208,8 +208,8 @@ fn check_region_changed(
     let applied = view.applied_index(region_id);
     let region = view.region_states(region_id).region.and_then(|state| region_in(&state, store));
     let is_applied = world.history.applied_positions.get(&id).is_some_and(|&(_, index)| index <= applied);
-    let is_true = is_applied || region.as_ref().is_some_and(|region| change.is_fulfilled_by(region));
-    ensure(is_true, &ANSWER_TRUE, store, || {
+    let is_justified = is_applied || region.as_ref().is_some_and(|region| change.is_fulfilled_by(region));
+    ensure(is_justified, &ANSWER_TRUE, store, || {
         format!(
             "Store {store} reports success for {}, but at the applied index {applied} its kvdb still holds {}",
             describe_command(command),
@@ -224,12 +224,12 @@ fn check_write_applied(world: &mut World, store: StoreId, id: CommandId, command
     let applied = world.store(store).applied_index(region_id);
     let is_committed = apply::record_answered_entry(world, store, region_id, id).is_ok();
     let is_reversed = world.history.adopt_response(id, true);
-    let told = describe_command(command);
+    let description = describe_command(command);
     let Some(&(_, index)) = world.history.applied_positions.get(&id).filter(|_| is_committed) else {
         return ensure(false, &ANSWER_TRUE, store, || {
             format!(
-                "Store {store} reports success for {told}, but no store has applied an entry that executes \
-                 it. This store has applied up to index {applied}"
+                "Store {store} reports success for {description}, but no store has applied an entry that \
+                 executes it. This store has applied up to index {applied}"
             )
         });
     };
@@ -239,13 +239,13 @@ fn check_write_applied(world: &mut World, store: StoreId, id: CommandId, command
     if index <= applied && !is_reversed {
         return Ok(());
     }
-    let wrong = find_wrong_data(world, store, region_id, index);
+    let mismatch = find_wrong_data(world, store, region_id, index);
     world.store(store).record_applied(region_id, index);
-    ensure(wrong.is_none(), &ANSWER_TRUE, store, || {
+    ensure(mismatch.is_none(), &ANSWER_TRUE, store, || {
         format!(
-            "Store {store} reports success for {told}, but its kvdb does not reflect that entry, {index}: {}. \
-             Its applied index is {applied}",
-            wrong.unwrap_or_default()
+            "Store {store} reports success for {description}, but its kvdb does not reflect that entry, \
+             {index}: {}. Its applied index is {applied}",
+            mismatch.unwrap_or_default()
         )
     })
 }
@@ -261,13 +261,13 @@ fn check_read_result(
     let region_id = command.region_id;
     apply::record_answered_entry(world, store, region_id, id)?;
     // A read that went through the log must see every entry before it.
-    let place = world.history.applied_positions.get(&id).map_or(0, |&(_, index)| index);
+    let entry_index = world.history.applied_positions.get(&id).map_or(0, |&(_, index)| index);
     let view = world.stores.entry(store).or_default();
-    view.record_applied(region_id, place);
+    view.record_applied(region_id, entry_index);
     let applied = view.applied_index(region_id);
     let Some(group) = world.history.regions.get_mut(&region_id) else { return Ok(()) };
-    let (fresh, why) = match place > command.min_read_index {
-        true => (place, format!("the read is at index {place} of the log")),
+    let (min_index, reason) = match entry_index > command.min_read_index {
+        true => (entry_index, format!("the read is at index {entry_index} of the log")),
         false => (
             command.min_read_index,
             format!("index {} was known to be committed when the read arrived", command.min_read_index),
@@ -277,12 +277,12 @@ fn check_read_result(
     let window = ReadWindow {
         store,
         description: describe_command(command),
-        min_index: fresh,
+        min_index,
         is_leased,
-        stale_reason: why,
+        stale_reason: reason,
         applied_index: applied,
     };
-    ensure(applied >= fresh, &READ_FRESH, store, || {
+    ensure(applied >= min_index, &READ_FRESH, store, || {
         format!(
             "Store {store} responds to {}, but has applied only up to index {applied}; {}",
             window.description, window.stale_reason
@@ -297,14 +297,15 @@ fn check_read_result(
     match &result.snapshot {
         _ if !snaps => Ok(()),
         Some(snapshot) => {
-            check_snapshot_term(group, &window, snapshot, place)?;
+            check_snapshot_term(group, &window, snapshot, entry_index)?;
             let is_small = view.kv.pair_digests.len() <= PAIRS_MAX;
             let Err(violation) = check_snapshot_read(group, &window, snapshot, is_small) else {
                 return Ok(());
             };
             // The read may be the first evidence of a decision, or of entries beyond the applied index.
-            let known = (&*snapshot.region, if place > 0 { place } else { applied });
-            let Ok(index) = apply::record_read_entries(world, store, known, &pair_digests(snapshot)) else {
+            let reported = (&*snapshot.region, if entry_index > 0 { entry_index } else { applied });
+            let Ok(index) = apply::record_read_entries(world, store, reported, &pair_digests(snapshot))
+            else {
                 return Err(violation);
             };
             world.store(store).record_applied(region_id, index);
@@ -318,19 +319,20 @@ fn check_read_result(
     }
 }
 
-/// Checks that a read whose entry is at index `place` reports the term of that entry. A write that depends on
-/// the read is accepted only in that term, so with another term it is never accepted, or accepted although
-/// another leader has changed the data.
+/// Checks that a read whose entry is at index `entry_index` reports the term of that entry. A write that
+/// depends on the read is accepted only in that term, so with another term it is never accepted, or accepted
+/// although another leader has changed the data.
 fn check_snapshot_term(
     group: &RegionHistory,
     window: &ReadWindow,
     view: &RegionSnapshot,
-    place: Index,
+    entry_index: Index,
 ) -> Verdict {
-    let Some(entry) = group.committed_entry(place) else { return Ok(()) };
+    let Some(entry) = group.committed_entry(entry_index) else { return Ok(()) };
     ensure(view.term == entry.term, &READ_STATE, window.store, || {
         format!(
-            "Store {} responds to {}, which is entry {place} of term {}, with a snapshot that reports term {}",
+            "Store {} responds to {}, which is entry {entry_index} of term {}, with a snapshot that reports \
+             term {}",
             window.store, window.description, entry.term, view.term
         )
     })
@@ -352,23 +354,27 @@ struct ReadWindow {
 }
 
 impl ReadWindow {
-    /// Finds the log index at which the region's data matches the result of a read. `fits` says whether the
-    /// data at a given index matches.
+    /// Finds the log index at which the region's data matches the result of a read. `matches` says whether
+    /// the data at a given index matches.
     ///
     /// - `Ok(index)`: the lowest match among the indexes that a correct read may reflect.
     /// - `Err(Some(index))`: only older indexes match, so the read was stale. This is the latest of them.
     /// - `Err(None)`: no allowed or older index matches.
     ///
     /// The search goes back no further than `base`, where the checker's record of the region starts.
-    fn find_matching_index(&self, base: Index, fits: impl Fn(Index) -> bool) -> Result<Index, Option<Index>> {
-        let within = (self.min_index.max(base)..=self.applied_index).find(|&index| fits(index));
-        within.ok_or_else(|| (base..self.min_index).rev().find(|&index| fits(index)))
+    fn find_matching_index(
+        &self,
+        base: Index,
+        matches: impl Fn(Index) -> bool,
+    ) -> Result<Index, Option<Index>> {
+        let in_window = (self.min_index.max(base)..=self.applied_index).find(|&index| matches(index));
+        in_window.ok_or_else(|| (base..self.min_index).rev().find(|&index| matches(index)))
     }
 
-    fn stale_read_violation(&self, what: &str, index: Index) -> Verdict {
+    fn stale_read_violation(&self, subject: &str, index: Index) -> Verdict {
         ensure(false, &READ_FRESH, self.store, || {
             format!(
-                "Store {} responds to {} with stale data: {what}, as of log index {index}; {}",
+                "Store {} responds to {} with stale data: {subject}, as of log index {index}; {}",
                 self.store, self.description, self.stale_reason
             )
         })
@@ -405,24 +411,24 @@ fn check_snapshot_read(
     snapshot: &RegionSnapshot,
     is_small: bool,
 ) -> Verdict {
-    let ReadWindow { store, description: told, .. } = window;
+    let ReadWindow { store, description, .. } = window;
     let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
-    let is_it = |held: &Region| {
-        (&held.start_key, &held.end_key, version(held))
+    let is_returned = |candidate: &Region| {
+        (&candidate.start_key, &candidate.end_key, version(candidate))
             == (&snapshot.region.start_key, &snapshot.region.end_key, version(&snapshot.region))
     };
-    let is_of_now = group.regions_within(window.min_index, window.applied_index).any(is_it);
+    let is_current = group.regions_within(window.min_index, window.applied_index).any(is_returned);
     if window.is_leased
-        && !is_of_now
-        && group.regions_within(group.base_index, window.applied_index).any(is_it)
+        && !is_current
+        && group.regions_within(group.base_index, window.applied_index).any(is_returned)
     {
         // The lease dates from before a split, and the new region has no other leader yet. The history checks
         // decide whether clients saw anything wrong.
         return Ok(());
     }
-    ensure(is_of_now, &READ_STATE, *store, || {
+    ensure(is_current, &READ_STATE, *store, || {
         format!(
-            "Store {store} responds to {told} with a snapshot of {}, but the log gives {}",
+            "Store {store} responds to {description} with a snapshot of {}, but the log gives {}",
             describe_region(&snapshot.region),
             describe_region(group.region_at(window.applied_index))
         )
@@ -431,9 +437,9 @@ fn check_snapshot_read(
         return Ok(());
     }
     let mut digest: Digest = 0;
-    if let Err(what) = visit_pairs(snapshot, |_, pair| digest = digest.wrapping_add(pair)) {
+    if let Err(problem) = visit_pairs(snapshot, |_, pair| digest = digest.wrapping_add(pair)) {
         return ensure(false, &READ_STATE, *store, || {
-            format!("Store {store} responds to {told} with an unreadable snapshot: {what}")
+            format!("Store {store} responds to {description} with an unreadable snapshot: {problem}")
         });
     }
     match window.find_matching_index(group.base_index, |index| group.digest_at(index) == Some(digest)) {
@@ -446,8 +452,8 @@ fn check_snapshot_read(
                 let difference =
                     key.map(|key| group.model.describe_key(index, &key, pairs.get(&key).copied()));
                 format!(
-                    "Store {store} responds to {told} with a snapshot of a state that never existed. At its \
-                     applied index {index}, {}",
+                    "Store {store} responds to {description} with a snapshot of a state that never existed. \
+                     At its applied index {index}, {}",
                     difference.as_deref().unwrap_or("no single key differs")
                 )
             });

@@ -37,9 +37,9 @@ pub fn check_apply_write(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
         return Ok(());
     }
     let truncated = new.truncated_id();
-    if let Entry::Vacant(place) = world.history.regions.entry(region_id) {
+    if let Entry::Vacant(slot) = world.history.regions.entry(region_id) {
         // This is the first store to have the region.
-        place.insert(RegionHistory::new(
+        slot.insert(RegionHistory::new(
             new.applied_index(),
             truncated.term,
             new.live_region().cloned().unwrap_or_default(),
@@ -136,27 +136,27 @@ fn check_truncation(world: &World, case: &RegionWrite<'_>, truncated: LogId) -> 
     if truncated == before && truncated.index <= new.applied_index() {
         return Ok(());
     }
-    let told = |what: &str| {
+    let report = |problem: &str| {
         format!(
             "Store {store} truncates the log of region {region_id} at index {} of term {} (the previous \
-             truncated index was {}), {what}",
+             truncated index was {}), {problem}",
             truncated.index, truncated.term, before.index
         )
     };
     let log = world.stores[&store].raft.get(&region_id);
     let has_next = log.is_some_and(|log| log.entry_at(truncated.index + 1).is_some());
     ensure(truncated.index >= before.index || has_next, &LOG_GC, store, || {
-        told("but has already deleted the entry after it, so it cannot restart")
+        report("but has already deleted the entry after it, so it cannot restart")
     })?;
     let applied = new.applied_index();
     ensure(truncated.index <= applied, &LOG_GC, store, || {
-        told(&format!("but has applied only up to index {applied}"))
+        report(&format!("but has applied only up to index {applied}"))
     })?;
     let group = &world.history.regions[&region_id];
     let slot = log.and_then(|log| log.term(truncated.index));
     let term = group.term(truncated.index).or(slot);
     ensure(term.is_none_or(|term| term == truncated.term), &LOG_GC, store, || {
-        told(&format!("but the entry at that index has term {}", term.unwrap_or_default()))
+        report(&format!("but the entry at that index has term {}", term.unwrap_or_default()))
     })
 }
 
@@ -165,10 +165,10 @@ fn check_truncation(world: &World, case: &RegionWrite<'_>, truncated: LogId) -> 
 fn check_applied_entry(
     world: &mut World,
     store: StoreId,
-    place: (u64, Index),
+    position: (u64, Index),
     written: &[Region],
 ) -> Verdict {
-    let (region_id, index) = place;
+    let (region_id, index) = position;
     let view = &world.stores[&store];
     let slot = view.raft.get(&region_id).and_then(|group| group.entry_at(index)).cloned();
     let Some(slot) = slot else {
@@ -234,8 +234,8 @@ fn record_committed_entry(
             Some((_, Execution::Required)) => (true, false),
             Some((_, Execution::Optional { has_current_version })) => {
                 world.history.optional_positions.extend(id.map(|id| (id, (region_id, index))));
-                let is_refused = matches!(outcome, Some(CommandOutcome::Refused(_)));
-                (has_current_version && !is_refused, !is_refused)
+                let is_rejected = matches!(outcome, Some(CommandOutcome::Refused(_)));
+                (has_current_version && !is_rejected, !is_rejected)
             }
             Some((_, Execution::Forbidden)) | None => (false, false),
         };
@@ -264,11 +264,11 @@ fn record_committed_entry(
     check_applied_once(world, store, id, (region_id, index))
 }
 
-/// Records that the command `id` takes effect at `place`, which is a region id and a log index. Reports a
+/// Records that the command `id` takes effect at `position`, which is a region id and a log index. Reports a
 /// violation if the command already took effect earlier, or if the store has already rejected it.
-fn check_applied_once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verdict {
-    let other = world.history.applied_positions.insert(id, place);
-    let (region_id, index) = place;
+fn check_applied_once(world: &mut World, store: StoreId, id: u64, position: (u64, Index)) -> Verdict {
+    let other = world.history.applied_positions.insert(id, position);
+    let (region_id, index) = position;
     ensure(other.is_none(), &ANSWER_TRUE, store, || {
         let (_, before) = other.unwrap_or_default();
         format!(
@@ -277,13 +277,13 @@ fn check_applied_once(world: &mut World, store: StoreId, id: u64, place: (u64, I
         )
     })?;
     let Some(command) = world.history.commands.get(&id) else { return Ok(()) };
-    let asked = command.store;
+    let origin_store = command.store;
     match &command.outcome {
         Some(CommandOutcome::Refused(error)) => Err(Violation {
             rule: &ANSWER_TRUE,
-            node: asked,
+            node: origin_store,
             seen: format!(
-                "Store {asked} rejected a command with \"{error}\", which guarantees that it has no \
+                "Store {origin_store} rejected a command with \"{error}\", which guarantees that it has no \
                  effect, but it now takes effect at index {index} of region {region_id}"
             ),
         }),

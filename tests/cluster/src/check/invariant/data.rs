@@ -70,7 +70,7 @@ fn is_written_later(
 pub fn check_region_data(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     let RegionWrite { store, region_id, old, new, writes_data, .. } = *case;
     let (from, to) = (old.applied_index(), new.applied_index());
-    let Some(wrong) = find_wrong_key(world, store, region_id, to) else { return Ok(()) };
+    let Some(mismatch) = find_wrong_key(world, store, region_id, to) else { return Ok(()) };
     let group = &world.history.regions[&region_id];
     let digest = world.stores[&store].kv.region_digest(region_id);
     let entries =
@@ -78,20 +78,20 @@ pub fn check_region_data(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     let head = format!("Store {store} applies {entries} of region {region_id}");
     // A deletion does not identify its entry.
     let rejected = world.history.regions.values().flat_map(|group| group.log()).rfind(|entry| {
-        let written = entry.request.as_ref().and_then(|request| written_digest(request, &wrong.key));
-        !entry.is_effective && wrong.found.is_some() && written == Some(wrong.found)
+        let written = entry.request.as_ref().and_then(|request| written_digest(request, &mismatch.key));
+        !entry.is_effective && mismatch.found.is_some() && written == Some(mismatch.found)
     });
     let cause = "an entry was skipped, or its changes are in a later batch";
     let (rule, seen) = if let Some(entry) = rejected {
-        let why = "its keys are outside the region, or its client or another store has seen it rejected";
+        let reason = "its keys are outside the region, or its client or another store has seen it rejected";
         let (index, region_id) = (entry.index, entry.region_id);
         (
             &CHECKED_AT_APPLY,
-            format!("Store {store} executes entry {index} of region {region_id}, although {why}"),
+            format!("Store {store} executes entry {index} of region {region_id}, although {reason}"),
         )
     } else if to <= from {
-        let what = format!("changes data of region {region_id} at the applied index {to}");
-        (&SAME_DATA, format!("Store {store} {what}, and no later entry accounts for the change"))
+        let action = format!("changes data of region {region_id} at the applied index {to}");
+        (&SAME_DATA, format!("Store {store} {action}, and no later entry accounts for the change"))
     } else if !writes_data {
         (&APPLY_ATOMIC, format!("{head} without writing any of their changes ({cause})"))
     } else if let Some(index) = (from..to).rev().find(|&index| group.digest_at(index) == Some(digest)) {
@@ -99,7 +99,7 @@ pub fn check_region_data(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     } else {
         (&SAME_DATA, format!("{head}, and the region's data does not match the log at index {to}"))
     };
-    ensure(false, rule, store, || format!("{seen}: {}", wrong.description))
+    ensure(false, rule, store, || format!("{seen}: {}", mismatch.description))
 }
 
 /// Checks, at the end of a run, that the applied index in kvdb has kept up with each peer.
@@ -108,8 +108,8 @@ pub fn check_applied_indexes_recorded(world: &World) -> Verdict {
         for (&region_id, status) in &view.peer_statuses {
             let states = view.region_states(region_id);
             let recorded = states.applied_index();
-            let keeps_up = !states.is_normal() || status.applied <= recorded + UNRECORDED_ENTRIES_MAX;
-            ensure(keeps_up, &APPLY_ATOMIC, store, || {
+            let is_recent = !states.is_normal() || status.applied <= recorded + UNRECORDED_ENTRIES_MAX;
+            ensure(is_recent, &APPLY_ATOMIC, store, || {
                 format!(
                     "Store {store} has applied up to entry {} of region {region_id}, but the applied index in \
                      its kvdb is still {recorded}. The log cannot be deleted, and each restart replays it",

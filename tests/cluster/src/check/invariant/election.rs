@@ -64,13 +64,13 @@ fn check_leader_completeness(world: &mut World, store: StoreId, region_id: u64, 
     let index = group.commit_before_term(term);
     let Some(committed) = group.committed_entry(index) else { return Ok(()) };
     let view = &world.stores[&store];
-    let below = index <= view.region_states(region_id).truncated_id().index;
-    let held = view.raft.get(&region_id).and_then(|group| group.term(index));
-    ensure(below || held == Some(committed.term), &LEADER_COMPLETENESS, store, || {
-        let held = held.map_or("nothing".to_owned(), |term| format!("an entry of term {term}"));
+    let is_compacted = index <= view.region_states(region_id).truncated_id().index;
+    let stored = view.raft.get(&region_id).and_then(|group| group.term(index));
+    ensure(is_compacted || stored == Some(committed.term), &LEADER_COMPLETENESS, store, || {
+        let stored = stored.map_or("nothing".to_owned(), |term| format!("an entry of term {term}"));
         format!(
             "Store {store} has become leader of region {region_id} in term {term} without a committed entry. \
-             It holds {held} at index {index}, but an entry of term {} was committed there in term {} or \
+             It holds {stored} at index {index}, but an entry of term {} was committed there in term {} or \
              earlier",
             committed.term, committed.commit_term
         )

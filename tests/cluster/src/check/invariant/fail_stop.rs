@@ -26,10 +26,10 @@ pub fn check_no_success_after_failure(world: &mut World, store: StoreId) -> Verd
     ensure_no_disk_failure(world, store, || "reports success for a command".to_owned())
 }
 
-fn ensure_no_disk_failure(world: &mut World, store: StoreId, what: impl FnOnce() -> String) -> Verdict {
+fn ensure_no_disk_failure(world: &mut World, store: StoreId, action: impl FnOnce() -> String) -> Verdict {
     let failed = world.store(store).failed_db;
     ensure(failed.is_none(), &FAIL_STOP, store, || {
         let db = failed.map_or("", Db::name);
-        format!("After a failed write or sync on its {db}, store {store} still {}", what())
+        format!("After a failed write or sync on its {db}, store {store} still {}", action())
     })
 }

@@ -18,24 +18,24 @@ pub fn check_peer_not_revived(world: &mut World, case: &RegionWrite<'_>) -> Verd
         let region = states.region.as_ref().and_then(|state| state.region.as_ref());
         region.and_then(|region| region.peers.iter().find(|peer| peer.store_id == store)).map(|peer| peer.id)
     };
-    let gone = world.history.tombstones.get(&(store, region_id)).copied();
+    let tombstone = world.history.tombstones.get(&(store, region_id)).copied();
     if new.is_tombstone() {
         // The region may already be written without the peer that has been removed.
         let peer = peer_of(new).or_else(|| peer_of(old)).unwrap_or_default();
-        let peer = peer.max(gone.unwrap_or_default());
+        let peer = peer.max(tombstone.unwrap_or_default());
         world.history.tombstones.insert((store, region_id), peer);
         if new.apply_state.is_none() {
             world.history.destroyed_peers.insert((store, region_id), peer);
         }
         return Ok(());
     }
-    let Some(gone) = gone else { return Ok(()) };
-    let lives = new.live_region().is_some() && (writes_data || old != new);
-    let is_newer = peer_of(new).is_some_and(|peer| peer > gone);
-    ensure(!lives || is_newer, &TOMBSTONE, store, || {
+    let Some(tombstone) = tombstone else { return Ok(()) };
+    let is_active = new.live_region().is_some() && (writes_data || old != new);
+    let is_newer = peer_of(new).is_some_and(|peer| peer > tombstone);
+    ensure(!is_active || is_newer, &TOMBSTONE, store, || {
         format!(
             "Store {store} writes to region {region_id} again, as peer {} (0 means none), although its peer \
-             {gone} was removed and marked as a tombstone",
+             {tombstone} was removed and marked as a tombstone",
             peer_of(new).unwrap_or_default()
         )
     })
@@ -45,10 +45,10 @@ pub fn check_peer_not_revived(world: &mut World, case: &RegionWrite<'_>) -> Verd
 pub fn check_sender_not_destroyed(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     // A removed peer may send messages until its states are deleted: they tell the other peers that its
     // removal is committed.
-    let gone = world.history.destroyed_peers.get(&(store, message.region_id)).copied();
+    let destroyed = world.history.destroyed_peers.get(&(store, message.region_id)).copied();
     let peer = message.from_peer.as_ref().map_or(0, |peer| peer.id);
     ensure(
-        is_vote_rejection(message) || gone.is_none_or(|gone| peer > gone || gone == 0),
+        is_vote_rejection(message) || destroyed.is_none_or(|destroyed| peer > destroyed || destroyed == 0),
         &TOMBSTONE,
         store,
         || {
@@ -74,14 +74,14 @@ fn is_vote_rejection(message: &RaftMessage) -> bool {
 /// Checks, at the end of a run, that removed peers have left no log entries.
 pub fn check_removed_peers_cleaned_up(world: &mut World) -> Verdict {
     for (&store, view) in world.stores.iter().filter(|(_, view)| view.is_running) {
-        let gone =
+        let destroyed =
             |region_id: &u64| view.kv.states.get(region_id).is_some_and(|states| states.is_tombstone());
         let is_leaked = |region_id, index| world.history.leaked_entries.contains(&(store, region_id, index));
-        let left = view.raft.iter().find(|&(&region_id, group)| {
-            gone(&region_id) && group.log.keys().any(|&index| !is_leaked(region_id, index))
+        let leftover = view.raft.iter().find(|&(&region_id, group)| {
+            destroyed(&region_id) && group.log.keys().any(|&index| !is_leaked(region_id, index))
         });
-        ensure(left.is_none(), &DESTROYED, store, || {
-            let (region_id, group) = left.expect("a violation implies leftover entries");
+        ensure(leftover.is_none(), &DESTROYED, store, || {
+            let (region_id, group) = leftover.expect("a violation implies leftover entries");
             format!(
                 "Store {store} still holds {} log entries of region {region_id}, although it has marked the \
                  region as removed (a tombstone)",

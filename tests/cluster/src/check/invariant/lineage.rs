@@ -105,14 +105,14 @@ pub fn check_new_region(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     if world.history.regions[&region_id].origin.is_some() {
         check_region_matches_log(world, case)?;
     }
-    let Some(wrong) = data::find_wrong_key(world, store, region_id, new.applied_index()) else {
+    let Some(mismatch) = data::find_wrong_key(world, store, region_id, new.applied_index()) else {
         return Ok(());
     };
     ensure(false, &SAME_DATA, store, || {
         format!(
             "Store {store} created region {region_id} by a split, but its data differs from the parent \
              region's data in that range: {}",
-            wrong.description
+            mismatch.description
         )
     })
 }

@@ -54,12 +54,12 @@ fn check_hard_state(
     states: &RegionStates,
 ) -> Verdict {
     let Some(new) = group.state.map(|state| state.hard_state.unwrap_or_default()) else { return Ok(()) };
-    let told = || {
+    let report = || {
         format!("the term of region {region_id} on store {store} goes back from {} to {}", old.term, new.term)
     };
-    ensure(new.term >= old.term, &TERM_MONOTONIC, store, told)?;
-    let keeps = new.term > old.term || old.vote == 0 || new.vote == old.vote;
-    ensure(keeps, &ONE_VOTE, store, || {
+    ensure(new.term >= old.term, &TERM_MONOTONIC, store, report)?;
+    let keeps_vote = new.term > old.term || old.vote == 0 || new.vote == old.vote;
+    ensure(keeps_vote, &ONE_VOTE, store, || {
         format!(
             "Store {store} changes its vote of region {region_id} within term {}: it now votes for store {} \
              instead of store {}",
@@ -88,12 +88,12 @@ fn check_deleted_entries(
 ) -> Verdict {
     let truncated = durable.truncated_id().index;
     let is_kept = |&&index: &&Index| index > truncated && index <= group.last_index();
-    let early = change.deleted.iter().find(is_kept);
-    ensure(early.is_none() || durable.is_tombstone(), &LOG_GC, store, || {
+    let premature = change.deleted.iter().find(is_kept);
+    ensure(premature.is_none() || durable.is_tombstone(), &LOG_GC, store, || {
         format!(
             "Store {store} deletes entry {} of region {region_id} too early: the durable truncated index in \
              its kvdb is only {truncated}, and the durable applied index is {}",
-            early.copied().unwrap_or_default(),
+            premature.copied().unwrap_or_default(),
             durable.applied_index()
         )
     })
@@ -117,9 +117,9 @@ fn check_log_reaches_last_index(
     })?;
     let applied = states.applied_index();
     // An uninitialized peer may persist a vote while the split that initializes it is being applied.
-    let is_newborn = last == 0 && applied == truncated;
-    let is_left = group.state.is_none() || !states.is_normal() || is_newborn;
-    ensure(is_left || last >= applied, &RESTARTABLE, store, || {
+    let is_new_peer = last == 0 && applied == truncated;
+    let is_leftover = group.state.is_none() || !states.is_normal() || is_new_peer;
+    ensure(is_leftover || last >= applied, &RESTARTABLE, store, || {
         format!(
             "Store {store} shortens the log of region {region_id} to index {last}, but has applied up to \
              {applied}"
@@ -136,12 +136,12 @@ fn check_written_entries(
 ) -> Verdict {
     let view = world.stores.entry(store).or_default();
     let group = view.raft.entry(region_id).or_default();
-    let ghost = world.history.regions.get_mut(&region_id);
+    let history = world.history.regions.get_mut(&region_id);
     let (Some(first), Some(last)) = (change.written.first(), change.written.last()) else { return Ok(()) };
     let (first, last) = (first.entry.index, last.entry.index);
     let truncated = states.truncated_id();
-    let is_joined = |index: Index| index <= truncated.index + 1 || group.log.contains_key(&(index - 1));
-    let hole = change.written.iter().map(|slot| slot.entry.index).find(|&index| !is_joined(index));
+    let is_contiguous = |index: Index| index <= truncated.index + 1 || group.log.contains_key(&(index - 1));
+    let hole = change.written.iter().map(|slot| slot.entry.index).find(|&index| !is_contiguous(index));
     ensure(hole.is_none(), &RESTARTABLE, store, || {
         let index = hole.unwrap_or_default();
         format!(
@@ -150,15 +150,15 @@ fn check_written_entries(
             index - 1
         )
     })?;
-    let Some(ghost) = ghost else { return Ok(()) };
+    let Some(history) = history else { return Ok(()) };
     // Digests are chained, so the entries after the new ones need new digests too.
     // A log that a snapshot has replaced may still be on disk.
     let is_replaced = |entry: &Entry| entry.index == truncated.index && entry.term != truncated.term;
     let mut before = match group.log.get(&(first - 1)).filter(|slot| !is_replaced(&slot.entry)) {
         Some(slot) => slot.prefix_digest,
         None => {
-            let known = ghost.committed_entry(first - 1).and_then(|entry| entry.chain);
-            known.or_else(|| ghost.prefix_digest(first - 1, truncated.term))
+            let previous_chain = history.committed_entry(first - 1).and_then(|entry| entry.chain);
+            previous_chain.or_else(|| history.prefix_digest(first - 1, truncated.term))
         }
     };
     let end = group.last_index().max(last);
@@ -169,7 +169,7 @@ fn check_written_entries(
         }
         slot.prefix_digest = before;
         let term = slot.entry.term;
-        let agrees = before.is_none_or(|chain| ghost.record_prefix_digest(index, term, chain));
+        let agrees = before.is_none_or(|chain| history.record_prefix_digest(index, term, chain));
         ensure(agrees, &LOG_MATCHING, store, || {
             format!(
                 "Store {store} and another store both hold the entry at index {index} of term {term} of \
@@ -177,12 +177,12 @@ fn check_written_entries(
             )
         })?;
         let committed =
-            ghost.committed_entry(index).filter(|_| index <= states.applied_index() && states.is_normal());
+            history.committed_entry(index).filter(|_| index <= states.applied_index() && states.is_normal());
         ensure(committed.is_none_or(|entry| entry.term == term), &STATE_MACHINE_SAFETY, store, || {
-            let was = committed.map_or(0, |entry| entry.term);
+            let committed_term = committed.map_or(0, |entry| entry.term);
             format!(
                 "Store {store} writes an entry of term {term} at index {index} of region {region_id}, but at \
-                 that index it has already applied an entry of term {was}"
+                 that index it has already applied an entry of term {committed_term}"
             )
         })?;
     }

@@ -138,10 +138,10 @@ fn parse_batch(store: StoreId, db: Db, batch: &WriteBatch) -> Result<Changes, su
 }
 
 fn ensure_decoded<T>(store: StoreId, read: Result<T, String>) -> Result<T, super::Violation> {
-    read.map_err(|what| super::Violation {
+    read.map_err(|problem| super::Violation {
         rule: &OWN_KEYS,
         node: store,
-        seen: format!("Store {store} writes a record that cannot be decoded: {what}"),
+        seen: format!("Store {store} writes a record that cannot be decoded: {problem}"),
     })
 }
 

@@ -20,13 +20,13 @@ use super::super::{Verdict, ensure};
 pub fn check_durable_on_quorum(world: &World, store: StoreId, region_id: u64, entry: &Entry) -> Verdict {
     let (index, term) = (entry.index, entry.term);
     let group = &world.history.regions[&region_id];
-    let holds = |store: StoreId| {
+    let has_entry = |store: StoreId| {
         world.history.destroyed_peers.contains_key(&(store, region_id))
             || world.stores.get(&store).is_some_and(|view| view.holds_durably(region_id, index, Some(term)))
     };
     let holders = |region: &Region| -> Vec<StoreId> {
         let voters = region.peers.iter().filter(|peer| !peer.is_learner());
-        voters.map(|peer| peer.store_id).filter(|&store| holds(store)).collect()
+        voters.map(|peer| peer.store_id).filter(|&store| has_entry(store)).collect()
     };
     let is_majority = |region: &Region| {
         let voters = region.peers.iter().filter(|peer| !peer.is_learner()).count();

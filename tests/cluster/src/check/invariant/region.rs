@@ -55,6 +55,7 @@ fn overlaps(a: &Region, b: &Region) -> bool {
 }
 
 fn describe_range(region: &Region) -> String {
-    let bound = |key: &[u8], none: &str| if key.is_empty() { none.to_owned() } else { format_bytes(key) };
+    let bound =
+        |key: &[u8], unbounded: &str| if key.is_empty() { unbounded.to_owned() } else { format_bytes(key) };
     format!("{} to {}", bound(&region.start_key, "the start"), bound(&region.end_key, "the end"))
 }

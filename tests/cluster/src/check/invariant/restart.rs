@@ -22,23 +22,24 @@ pub fn check_recovered_store(
     raftdb: &dyn Read,
     kvdb: &dyn Read,
 ) -> Verdict {
-    let broken = |what: String| Violation {
+    let broken = |problem: String| Violation {
         rule: &RESTARTABLE,
         node: store,
-        seen: format!("Store {store} cannot read its own disk: {what}"),
+        seen: format!("Store {store} cannot read its own disk: {problem}"),
     };
     let mut groups = raft::load(raftdb).map_err(broken)?;
     let kv = ShadowKvdb::load(kvdb).map_err(broken)?;
     // Forget tombstones that were not durable.
-    let is_there = |region_id: &u64| kv.states.get(region_id).is_some_and(RegionStates::is_tombstone);
-    let stays = |&(on, region_id): &(StoreId, u64), _: &mut u64| on != store || is_there(&region_id);
-    world.history.tombstones.retain(stays);
-    world.history.destroyed_peers.retain(stays);
+    let has_tombstone = |region_id: &u64| kv.states.get(region_id).is_some_and(RegionStates::is_tombstone);
+    let is_kept =
+        |&(store_id, region_id): &(StoreId, u64), _: &mut u64| store_id != store || has_tombstone(&region_id);
+    world.history.tombstones.retain(is_kept);
+    world.history.destroyed_peers.retain(is_kept);
     for (region_id, states) in &kv.states {
         if states.is_tombstone() {
             // After a restart, a removed peer may no longer send its final messages.
-            let gone = world.history.tombstones.get(&(store, *region_id)).copied();
-            world.history.destroyed_peers.extend(gone.map(|peer| ((store, *region_id), peer)));
+            let tombstone = world.history.tombstones.get(&(store, *region_id)).copied();
+            world.history.destroyed_peers.extend(tombstone.map(|peer| ((store, *region_id), peer)));
             continue;
         }
         let group = groups.entry(*region_id).or_default();
@@ -99,13 +100,13 @@ fn check_states_agree(store: StoreId, region_id: u64, group: &RegionLog, states:
 
 /// Computes, for each entry in a restarted store's log, the digest of the log up to that entry.
 fn compute_prefix_digests(world: &World, region_id: u64, group: &mut RegionLog, states: &RegionStates) {
-    let Some(ghost) = world.history.regions.get(&region_id) else { return };
+    let Some(history) = world.history.regions.get(&region_id) else { return };
     let (mut at, truncated) = (0, states.truncated_id());
     let mut before = None;
     for (&index, slot) in &mut group.log {
         if index != at + 1 || index == truncated.index + 1 {
-            before = ghost.committed_entry(index - 1).and_then(|entry| entry.chain);
-            before = before.or_else(|| ghost.prefix_digest(index - 1, truncated.term));
+            before = history.committed_entry(index - 1).and_then(|entry| entry.chain);
+            before = before.or_else(|| history.prefix_digest(index - 1, truncated.term));
         }
         before = before.map(|before| raft_tests::disk::chain(before, &slot.entry));
         (slot.prefix_digest, at) = (before, index);
@@ -114,12 +115,12 @@ fn compute_prefix_digests(world: &World, region_id: u64, group: &mut RegionLog, 
 
 fn check_recovered_data(world: &mut World, store: StoreId, region_id: u64, states: &RegionStates) -> Verdict {
     let applied = states.applied_index();
-    let Some(wrong) = data::find_wrong_key(world, store, region_id, applied) else { return Ok(()) };
+    let Some(mismatch) = data::find_wrong_key(world, store, region_id, applied) else { return Ok(()) };
     ensure(false, &SAME_DATA, store, || {
         format!(
             "On the disk of store {store}, the data of region {region_id} does not match the log at its \
              applied index {applied}: {}",
-            wrong.description
+            mismatch.description
         )
     })
 }

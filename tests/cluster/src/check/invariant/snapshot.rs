@@ -22,17 +22,17 @@ pub fn check_sent_snapshot(world: &mut World, store: StoreId, message: &RaftMess
     let applied = world.store(store).applied_index(region_id);
     let Some(group) = world.history.regions.get(&region_id) else { return Ok(()) };
     let term = group.term(meta.index);
-    let told = |what: String| {
+    let report = |problem: String| {
         format!(
-            "Store {store} sends a snapshot of region {region_id} at index {} of term {}, {what}",
+            "Store {store} sends a snapshot of region {region_id} at index {} of term {}, {problem}",
             meta.index, meta.term
         )
     };
     ensure(meta.index <= applied, &SNAPSHOT, store, || {
-        told(format!("but has applied only up to index {applied}"))
+        report(format!("but has applied only up to index {applied}"))
     })?;
     ensure(term.is_none_or(|term| term == meta.term), &SNAPSHOT, store, || {
-        told(format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
+        report(format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
     })
 }
 
@@ -69,20 +69,24 @@ fn check_install_start(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     let now = world.now;
     world.store(store).snapshot_install_times.insert(region_id, now);
     let (applied, truncated) = (new.applied_index(), new.truncated_id());
-    let told = |what: &str| {
+    let report = |problem: &str| {
         format!(
-            "Store {store} begins to install a snapshot of region {region_id} at index {applied} (term {}), {what}",
+            "Store {store} begins to install a snapshot of region {region_id} at index {applied} (term {}), \
+             {problem}",
             truncated.term
         )
     };
     ensure(applied > old.applied_index(), &SNAPSHOT, store, || {
-        told(&format!("but has already applied up to index {}", old.applied_index()))
+        report(&format!("but has already applied up to index {}", old.applied_index()))
     })?;
     ensure(truncated.index == applied, &SNAPSHOT, store, || {
-        told(&format!("but records the truncated index {} instead of the snapshot's index", truncated.index))
+        report(&format!(
+            "but records the truncated index {} instead of the snapshot's index",
+            truncated.index
+        ))
     })?;
     ensure(new.snapshot_raft_state.is_some(), &SNAPSHOT, store, || {
-        told(
+        report(
             "without the snapshot's Raft state in the same batch: if raftdb loses its next write, the \
              store can neither finish nor undo the installation",
         )
@@ -90,7 +94,7 @@ fn check_install_start(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     let group = world.history.regions.get(&region_id);
     let term = group.and_then(|group| group.term(applied));
     ensure(term.is_none_or(|term| term == truncated.term), &SNAPSHOT, store, || {
-        told(&format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
+        report(&format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
     })?;
     lineage::check_region_matches_log(world, case)
 }
@@ -98,12 +102,12 @@ fn check_install_start(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
 fn check_install_end(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
     let RegionWrite { store, region_id, new, .. } = *case;
     let index = new.applied_index();
-    let Some(wrong) = data::find_wrong_key(world, store, region_id, index) else { return Ok(()) };
+    let Some(mismatch) = data::find_wrong_key(world, store, region_id, index) else { return Ok(()) };
     ensure(false, &SNAPSHOT, store, || {
         format!(
             "Store {store} has installed a snapshot of region {region_id} at index {index}, but the data does \
              not match the log at that index: {}",
-            wrong.description
+            mismatch.description
         )
     })
 }

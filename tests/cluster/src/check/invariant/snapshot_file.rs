@@ -25,17 +25,18 @@ pub fn check_file_event(world: &mut World, store: StoreId, file: SnapshotFile, e
 fn check_file_deletion(world: &mut World, store: StoreId, file: SnapshotFile) -> Verdict {
     let view = world.store(store);
     let SnapshotFile { region_id, term, index, received } = file;
-    let told = |why: &str| {
+    let report = |reason: &str| {
         let kind = if received { "received" } else { "generated" };
         format!(
-            "Store {store} deletes the {kind} snapshot of region {region_id} at index {index} (term {term}), {why}"
+            "Store {store} deletes the {kind} snapshot of region {region_id} at index {index} (term {term}), \
+             {reason}"
         )
     };
     let readers = view.open_files.get(&file).copied().unwrap_or_default();
-    ensure(readers == 0, &SNAPSHOT_FILE, store, || told("which is being read"))?;
+    ensure(readers == 0, &SNAPSHOT_FILE, store, || report("which is being read"))?;
     let waiting = view.durable_kv.get(&region_id).filter(|states| states.is_applying());
     let is_needed = received && waiting.is_some_and(|states| states.applied_index() == index);
     ensure(!is_needed, &SNAPSHOT_FILE, store, || {
-        told("but the durable state in its kvdb says that the snapshot must still be installed")
+        report("but the durable state in its kvdb says that the snapshot must still be installed")
     })
 }

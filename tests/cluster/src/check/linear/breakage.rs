@@ -69,8 +69,8 @@ thread_local! {
 }
 
 #[cfg(test)]
-pub fn broken(how: CheckerBug) -> bool {
-    BROKEN.get() == Some(how)
+pub fn broken(bug: CheckerBug) -> bool {
+    BROKEN.get() == Some(bug)
 }
 
 #[cfg(not(test))]

@@ -16,18 +16,19 @@ pub fn is_linearizable(history: &History) -> bool {
 }
 
 fn search(operations: &[&Operation], done: &mut [bool], data: &BTreeMap<DataKey, Bytes>) -> bool {
-    let must = |at: usize| matches!(operations[at].outcome, Outcome::Ok(_));
-    if (0..operations.len()).all(|at| done[at] || !must(at)) {
+    let is_required = |at: usize| matches!(operations[at].outcome, Outcome::Ok(_));
+    if (0..operations.len()).all(|at| done[at] || !is_required(at)) {
         return true;
     }
     for at in 0..operations.len() {
-        let is_after = |other: usize| must(other) && operations[other].returned < operations[at].invoked;
+        let is_after =
+            |other: usize| is_required(other) && operations[other].returned < operations[at].invoked;
         if done[at] || (0..operations.len()).any(|other| !done[other] && is_after(other)) {
             continue;
         }
         let mut next = data.clone();
-        let answer = execute(&operations[at].call, &mut next);
-        if operations[at].outcome != Outcome::Unknown && operations[at].outcome != Outcome::Ok(answer) {
+        let response = execute(&operations[at].call, &mut next);
+        if operations[at].outcome != Outcome::Unknown && operations[at].outcome != Outcome::Ok(response) {
             continue;
         }
         done[at] = true;

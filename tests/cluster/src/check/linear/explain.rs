@@ -9,7 +9,7 @@ use super::prepare::{is_answered, scan_covers_key};
 
 /// The number of operations that a failure report shows from the end of the longest partial linearization
 /// found.
-const TOLD: usize = 4;
+const OPERATIONS_SHOWN: usize = 4;
 
 /// Returns the text of a failure report that explains why no linearization of the operations on `keys` can
 /// include the operation `stuck`. `prefix` is the longest valid order that was found. Both refer to
@@ -21,14 +21,19 @@ pub(super) fn explain_violation(
     stuck: usize,
 ) -> String {
     let operation = &history.operations[stuck];
-    let mut told = format!("No order of the operations explains this: {operation}.");
+    let mut text = format!("No order of the operations explains this: {operation}.");
     for line in diagnose_reads(history, keys, operation) {
-        told.push(' ');
-        told.push_str(&line);
+        text.push(' ');
+        text.push_str(&line);
     }
-    let last: Vec<String> =
-        prefix.iter().rev().take(TOLD).rev().map(|&at| history.operations[at].to_string()).collect();
-    told.push_str(&match last.as_slice() {
+    let last: Vec<String> = prefix
+        .iter()
+        .rev()
+        .take(OPERATIONS_SHOWN)
+        .rev()
+        .map(|&at| history.operations[at].to_string())
+        .collect();
+    text.push_str(&match last.as_slice() {
         [] => " No operation can be ordered before it.".to_owned(),
         last => format!(
             " The longest order that is consistent with all responses so far has {} operation(s), and ends \
@@ -37,7 +42,7 @@ pub(super) fn explain_violation(
             last.join("; ")
         ),
     });
-    told
+    text
 }
 
 /// Returns a simple explanation, where one exists, for each wrong value that `operation` returned.
@@ -101,29 +106,31 @@ fn diagnose_value(
 ) -> Option<String> {
     let writes = writes_to_key(history, key);
     let effective = |write: &&Write<'_>| write.0.outcome != Outcome::Failed;
-    let mine: Vec<&Write<'_>> = writes.iter().filter(|write| write.1 == value).collect();
-    let told = format_value(value.map(|value| &value[..]));
+    let writers: Vec<&Write<'_>> = writes.iter().filter(|write| write.1 == value).collect();
+    let value_text = format_value(value.map(|value| &value[..]));
     let is_initial = history.initial.get(key) == value;
-    if !is_initial && !mine.iter().any(effective) {
-        return Some(match mine.first() {
-            Some((refused, _)) => {
-                format!("The only write of {told} to {key} was rejected as having no effect ({refused}).")
+    if !is_initial && !writers.iter().any(effective) {
+        return Some(match writers.first() {
+            Some((rejected, _)) => {
+                format!(
+                    "The only write of {value_text} to {key} was rejected as having no effect ({rejected})."
+                )
             }
             None if value.is_none() => format!("{key} was never absent."),
-            None => format!("No client ever wrote {told} to {key}."),
+            None => format!("No client ever wrote {value_text} to {key}."),
         });
     }
     if !is_initial
-        && mine.iter().filter(|write| effective(write)).all(|write| write.0.invoked > reader.returned)
+        && writers.iter().filter(|write| effective(write)).all(|write| write.0.invoked > reader.returned)
     {
         return Some(format!(
-            "The write {key} = {told} was requested only after this response: the read returned a value \
-             that was not yet written."
+            "The write {key} = {value_text} was requested only after this response: the read returned a \
+             value that was not yet written."
         ));
     }
     // The latest time at which the value may have been written, if all its writes have ended. `None` means
     // that it is the initial value.
-    let written = match mine
+    let written = match writers
         .iter()
         .filter(|write| effective(write))
         .map(|write| effective_by(history, key, write))
@@ -133,18 +140,20 @@ fn diagnose_value(
         None => None,
     };
     let replaced = writes.iter().find_map(|write| {
-        let is_other = write.1 != value && effective(&write) && written.is_none_or(|at| write.0.invoked > at);
-        let end = effective_by(history, key, write).filter(|&end| is_other && end < reader.invoked)?;
+        let overwrites =
+            write.1 != value && effective(&write) && written.is_none_or(|at| write.0.invoked > at);
+        let end = effective_by(history, key, write).filter(|&end| overwrites && end < reader.invoked)?;
         Some((write, end))
     });
-    let ((by, to), end) = replaced?;
-    let what = match (value, to) {
+    let ((overwriter, to), end) = replaced?;
+    let change = match (value, to) {
         (None, _) => "lost",
         (Some(_), None) => "a deleted value that reappeared",
         (Some(_), Some(_)) => "stale",
     };
     Some(format!(
-        "{key} = {told} is {what}: {} before this request, another write had certainly replaced it ({by}).",
+        "{key} = {value_text} is {change}: {} before this request, another write had certainly replaced it \
+         ({overwriter}).",
         format_time(reader.invoked - end)
     ))
 }
@@ -153,13 +162,13 @@ fn diagnose_value(
 /// first read that returned a value which only this write wrote, whichever is earlier. Returns `None` if it
 /// may still take effect.
 fn effective_by(history: &History, key: &DataKey, write: &Write<'_>) -> Option<Micros> {
-    let answered = is_answered(write.0).then_some(write.0.returned);
-    let same = writes_to_key(history, key).into_iter().filter(|other| other.1 == write.1).count();
-    let shows = |reader: &&Operation| {
+    let returned_at = is_answered(write.0).then_some(write.0.returned);
+    let same_value_count = writes_to_key(history, key).into_iter().filter(|other| other.1 == write.1).count();
+    let sees_value = |reader: &&Operation| {
         let keys = std::slice::from_ref(key);
         write.1.is_some()
-            && same == 1
+            && same_value_count == 1
             && observed_values(keys, reader).iter().any(|(_, value)| value.as_ref() == write.1)
     };
-    history.operations.iter().filter(shows).map(|reader| reader.returned).chain(answered).min()
+    history.operations.iter().filter(sees_value).map(|reader| reader.returned).chain(returned_at).min()
 }

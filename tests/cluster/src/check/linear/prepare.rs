@@ -155,46 +155,46 @@ pub(super) fn build_search_input(history: &History, keys: &[DataKey]) -> SearchI
 /// affect whether the history of those keys is linearizable. Examples are an operation on other keys, a
 /// rejected request, and a read without a response.
 fn effect_of(operation: &Operation, keys: &[DataKey], values: &mut ValueInterner) -> Option<Effect> {
-    let place = |key: &DataKey| keys.binary_search(key).ok();
-    let answer = match &operation.outcome {
-        Outcome::Ok(answer) => Some(answer),
+    let position = |key: &DataKey| keys.binary_search(key).ok();
+    let response = match &operation.outcome {
+        Outcome::Ok(response) => Some(response),
         Outcome::Unknown if !broken(CheckerBug::UnknownIsFailed) => None,
         Outcome::Failed if broken(CheckerBug::FailedIsUnknown) => None,
         Outcome::Unknown | Outcome::Failed => return None,
     };
-    match (&operation.call, answer) {
+    match (&operation.call, response) {
         (Call::Get { key }, Some(Answer::Value(value))) => {
-            Some(Effect::Read(vec![(place(key)?, values.intern(value.as_deref()))]))
+            Some(Effect::Read(vec![(position(key)?, values.intern(value.as_deref()))]))
         }
         (Call::Put { key, value }, None | Some(Answer::Done)) => {
-            Some(Effect::Write { key: place(key)?, value: values.intern(Some(value)) })
+            Some(Effect::Write { key: position(key)?, value: values.intern(Some(value)) })
         }
         (Call::Delete { key }, None | Some(Answer::Done)) => {
-            Some(Effect::Write { key: place(key)?, value: ABSENT })
+            Some(Effect::Write { key: position(key)?, value: ABSENT })
         }
-        (Call::Cas { key, expected, value }, answer) => {
+        (Call::Cas { key, expected, value }, response) => {
             let swap = [expected.as_deref(), Some(value)].map(|value| values.intern(value));
-            let told = match answer {
+            let reported = match response {
                 None => None,
                 Some(Answer::Swapped { done, previous }) => Some((*done, values.intern(previous.as_deref()))),
-                Some(_) => return place(key).map(|_| Effect::Impossible),
+                Some(_) => return position(key).map(|_| Effect::Impossible),
             };
-            swap_effect(place(key)?, swap, told)
+            swap_effect(position(key)?, swap, reported)
         }
         (Call::Scan(range), Some(Answer::Pairs(pairs))) => scan_effect(range, pairs, keys, values),
         (Call::Get { .. } | Call::Scan(_), None) => None,
         (Call::Get { key } | Call::Put { key, .. } | Call::Delete { key }, Some(_)) => {
-            place(key).map(|_| Effect::Impossible)
+            position(key).map(|_| Effect::Impossible)
         }
         (Call::Scan(_), Some(_)) => Some(Effect::Impossible),
     }
 }
 
-fn swap_effect(key: usize, [from, to]: [Value; 2], told: Option<(bool, Value)>) -> Option<Effect> {
-    if broken(CheckerBug::SwapAlwaysSets) && told.is_none_or(|(done, _)| done) {
+fn swap_effect(key: usize, [from, to]: [Value; 2], reported: Option<(bool, Value)>) -> Option<Effect> {
+    if broken(CheckerBug::SwapAlwaysSets) && reported.is_none_or(|(done, _)| done) {
         return Some(Effect::Write { key, value: to });
     }
-    match told {
+    match reported {
         None if broken(CheckerBug::UnknownSwapIsFailed) => None,
         None => Some(Effect::Swap { key, from, to, certain: false }),
         Some((true, previous)) if previous == from => Some(Effect::Swap { key, from, to, certain: true }),
@@ -217,18 +217,18 @@ fn scan_effect(
         true => pair[0].0 > pair[1].0,
         false => pair[0].0 < pair[1].0,
     };
-    let within = |key: &bytes::Bytes| range.contains(&DataKey { cf: range.cf, key: key.clone() });
-    let orderly = pairs.windows(2).all(in_order) || broken(CheckerBug::ScanIgnoresOrder);
-    if pairs.len() > range.limit || !orderly || !pairs.iter().all(|(key, _)| within(key)) {
+    let in_range = |key: &bytes::Bytes| range.contains(&DataKey { cf: range.cf, key: key.clone() });
+    let is_sorted = pairs.windows(2).all(in_order) || broken(CheckerBug::ScanIgnoresOrder);
+    if pairs.len() > range.limit || !is_sorted || !pairs.iter().all(|(key, _)| in_range(key)) {
         return Some(Effect::Impossible);
     }
     let mut reads = Vec::new();
-    for (place, key) in keys.iter().enumerate() {
+    for (position, key) in keys.iter().enumerate() {
         let found = pairs.iter().find(|(found, _)| range.cf == key.cf && *found == key.key);
         match found {
-            Some((_, value)) => reads.push((place, values.intern(Some(value)))),
+            Some((_, value)) => reads.push((position, values.intern(Some(value)))),
             None if broken(CheckerBug::ScanSeesNoAbsence) => {}
-            None if scan_covers_key(range, pairs, key) => reads.push((place, ABSENT)),
+            None if scan_covers_key(range, pairs, key) => reads.push((position, ABSENT)),
             None => {}
         }
     }

@@ -38,11 +38,11 @@ pub fn random(seed: u64) -> History {
     for (client, (_, invoked, returned)) in (0..).zip(times) {
         let call = random_call(&mut rng, keys, values);
         let mut copy = data.clone();
-        let answer = brute::execute(&call, &mut copy);
+        let response = brute::execute(&call, &mut copy);
         let outcome = match rng.below(10) {
             0 => Outcome::Failed,
             1 | 2 => Outcome::Unknown,
-            _ => Outcome::Ok(answer),
+            _ => Outcome::Ok(response),
         };
         if outcome != Outcome::Failed && (outcome != Outcome::Unknown || rng.one_in(2)) {
             data = copy;
@@ -50,7 +50,7 @@ pub fn random(seed: u64) -> History {
         operations.push(Operation { client, call, invoked, returned, outcome });
     }
     if !rng.one_in(5) {
-        spoil(&mut rng, &mut operations, keys, values);
+        corrupt(&mut rng, &mut operations, keys, values);
     }
     let by_end = |operation: &Operation| (operation.returned, operation.client);
     operations.sort_by_key(by_end);
@@ -76,8 +76,8 @@ fn random_call(rng: &mut Rng, keys: u64, values: u64) -> Call {
         2 | 3 => Call::Put { key, value: value_of(rng.below(values)) },
         4 => Call::Delete { key },
         5 | 6 => {
-            let small = values.min(3);
-            Call::Cas { key, expected: random_value(rng, small), value: value_of(rng.below(values)) }
+            let value_count = values.min(3);
+            Call::Cas { key, expected: random_value(rng, value_count), value: value_of(rng.below(values)) }
         }
         _ => Call::Scan(Range {
             cf: key.cf,
@@ -91,7 +91,7 @@ fn random_call(rng: &mut Rng, keys: u64, values: u64) -> Call {
 
 /// Alters the response or the times of one random operation, which may make the history invalid. `keys` and
 /// `values` are the numbers of distinct keys and values to choose from.
-fn spoil(rng: &mut Rng, operations: &mut [Operation], keys: u64, values: u64) {
+fn corrupt(rng: &mut Rng, operations: &mut [Operation], keys: u64, values: u64) {
     let at = rng.below(operations.len() as u64) as usize;
     let other = operations[rng.below(operations.len() as u64) as usize].clone();
     let operation = &mut operations[at];
@@ -116,7 +116,7 @@ fn spoil(rng: &mut Rng, operations: &mut [Operation], keys: u64, values: u64) {
     }
 }
 
-fn agrees(history: &History) -> bool {
+fn checkers_agree(history: &History) -> bool {
     let expected = brute::is_linearizable(history);
     match check(history, BUDGET) {
         Verdict::Ok => expected,
@@ -126,11 +126,11 @@ fn agrees(history: &History) -> bool {
 }
 
 #[test]
-fn agrees_with_the_dumb_checker_on_random_histories() {
+fn agrees_with_the_brute_force_checker_on_random_histories() {
     let mut illegal = 0;
     for seed in 0..40_000 {
         let history = random(seed);
-        assert!(agrees(&history), "seed {seed}: {:?}\n{}", check(&history, BUDGET), show(&history));
+        assert!(checkers_agree(&history), "seed {seed}: {:?}\n{}", check(&history, BUDGET), show(&history));
         illegal += u64::from(!brute::is_linearizable(&history));
     }
     assert!((8_000..32_000).contains(&illegal), "{illegal} of 40000 were illegal: too one-sided");
@@ -145,18 +145,18 @@ fn show(history: &History) -> String {
 /// Returns a random history of `operations` operations by `clients` concurrent clients. It is long enough to
 /// make the linearizability checker backtrack, and reach the same state through different orders of
 /// operations.
-fn long(seed: u64, operations: u64, clients: u64) -> History {
+fn long_history(seed: u64, operations: u64, clients: u64) -> History {
     let mut rng = Rng::new(seed, 23);
     let mut data: BTreeMap<DataKey, Bytes> = BTreeMap::new();
-    let mut free = vec![0u64; clients as usize];
+    let mut idle_at = vec![0u64; clients as usize];
     let mut moment = 0;
     let mut done = Vec::new();
     for number in 0..operations {
         let client = number % clients;
         moment += rng.range(1, 3);
-        let invoked = free[client as usize].min(moment);
+        let invoked = idle_at[client as usize].min(moment);
         let returned = moment + rng.below(4 * clients);
-        free[client as usize] = returned + 1;
+        idle_at[client as usize] = returned + 1;
         let key = key_of(rng.below(2));
         let call = match rng.below(8) {
             0..=3 => Call::Get { key },
@@ -171,33 +171,33 @@ fn long(seed: u64, operations: u64, clients: u64) -> History {
             }),
             _ => Call::Put { key, value: value_of(number) },
         };
-        let answer = brute::execute(&call, &mut data);
-        let outcome = if rng.one_in(50) { Outcome::Unknown } else { Outcome::Ok(answer) };
+        let response = brute::execute(&call, &mut data);
+        let outcome = if rng.one_in(50) { Outcome::Unknown } else { Outcome::Ok(response) };
         done.push(Operation { client, call, invoked, returned, outcome });
     }
     History::new(done)
 }
 
 #[test]
-fn long_histories_take_few_steps() {
+fn long_histories_are_checked_in_few_search_steps() {
     for seed in 0..20 {
-        assert_eq!(check(&long(seed, 2_000, 4), BUDGET), Verdict::Ok, "seed {seed}");
-        assert_eq!(check(&long(seed, 400, 8), BUDGET), Verdict::Ok, "seed {seed}");
+        assert_eq!(check(&long_history(seed, 2_000, 4), BUDGET), Verdict::Ok, "seed {seed}");
+        assert_eq!(check(&long_history(seed, 400, 8), BUDGET), Verdict::Ok, "seed {seed}");
     }
 }
 
 #[test]
-fn a_budget_that_runs_out_is_no_verdict() {
-    let history = long(1, 200, 4);
+fn exhausted_search_budget_gives_an_inconclusive_result() {
+    let history = long_history(1, 200, 4);
     assert!(matches!(check(&history, 50), Verdict::Unknown { steps } if steps >= 50));
 }
 
-/// Plants the bug `how`, and returns the name of a test case that detects it, if any.
-fn is_noticed(how: CheckerBug) -> Option<String> {
-    BROKEN.set(Some(how));
-    let noticed = find_difference();
+/// Plants `bug`, and returns the name of a test case that detects it, if any.
+fn detect_bug(bug: CheckerBug) -> Option<String> {
+    BROKEN.set(Some(bug));
+    let detection = find_difference();
     BROKEN.set(None);
-    noticed
+    detection
 }
 
 fn find_difference() -> Option<String> {
@@ -207,17 +207,17 @@ fn find_difference() -> Option<String> {
             return Some(case.name.to_owned());
         }
     }
-    if let Some(seed) = (0..40_000).find(|&seed| !agrees(&random(seed))) {
+    if let Some(seed) = (0..40_000).find(|&seed| !checkers_agree(&random(seed))) {
         return Some(format!("random history {seed}"));
     }
-    if let Some(seed) = (0..20).find(|&seed| check(&long(seed, 400, 8), BUDGET) != Verdict::Ok) {
+    if let Some(seed) = (0..20).find(|&seed| check(&long_history(seed, 400, 8), BUDGET) != Verdict::Ok) {
         return Some(format!("long history {seed}"));
     }
-    (check(&long(1, 200, 4), 50) == Verdict::Ok).then(|| "the budget".to_owned())
+    (check(&long_history(1, 200, 4), 50) == Verdict::Ok).then(|| "the budget".to_owned())
 }
 
 #[test]
-fn every_breakage_of_the_checker_is_noticed() {
+fn every_injected_checker_bug_is_detected() {
     use CheckerBug::*;
     let all = [
         CacheWithoutSet,
@@ -244,9 +244,9 @@ fn every_breakage_of_the_checker_is_noticed() {
         NoBacktracking,
     ];
     assert_eq!(find_difference(), None, "the checker itself is wrong");
-    for how in all {
-        let noticed = is_noticed(how);
-        println!("{how:?}: {noticed:?}");
-        assert!(noticed.is_some(), "{how:?} goes unnoticed");
+    for bug in all {
+        let detection = detect_bug(bug);
+        println!("{bug:?}: {detection:?}");
+        assert!(detection.is_some(), "{bug:?} goes unnoticed");
     }
 }

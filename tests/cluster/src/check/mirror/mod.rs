@@ -77,10 +77,10 @@ impl Changes {
 
 fn decode_record<M: Message + Default>(
     value: &Option<Bytes>,
-    what: &str,
+    label: &str,
     region_id: u64,
 ) -> Result<Option<M>, String> {
     let decode = |value: &Bytes| M::decode(value.clone());
     let message = value.as_ref().map(decode).transpose();
-    message.map_err(|error| format!("the {what} of region {region_id} cannot be read: {error}"))
+    message.map_err(|error| format!("the {label} of region {region_id} cannot be read: {error}"))
 }

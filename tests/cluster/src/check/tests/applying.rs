@@ -12,13 +12,13 @@ use proto::errorpb::{EpochNotMatch, Error};
 use super::super::observe::Db;
 use super::fixture::{Fixture, INIT, REGION, delete, entries, execute, put, put_apply};
 
-fn three() -> Fixture {
+fn three_entries() -> Fixture {
     Fixture::with_entries(vec![put(1, "k", "a"), put(2, "l", "b"), delete(3, "k")])
 }
 
 #[test]
 fn entries_may_be_applied_one_by_one_or_all_at_once() {
-    let mut fixture = three();
+    let mut fixture = three_entries();
     for index in 6..=8 {
         fixture.apply(1, index, index);
     }
@@ -29,12 +29,12 @@ fn entries_may_be_applied_one_by_one_or_all_at_once() {
     for store in 1..=3 {
         fixture.restart(store);
     }
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
 fn an_entry_without_effect_only_moves_the_applied_index() {
-    let mut fixture = three();
+    let mut fixture = three_entries();
     fixture.apply(1, 6, 7);
     // An empty entry, as a new leader appends it, and the deletion of a key that is not there.
     let mut log = entries(7, 9, vec![delete(4, "x"), put(5, "k", "c")]);
@@ -44,29 +44,29 @@ fn an_entry_without_effect_only_moves_the_applied_index() {
         fixture.sync(store);
     }
     fixture.apply(1, 8, 8);
-    fixture.apply_spoilt(1, 9, 9, |batch| {
+    fixture.apply_corrupted(1, 9, 9, |batch| {
         batch.clear();
         put_apply(batch, 10, (INIT, INIT));
     });
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
 fn data_may_be_ahead_of_the_applied_index_and_be_replayed() {
-    let mut fixture = three();
+    let mut fixture = three_entries();
     fixture.command(1, &put(2, "l", "b"));
-    fixture.apply_spoilt(1, 6, 7, |batch| put_apply(batch, INIT, (INIT, INIT)));
-    fixture.answer(1, 2);
-    fixture.apply_spoilt(1, 8, 8, |batch| put_apply(batch, 6, (INIT, INIT)));
+    fixture.apply_corrupted(1, 6, 7, |batch| put_apply(batch, INIT, (INIT, INIT)));
+    fixture.respond(1, 2);
+    fixture.apply_corrupted(1, 8, 8, |batch| put_apply(batch, 6, (INIT, INIT)));
     fixture.restart(1);
     fixture.apply(1, 7, 7);
     fixture.apply(1, 8, 8);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn data_that_no_later_entry_writes_is_noticed() {
-    let mut fixture = three();
+fn data_that_no_later_entry_writes_is_detected() {
+    let mut fixture = three_entries();
     fixture.apply(1, 6, 8);
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, "k", "a");
@@ -75,33 +75,33 @@ fn data_that_no_later_entry_writes_is_noticed() {
 }
 
 #[test]
-fn an_index_without_its_data_is_noticed() {
-    let mut fixture = three();
+fn applied_index_without_its_data_is_detected() {
+    let mut fixture = three_entries();
     fixture.apply(1, 6, 6);
     fixture.write_apply(1, 7, (INIT, INIT));
     fixture.broken("S1", 1);
 }
 
 #[test]
-fn an_index_that_counts_too_many_is_noticed() {
-    let mut fixture = three();
-    fixture.apply_spoilt(1, 6, 7, |batch| put_apply(batch, 8, (INIT, INIT)));
+fn applied_index_beyond_the_applied_entries_is_detected() {
+    let mut fixture = three_entries();
+    fixture.apply_corrupted(1, 6, 7, |batch| put_apply(batch, 8, (INIT, INIT)));
     fixture.broken("S1", 1);
 }
 
 #[test]
-fn other_data_than_the_log_says_is_noticed() {
-    let mut fixture = three();
-    fixture.apply_spoilt(1, 6, 7, |batch| batch.put(Cf::Default, "l", "c"));
+fn data_that_differs_from_the_log_is_detected() {
+    let mut fixture = three_entries();
+    fixture.apply_corrupted(1, 6, 7, |batch| batch.put(Cf::Default, "l", "c"));
     fixture.broken("S2", 1);
 
-    let mut fixture = three();
-    fixture.apply_spoilt(1, 6, 8, |batch| batch.put(Cf::Default, "j", "a"));
+    let mut fixture = three_entries();
+    fixture.apply_corrupted(1, 6, 8, |batch| batch.put(Cf::Default, "j", "a"));
     fixture.broken("S2", 1);
 
     // Right key and value, wrong family.
-    let mut fixture = three();
-    fixture.apply_spoilt(1, 6, 6, |batch| {
+    let mut fixture = three_entries();
+    fixture.apply_corrupted(1, 6, 6, |batch| {
         batch.delete(Cf::Default, "k");
         batch.put(Cf::Lock, "k", "a");
     });
@@ -125,7 +125,7 @@ fn decide(fixture: &mut Fixture, store: u64, executes: bool) {
 
 fn respond(fixture: &mut Fixture, succeeds: bool) {
     let error = Error { epoch_not_match: Some(EpochNotMatch::default()), ..Error::default() };
-    if succeeds { fixture.answer(1, 2) } else { fixture.refuse(1, 2, error) }
+    if succeeds { fixture.respond(1, 2) } else { fixture.reject(1, 2, error) }
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn a_write_with_an_outdated_epoch_may_be_executed_or_rejected() {
         decide(&mut fixture, 1, executes);
         respond(&mut fixture, executes);
         decide(&mut fixture, 2, executes);
-        fixture.fine();
+        fixture.assert_ok();
         assert_eq!(fixture.checker.log().len(), 1 + usize::from(executes));
         decide(&mut fixture, 3, !executes);
         fixture.broken(if executes { "S1" } else { "S7" }, 3);
@@ -148,28 +148,28 @@ fn a_write_with_an_outdated_epoch_may_be_executed_or_rejected() {
 }
 
 #[test]
-fn a_response_reveals_a_decision_that_a_later_write_hides() {
+fn response_determines_whether_an_overwritten_write_was_executed() {
     let mut fixture = outdated(false);
     fixture.apply(1, 7, 8);
     respond(&mut fixture, true);
     decide(&mut fixture, 2, true);
-    fixture.fine();
+    fixture.assert_ok();
     assert_eq!(fixture.checker.log().len(), 3);
 }
 
 #[test]
-fn the_applied_index_may_go_back_but_not_below_the_truncated_index() {
-    let mut fixture = three();
+fn applied_index_may_decrease_but_not_below_the_truncated_index() {
+    let mut fixture = three_entries();
     fixture.apply(1, 6, 8);
     fixture.write_apply(1, 6, (INIT, INIT));
-    fixture.apply_spoilt(1, 7, 8, |batch| put_apply(batch, 8, (7, 6)));
-    fixture.fine();
+    fixture.apply_corrupted(1, 7, 8, |batch| put_apply(batch, 8, (7, 6)));
+    fixture.assert_ok();
     fixture.write_apply(1, 6, (7, 6));
     fixture.broken("S16", 1);
 }
 
 #[test]
-fn only_what_is_safe_in_raftdb_is_applied() {
+fn only_entries_synced_to_raftdb_may_be_applied() {
     let log = entries(6, INIT + 1, vec![put(1, "k", "a")]);
     let mut fixture = Fixture::new();
     for store in 1..=3 {
@@ -182,14 +182,14 @@ fn only_what_is_safe_in_raftdb_is_applied() {
 }
 
 #[test]
-fn only_what_raftdb_holds_is_applied() {
+fn only_entries_stored_in_raftdb_may_be_applied() {
     let mut fixture = Fixture::new();
     fixture.write_apply(1, 6, (INIT, INIT));
     fixture.broken("S3", 1);
 }
 
 #[test]
-fn only_what_a_majority_holds_is_applied() {
+fn only_entries_stored_on_a_majority_may_be_applied() {
     let log = entries(6, INIT + 1, vec![put(1, "k", "a")]);
     let mut fixture = Fixture::new();
     fixture.append(1, &log, (6, 11));
@@ -201,7 +201,7 @@ fn only_what_a_majority_holds_is_applied() {
 
 #[test]
 fn two_stores_apply_the_same_entries() {
-    let mut fixture = three();
+    let mut fixture = three_entries();
     fixture.apply(1, 6, 6);
     let other = entries(7, INIT + 1, vec![put(9, "k", "z")]);
     let mut batch = WriteBatch::new();
@@ -212,7 +212,7 @@ fn two_stores_apply_the_same_entries() {
     }
     fixture.write(2, Db::Raft, batch);
     fixture.sync(2);
-    fixture.fine();
+    fixture.assert_ok();
     fixture.apply(2, 6, 6);
     fixture.broken("R5", 2);
 }
@@ -221,14 +221,14 @@ fn two_stores_apply_the_same_entries() {
 fn a_command_takes_effect_once() {
     let mut fixture = Fixture::with_entries(vec![put(1, "k", "a"), put(2, "k", "b"), put(1, "k", "a")]);
     fixture.apply(1, 6, 7);
-    fixture.fine();
+    fixture.assert_ok();
     fixture.apply(1, 8, 8);
     fixture.broken("S13", 1);
 }
 
 #[test]
-fn data_that_is_behind_the_applied_index_is_noticed_at_the_start() {
-    let mut fixture = three();
+fn data_lagging_the_applied_index_is_detected_on_restart() {
+    let mut fixture = three_entries();
     fixture.apply(1, 6, 7);
     fixture.apply(2, 6, 8);
     let mut batch = WriteBatch::new();
@@ -239,8 +239,8 @@ fn data_that_is_behind_the_applied_index_is_noticed_at_the_start() {
 }
 
 #[test]
-fn a_lost_tail_of_kvdb_is_applied_again() {
-    let mut fixture = three();
+fn lost_kvdb_writes_may_be_reapplied() {
+    let mut fixture = three_entries();
     fixture.apply(1, 6, 6);
     fixture.apply(2, 6, 8);
     // What kvdb held before the batch of entry 7 and 8.
@@ -255,18 +255,18 @@ fn a_lost_tail_of_kvdb_is_applied_again() {
     fixture.engines.get_mut(&2).unwrap().kv = std::sync::Arc::new(engine);
     fixture.restart(2);
     fixture.apply(2, 7, 8);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn data_goes_where_a_region_is() {
+fn write_outside_every_region_is_detected() {
     let mut fixture = Fixture::new();
     fixture.region.start_key = "k".into();
     fixture.region.region_epoch.as_mut().unwrap().version = 2;
     let mut batch = WriteBatch::new();
     fixture.put_region(&mut batch, proto::raft_serverpb::PeerState::Normal);
     fixture.write(1, Db::Kv, batch);
-    fixture.fine();
+    fixture.assert_ok();
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, "a", "b");
     fixture.write(1, Db::Kv, batch);
@@ -275,16 +275,16 @@ fn data_goes_where_a_region_is() {
 
 #[test]
 fn wrong_data_is_reported_with_the_first_key_that_differs() {
-    for (key, value, fact) in [
+    for (key, value, expected) in [
         ("k", None, "k should be b, but is absent"),
         ("k", Some("a"), "k should be b, but is a, its value as of index 6"),
         ("j", Some("a"), "j should be absent, but has a value that no applied entry has given it"),
     ] {
         let mut fixture = Fixture::with_entries(vec![put(1, "k", "a"), put(2, "k", "b")]);
-        fixture.apply_spoilt(1, 6, 7, |batch| match value {
+        fixture.apply_corrupted(1, 6, 7, |batch| match value {
             Some(value) => batch.put(Cf::Default, key, value),
             None => batch.delete(Cf::Default, key),
         });
-        fixture.states(fact);
+        fixture.assert_report_has(expected);
     }
 }

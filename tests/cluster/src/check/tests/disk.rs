@@ -27,7 +27,7 @@ fn log_key(index: u64) -> bytes::Bytes {
 }
 
 #[test]
-fn entries_and_state_may_be_written_apart_entries_first() {
+fn entries_may_be_written_in_a_batch_before_the_raft_state() {
     let log = entries(6, INIT + 1, vec![put(1, "k", "a"), put(2, "k", "b")]);
     let mut fixture = Fixture::new();
     for entry in &log {
@@ -36,13 +36,13 @@ fn entries_and_state_may_be_written_apart_entries_first() {
         fixture.write(1, Db::Raft, batch);
     }
     fixture.write_state(1, (6, 11, INIT), 7);
-    fixture.fine();
+    fixture.assert_ok();
     fixture.write_state(1, (6, 11, INIT), 8);
     fixture.broken("S3", 1);
 }
 
 #[test]
-fn a_log_has_no_holes() {
+fn gap_in_the_log_is_detected() {
     let log = entries(6, INIT + 1, vec![put(1, "k", "a"), put(2, "k", "b")]);
     let mut fixture = Fixture::new();
     fixture.append(1, &log[1..], (6, 11));
@@ -57,16 +57,16 @@ fn another_leaders_entries_replace_the_tail() {
     batch.delete(Cf::Raft, log_key(9));
     put_state(&mut batch, (7, 12, INIT), 8);
     fixture.write(1, Db::Raft, batch);
-    fixture.fine();
+    fixture.assert_ok();
     let mut batch = WriteBatch::new();
     put_entries(&mut batch, &entries(7, 8, vec![put(9, "k", "z")]));
     put_state(&mut batch, (7, 12, INIT), 8);
     fixture.write(2, Db::Raft, batch);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn a_replaced_tail_does_not_keep_its_end() {
+fn old_entries_after_a_replaced_log_suffix_are_detected() {
     let mut fixture = four();
     let mut batch = WriteBatch::new();
     put_entries(&mut batch, &entries(7, 8, vec![put(9, "k", "z")]));
@@ -84,7 +84,7 @@ fn the_same_index_and_term_hold_the_same_entry() {
 }
 
 #[test]
-fn what_was_applied_is_not_overwritten() {
+fn applied_entries_must_not_be_overwritten() {
     let mut fixture = four();
     fixture.apply(1, 6, 7);
     fixture.append(
@@ -92,7 +92,7 @@ fn what_was_applied_is_not_overwritten() {
         &entries(6, 6, vec![put(1, "k", "v1"), put(2, "k", "v2"), put(3, "k", "v3"), put(4, "k", "v4")]),
         (6, 11),
     );
-    fixture.fine();
+    fixture.assert_ok();
     let mut batch = WriteBatch::new();
     put_entries(&mut batch, &entries(7, 7, vec![put(9, "k", "z")]));
     batch.delete(Cf::Raft, log_key(8));
@@ -103,10 +103,10 @@ fn what_was_applied_is_not_overwritten() {
 }
 
 #[test]
-fn terms_and_commit_indexes_do_not_go_back() {
+fn terms_and_commit_indexes_must_not_decrease() {
     let mut fixture = four();
     fixture.write_state(1, (7, 0, 8), 9);
-    fixture.fine();
+    fixture.assert_ok();
     fixture.write_state(1, (6, 0, 8), 9);
     fixture.broken("R6", 1);
 
@@ -124,7 +124,7 @@ fn truncated(sync: bool) -> Fixture {
     if sync {
         fixture.sync(1);
     }
-    fixture.fine();
+    fixture.assert_ok();
     fixture
 }
 
@@ -136,27 +136,27 @@ fn delete_entry(fixture: &mut Fixture, index: u64) {
 }
 
 #[test]
-fn the_log_is_deleted_up_to_the_truncated_index_once_that_is_safe() {
+fn log_may_be_deleted_up_to_a_durable_truncated_index() {
     let mut fixture = truncated(true);
     for index in 6..=8 {
         delete_entry(&mut fixture, index);
     }
     fixture.sync(1);
     fixture.restart(1);
-    fixture.fine();
+    fixture.assert_ok();
     delete_entry(&mut fixture, 9);
     fixture.broken("S16", 1);
 }
 
 #[test]
-fn the_log_is_not_deleted_while_a_power_cut_could_need_it() {
+fn log_must_not_be_deleted_while_crash_recovery_needs_it() {
     let mut fixture = truncated(false);
     delete_entry(&mut fixture, 6);
     fixture.broken("S16", 1);
 }
 
 #[test]
-fn the_truncated_state_is_applied_and_of_the_right_term_and_precedes_the_log() {
+fn truncated_state_must_match_the_applied_index_and_the_log() {
     for (applied, truncated) in [(6, (7, 6)), (9, (8, 5)), (9, (4, 5))] {
         let mut fixture = four();
         fixture.apply(1, 6, applied);
@@ -166,7 +166,7 @@ fn the_truncated_state_is_applied_and_of_the_right_term_and_precedes_the_log() {
 }
 
 #[test]
-fn the_log_reaches_to_the_applied_index_after_any_loss() {
+fn log_must_reach_the_applied_index_after_a_power_loss() {
     let mut fixture = four();
     fixture.apply(1, 6, 9);
     let mut batch = WriteBatch::new();
@@ -177,7 +177,7 @@ fn the_log_reaches_to_the_applied_index_after_any_loss() {
 }
 
 #[test]
-fn a_log_with_a_hole_is_noticed_at_the_start() {
+fn gap_in_the_log_is_detected_on_restart() {
     let mut fixture = four();
     let mut batch = WriteBatch::new();
     batch.delete(Cf::Raft, log_key(7));
@@ -187,17 +187,17 @@ fn a_log_with_a_hole_is_noticed_at_the_start() {
 }
 
 #[test]
-fn a_bootstrap_cut_short_is_no_contradiction() {
+fn interrupted_bootstrap_is_accepted() {
     let mut fixture = Fixture::new();
     let mut batch = WriteBatch::new();
     batch.delete(Cf::Raft, keys::raft_state_key(REGION));
     fixture.engines[&1].raft.write(batch).unwrap();
     fixture.restart(1);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn a_corrupt_entry_is_noticed_at_the_start() {
+fn corrupt_entry_is_detected_on_restart() {
     let mut fixture = four();
     let mut batch = WriteBatch::new();
     batch.put(Cf::Raft, log_key(7), "nonsense");
@@ -225,75 +225,75 @@ fn regions_of_a_store_do_not_overlap() {
     let mut fixture = Fixture::new();
     write_region(&mut fixture, 1, &region(1, "", "m", 2), PeerState::Normal);
     write_region(&mut fixture, 1, &region(2, "m", "", 2), PeerState::Normal);
-    fixture.fine();
+    fixture.assert_ok();
     write_region(&mut fixture, 1, &region(3, "x", "z", 2), PeerState::Normal);
     fixture.broken("S4", 1);
 }
 
 #[test]
-fn an_epoch_names_one_region() {
+fn different_region_metadata_with_the_same_epoch_is_detected() {
     let mut fixture = Fixture::new();
     write_region(&mut fixture, 1, &region(1, "", "m", 2), PeerState::Normal);
     write_region(&mut fixture, 2, &region(1, "", "m", 2), PeerState::Normal);
-    fixture.fine();
+    fixture.assert_ok();
     write_region(&mut fixture, 3, &region(1, "", "n", 2), PeerState::Normal);
     fixture.broken("S6", 3);
 }
 
 #[test]
-fn a_tombstone_neither_speaks_nor_writes() {
+fn destroyed_peer_must_not_send_or_write() {
     let mut fixture = four();
-    let gone = fixture.region.clone();
-    write_region(&mut fixture, 2, &gone, PeerState::Tombstone);
+    let removed = fixture.region.clone();
+    write_region(&mut fixture, 2, &removed, PeerState::Tombstone);
     let mut batch = WriteBatch::new();
     batch.delete(Cf::Raft, keys::apply_state_key(REGION));
     fixture.write(2, Db::Kv, batch);
-    fixture.fine();
+    fixture.assert_ok();
     fixture.send(2, message(1, 6, proto::eraftpb::MessageType::MsgHeartbeatResponse));
     fixture.broken("S8", 2);
 
     let mut fixture = four();
-    write_region(&mut fixture, 2, &gone, PeerState::Tombstone);
-    let mut newer = gone.clone();
+    write_region(&mut fixture, 2, &removed, PeerState::Tombstone);
+    let mut newer = removed.clone();
     newer.region_epoch.as_mut().unwrap().conf_ver = 3;
     newer.peers[1].id = 99;
     write_region(&mut fixture, 2, &newer, PeerState::Normal);
-    fixture.fine();
+    fixture.assert_ok();
 
     let mut fixture = four();
-    write_region(&mut fixture, 2, &gone, PeerState::Tombstone);
-    write_region(&mut fixture, 2, &gone, PeerState::Normal);
+    write_region(&mut fixture, 2, &removed, PeerState::Tombstone);
+    write_region(&mut fixture, 2, &removed, PeerState::Normal);
     fixture.broken("S8", 2);
 }
 
 #[test]
-fn a_tombstone_leaves_nothing_behind() {
+fn destroyed_peer_must_leave_no_state_behind() {
     let mut fixture = four();
-    let gone = fixture.region.clone();
-    write_region(&mut fixture, 2, &gone, PeerState::Tombstone);
+    let removed = fixture.region.clone();
+    write_region(&mut fixture, 2, &removed, PeerState::Tombstone);
     let mut batch = WriteBatch::new();
     (6..=9).for_each(|index| batch.delete(Cf::Raft, log_key(index)));
     batch.delete(Cf::Raft, keys::raft_state_key(REGION));
     fixture.sync(2);
     fixture.write(2, Db::Raft, batch);
     fixture.checker.end_of_run();
-    fixture.fine();
+    fixture.assert_ok();
 
     let mut fixture = four();
-    write_region(&mut fixture, 2, &gone, PeerState::Tombstone);
+    write_region(&mut fixture, 2, &removed, PeerState::Tombstone);
     fixture.checker.end_of_run();
     fixture.broken("S9", 2);
 }
 
 #[test]
-fn entries_and_data_have_their_database_and_other_keys_are_ignored() {
+fn writes_to_the_wrong_database_are_detected_and_unknown_keys_ignored() {
     for (db, cf) in [(Db::Kv, Cf::Raft), (Db::Raft, Cf::Default)] {
         let mut fixture = Fixture::new();
         let mut batch = WriteBatch::new();
         batch.put(Cf::Raft, keys::raft_gc_key(REGION), states::encode_raft_gc_index(3));
         batch.put(Cf::Raft, "made up", "x");
         fixture.write(1, db, batch.clone());
-        fixture.fine();
+        fixture.assert_ok();
         batch.put(cf, log_key(6), "x");
         fixture.write(1, db, batch);
         fixture.broken("S20", 1);

@@ -54,7 +54,7 @@ impl Fixture {
             fixture.write_state(store, (INIT, 0, INIT), INIT);
             fixture.sync(store);
         }
-        fixture.fine();
+        fixture.assert_ok();
         fixture
     }
 
@@ -66,7 +66,7 @@ impl Fixture {
             fixture.append(store, &entries, (6, 11));
             fixture.sync(store);
         }
-        fixture.fine();
+        fixture.assert_ok();
         fixture
     }
 
@@ -125,9 +125,9 @@ impl Fixture {
         self.write(store, Db::Raft, batch);
     }
 
-    /// Makes `store` apply its log entries `from..=to` in one kvdb write batch. The closure `spoil` may
+    /// Makes `store` apply its log entries `from..=to` in one kvdb write batch. The closure `corrupt` may
     /// corrupt the batch before it is written.
-    pub fn apply_spoilt(&mut self, store: u64, from: u64, to: u64, spoil: impl FnOnce(&mut WriteBatch)) {
+    pub fn apply_corrupted(&mut self, store: u64, from: u64, to: u64, corrupt: impl FnOnce(&mut WriteBatch)) {
         let mut batch = WriteBatch::new();
         for index in from..=to {
             let raft = &self.engines[&store].raft;
@@ -135,12 +135,12 @@ impl Fixture {
             execute(&mut batch, &entry);
         }
         put_apply(&mut batch, to, (INIT, INIT));
-        spoil(&mut batch);
+        corrupt(&mut batch);
         self.write(store, Db::Kv, batch);
     }
 
     pub fn apply(&mut self, store: u64, from: u64, to: u64) {
-        self.apply_spoilt(store, from, to, |_| ());
+        self.apply_corrupted(store, from, to, |_| ());
     }
 
     pub fn send(&mut self, store: u64, message: Message) {
@@ -160,12 +160,12 @@ impl Fixture {
         self.checker.on_command(store, id, request);
     }
 
-    pub fn answer(&mut self, store: u64, id: CommandId) {
+    pub fn respond(&mut self, store: u64, id: CommandId) {
         let response = RaftCmdResponse::default();
         self.checker.on_answer(store, id, Ok(&CmdResult { response, snapshot: None }));
     }
 
-    pub fn refuse(&mut self, store: u64, id: CommandId, error: proto::errorpb::Error) {
+    pub fn reject(&mut self, store: u64, id: CommandId, error: proto::errorpb::Error) {
         let header = proto::raft_cmdpb::RaftResponseHeader { error: Some(error), ..Default::default() };
         let response = RaftCmdResponse { header: Some(header), ..RaftCmdResponse::default() };
         self.checker.on_answer(store, id, Ok(&CmdResult { response, snapshot: None }));
@@ -178,18 +178,18 @@ impl Fixture {
     /// Simulates a response of `store` to the read command `id`, and passes it to the checker. The response
     /// holds a snapshot of the store's key-value database. If `other` is given, the snapshot is taken from
     /// that database instead.
-    pub fn answer_snap(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>) {
-        self.answer_snap_of(store, id, other, 6);
+    pub fn respond_snap(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>) {
+        self.respond_snap_in_term(store, id, other, 6);
     }
 
     /// Simulates a response of `store` to the read command `id`, and passes it to the checker. The response
     /// holds a snapshot of the store's key-value database, and claims the Raft term `term`. If `other` is
     /// given, the snapshot is taken from that database instead.
-    pub fn answer_snap_of(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>, term: u64) {
-        let place = self.checker.world.history.applied_positions.get(&id).map_or(0, |&(_, index)| index);
+    pub fn respond_snap_in_term(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>, term: u64) {
+        let applied_index =
+            self.checker.world.history.applied_positions.get(&id).map_or(0, |&(_, index)| index);
         let snapshot = other.map_or_else(|| self.engines[&store].kv.snapshot(), |engine| engine.snapshot());
-        let snapshot =
-            RegionSnapshot { snapshot, region: self.region.clone().into(), term, applied_index: place };
+        let snapshot = RegionSnapshot { snapshot, region: self.region.clone().into(), term, applied_index };
         let responses = vec![Response { cmd_type: CmdType::Snap as i32, ..Response::default() }];
         let response = RaftCmdResponse { responses, ..RaftCmdResponse::default() };
         self.checker.on_answer(store, id, Ok(&CmdResult { response, snapshot: Some(snapshot) }));
@@ -197,17 +197,17 @@ impl Fixture {
 
     /// Asserts that no rule has been violated so far.
     #[track_caller]
-    pub fn fine(&self) {
+    pub fn assert_ok(&self) {
         if let Some(violation) = self.checker.violation() {
             panic!("falsely accused by {}: {}", violation.rule.id, violation.seen);
         }
     }
 
-    /// Asserts that the description of the violation contains `fact`.
+    /// Asserts that the description of the violation contains `expected`.
     #[track_caller]
-    pub fn states(&self, fact: &str) {
+    pub fn assert_report_has(&self, expected: &str) {
         let seen = &self.checker.violation().expect("nothing was noticed").seen;
-        assert!(seen.contains(fact), "{seen}");
+        assert!(seen.contains(expected), "{seen}");
     }
 
     /// Asserts that the checker has found a violation of the rule with id `rule` by `store`.
@@ -229,19 +229,25 @@ pub fn header() -> RaftRequestHeader {
 
 pub fn put(id: CommandId, key: &str, value: &str) -> RaftCmdRequest {
     let put = PutRequest { cf: "default".into(), key: key.to_owned().into(), value: value.to_owned().into() };
-    one(id, Request { cmd_type: CmdType::Put as i32, put: Some(put), ..Request::default() })
+    single_request(id, Request { cmd_type: CmdType::Put as i32, put: Some(put), ..Request::default() })
 }
 
 pub fn delete(id: CommandId, key: &str) -> RaftCmdRequest {
     let delete = DeleteRequest { cf: String::new(), key: key.to_owned().into() };
-    one(id, Request { cmd_type: CmdType::Delete as i32, delete: Some(delete), ..Request::default() })
+    single_request(
+        id,
+        Request { cmd_type: CmdType::Delete as i32, delete: Some(delete), ..Request::default() },
+    )
 }
 
 pub fn snap(id: CommandId) -> RaftCmdRequest {
-    one(id, Request { cmd_type: CmdType::Snap as i32, snap: Some(SnapRequest {}), ..Request::default() })
+    single_request(
+        id,
+        Request { cmd_type: CmdType::Snap as i32, snap: Some(SnapRequest {}), ..Request::default() },
+    )
 }
 
-fn one(id: CommandId, request: Request) -> RaftCmdRequest {
+fn single_request(id: CommandId, request: Request) -> RaftCmdRequest {
     let mut command =
         RaftCmdRequest { header: Some(header()), requests: vec![request], ..RaftCmdRequest::default() };
     command.header.get_or_insert_default().uuid = stamp(id);

@@ -30,8 +30,8 @@ fn delete(invoked: u64, returned: u64) -> Operation {
 }
 
 fn get(invoked: u64, returned: u64, value: Option<&'static str>) -> Operation {
-    let answer = Answer::Value(value.map(|text: &str| Bytes::copy_from_slice(text.as_bytes())));
-    operation(invoked, returned, Call::Get { key: DataKey::new("k") }, Outcome::Ok(answer))
+    let response = Answer::Value(value.map(|text: &str| Bytes::copy_from_slice(text.as_bytes())));
+    operation(invoked, returned, Call::Get { key: DataKey::new("k") }, Outcome::Ok(response))
 }
 
 fn cas(
@@ -39,11 +39,16 @@ fn cas(
     returned: u64,
     from: &'static str,
     to: &'static str,
-    done: bool,
+    swapped: bool,
     previous: &'static str,
 ) -> Operation {
     let call = Call::Cas { key: DataKey::new("k"), expected: Some(from.into()), value: to.into() };
-    operation(invoked, returned, call, Outcome::Ok(Answer::Swapped { done, previous: Some(previous.into()) }))
+    operation(
+        invoked,
+        returned,
+        call,
+        Outcome::Ok(Answer::Swapped { done: swapped, previous: Some(previous.into()) }),
+    )
 }
 
 /// Returns a log that sets k to a at time 5, and to b at time 25.
@@ -52,27 +57,27 @@ fn log() -> Vec<Applied> {
 }
 
 #[track_caller]
-fn fine(operations: Vec<Operation>, log: &[Applied]) {
+fn assert_valid(operations: Vec<Operation>, log: &[Applied]) {
     if let Err(violation) = check(&History::new(operations), log) {
         panic!("falsely accused by {}: {}", violation.rule.id, violation.seen);
     }
 }
 
 #[track_caller]
-fn broken(rule: &str, told: &str, operations: Vec<Operation>, log: &[Applied]) {
+fn assert_violation(rule: &str, expected: &str, operations: Vec<Operation>, log: &[Applied]) {
     let violation = check(&History::new(operations), log).expect_err("nothing was noticed");
     println!("{}: {}", violation.rule.id, violation.seen);
     assert_eq!(violation.rule.id, rule, "{}", violation.seen);
-    assert!(violation.seen.contains(told), "{}", violation.seen);
+    assert!(violation.seen.contains(expected), "{}", violation.seen);
 }
 
 #[test]
-fn reads_fit_the_log_between_question_and_answer() {
+fn read_must_match_the_log_between_its_request_and_response() {
     let writes = [put(0, 10, "a"), put(20, 30, "b")];
-    let with = |reads: &[Operation]| [&writes[..], reads].concat();
+    let with_reads = |reads: &[Operation]| [&writes[..], reads].concat();
     // While b is being written, a read may return either value. Once a read has seen b, only b is valid.
-    fine(
-        with(&[
+    assert_valid(
+        with_reads(&[
             get(12, 15, Some("a")),
             get(22, 40, Some("a")),
             get(22, 40, Some("b")),
@@ -80,62 +85,80 @@ fn reads_fit_the_log_between_question_and_answer() {
         ]),
         &log(),
     );
-    fine(with(&[get(0, 30, None), get(0, 30, Some("a")), get(0, 30, Some("b"))]), &log());
-    broken("H1", "known to clients", with(&[get(31, 40, Some("a"))]), &log());
-    broken("H1", "known to clients", with(&[get(26, 27, Some("b")), get(28, 29, Some("a"))]), &log());
-    broken("H1", "applied later", with(&[get(12, 15, Some("b"))]), &log());
-    broken("H1", "No position in the log", with(&[get(12, 15, Some("z"))]), &log());
+    assert_valid(with_reads(&[get(0, 30, None), get(0, 30, Some("a")), get(0, 30, Some("b"))]), &log());
+    assert_violation("H1", "known to clients", with_reads(&[get(31, 40, Some("a"))]), &log());
+    assert_violation(
+        "H1",
+        "known to clients",
+        with_reads(&[get(26, 27, Some("b")), get(28, 29, Some("a"))]),
+        &log(),
+    );
+    assert_violation("H1", "applied later", with_reads(&[get(12, 15, Some("b"))]), &log());
+    assert_violation("H1", "No position in the log", with_reads(&[get(12, 15, Some("z"))]), &log());
 }
 
 #[test]
-fn a_read_may_miss_what_was_applied_but_told_to_nobody() {
+fn read_may_miss_an_applied_but_unacknowledged_write() {
     // A store applies b at time 25, but its writer gets the response at 40. Until then no client can know of
     // b.
-    fine(vec![put(0, 10, "a"), put(20, 40, "b"), get(30, 35, Some("a"))], &log());
+    assert_valid(vec![put(0, 10, "a"), put(20, 40, "b"), get(30, 35, Some("a"))], &log());
 }
 
 #[test]
-fn every_acknowledged_write_is_in_the_log_once_and_in_its_time() {
-    fine(vec![put(0, 5, "a"), put(25, 25, "b")], &log());
-    broken("H2", "lost", vec![put(0, 10, "a"), put(20, 30, "b"), put(40, 50, "c")], &log());
-    broken("H2", "not between its request", vec![put(0, 4, "a"), put(20, 30, "b")], &log());
-    broken("H2", "not between its request", vec![put(6, 10, "a"), put(20, 30, "b")], &log());
-    let twice = [log(), vec![set(8, 28, "k", Some("a"))]].concat();
-    broken("H2", "twice", vec![put(0, 10, "a"), put(20, 30, "b")], &twice);
-    broken("H2", "no client requested", vec![put(0, 10, "a")], &log());
+fn acknowledged_write_must_be_applied_once_during_its_call() {
+    assert_valid(vec![put(0, 5, "a"), put(25, 25, "b")], &log());
+    assert_violation("H2", "lost", vec![put(0, 10, "a"), put(20, 30, "b"), put(40, 50, "c")], &log());
+    assert_violation("H2", "not between its request", vec![put(0, 4, "a"), put(20, 30, "b")], &log());
+    assert_violation("H2", "not between its request", vec![put(6, 10, "a"), put(20, 30, "b")], &log());
+    let duplicated = [log(), vec![set(8, 28, "k", Some("a"))]].concat();
+    assert_violation("H2", "twice", vec![put(0, 10, "a"), put(20, 30, "b")], &duplicated);
+    assert_violation("H2", "no client requested", vec![put(0, 10, "a")], &log());
 }
 
 #[test]
-fn a_refused_write_is_not_in_the_log_and_an_unknown_one_may_be() {
+fn log_excludes_rejected_writes_but_may_include_indeterminate_ones() {
     let unknown = Operation { outcome: Outcome::Unknown, ..put(0, 2, "a") };
-    let refused = Operation { outcome: Outcome::Failed, ..put(0, 10, "a") };
+    let rejected = Operation { outcome: Outcome::Failed, ..put(0, 10, "a") };
     let b = put(20, 30, "b");
-    fine(vec![unknown.clone(), b.clone()], &log());
-    fine(vec![unknown.clone(), b.clone()], &log()[1..]);
-    fine(vec![refused.clone(), b.clone()], &log()[1..]);
-    broken("H2", "rejected", vec![refused, b], &log());
+    assert_valid(vec![unknown.clone(), b.clone()], &log());
+    assert_valid(vec![unknown.clone(), b.clone()], &log()[1..]);
+    assert_valid(vec![rejected.clone(), b.clone()], &log()[1..]);
+    assert_violation("H2", "rejected", vec![rejected, b], &log());
 }
 
 #[test]
-fn deletes_have_no_names_and_are_matched_by_time() {
+fn deletes_are_matched_to_log_entries_by_time() {
     let log: Vec<Applied> = (0..3).map(|n| set(6 + n, 10 * n + 5, "k", None)).collect();
-    fine(vec![delete(0, 30), delete(0, 8), delete(0, 18)], &log);
-    broken("H2", "twice", vec![delete(0, 30), delete(0, 18)], &log);
+    assert_valid(vec![delete(0, 30), delete(0, 8), delete(0, 18)], &log);
+    assert_violation("H2", "twice", vec![delete(0, 30), delete(0, 18)], &log);
     let unknown = Operation { outcome: Outcome::Unknown, ..delete(0, 1) };
-    fine(vec![unknown.clone(), delete(0, 30), delete(0, 18)], &log);
-    broken("H2", "lost", vec![delete(0, 8), delete(0, 8), delete(0, 30), unknown], &log);
+    assert_valid(vec![unknown.clone(), delete(0, 30), delete(0, 18)], &log);
+    assert_violation("H2", "lost", vec![delete(0, 8), delete(0, 8), delete(0, 30), unknown], &log);
 }
 
 #[test]
-fn a_compare_and_swap_found_what_it_says() {
-    fine(vec![put(0, 10, "a"), cas(20, 30, "a", "b", true, "a"), cas(40, 50, "a", "c", false, "b")], &log());
-    broken("H1", "entry k was a", vec![put(0, 10, "a"), cas(20, 30, "x", "b", true, "x")], &log());
-    broken("H1", "", vec![put(0, 10, "a"), put(20, 30, "b"), cas(40, 50, "c", "d", false, "a")], &log());
-    broken("H2", "lost", vec![put(0, 10, "a"), put(20, 30, "b"), cas(40, 50, "b", "c", true, "b")], &log());
+fn compare_and_swap_must_report_the_actual_previous_value() {
+    assert_valid(
+        vec![put(0, 10, "a"), cas(20, 30, "a", "b", true, "a"), cas(40, 50, "a", "c", false, "b")],
+        &log(),
+    );
+    assert_violation("H1", "entry k was a", vec![put(0, 10, "a"), cas(20, 30, "x", "b", true, "x")], &log());
+    assert_violation(
+        "H1",
+        "",
+        vec![put(0, 10, "a"), put(20, 30, "b"), cas(40, 50, "c", "d", false, "a")],
+        &log(),
+    );
+    assert_violation(
+        "H2",
+        "lost",
+        vec![put(0, 10, "a"), put(20, 30, "b"), cas(40, 50, "b", "c", true, "b")],
+        &log(),
+    );
 }
 
 #[test]
-fn a_scan_is_of_one_moment() {
+fn scan_must_match_a_single_log_position() {
     let log = vec![
         set(6, 5, "k", Some("a")),
         set(7, 15, "l", Some("a")),
@@ -159,10 +182,10 @@ fn a_scan_is_of_one_moment() {
     };
     let writes = [put(5, "k", "a"), put(15, "l", "a"), put(25, "k", "b"), put(35, "l", "b")];
     for pairs in [&[][..], &[("k", "a")], &[("k", "b"), ("l", "a")], &[("k", "b"), ("l", "b")]] {
-        fine([&writes[..], &[scan(pairs)]].concat(), &log);
+        assert_valid([&writes[..], &[scan(pairs)]].concat(), &log);
     }
     for pairs in [&[("l", "a")][..], &[("k", "a"), ("l", "b")], &[("k", "b")]] {
-        broken("H1", "No position in the log", [&writes[..], &[scan(pairs)]].concat(), &log);
+        assert_violation("H1", "No position in the log", [&writes[..], &[scan(pairs)]].concat(), &log);
     }
 }
 
@@ -171,7 +194,7 @@ fn a_cleared_range_is_empty() {
     let clear = Change::Clear { cf: ::kv::engine::Cf::Default, start: "a".into(), end: "l".into() };
     let log =
         vec![set(6, 5, "k", Some("a")), Applied { region_id: 1, index: 7, at: 25, changes: vec![clear] }];
-    fine(vec![put(0, 10, "a"), get(10, 20, Some("a")), get(30, 40, None)], &log);
+    assert_valid(vec![put(0, 10, "a"), get(10, 20, Some("a")), get(30, 40, None)], &log);
 }
 
 /// Generates 40 random client operations on a correct key-value store. Returns what the clients observed, and
@@ -202,8 +225,8 @@ fn run(seed: u64) -> (History, Vec<Applied>) {
             }
             _ => {}
         }
-        let answer = linear::execute(&call, &mut data);
-        let outcome = if rng.one_in(12) { Outcome::Unknown } else { Outcome::Ok(answer) };
+        let response = linear::execute(&call, &mut data);
+        let outcome = if rng.one_in(12) { Outcome::Unknown } else { Outcome::Ok(response) };
         let (before, after) = (rng.below(30), rng.below(30));
         operations.push(operation(at.saturating_sub(before), at + after, call, outcome));
     }
@@ -220,7 +243,7 @@ fn run(seed: u64) -> (History, Vec<Applied>) {
 }
 
 #[test]
-fn whatever_the_log_explains_is_linearizable() {
+fn history_consistent_with_the_log_is_linearizable() {
     let (mut good, mut bad) = (0, 0);
     for seed in 0..3_000 {
         let (history, log) = run(seed);

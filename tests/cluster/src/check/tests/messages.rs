@@ -29,20 +29,20 @@ fn a_term_is_durable_before_a_message_that_depends_on_it() {
         fixture.send(2, message(1, 7, MsgHeartbeatResponse));
         fixture.send(2, message(1, 8, MsgRequestPreVote));
         fixture.send(2, vote_request(INIT));
-        fixture.fine();
+        fixture.assert_ok();
         fixture.send(2, dependent);
         fixture.broken("R9", 2);
     }
 }
 
 #[test]
-fn a_vote_is_safe_before_it_is_given() {
+fn vote_must_be_durable_before_it_is_granted() {
     let mut fixture = Fixture::new();
     state(&mut fixture, 2, 6, 11);
     fixture.sync(2);
     fixture.send(2, message(1, 6, MsgRequestVoteResponse));
     fixture.send(2, Message { reject: true, ..message(3, 6, MsgRequestVoteResponse) });
-    fixture.fine();
+    fixture.assert_ok();
     fixture.send(2, message(3, 6, MsgRequestVoteResponse));
     fixture.broken("R10", 2);
 }
@@ -57,7 +57,7 @@ fn a_leader_has_its_own_vote_on_disk() {
 }
 
 #[test]
-fn entries_are_safe_before_they_are_acknowledged() {
+fn entries_must_be_durable_before_they_are_acknowledged() {
     let log = entries(6, INIT + 1, vec![put(1, "k", "a"), put(2, "k", "b")]);
     let mut fixture = Fixture::new();
     fixture.append(2, &log[..1], (6, 11));
@@ -66,13 +66,13 @@ fn entries_are_safe_before_they_are_acknowledged() {
     fixture.send(2, ack(5));
     fixture.send(2, Message { reject: true, ..ack(9) });
     fixture.append(2, &log[1..], (6, 11));
-    fixture.fine();
+    fixture.assert_ok();
     fixture.send(2, ack(7));
     fixture.broken("R11", 2);
 }
 
 #[test]
-fn an_acknowledgement_of_an_older_term_may_still_go_out() {
+fn acknowledgement_of_an_older_term_may_still_be_sent() {
     let old = entries(6, INIT + 1, vec![put(1, "k", "a"), put(2, "k", "b")]);
     let mut fixture = Fixture::new();
     fixture.append(2, &old, (6, 11));
@@ -85,7 +85,7 @@ fn an_acknowledgement_of_an_older_term_may_still_go_out() {
     fixture.write(2, Db::Raft, batch);
     fixture.sync(2);
     fixture.send(2, ack(7));
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_peer_votes_once_in_a_term() {
     state(&mut fixture, 2, 7, 13);
     fixture.sync(2);
     fixture.send(2, message(3, 7, MsgRequestVoteResponse));
-    fixture.fine();
+    fixture.assert_ok();
     // Simulate a disk that has lost a synced vote.
     let mut batch = WriteBatch::new();
     put_state(&mut batch, (7, 11, INIT), INIT);
@@ -114,7 +114,7 @@ fn a_vote_on_disk_is_not_replaced() {
     state(&mut fixture, 2, 6, 0);
     state(&mut fixture, 2, 6, 11);
     state(&mut fixture, 2, 6, 11);
-    fixture.fine();
+    fixture.assert_ok();
     state(&mut fixture, 2, 6, 13);
     fixture.broken("R14", 2);
 }
@@ -129,7 +129,7 @@ fn a_term_has_one_leader() {
     fixture.send(1, message(2, 6, MsgHeartbeat));
     fixture.send(1, message(3, 6, MsgAppend));
     fixture.send(3, message(1, 7, MsgAppend));
-    fixture.fine();
+    fixture.assert_ok();
     fixture.send(2, message(1, 6, MsgHeartbeat));
     fixture.broken("R1", 2);
 }
@@ -143,17 +143,17 @@ fn committed() -> Fixture {
         fixture.sync(store);
     }
     fixture.apply(1, 6, 6);
-    fixture.fine();
+    fixture.assert_ok();
     fixture
 }
 
 #[test]
-fn a_new_leader_has_all_that_was_committed_in_earlier_terms() {
+fn new_leader_must_have_all_entries_committed_in_earlier_terms() {
     let mut fixture = committed();
     fixture.append(2, &entries(7, INIT + 2, vec![put(2, "k", "b")]), (7, 12));
     fixture.sync(2);
     fixture.send(2, message(1, 7, MsgAppend));
-    fixture.fine();
+    fixture.assert_ok();
 
     let mut fixture = committed();
     state(&mut fixture, 3, 7, 13);
@@ -163,34 +163,34 @@ fn a_new_leader_has_all_that_was_committed_in_earlier_terms() {
 }
 
 #[test]
-fn a_leader_of_an_old_term_may_lack_what_a_later_one_committed() {
+fn stale_leader_may_lack_entries_committed_in_later_terms() {
     let mut fixture = committed();
     state(&mut fixture, 3, 6, 13);
     fixture.sync(3);
     // This would also be a second leader of term 6, but no other leader of that term has been observed.
     fixture.send(3, message(1, 6, MsgHeartbeat));
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn after_a_failed_sync_nothing_goes_out() {
+fn no_message_may_be_sent_after_a_failed_sync() {
     let mut fixture = Fixture::with_entries(vec![put(1, "k", "a")]);
     fixture.send(2, ack(6));
     fixture.checker.on_engine_failure(2, Db::Raft);
     fixture.send(1, message(2, 6, MsgAppend));
-    fixture.fine();
+    fixture.assert_ok();
     fixture.send(2, ack(6));
     fixture.broken("S22", 2);
 }
 
 #[test]
-fn after_a_failed_write_nothing_is_answered_or_written() {
+fn no_response_or_write_may_follow_a_failed_write() {
     let mut fixture = Fixture::with_entries(vec![put(1, "k", "a")]);
     fixture.command(1, &put(1, "k", "a"));
     fixture.apply(1, 6, 6);
     fixture.checker.on_engine_failure(1, Db::Kv);
-    fixture.fine();
-    fixture.answer(1, 1);
+    fixture.assert_ok();
+    fixture.respond(1, 1);
     fixture.broken("S22", 1);
 
     let mut fixture = Fixture::with_entries(vec![put(1, "k", "a")]);
@@ -207,5 +207,7 @@ fn an_entry_that_is_not_durable_is_reported_with_both_terms() {
     fixture.append(2, &entries(6, INIT + 1, vec![put(2, "k", "b")]), (6, 11));
     fixture.send(2, ack(6));
     fixture.broken("R11", 2);
-    fixture.states("with term 6, but not synced: the durable log has an entry of term 5 at that index");
+    fixture.assert_report_has(
+        "with term 6, but not synced: the durable log has an entry of term 5 at that index",
+    );
 }

@@ -66,34 +66,39 @@ fn put_region(batch: &mut WriteBatch, state: PeerState, region: &Region) {
 fn about_to_split() -> Fixture {
     let mut fixture = Fixture::with_entries(vec![put(1, "a", "1"), put(2, "z", "2"), split()]);
     (1..=3).for_each(|store| fixture.apply(store, 6, 7));
-    fixture.fine();
+    fixture.assert_ok();
     fixture
 }
 
-/// Makes `store` apply a split that results in the two regions `halves`. The closure `spoil` may corrupt the
-/// kvdb write batch before it is written.
-fn apply_split(fixture: &mut Fixture, store: u64, halves: &[Region; 2], spoil: impl FnOnce(&mut WriteBatch)) {
+/// Makes `store` apply a split that results in the two regions `halves`. The closure `corrupt` may corrupt
+/// the kvdb write batch before it is written.
+fn apply_split(
+    fixture: &mut Fixture,
+    store: u64,
+    halves: &[Region; 2],
+    corrupt: impl FnOnce(&mut WriteBatch),
+) {
     let mut batch = WriteBatch::new();
     halves.iter().for_each(|region| put_region(&mut batch, PeerState::Normal, region));
     let truncated_state = Some(RaftTruncatedState { index: INIT, term: INIT });
-    let fresh = RaftApplyState { applied_index: INIT, truncated_state };
-    batch.put_msg(Cf::Raft, keys::apply_state_key(NEW), &fresh);
+    let initial_state = RaftApplyState { applied_index: INIT, truncated_state };
+    batch.put_msg(Cf::Raft, keys::apply_state_key(NEW), &initial_state);
     put_apply(&mut batch, 8, (INIT, INIT));
-    spoil(&mut batch);
+    corrupt(&mut batch);
     fixture.write(store, Db::Kv, batch);
 }
 
 #[test]
-fn a_split_is_the_same_everywhere() {
+fn split_must_have_the_same_result_on_every_store() {
     let mut fixture = about_to_split();
-    let right = halves(&fixture);
-    apply_split(&mut fixture, 1, &right, |_| ());
-    apply_split(&mut fixture, 2, &right, |_| ());
-    fixture.fine();
-    let mut wrong = right.clone();
-    wrong[0].end_key = "n".into();
-    wrong[1].start_key = "n".into();
-    apply_split(&mut fixture, 3, &wrong, |_| ());
+    let correct = halves(&fixture);
+    apply_split(&mut fixture, 1, &correct, |_| ());
+    apply_split(&mut fixture, 2, &correct, |_| ());
+    fixture.assert_ok();
+    let mut corrupted = correct.clone();
+    corrupted[0].end_key = "n".into();
+    corrupted[1].start_key = "n".into();
+    apply_split(&mut fixture, 3, &corrupted, |_| ());
     fixture.broken("S6", 3);
 }
 
@@ -106,16 +111,16 @@ fn a_split_may_have_any_safe_result() {
     other[1].peers[0].id = 99;
     apply_split(&mut fixture, 1, &other, |batch| batch.delete(Cf::Raft, keys::apply_state_key(NEW)));
     apply_split(&mut fixture, 2, &other, |_| ());
-    fixture.fine();
-    let ours = halves(&fixture);
-    apply_split(&mut fixture, 3, &ours, |_| ());
+    fixture.assert_ok();
+    let regions = halves(&fixture);
+    apply_split(&mut fixture, 3, &regions, |_| ());
     fixture.broken("S17", 3);
 }
 
 #[test]
-fn an_unsafe_split_is_noticed() {
-    type Spoil = fn(&mut [Region; 2]);
-    let faults: [(Spoil, &str); 7] = [
+fn unsafe_split_is_detected() {
+    type Corruption = fn(&mut [Region; 2]);
+    let faults: [(Corruption, &str); 7] = [
         (|[old, _]| old.region_epoch.as_mut().unwrap().version = 1, "the same epoch"),
         (|[old, _]| old.region_epoch.as_mut().unwrap().conf_ver = 0, "epoch has decreased"),
         (|[old, _]| _ = old.peers.pop(), "does not name"),
@@ -124,23 +129,23 @@ fn an_unsafe_split_is_noticed() {
         (|[_, new]| _ = new.peers.pop(), "stores that hold its data"),
         (|[_, new]| new.peers.iter_mut().for_each(|peer| peer.role = 1), "without a voter"),
     ];
-    for (spoil, fact) in faults {
+    for (corrupt, expected) in faults {
         let mut fixture = about_to_split();
-        let mut wrong = halves(&fixture);
-        spoil(&mut wrong);
-        apply_split(&mut fixture, 1, &wrong, |_| ());
-        fixture.states(fact);
+        let mut corrupted = halves(&fixture);
+        corrupt(&mut corrupted);
+        apply_split(&mut fixture, 1, &corrupted, |_| ());
+        fixture.assert_report_has(expected);
     }
 }
 
 #[test]
 fn a_split_may_be_written_before_its_applied_index_but_not_after() {
     let mut fixture = about_to_split();
-    let right = halves(&fixture);
-    apply_split(&mut fixture, 1, &right, |batch| put_apply(batch, 7, (INIT, INIT)));
+    let correct = halves(&fixture);
+    apply_split(&mut fixture, 1, &correct, |batch| put_apply(batch, 7, (INIT, INIT)));
     fixture.restart(1);
     fixture.write_apply(1, 8, (INIT, INIT));
-    fixture.fine();
+    fixture.assert_ok();
     fixture.write_apply(2, 8, (INIT, INIT));
     fixture.broken("S17", 2);
 }
@@ -150,22 +155,22 @@ fn a_new_region_inherits_a_write_that_was_executed_with_an_outdated_epoch() {
     let mut outdated = put(2, "z", "2");
     outdated.header.as_mut().unwrap().region_epoch.as_mut().unwrap().version = 0;
     let mut fixture = Fixture::with_entries(vec![put(1, "a", "1"), outdated, split()]);
-    let right = halves(&fixture);
+    let correct = halves(&fixture);
     fixture.apply(1, 6, 6);
-    apply_split(&mut fixture, 1, &right, |batch| batch.put(Cf::Default, "z", "2"));
+    apply_split(&mut fixture, 1, &correct, |batch| batch.put(Cf::Default, "z", "2"));
     fixture.apply(2, 6, 7);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn a_write_to_a_key_that_was_split_off_is_noticed() {
+fn write_to_a_key_that_was_split_off_is_detected() {
     let mut fixture = about_to_split();
-    let right = halves(&fixture);
+    let correct = halves(&fixture);
     for store in 1..=3 {
         fixture.append(store, &entries(6, 9, vec![put(3, "z", "3")]), (6, 11));
         fixture.sync(store);
     }
-    apply_split(&mut fixture, 1, &right, |_| ());
+    apply_split(&mut fixture, 1, &correct, |_| ());
     fixture.apply(1, 9, 9);
     fixture.broken("S7", 1);
 }
@@ -173,33 +178,33 @@ fn a_write_to_a_key_that_was_split_off_is_noticed() {
 #[test]
 fn a_new_region_begins_with_the_data_of_the_old_one() {
     let mut fixture = about_to_split();
-    let right = halves(&fixture);
-    apply_split(&mut fixture, 1, &right, |_| ());
-    apply_split(&mut fixture, 2, &right, |batch| batch.delete(Cf::Default, "z"));
+    let correct = halves(&fixture);
+    apply_split(&mut fixture, 1, &correct, |_| ());
+    apply_split(&mut fixture, 2, &correct, |batch| batch.delete(Cf::Default, "z"));
     fixture.broken("S2", 2);
 }
 
 #[test]
-fn halves_do_not_overlap() {
+fn regions_of_a_split_must_not_overlap() {
     let mut fixture = about_to_split();
-    let mut wrong = halves(&fixture);
-    wrong[0].end_key = "".into();
-    apply_split(&mut fixture, 1, &wrong, |_| ());
+    let mut corrupted = halves(&fixture);
+    corrupted[0].end_key = "".into();
+    apply_split(&mut fixture, 1, &corrupted, |_| ());
     assert!(fixture.checker.violation().is_some());
 }
 
 /// Returns a fixture in which `store` and store 1 have applied entry 7, which removes the peer on `store`.
 fn removed(store: u64) -> Fixture {
     let mut fixture = Fixture::new();
-    let gone = Peer::voter(10 + store, store);
+    let removed = Peer::voter(10 + store, store);
     let mut log = entries(6, 6, vec![put(1, "a", "1")]);
-    log.push(removal(7, gone));
+    log.push(removal(7, removed));
     for store in 1..=3 {
         fixture.append(store, &log, (6, 11));
         fixture.sync(store);
     }
     (1..=3).for_each(|store| fixture.apply(store, 6, 6));
-    fixture.region.peers.retain(|peer| peer.id != gone.id);
+    fixture.region.peers.retain(|peer| peer.id != removed.id);
     fixture.region.region_epoch.as_mut().unwrap().conf_ver += 1;
     for (at, state) in [(1, PeerState::Normal), (store, PeerState::Tombstone)] {
         let mut batch = WriteBatch::new();
@@ -208,15 +213,15 @@ fn removed(store: u64) -> Fixture {
         fixture.write(at, Db::Kv, batch);
         fixture.sync(at);
     }
-    fixture.fine();
+    fixture.assert_ok();
     fixture
 }
 
 #[test]
-fn a_removed_peer_says_its_last_words_and_no_more() {
+fn removed_peer_may_send_only_until_it_is_destroyed_or_restarted() {
     let mut fixture = removed(2);
     fixture.send(2, message(1, 6, MessageType::MsgHeartbeatResponse));
-    fixture.fine();
+    fixture.assert_ok();
     let mut batch = WriteBatch::new();
     put_region(&mut batch, PeerState::Tombstone, &fixture.region);
     batch.delete(Cf::Raft, keys::apply_state_key(REGION));
@@ -233,11 +238,15 @@ fn a_removed_peer_says_its_last_words_and_no_more() {
 #[test]
 fn the_context_of_a_membership_change_may_hold_only_the_peer() {
     let mut fixture = Fixture::new();
-    let gone = fixture.region.peers.pop().unwrap();
+    let removed = fixture.region.peers.pop().unwrap();
     let change_type = ConfChangeType::RemoveNode.into();
-    let change = ConfChange { change_type, node_id: gone.id, context: gone.encode_to_vec().into() };
+    let change = ConfChange { change_type, node_id: removed.id, context: removed.encode_to_vec().into() };
     for store in 1..=3 {
-        fixture.append(store, &[Entry { data: change.encode_to_vec().into(), ..removal(6, gone) }], (6, 11));
+        fixture.append(
+            store,
+            &[Entry { data: change.encode_to_vec().into(), ..removal(6, removed) }],
+            (6, 11),
+        );
         fixture.sync(store);
     }
     fixture.region.region_epoch.as_mut().unwrap().conf_ver += 1;
@@ -245,11 +254,11 @@ fn the_context_of_a_membership_change_may_hold_only_the_peer() {
     put_region(&mut batch, PeerState::Normal, &fixture.region);
     put_apply(&mut batch, 6, (INIT, INIT));
     fixture.write(1, Db::Kv, batch);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn a_membership_change_counts_once() {
+fn membership_change_must_take_effect_once() {
     let mut fixture = removed(2);
     fixture.region.region_epoch.as_mut().unwrap().conf_ver += 1;
     let mut batch = WriteBatch::new();
@@ -260,15 +269,15 @@ fn a_membership_change_counts_once() {
 }
 
 #[test]
-fn a_leader_counts_its_members_of_now_or_of_before_their_last_change() {
-    for (holders, is_enough) in [(&[1, 3][..], true), (&[1, 2], true), (&[1], false)] {
+fn quorum_may_be_of_the_current_or_the_previous_membership() {
+    for (holders, is_quorum) in [(&[1, 3][..], true), (&[1, 2], true), (&[1], false)] {
         let mut fixture = removed(2);
-        let more = entries(6, 8, vec![put(2, "a", "2")]);
+        let new_entries = entries(6, 8, vec![put(2, "a", "2")]);
         for store in holders {
-            fixture.append(*store, &more, (6, 11));
+            fixture.append(*store, &new_entries, (6, 11));
             fixture.sync(*store);
         }
         fixture.apply(1, 8, 8);
-        if is_enough { fixture.fine() } else { fixture.broken("R12", 1) }
+        if is_quorum { fixture.assert_ok() } else { fixture.broken("R12", 1) }
     }
 }

@@ -10,7 +10,7 @@ use super::super::observe::{Db, FileEvent, SnapshotFile};
 use super::fixture::{Fixture, INIT, REGION, entries, message, put, put_apply, put_entries, put_state};
 
 /// Returns a fixture in which stores 1 and 2 have applied up to entry 8, and store 3 only up to entry 6.
-fn behind() -> Fixture {
+fn lagging_store() -> Fixture {
     let log = entries(6, INIT + 1, vec![put(1, "k", "a"), put(2, "l", "b"), put(3, "k", "c")]);
     let mut fixture = Fixture::new();
     for store in [1, 2] {
@@ -22,7 +22,7 @@ fn behind() -> Fixture {
     fixture.append(3, &log[..1], (6, 11));
     fixture.sync(3);
     fixture.apply(3, 6, 6);
-    fixture.fine();
+    fixture.assert_ok();
     fixture
 }
 
@@ -64,8 +64,8 @@ fn finish(fixture: &mut Fixture) {
 }
 
 #[test]
-fn a_snapshot_is_installed_in_pieces() {
-    let mut fixture = behind();
+fn snapshot_may_be_installed_in_several_batches() {
+    let mut fixture = lagging_store();
     begin(&mut fixture);
     data(&mut fixture, "k", None);
     data(&mut fixture, "k", Some("c"));
@@ -78,20 +78,20 @@ fn a_snapshot_is_installed_in_pieces() {
         fixture.sync(store);
     }
     fixture.apply(1, 9, 9);
-    fixture.apply_spoilt(3, 9, 9, |batch| put_apply(batch, 9, (8, 6)));
+    fixture.apply_corrupted(3, 9, 9, |batch| put_apply(batch, 9, (8, 6)));
     fixture.restart(3);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn what_a_snapshot_leaves_out_or_leaves_over_is_noticed() {
-    let mut fixture = behind();
+fn missing_or_extra_keys_after_a_snapshot_are_detected() {
+    let mut fixture = lagging_store();
     begin(&mut fixture);
     data(&mut fixture, "k", Some("c"));
     finish(&mut fixture);
     fixture.broken("S10", 3);
 
-    let mut fixture = behind();
+    let mut fixture = lagging_store();
     begin(&mut fixture);
     data(&mut fixture, "k", Some("c"));
     data(&mut fixture, "l", Some("b"));
@@ -101,18 +101,18 @@ fn what_a_snapshot_leaves_out_or_leaves_over_is_noticed() {
 }
 
 #[test]
-fn nothing_is_applied_on_half_a_snapshot() {
-    let mut fixture = behind();
+fn no_entry_may_be_applied_during_a_snapshot_installation() {
+    let mut fixture = lagging_store();
     begin(&mut fixture);
     fixture.append(3, &entries(6, 9, vec![put(4, "k", "d")]), (6, 11));
     fixture.sync(3);
-    fixture.apply_spoilt(3, 9, 9, |batch| put_apply(batch, 9, (8, 6)));
+    fixture.apply_corrupted(3, 9, 9, |batch| put_apply(batch, 9, (8, 6)));
     fixture.broken("S10", 3);
 }
 
 #[test]
-fn a_snapshot_never_goes_back() {
-    let mut fixture = behind();
+fn snapshot_must_not_lower_the_applied_index() {
+    let mut fixture = lagging_store();
     let mut kv = WriteBatch::new();
     fixture.put_region(&mut kv, PeerState::Applying);
     put_apply(&mut kv, 7, (7, 6));
@@ -121,8 +121,8 @@ fn a_snapshot_never_goes_back() {
 }
 
 #[test]
-fn a_snapshot_comes_with_its_raft_state() {
-    let mut fixture = behind();
+fn snapshot_must_be_saved_with_its_raft_state() {
+    let mut fixture = lagging_store();
     let mut kv = WriteBatch::new();
     fixture.put_region(&mut kv, PeerState::Applying);
     put_apply(&mut kv, 8, (8, 6));
@@ -131,8 +131,8 @@ fn a_snapshot_comes_with_its_raft_state() {
 }
 
 #[test]
-fn the_old_log_goes_only_when_kvdb_is_safe() {
-    let mut fixture = behind();
+fn old_log_may_be_deleted_only_after_kvdb_is_synced() {
+    let mut fixture = lagging_store();
     let mut raft = WriteBatch::new();
     raft.delete(Cf::Raft, keys::raft_log_key(REGION, 6));
     put_state(&mut raft, (6, 11, 8), 8);
@@ -142,7 +142,7 @@ fn the_old_log_goes_only_when_kvdb_is_safe() {
 
 #[test]
 fn a_conflicting_log_may_stay_on_disk_until_log_gc_deletes_it() {
-    let mut fixture = behind();
+    let mut fixture = lagging_store();
     let mut raft = WriteBatch::new();
     put_entries(&mut raft, &entries(INIT, 7, vec![put(8, "k", "x"), put(9, "k", "y")]));
     fixture.write(3, Db::Raft, raft);
@@ -151,83 +151,83 @@ fn a_conflicting_log_may_stay_on_disk_until_log_gc_deletes_it() {
     for store in [1, 3] {
         fixture.append(store, &next, (6, 11));
     }
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn a_crash_in_the_middle_resumes() {
-    let mut fixture = behind();
+fn snapshot_installation_may_resume_after_a_crash() {
+    let mut fixture = lagging_store();
     begin(&mut fixture);
     data(&mut fixture, "k", Some("c"));
     fixture.restart(3);
     data(&mut fixture, "l", Some("b"));
     finish(&mut fixture);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn a_snapshot_that_is_sent_is_of_the_senders_past() {
+fn sent_snapshot_must_match_an_entry_that_the_sender_applied() {
     let snapshot = |index, term| {
         let metadata = Some(SnapshotMetadata { index, term, ..SnapshotMetadata::default() });
         let snapshot = Some(Snapshot { metadata, ..Snapshot::default() });
         Message { snapshot, ..message(3, 6, MessageType::MsgSnapshot) }
     };
-    let mut fixture = behind();
+    let mut fixture = lagging_store();
     fixture.send(1, snapshot(8, 6));
     fixture.send(1, snapshot(INIT, INIT));
-    fixture.fine();
+    fixture.assert_ok();
     fixture.send(1, snapshot(9, 6));
     fixture.broken("S10", 1);
-    let mut fixture = behind();
+    let mut fixture = lagging_store();
     fixture.send(1, snapshot(7, 5));
     fixture.broken("S10", 1);
 }
 
 #[test]
-fn a_received_file_stays_until_the_installation_is_safe() {
+fn received_snapshot_file_must_stay_until_the_installation_is_durable() {
     let file = SnapshotFile { region_id: REGION, term: 6, index: 8, received: true };
-    let mut fixture = behind();
+    let mut fixture = lagging_store();
     begin(&mut fixture);
     fixture.checker.on_snapshot_file(3, SnapshotFile { index: 7, ..file }, FileEvent::Deleted);
     data(&mut fixture, "k", Some("c"));
     data(&mut fixture, "l", Some("b"));
     finish(&mut fixture);
-    fixture.fine();
+    fixture.assert_ok();
     fixture.checker.on_snapshot_file(3, file, FileEvent::Deleted);
     fixture.broken("S11", 3);
 
-    let mut fixture = behind();
+    let mut fixture = lagging_store();
     begin(&mut fixture);
     data(&mut fixture, "k", Some("c"));
     data(&mut fixture, "l", Some("b"));
     finish(&mut fixture);
     fixture.sync(3);
     fixture.checker.on_snapshot_file(3, file, FileEvent::Deleted);
-    fixture.fine();
+    fixture.assert_ok();
 }
 
 #[test]
-fn a_file_is_not_deleted_while_it_is_read() {
+fn snapshot_file_must_not_be_deleted_while_it_is_read() {
     let file = SnapshotFile { region_id: REGION, term: 6, index: 8, received: false };
-    let mut fixture = behind();
+    let mut fixture = lagging_store();
     for event in
         [FileEvent::Opened, FileEvent::Opened, FileEvent::Closed, FileEvent::Closed, FileEvent::Deleted]
     {
         fixture.checker.on_snapshot_file(1, file, event);
     }
-    fixture.fine();
+    fixture.assert_ok();
     fixture.checker.on_snapshot_file(1, file, FileEvent::Opened);
     fixture.checker.on_snapshot_file(1, file, FileEvent::Deleted);
     fixture.broken("S11", 1);
 }
 
 #[test]
-fn a_command_that_a_snapshot_covers_may_end_unknown() {
-    let mut fixture = behind();
+fn command_covered_by_a_snapshot_may_have_an_unknown_outcome() {
+    let mut fixture = lagging_store();
     fixture.command(3, &put(9, "k", "z"));
     begin(&mut fixture);
     fixture.drop_callback(3, 9);
-    fixture.fine();
+    fixture.assert_ok();
     fixture.checker.on_time(1);
     fixture.command(3, &put(10, "k", "z"));
     fixture.drop_callback(3, 10);

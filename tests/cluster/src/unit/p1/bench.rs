@@ -36,7 +36,7 @@ pub enum Fault {
 }
 
 /// A hook that runs when a sync begins.
-type Meanwhile = Box<dyn FnOnce() + Send>;
+type ConcurrentWrite = Box<dyn FnOnce() + Send>;
 
 /// The storage under test, with its simulated engine.
 pub struct Bench {
@@ -45,7 +45,7 @@ pub struct Bench {
     engine: Arc<SimEngine>,
     gate: Arc<FaultInjector>,
     open_counts: Arc<OpenCounts>,
-    concurrent_write: Arc<Mutex<Option<Meanwhile>>>,
+    concurrent_write: Arc<Mutex<Option<ConcurrentWrite>>>,
 }
 
 /// Counters of the engine snapshots and iterators that the storage has open, and of the key-value pairs that
@@ -67,7 +67,7 @@ struct FaultInjector {
 /// > Passes `callback` a reader for the current state, before this function returns.
 ///
 /// > Makes all changes in `modifies` durable, and passes `callback` the result before this function returns.
-const ANSWERED: Promise = Promise::new(
+const CALL_SUCCEEDS: Promise = Promise::new(
     "kv::storage::standalone::StandaloneStorage::async_snapshot, \
      kv::storage::standalone::StandaloneStorage::async_write",
     "on a healthy disk, a valid call succeeds, and invokes its callback exactly once before it returns",
@@ -76,7 +76,7 @@ const ANSWERED: Promise = Promise::new(
 
 /// > When a reader is dropped, its snapshot and its iterators must be released too. The storage itself keeps
 /// > none open between calls.
-const CLOSED: Promise = Promise::new(
+const NO_OPEN_READERS: Promise = Promise::new(
     "1-standalone.md#reader",
     "a snapshot or an iterator is open only while its reader exists",
     "a snapshot keeps every older version of every key on the disk, for as long as it is open",
@@ -94,18 +94,18 @@ impl Bench {
         let gate = Arc::new(FaultInjector::default());
         let engine = Arc::new(SimEngine::open(disk, gate.clone()));
         let open = Arc::new(OpenCounts::default());
-        let meanwhile = Arc::new(Mutex::new(None));
-        let watched = CountingEngine {
+        let concurrent = Arc::new(Mutex::new(None));
+        let counting = CountingEngine {
             engine: engine.clone(),
             open_counts: open.clone(),
-            concurrent_write: meanwhile.clone(),
+            concurrent_write: concurrent.clone(),
         };
         Bench {
-            storage: Arc::new(StandaloneStorage::new(Arc::new(watched))),
+            storage: Arc::new(StandaloneStorage::new(Arc::new(counting))),
             engine,
             gate,
             open_counts: open,
-            concurrent_write: meanwhile,
+            concurrent_write: concurrent,
         }
     }
 
@@ -130,17 +130,17 @@ impl Bench {
     /// Submits `modifies` to the storage, and returns the result.
     pub fn write(&self, modifies: Vec<Modify>) -> Check<StorageResult<()>> {
         story::note(format!("write {}", describe_modifies(&modifies)));
-        let answer =
-            once(|answer| self.storage.async_write(&Context::default(), 0, modifies, Box::new(answer)))?;
-        story::note(format!("the write returns {}", answer.describe()));
-        Ok(answer)
+        let result =
+            once(|callback| self.storage.async_write(&Context::default(), 0, modifies, Box::new(callback)))?;
+        story::note(format!("the write returns {}", result.describe()));
+        Ok(result)
     }
 
     /// Submits `modifies` to the storage, and checks that the write succeeds.
     pub fn write_ok(&self, modifies: Vec<Modify>) -> Check {
-        let what = describe_modifies(&modifies);
-        let answer = self.write(modifies)?;
-        ensure!(ANSWERED, answer.is_ok(), "the valid write {what} returned {}", answer.describe());
+        let changes = describe_modifies(&modifies);
+        let result = self.write(modifies)?;
+        ensure!(CALL_SUCCEEDS, result.is_ok(), "the valid write {changes} returned {}", result.describe());
         Ok(())
     }
 
@@ -151,49 +151,49 @@ impl Bench {
         /// How long the first of two concurrent writes pauses in its sync to let the second one finish. The
         /// pause needs a limit, because a storage that serializes writes blocks the second write until the
         /// first ends.
-        const PATIENCE: Duration = Duration::from_secs(1);
-        let what = describe_modifies(&second);
-        story::note(format!("while the next write syncs, another thread writes {what}"));
+        const WAIT_LIMIT: Duration = Duration::from_secs(1);
+        let changes = describe_modifies(&second);
+        story::note(format!("while the next write syncs, another thread writes {changes}"));
         let (storage, engine) = (self.storage.clone(), self.engine.clone());
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let other = move || {
-            let answer = move |answer: StorageResult<()>| {
+            let callback = move |result: StorageResult<()>| {
                 // The receiver is dropped if the test has failed.
-                let _ = tell.send((answer, engine.disk()));
+                let _ = sender.send((result, engine.disk()));
             };
-            storage.async_write(&Context::default(), 0, second, Box::new(answer));
+            storage.async_write(&Context::default(), 0, second, Box::new(callback));
         };
         *lock(&self.concurrent_write) = Some(Box::new(move || {
-            let (writer, began) = (thread::spawn(other), Instant::now());
-            while !writer.is_finished() && began.elapsed() < PATIENCE {
+            let (writer, started_at) = (thread::spawn(other), Instant::now());
+            while !writer.is_finished() && started_at.elapsed() < WAIT_LIMIT {
                 thread::sleep(Duration::from_millis(1));
             }
         }));
         self.write_ok(first)?;
         // If no sync happened, the hook is still set. Drop it, so that the wait below ends immediately.
         drop(lock(&self.concurrent_write).take());
-        let answer = call(|| told.recv_timeout(10 * PATIENCE).ok());
-        let is_fine = matches!(answer, Some((Ok(()), _)));
-        let said = answer.as_ref().map(|(answer, _)| answer.describe());
+        let result = call(|| receiver.recv_timeout(10 * WAIT_LIMIT).ok());
+        let succeeded = matches!(result, Some((Ok(()), _)));
+        let description = result.as_ref().map(|(result, _)| result.describe());
         ensure!(
-            ANSWERED,
-            is_fine,
+            CALL_SUCCEEDS,
+            succeeded,
             "two threads wrote at the same time; the second write returned {}",
-            said.describe()
+            description.describe()
         );
-        Ok(answer.map(|(_, disk)| tables_after_power_loss(&disk)).unwrap_or_default())
+        Ok(result.map(|(_, disk)| tables_after_power_loss(&disk)).unwrap_or_default())
     }
 
     /// Opens a reader on the storage.
     pub fn reader(&self) -> Check<Box<dyn Reader>> {
         self.try_reader()?
-            .map_err(|error| ANSWERED.broken(format!("opening a reader failed: {}", error.describe())))
+            .map_err(|error| CALL_SUCCEEDS.broken(format!("opening a reader failed: {}", error.describe())))
     }
 
     /// Asks the storage for a reader, and returns the result.
     pub(super) fn try_reader(&self) -> Check<StorageResult<Box<dyn Reader>>> {
         story::note("open a reader".to_owned());
-        Ok(once(|answer| reader::open(&self.storage, answer))?.map(Witnessed::boxed))
+        Ok(once(|callback| reader::open(&self.storage, callback))?.map(Witnessed::boxed))
     }
 
     /// Returns the engine's contents.
@@ -221,18 +221,18 @@ impl Bench {
     /// Replays the write batches that the storage has sent to the engine on top of the data `before`. Returns
     /// the data after each batch, which is what a concurrent reader could have seen.
     pub fn seen_after_batches(&self, before: &Table) -> Vec<Table> {
-        let mut seen = before.clone();
+        let mut visible = before.clone();
         let batches = call(|| lock(&self.gate.batches).clone());
         let states = batches.iter().map(|batch| {
             batch.ops().iter().for_each(|op| match op {
                 kv::engine::Op::Put { cf, key, value } => {
-                    seen.insert((*cf, key.to_vec()), value.to_vec());
+                    visible.insert((*cf, key.to_vec()), value.to_vec());
                 }
                 kv::engine::Op::Delete { cf, key } => {
-                    seen.remove(&(*cf, key.to_vec()));
+                    visible.remove(&(*cf, key.to_vec()));
                 }
             });
-            seen.clone()
+            visible.clone()
         });
         states.collect()
     }
@@ -248,7 +248,7 @@ impl Bench {
         let snapshots = call(|| self.open_counts.snapshots.load(Ordering::SeqCst));
         let iterators = call(|| self.open_counts.iterators.load(Ordering::SeqCst));
         ensure!(
-            CLOSED,
+            NO_OPEN_READERS,
             (snapshots, iterators) == (0, 0),
             "after {after}, {snapshots} snapshots and {iterators} iterators are still open, but all should \
              be released"
@@ -265,19 +265,19 @@ impl Default for Bench {
 
 /// Calls a callback-based function, checks that it invokes the callback exactly once, and returns the result.
 pub fn once<T: Evidence + Send + 'static>(ask: impl FnOnce(Box<dyn FnOnce(T) + Send>)) -> Check<T> {
-    let answers = Arc::new(Mutex::new(Vec::new()));
-    let kept = answers.clone();
-    let mut answers: Vec<T> = call(|| {
-        ask(Box::new(move |answer| lock(&kept).push(answer)));
-        std::mem::take(&mut *lock(&answers))
+    let results = Arc::new(Mutex::new(Vec::new()));
+    let collected = results.clone();
+    let mut results: Vec<T> = call(|| {
+        ask(Box::new(move |result| lock(&collected).push(result)));
+        std::mem::take(&mut *lock(&results))
     });
     ensure!(
-        ANSWERED,
-        answers.len() == 1,
+        CALL_SUCCEEDS,
+        results.len() == 1,
         "a call invoked its callback {} times instead of once",
-        answers.len()
+        results.len()
     );
-    Ok(answers.pop().expect("the callback was invoked once"))
+    Ok(results.pop().expect("the callback was invoked once"))
 }
 
 /// Returns a change that sets `key` to `value` in the column family `cf`.
@@ -306,8 +306,8 @@ pub fn changed(mut table: Table, modifies: &[Modify]) -> Table {
             Modify::Delete { cf, key } => {
                 table.remove(&(*cf, key.to_vec()));
             }
-            Modify::DeleteRange { cf, start, end } => table.retain(|(of, key), _| {
-                of != cf || key[..] < start[..] || (!end.is_empty() && key[..] >= end[..])
+            Modify::DeleteRange { cf, start, end } => table.retain(|(row_cf, key), _| {
+                row_cf != cf || key[..] < start[..] || (!end.is_empty() && key[..] >= end[..])
             }),
         }
     }
@@ -326,17 +326,17 @@ pub fn describe_table(table: &Table) -> String {
 }
 
 fn tables_after_power_loss(disk: &Disk) -> Vec<Table> {
-    let left = |keep| {
+    let table_after = |keep| {
         let mut disk = disk.clone();
         disk.lose_power(keep);
         table_from_image(&disk.image())
     };
-    (0..=disk.unsynced()).map(left).collect()
+    (0..=disk.unsynced()).map(table_after).collect()
 }
 
 fn table_from_image(image: &Image) -> Table {
-    let of = |cf: Cf| image.pairs(cf).map(move |(key, value)| ((cf, key.to_vec()), value.to_vec()));
-    Cf::ALL.into_iter().flat_map(of).collect()
+    let pairs_of = |cf: Cf| image.pairs(cf).map(move |(key, value)| ((cf, key.to_vec()), value.to_vec()));
+    Cf::ALL.into_iter().flat_map(pairs_of).collect()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -371,7 +371,7 @@ impl Gate for FaultInjector {
 struct CountingEngine {
     engine: Arc<SimEngine>,
     open_counts: Arc<OpenCounts>,
-    concurrent_write: Arc<Mutex<Option<Meanwhile>>>,
+    concurrent_write: Arc<Mutex<Option<ConcurrentWrite>>>,
 }
 
 /// An engine snapshot that counts as open until it is dropped, so that tests can detect leaks.
@@ -402,9 +402,9 @@ impl Engine for CountingEngine {
     }
 
     fn sync(&self) -> EngineResult<()> {
-        let meanwhile = lock(&self.concurrent_write).take();
-        if let Some(happens) = meanwhile {
-            happens();
+        let concurrent = lock(&self.concurrent_write).take();
+        if let Some(write) = concurrent {
+            write();
         }
         self.engine.sync()
     }

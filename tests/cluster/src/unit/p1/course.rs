@@ -11,7 +11,7 @@ use proto::kvrpcpb::{
 
 use super::bench::{Bench, Table, describe_table, once, show, table_of};
 use super::describe::Describe;
-use super::reading::ONE_MOMENT;
+use super::reading::SNAPSHOT_READ;
 use crate::unit::{Check, Promise, ensure, story};
 
 /// A client's view of a standalone store. Column families are given by name.
@@ -26,7 +26,7 @@ struct Server {
 ///
 /// > A scan returns the first `limit` key-value pairs in a range of one column family, and reads no more than
 /// > those.
-const NO_TROUBLE: Promise = Promise::new(
+const VALID_SUCCEEDS: Promise = Promise::new(
     "1-standalone.md#all-together, 1-standalone.md#scan",
     "a valid request succeeds",
     "the client would give up, although nothing is wrong",
@@ -42,12 +42,13 @@ impl Server {
     fn get(&self, cf: &str, key: &str) -> Check<RawGetResponse> {
         let request = RawGetRequest { key: bytes(key), cf: cf.to_owned(), ..RawGetRequest::default() };
         story::note(format!("RawGet {cf}/{key}"));
-        let answer = once(|answer| self.service.raw_get(request, answer))?;
-        let answer = answer
-            .map_err(|error| NO_TROUBLE.broken(format!("RawGet {cf}/{key} fails: {}", error.describe())))?;
-        let fine = answer.error.is_empty() && answer.region_error.is_none();
-        ensure!(NO_TROUBLE, fine, "RawGet {cf}/{key} returns {}", answer.describe());
-        Ok(answer)
+        let response = once(|callback| self.service.raw_get(request, callback))?;
+        let response = response.map_err(|error| {
+            VALID_SUCCEEDS.broken(format!("RawGet {cf}/{key} fails: {}", error.describe()))
+        })?;
+        let is_ok = response.error.is_empty() && response.region_error.is_none();
+        ensure!(VALID_SUCCEEDS, is_ok, "RawGet {cf}/{key} returns {}", response.describe());
+        Ok(response)
     }
 
     fn put(&self, cf: &str, key: &str, value: &str) -> Check {
@@ -55,18 +56,18 @@ impl Server {
         let request =
             RawPutRequest { key: key_of, value: value_of, cf: cf.to_owned(), ..RawPutRequest::default() };
         story::note(format!("RawPut {cf}/{key}={value}"));
-        let answer = once(|answer| self.service.raw_put(request, answer))?;
-        let fine = answer.as_ref().is_ok_and(|answer| *answer == RawPutResponse::default());
-        ensure!(NO_TROUBLE, fine, "RawPut {cf}/{key}={value} returns {}", answer.describe());
+        let response = once(|callback| self.service.raw_put(request, callback))?;
+        let is_ok = response.as_ref().is_ok_and(|response| *response == RawPutResponse::default());
+        ensure!(VALID_SUCCEEDS, is_ok, "RawPut {cf}/{key}={value} returns {}", response.describe());
         Ok(())
     }
 
     fn delete(&self, cf: &str, key: &str) -> Check {
         let request = RawDeleteRequest { key: bytes(key), cf: cf.to_owned(), ..RawDeleteRequest::default() };
         story::note(format!("RawDelete {cf}/{key}"));
-        let answer = once(|answer| self.service.raw_delete(request, answer))?;
-        let fine = answer.as_ref().is_ok_and(|answer| *answer == RawDeleteResponse::default());
-        ensure!(NO_TROUBLE, fine, "RawDelete {cf}/{key} returns {}", answer.describe());
+        let response = once(|callback| self.service.raw_delete(request, callback))?;
+        let is_ok = response.as_ref().is_ok_and(|response| *response == RawDeleteResponse::default());
+        ensure!(VALID_SUCCEEDS, is_ok, "RawDelete {cf}/{key} returns {}", response.describe());
         Ok(())
     }
 
@@ -75,17 +76,17 @@ impl Server {
         let request =
             RawScanRequest { start_key: bytes(start), limit, cf: cf.to_owned(), ..RawScanRequest::default() };
         story::note(format!("RawScan {cf}/{start}, {limit} pairs"));
-        let answer = once(|answer| self.service.raw_scan(request, answer))?;
-        let answer: RawScanResponse = answer.map_err(|error| {
-            NO_TROUBLE.broken(format!("RawScan {cf}/{start} fails: {}", error.describe()))
+        let response = once(|callback| self.service.raw_scan(request, callback))?;
+        let response: RawScanResponse = response.map_err(|error| {
+            VALID_SUCCEEDS.broken(format!("RawScan {cf}/{start} fails: {}", error.describe()))
         })?;
         ensure!(
-            NO_TROUBLE,
-            answer.region_error.is_none(),
+            VALID_SUCCEEDS,
+            response.region_error.is_none(),
             "RawScan {cf}/{start} returns {}",
-            answer.describe()
+            response.describe()
         );
-        Ok(answer.kvs.iter().map(|KvPair { key, value, .. }| (show(key), show(value))).collect())
+        Ok(response.kvs.iter().map(|KvPair { key, value, .. }| (show(key), show(value))).collect())
     }
 }
 
@@ -93,8 +94,8 @@ fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-fn owned_pairs(of: &[(&str, &str)]) -> Vec<(String, String)> {
-    of.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+fn owned_pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
+    pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
 /// > A get returns the value that was last put, or `not_found` if the key was deleted or never written.
@@ -107,12 +108,12 @@ const GET: Promise = Promise::new(
 /// Tests that a get returns the value of an existing key. Corresponds to TinyKV's `TestRawGet1`.
 pub fn raw_get() -> Check {
     let server = Server::with_pairs(&[(Cf::Default, "99", "42")]);
-    let answer = server.get("default", "99")?;
+    let response = server.get("default", "99")?;
     ensure!(
         GET,
-        answer.value == "42" && !answer.not_found,
+        response.value == "42" && !response.not_found,
         "key 99 has the value 42, but the response is {}",
-        answer.describe()
+        response.describe()
     );
     Ok(())
 }
@@ -127,14 +128,14 @@ const NOT_FOUND: Promise = Promise::new(
 /// Tests that a get of a missing key sets `not_found` and is not an error. Corresponds to TinyKV's
 /// `TestRawGetNotFound1`.
 pub fn raw_get_not_found() -> Check {
-    for held in [&[][..], &[(Cf::Default, "98", "1"), (Cf::Default, "999", "2")][..]] {
-        let server = Server::with_pairs(held);
-        let answer = server.get("default", "99")?;
+    for stored in [&[][..], &[(Cf::Default, "98", "1"), (Cf::Default, "999", "2")][..]] {
+        let server = Server::with_pairs(stored);
+        let response = server.get("default", "99")?;
         ensure!(
             NOT_FOUND,
-            answer.not_found && answer.value.is_empty(),
+            response.not_found && response.value.is_empty(),
             "key 99 does not exist, but the response is {}",
-            answer.describe()
+            response.describe()
         );
     }
     Ok(())
@@ -183,12 +184,12 @@ pub fn raw_get_after_raw_put() -> Check {
     let server = Server::with_pairs(&[(Cf::Default, "99", "old"), (Cf::Write, "99", "w")]);
     for value in ["42", "43", "44"] {
         server.put("default", "99", value)?;
-        let answer = server.get("default", "99")?;
+        let response = server.get("default", "99")?;
         ensure!(
             READ_YOUR_WRITE,
-            answer.value == value,
+            response.value == value,
             "key 99 was set to {value}, but is read as {}",
-            show(&answer.value)
+            show(&response.value)
         );
     }
     let other = server.get("write", "99")?;
@@ -205,12 +206,12 @@ pub fn raw_get_after_raw_put() -> Check {
 pub fn raw_get_after_raw_delete() -> Check {
     let server = Server::with_pairs(&[(Cf::Default, "99", "42"), (Cf::Lock, "99", "43")]);
     server.delete("default", "99")?;
-    let answer = server.get("default", "99")?;
+    let response = server.get("default", "99")?;
     ensure!(
         READ_YOUR_WRITE,
-        answer.not_found,
+        response.not_found,
         "key 99 was deleted, but the response is {}",
-        answer.describe()
+        response.describe()
     );
     let other = server.get("lock", "99")?;
     ensure!(
@@ -233,11 +234,11 @@ const DELETE: Promise = Promise::new(
 
 /// Tests that a delete removes its key and changes nothing else. Corresponds to TinyKV's `TestRawDelete1`.
 pub fn raw_delete() -> Check {
-    let held = [(Cf::Default, "99", "42"), (Cf::Default, "9", "1"), (Cf::Write, "99", "43")];
-    let server = Server::with_pairs(&held);
+    let stored = [(Cf::Default, "99", "42"), (Cf::Default, "9", "1"), (Cf::Write, "99", "43")];
+    let server = Server::with_pairs(&stored);
     server.delete("default", "99")?;
     server.delete("default", "nothing")?;
-    check_table(&DELETE, &server, &table_of(&held[1..]))
+    check_table(&DELETE, &server, &table_of(&stored[1..]))
 }
 
 /// > A scan returns the first `limit` key-value pairs in a range of one column family, and reads no more than
@@ -268,7 +269,7 @@ fn check_scan(server: &Server, cf: &str, start: &str, limit: u32, expected: &[(&
     Ok(())
 }
 
-const FIVE: [(Cf, &str, &str); 5] = [
+const FIVE_PAIRS: [(Cf, &str, &str); 5] = [
     (Cf::Default, "1", "233"),
     (Cf::Default, "2", "234"),
     (Cf::Default, "3", "235"),
@@ -279,7 +280,7 @@ const FIVE: [(Cf, &str, &str); 5] = [
 /// Tests that a scan returns the first pairs from its start key on, up to its limit. Corresponds to TinyKV's
 /// `TestRawScan1`.
 pub fn raw_scan() -> Check {
-    let server = Server::with_pairs(&FIVE);
+    let server = Server::with_pairs(&FIVE_PAIRS);
     check_scan(&server, "default", "1", 3, &[("1", "233"), ("2", "234"), ("3", "235")])?;
     check_scan(&server, "default", "2", 10, &[("2", "234"), ("3", "235"), ("4", "236")])?;
     check_scan(&server, "default", "5", 10, &[])?;
@@ -288,7 +289,7 @@ pub fn raw_scan() -> Check {
 
 /// Tests that a scan returns newly put keys in key order. Corresponds to TinyKV's `TestRawScanAfterRawPut1`.
 pub fn raw_scan_after_raw_put() -> Check {
-    let server = Server::with_pairs(&FIVE);
+    let server = Server::with_pairs(&FIVE_PAIRS);
     server.put("default", "5", "237")?;
     server.put("default", "11", "new")?;
     server.put("default", "2", "changed")?;
@@ -299,7 +300,7 @@ pub fn raw_scan_after_raw_put() -> Check {
 /// Tests that a scan omits deleted keys. The original TinyKV course, in Go, calls this test
 /// `TestRawScanAfterRawDelete1`.
 pub fn raw_scan_after_raw_delete() -> Check {
-    let server = Server::with_pairs(&FIVE);
+    let server = Server::with_pairs(&FIVE_PAIRS);
     server.delete("default", "3")?;
     check_scan(&server, "default", "1", 10, &[("1", "233"), ("2", "234"), ("4", "236")])
 }
@@ -307,12 +308,12 @@ pub fn raw_scan_after_raw_delete() -> Check {
 /// Tests that deletes do not affect an open iterator. The test deletes all keys but one while a scan is open.
 /// Corresponds to TinyKV's `TestIterWithRawDelete1`.
 pub fn iter_with_raw_delete() -> Check {
-    let server = Server::with_pairs(&FIVE);
+    let server = Server::with_pairs(&FIVE_PAIRS);
     let reader = server.bench.reader()?;
     let scan = || {
         reader
             .scan_cf(Cf::Default, b"", b"")
-            .map_err(|error| ONE_MOMENT.broken(format!("the operation fails: {error}")))
+            .map_err(|error| SNAPSHOT_READ.broken(format!("the operation fails: {error}")))
     };
     let mut before = scan()?;
     let first = before.next();
@@ -323,12 +324,12 @@ pub fn iter_with_raw_delete() -> Check {
     let mut seen = Vec::new();
     for pair in first.into_iter().chain(before).chain(scan()?) {
         let (key, _) = pair.map_err(|error| {
-            ONE_MOMENT.broken(format!("a scan that began before the deletions fails: {error}"))
+            SNAPSHOT_READ.broken(format!("a scan that began before the deletions fails: {error}"))
         })?;
         seen.push(show(&key));
     }
     ensure!(
-        ONE_MOMENT,
+        SNAPSHOT_READ,
         seen == ["1", "2", "3", "4", "1", "2", "3", "4"],
         "a reader that was opened before the deletions must see the keys 1, 2, 3, 4 in each of its two \
          scans, but together they returned {}",

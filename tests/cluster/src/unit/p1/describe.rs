@@ -11,36 +11,36 @@ pub trait Describe {
     fn describe(&self) -> String;
 }
 
-/// Joins `words` with the separator `between`. If there are more than 80, the rest are replaced with
+/// Joins `items` with `separator`. If there are more than 80, the rest are replaced with
 /// `and N more`.
-pub(super) fn join_truncated(words: impl ExactSizeIterator<Item = String>, between: &str) -> String {
-    const MOST: usize = 80;
-    let more = words.len().saturating_sub(MOST);
-    let mut words: Vec<String> = words.take(MOST).collect();
-    words.extend((more > 0).then(|| format!("and {more} more")));
-    words.join(between)
+pub(super) fn join_truncated(items: impl ExactSizeIterator<Item = String>, separator: &str) -> String {
+    const ITEMS_MAX: usize = 80;
+    let omitted = items.len().saturating_sub(ITEMS_MAX);
+    let mut items: Vec<String> = items.take(ITEMS_MAX).collect();
+    items.extend((omitted > 0).then(|| format!("and {omitted} more")));
+    items.join(separator)
 }
 
 /// Formats bytes as escaped text, truncated to 24 bytes.
 pub fn show(bytes: &[u8]) -> String {
-    const LONGEST: usize = 24;
+    const BYTES_SHOWN: usize = 24;
     if bytes.is_empty() {
         return "(empty)".to_owned();
     }
-    let text = bytes[..bytes.len().min(LONGEST)].escape_ascii().to_string();
-    if bytes.len() > LONGEST { format!("{text}… ({} bytes)", bytes.len()) } else { text }
+    let text = bytes[..bytes.len().min(BYTES_SHOWN)].escape_ascii().to_string();
+    if bytes.len() > BYTES_SHOWN { format!("{text}… ({} bytes)", bytes.len()) } else { text }
 }
 
 /// Formats a write batch, as in `[default/a=1, lock/b removed]`.
 pub(super) fn describe_modifies(modifies: &[Modify]) -> String {
-    let one = |modify: &Modify| match modify {
+    let describe_one = |modify: &Modify| match modify {
         Modify::Put { cf, key, value } => format!("{}/{}={}", cf.name(), show(key), show(value)),
         Modify::Delete { cf, key } => format!("{}/{} removed", cf.name(), show(key)),
         Modify::DeleteRange { cf, start, end } => {
             format!("{}/{}..{} removed", cf.name(), show(start), show(end))
         }
     };
-    format!("[{}]", join_truncated(modifies.iter().map(one), ", "))
+    format!("[{}]", join_truncated(modifies.iter().map(describe_one), ", "))
 }
 
 /// Formats a protobuf message by its fields, as in `{value: 42}`. Leaves out the fields that are `None`.

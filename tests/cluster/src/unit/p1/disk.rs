@@ -34,7 +34,7 @@ fn open(path: &std::path::Path) -> Check<FjallEngine> {
 }
 
 fn open_reader(storage: &Tested<StandaloneStorage>) -> Check<Box<dyn Reader>> {
-    let reader = once(|answer| reader::open(storage.inner(), answer))?;
+    let reader = once(|callback| reader::open(storage.inner(), callback))?;
     reader.map(Witnessed::boxed).map_err(|error| REOPENED.broken(format!("opening a reader failed: {error}")))
 }
 
@@ -47,16 +47,17 @@ pub fn survives_a_restart() -> Check {
         let storage =
             call(|| open(&path).map(|engine| Tested::new(StandaloneStorage::new(Arc::new(engine)))))?;
         let reader = open_reader(&storage)?;
-        let held = reader.scan_cf(Cf::Default, b"", b"").map(|pairs| pairs.filter_map(Result::ok).count());
+        let pair_count =
+            reader.scan_cf(Cf::Default, b"", b"").map(|pairs| pairs.filter_map(Result::ok).count());
         ensure!(
             REOPENED,
-            held.as_ref().is_ok_and(|held| *held == round * 2),
+            pair_count.as_ref().is_ok_and(|pair_count| *pair_count == round * 2),
             "after {round} cycles that each wrote two keys and reopened the storage, a scan returns {}",
-            held.map(|count| format!("{count} keys")).describe()
+            pair_count.map(|count| format!("{count} keys")).describe()
         );
         let changes = [0, 1].map(|n| put(Cf::Default, &format!("{round}-{n}"), "1"));
-        let written = once(|answer| {
-            storage.inner().async_write(&Context::default(), 0, changes.to_vec(), Box::new(answer));
+        let written = once(|callback| {
+            storage.inner().async_write(&Context::default(), 0, changes.to_vec(), Box::new(callback));
         })?;
         ensure!(REOPENED, written.is_ok(), "a write on a healthy disk returns {}", written.describe());
         story::note("the reader and the storage are dropped".to_owned());
@@ -78,7 +79,7 @@ pub fn survives_a_restart() -> Check {
 ///
 /// > A reverse scan runs from high keys to low keys, so its bounds swap roles. `start_key` is the upper bound
 /// > (exclusive), and `end_key` is the lower bound (inclusive).
-const AS_A_MAP: Promise = Promise::new(
+const MATCHES_MODEL: Promise = Promise::new(
     "1-standalone.md#all-together, 1-standalone.md#scan",
     "any sequence of requests returns the same results as an ordered map",
     "an ordered map defines what get, put, delete and scan must return",
@@ -108,7 +109,7 @@ pub fn answers_as_a_map_does() -> Check {
     }
     let table = bench.table();
     ensure!(
-        AS_A_MAP,
+        MATCHES_MODEL,
         table == map,
         "at the end the data should be {}, but is {}",
         describe_table(&map),
@@ -132,12 +133,12 @@ fn check_put(service: &KvService, map: &mut Table, cf: Cf, key: &[u8], value: u6
         cf: cf.name().to_owned(),
         ..RawPutRequest::default()
     };
-    let answer = once(|answer| service.raw_put(request, answer))?;
+    let response = once(|callback| service.raw_put(request, callback))?;
     ensure!(
-        AS_A_MAP,
-        answer.as_ref().is_ok_and(|a| a.error.is_empty()),
+        MATCHES_MODEL,
+        response.as_ref().is_ok_and(|a| a.error.is_empty()),
         "a put returns {}",
-        answer.describe()
+        response.describe()
     );
     map.insert((cf, key.to_vec()), value.into_bytes());
     Ok(())
@@ -147,12 +148,12 @@ fn check_delete(service: &KvService, map: &mut Table, cf: Cf, key: &[u8]) -> Che
     story::note(format!("delete {}/{}", cf.name(), show(key)));
     let (key_of, cf_of) = (Bytes::copy_from_slice(key), cf.name().to_owned());
     let request = RawDeleteRequest { key: key_of, cf: cf_of, ..RawDeleteRequest::default() };
-    let answer = once(|answer| service.raw_delete(request, answer))?;
+    let response = once(|callback| service.raw_delete(request, callback))?;
     ensure!(
-        AS_A_MAP,
-        answer.as_ref().is_ok_and(|a| a.error.is_empty()),
+        MATCHES_MODEL,
+        response.as_ref().is_ok_and(|a| a.error.is_empty()),
         "a delete returns {}",
-        answer.describe()
+        response.describe()
     );
     map.remove(&(cf, key.to_vec()));
     Ok(())
@@ -162,19 +163,19 @@ fn check_get(service: &KvService, map: &Table, cf: Cf, key: &[u8]) -> Check {
     story::note(format!("get {}/{}", cf.name(), show(key)));
     let (key_of, cf_of) = (Bytes::copy_from_slice(key), cf.name().to_owned());
     let request = RawGetRequest { key: key_of, cf: cf_of, ..RawGetRequest::default() };
-    let answer = once(|answer| service.raw_get(request, answer))?;
+    let response = once(|callback| service.raw_get(request, callback))?;
     let expected = map.get(&(cf, key.to_vec()));
-    let right = answer.as_ref().is_ok_and(|answer| {
-        answer.not_found == expected.is_none() && answer.value == expected.cloned().unwrap_or_default()
+    let is_correct = response.as_ref().is_ok_and(|response| {
+        response.not_found == expected.is_none() && response.value == expected.cloned().unwrap_or_default()
     });
     ensure!(
-        AS_A_MAP,
-        right,
+        MATCHES_MODEL,
+        is_correct,
         "{}/{} should be {}, but the response is {}",
         cf.name(),
         show(key),
         expected.map(|value| show(value)).describe(),
-        answer.describe()
+        response.describe()
     );
     Ok(())
 }
@@ -203,12 +204,12 @@ fn check_scan(
         cf: cf.name().to_owned(),
         ..RawScanRequest::default()
     };
-    let answer = once(|answer| service.raw_scan(request, answer))?;
+    let response = once(|callback| service.raw_scan(request, callback))?;
     let (lower, upper) = if reverse { (end, start) } else { (start, end) };
-    let inside = |key: &Vec<u8>| key >= lower && (upper.is_empty() || key < upper);
+    let in_range = |key: &Vec<u8>| key >= lower && (upper.is_empty() || key < upper);
     let mut expected: Vec<(Vec<u8>, Vec<u8>)> = map
         .iter()
-        .filter(|((of, key), _)| *of == cf && inside(key))
+        .filter(|((row_cf, key), _)| *row_cf == cf && in_range(key))
         .map(|((_, key), value)| (key.clone(), if key_only { Vec::new() } else { value.clone() }))
         .collect();
     if reverse {
@@ -217,20 +218,21 @@ fn check_scan(
     expected.truncate(usize::try_from(limit).expect("a small number"));
     // `scan_without_values` checks that `key_only` omits the values.
     let pair = |pair: &KvPair| (pair.key.to_vec(), if key_only { Vec::new() } else { pair.value.to_vec() });
-    let right = answer.as_ref().is_ok_and(|answer| answer.kvs.iter().map(pair).eq(expected.iter().cloned()));
+    let is_correct =
+        response.as_ref().is_ok_and(|response| response.kvs.iter().map(pair).eq(expected.iter().cloned()));
     ensure!(
-        AS_A_MAP,
-        right,
+        MATCHES_MODEL,
+        is_correct,
         "the scan should return [{}], but the response is {}",
         join_truncated(expected.iter().map(|(key, value)| format!("{}={}", show(key), show(value))), ", "),
-        answer.describe()
+        response.describe()
     );
     Ok(())
 }
 
 /// > An acknowledged write survives a power failure. An unacknowledged write may survive or be lost, but only
 /// > as a whole.
-const POWER: Promise = Promise::new(
+const SURVIVES_POWER_LOSS: Promise = Promise::new(
     "1-standalone.md#invariants-to-keep-in-mind",
     "after any power loss, the storage holds exactly the acknowledged writes, and possibly one \
      unacknowledged write",
@@ -243,10 +245,10 @@ const POWER: Promise = Promise::new(
 pub fn survives_power_cuts() -> Check {
     let mut rng = Rng::new(0x7469_6e79, 2);
     let mut bench = Bench::new();
-    let mut answered = Table::new();
+    let mut acknowledged = Table::new();
     for _ in 0..30 {
         let count = rng.range(1, 4);
-        let mut after = answered.clone();
+        let mut after = acknowledged.clone();
         let changes: Vec<Modify> = (0..count)
             .map(|_| {
                 let (cf, key) = (rng.pick(&Cf::DATA), draw_key(&mut rng));
@@ -255,29 +257,29 @@ pub fn survives_power_cuts() -> Check {
                 Modify::Put { cf, key: Bytes::from(key), value }
             })
             .collect();
-        let unanswered = rng.one_in(3);
-        if unanswered {
+        let is_in_flight = rng.one_in(3);
+        if is_in_flight {
             bench.fail(super::bench::Fault::Sync);
             bench.write(changes)?.err();
         } else {
             bench.write_ok(changes)?;
         }
         story::note("the power fails".to_owned());
-        for left in bench.after_power_cuts() {
-            let legal = left == after || (unanswered && left == answered);
+        for recovered in bench.after_power_cuts() {
+            let legal = recovered == after || (is_in_flight && recovered == acknowledged);
             ensure!(
-                POWER,
+                SURVIVES_POWER_LOSS,
                 legal,
                 "the acknowledged data is {}, but a power loss leaves {}",
-                describe_table(if unanswered { &answered } else { &after }),
-                describe_table(&left)
+                describe_table(if is_in_flight { &acknowledged } else { &after }),
+                describe_table(&recovered)
             );
         }
         let mut disk = bench.disk();
         let keep = rng.below(disk.unsynced() as u64 + 1);
         disk.lose_power(usize::try_from(keep).expect("a small number"));
         bench = Bench::on(disk);
-        answered = bench.table();
+        acknowledged = bench.table();
     }
     Ok(())
 }

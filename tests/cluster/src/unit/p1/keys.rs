@@ -17,7 +17,7 @@ use crate::witness::call;
 /// > each one.
 ///
 /// > TiKV's official client sends an empty name when it means the column family `default`.
-const FAMILIES: Promise = Promise::new(
+const USES_NAMED_CF: Promise = Promise::new(
     "1-standalone.md#concepts, 1-standalone.md#get",
     "a request uses the column family that it names, and an empty name means the default one",
     "a lock would be read as a value, and a value be overwritten by a lock",
@@ -28,7 +28,7 @@ const FAMILIES: Promise = Promise::new(
 /// > A key has 1 to 65,535 bytes.
 ///
 /// > Keys and values are arbitrary bytes, and are stored unchanged.
-const VALID: Promise = Promise::new(
+const VALID_SUCCEEDS: Promise = Promise::new(
     "1-standalone.md#refusals, 1-standalone.md#put-and-delete",
     "a valid request succeeds, whatever bytes its key and its value have",
     "the client would give up, although nothing is wrong",
@@ -39,7 +39,7 @@ fn sample_reader() -> TableReader {
     TableReader::holding(&[(Cf::Default, "k", "d"), (Cf::Lock, "k", "l"), (Cf::Write, "k", "w")])
 }
 
-const NAMES: [(&str, Cf, &str); 4] = [
+const CF_NAMES: [(&str, Cf, &str); 4] = [
     ("default", Cf::Default, "d"),
     ("lock", Cf::Lock, "l"),
     ("write", Cf::Write, "w"),
@@ -51,7 +51,7 @@ fn get(reader: &TableReader, cf: &str, key: &[u8]) -> Check<RawGetResponse> {
         RawGetRequest { key: Bytes::copy_from_slice(key), cf: cf.to_owned(), ..RawGetRequest::default() };
     story::note(format!("raw_get of {} in {cf:?}", show(key)));
     call(|| raw::raw_get(reader, &request))
-        .map_err(|error| VALID.broken(format!("raw_get fails: {}", error.describe())))
+        .map_err(|error| VALID_SUCCEEDS.broken(format!("raw_get fails: {}", error.describe())))
 }
 
 fn put(cf: &str, key: &[u8], value: &[u8]) -> Check<Vec<Modify>> {
@@ -59,7 +59,7 @@ fn put(cf: &str, key: &[u8], value: &[u8]) -> Check<Vec<Modify>> {
     story::note(format!("raw_put of {}={} in {cf:?}", show(&key), show(&value)));
     let request = RawPutRequest { key, value, cf: cf.to_owned(), ..RawPutRequest::default() };
     call(|| raw::raw_put(&request))
-        .map_err(|error| VALID.broken(format!("raw_put fails: {}", error.describe())))
+        .map_err(|error| VALID_SUCCEEDS.broken(format!("raw_put fails: {}", error.describe())))
 }
 
 fn delete(cf: &str, key: &[u8]) -> Check<Vec<Modify>> {
@@ -67,7 +67,7 @@ fn delete(cf: &str, key: &[u8]) -> Check<Vec<Modify>> {
     story::note(format!("raw_delete of {} in {cf:?}", show(&key)));
     let request = RawDeleteRequest { key, cf: cf.to_owned(), ..RawDeleteRequest::default() };
     call(|| raw::raw_delete(&request))
-        .map_err(|error| VALID.broken(format!("raw_delete fails: {}", error.describe())))
+        .map_err(|error| VALID_SUCCEEDS.broken(format!("raw_delete fails: {}", error.describe())))
 }
 
 fn check_data_after(promise: &Promise, reader: &TableReader, modifies: &[Modify], expected: &Table) -> Check {
@@ -84,20 +84,20 @@ fn check_data_after(promise: &Promise, reader: &TableReader, modifies: &[Modify]
 
 /// Tests that get, put and delete use the column family named in the request.
 pub fn families_are_separate() -> Check {
-    for (name, cf, value) in NAMES {
+    for (name, cf, value) in CF_NAMES {
         let reader = sample_reader();
         let found = get(&reader, name, b"k")?;
         ensure!(
-            FAMILIES,
+            USES_NAMED_CF,
             found.value == value,
             "in the column family {name:?}, k is {value}, but the response is {}",
             found.describe()
         );
         let mut changed = reader.after(&[]);
         changed.insert((cf, b"k".to_vec()), b"new".to_vec());
-        check_data_after(&FAMILIES, &reader, &put(name, b"k", b"new")?, &changed)?;
+        check_data_after(&USES_NAMED_CF, &reader, &put(name, b"k", b"new")?, &changed)?;
         changed.remove(&(cf, b"k".to_vec()));
-        check_data_after(&FAMILIES, &reader, &delete(name, b"k")?, &changed)?;
+        check_data_after(&USES_NAMED_CF, &reader, &delete(name, b"k")?, &changed)?;
     }
     Ok(())
 }
@@ -119,8 +119,8 @@ pub fn empty_value_is_a_value() -> Check {
         "the key has an empty value, but the response is {}",
         found.describe()
     );
-    let nothing = TableReader::holding(&[]);
-    check_data_after(&EMPTY_VALUE, &nothing, &put("", b"k", b"")?, &table_of(&[(Cf::Default, "k", "")]))
+    let empty = TableReader::holding(&[]);
+    check_data_after(&EMPTY_VALUE, &empty, &put("", b"k", b"")?, &table_of(&[(Cf::Default, "k", "")]))
 }
 
 /// > Keys and values are arbitrary bytes, and are stored unchanged.
@@ -139,10 +139,10 @@ pub fn keys_and_values_are_any_bytes() -> Check {
     let short = [&b"\x00"[..], b"\xff\xff", b"a\x00b", b"\xc3\x28", &longest, &longest[1..]];
     let pairs = short.map(|key| (key, [key, b"\x00\xff"].concat()));
     for (key, value) in pairs.into_iter().chain([(&b"k"[..], long)]) {
-        for (name, cf, _) in NAMES {
+        for (name, cf, _) in CF_NAMES {
             let expected: Table = [((cf, key.to_vec()), value.clone())].into();
-            let nothing = TableReader::holding(&[]);
-            check_data_after(&ANY_BYTES, &nothing, &put(name, key, &value)?, &expected)?;
+            let empty = TableReader::holding(&[]);
+            check_data_after(&ANY_BYTES, &empty, &put(name, key, &value)?, &expected)?;
             // A `dbg!` around the read would need seconds for the long value.
             let value = &value[..value.len().min(2 * KEY_BYTES_MAX)];
             let reader = TableReader::of([((cf, key.to_vec()), value.to_vec())].into());
@@ -162,7 +162,7 @@ pub fn keys_and_values_are_any_bytes() -> Check {
 /// > If the storage reader returns an error, your handler must return that error unchanged.
 ///
 /// > A scan that hits a corrupt block must return an error.
-const PASSED_ON: Promise = Promise::new(
+const RETURNS_ERROR: Promise = Promise::new(
     "1-standalone.md#get, 1-standalone.md#scan",
     "the handler returns the reader's error unchanged",
     "the client would mistake a request to the wrong store for a missing key",
@@ -173,28 +173,33 @@ const PASSED_ON: Promise = Promise::new(
 pub fn errors_of_the_reader_are_passed_on() -> Check {
     let reader = sample_reader().with_fault(ReadFault::Region);
     let request = RawGetRequest { key: Bytes::from_static(b"k"), ..RawGetRequest::default() };
-    let answer = call(|| raw::raw_get(&reader, &request)).err();
-    ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_get returns {}", describe_error(answer.as_ref()));
+    let result = call(|| raw::raw_get(&reader, &request)).err();
+    ensure!(
+        RETURNS_ERROR,
+        result == Some(elsewhere()),
+        "raw_get returns {}",
+        describe_error(result.as_ref())
+    );
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let request = RawScanRequest { limit: 5, reverse, key_only, ..RawScanRequest::default() };
-        let how = format!("reverse {reverse}, key_only {key_only}");
-        let answer = call(|| raw::raw_scan(&reader, &request)).err();
+        let options = format!("reverse {reverse}, key_only {key_only}");
+        let result = call(|| raw::raw_scan(&reader, &request)).err();
         ensure!(
-            PASSED_ON,
-            answer == Some(elsewhere()),
-            "raw_scan ({how}) returns {}",
-            describe_error(answer.as_ref())
+            RETURNS_ERROR,
+            result == Some(elsewhere()),
+            "raw_scan ({options}) returns {}",
+            describe_error(result.as_ref())
         );
         for bad in 0..3 {
-            let held = [(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Default, "c", "3")];
-            let reader = TableReader::holding(&held).with_fault(ReadFault::Corrupt(bad));
-            let answer = call(|| raw::raw_scan(&reader, &request));
+            let stored = [(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Default, "c", "3")];
+            let reader = TableReader::holding(&stored).with_fault(ReadFault::Corrupt(bad));
+            let result = call(|| raw::raw_scan(&reader, &request));
             ensure!(
-                PASSED_ON,
-                answer.is_err(),
-                "the pair at position {bad} (counting from 0) of three is corrupt, so raw_scan ({how}) \
+                RETURNS_ERROR,
+                result.is_err(),
+                "the pair at position {bad} (counting from 0) of three is corrupt, so raw_scan ({options}) \
                  should return an error, but it returns {}",
-                answer.describe()
+                result.describe()
             );
         }
     }

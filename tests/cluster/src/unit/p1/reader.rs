@@ -8,9 +8,9 @@ use proto::kvrpcpb::Context;
 
 use crate::witness::{Tested, call};
 
-/// Opens a reader on `storage`, and passes it to `answer`.
-pub fn open(storage: &StandaloneStorage, answer: Callback<Tested<Box<dyn Reader>>>) {
-    storage.async_snapshot(&Context::default(), Box::new(|reader| answer(reader.map(Tested::new))));
+/// Opens a reader on `storage`, and passes it to `callback`.
+pub fn open(storage: &StandaloneStorage, callback: Callback<Tested<Box<dyn Reader>>>) {
+    storage.async_snapshot(&Context::default(), Box::new(|reader| callback(reader.map(Tested::new))));
 }
 
 /// A wrapper around a storage reader that the student's code has returned, or around one of that reader's

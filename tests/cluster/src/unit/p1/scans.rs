@@ -38,8 +38,8 @@ fn scan(promise: &Promise, reader: &TableReader, request: &RawScanRequest) -> Ch
 /// Runs the scan `request` on the keys `a` to `f`, and checks the returned keys and their values. Each letter
 /// of `expected` is one key, so `"abc"` stands for three keys.
 fn check_scan(promise: &Promise, request: &RawScanRequest, expected: &str) -> Check {
-    let answer = scan(promise, &sample_reader(), request)?;
-    let keys: Vec<String> = answer.kvs.iter().map(|pair| show(&pair.key)).collect();
+    let response = scan(promise, &sample_reader(), request)?;
+    let keys: Vec<String> = response.kvs.iter().map(|pair| show(&pair.key)).collect();
     let (start, end) = (show(&request.start_key), show(&request.end_key));
     ensure!(
         promise,
@@ -50,12 +50,12 @@ fn check_scan(promise: &Promise, request: &RawScanRequest, expected: &str) -> Ch
         keys.describe()
     );
     let values =
-        answer.kvs.iter().all(|pair| pair.value == pair.key.to_ascii_uppercase() && pair.error.is_none());
+        response.kvs.iter().all(|pair| pair.value == pair.key.to_ascii_uppercase() && pair.error.is_none());
     ensure!(
         promise,
         values,
         "each value should be its key in capitals; the scan returned {}",
-        answer.describe()
+        response.describe()
     );
     Ok(())
 }
@@ -109,31 +109,31 @@ const LIMIT: Promise = Promise::new(
 /// Tests that a scan reads and returns at most `limit` pairs. Covers limits below, at and above the number of
 /// pairs, the maximum limit, and large values.
 pub fn scan_stops_at_its_limit() -> Check {
-    let few = sample_reader();
+    let small = sample_reader();
     for (limit, expected) in [(1, 1), (2, 2), (5, 5), (6, 6), (7, 6), (10_240, 6)] {
-        check_limit(&few, 6, (limit, expected))?;
+        check_limit(&small, 6, (limit, expected))?;
     }
     let key = |n: u32| ((Cf::Default, format!("k{n:05}").into_bytes()), b"v".to_vec());
-    let many = TableReader::of((0..10_250).map(key).collect::<Table>());
+    let large = TableReader::of((0..10_250).map(key).collect::<Table>());
     for limit in [1_000, 1_024, 4_096, 10_239, 10_240] {
-        check_limit(&many, 10_250, (limit, limit as usize))?;
+        check_limit(&large, 10_250, (limit, limit as usize))?;
     }
     let long = |n: u32| ((Cf::Default, format!("k{n:05}").into_bytes()), vec![b'v'; 1 << 20]);
     check_limit(&TableReader::of((0..7).map(long).collect::<Table>()), 7, (100, 7))
 }
 
 /// Checks that a scan of `reader` with `limit` reads and returns exactly `expected` pairs, in both
-/// directions, with and without values. `held` is the number of pairs in `reader`, for the failure message.
-fn check_limit(reader: &TableReader, held: usize, (limit, expected): (u32, usize)) -> Check {
+/// directions, with and without values. `stored` is the number of pairs in `reader`, for the failure message.
+fn check_limit(reader: &TableReader, stored: usize, (limit, expected): (u32, usize)) -> Check {
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let before = reader.taken();
-        let answer = scan(&LIMIT, reader, &RawScanRequest { reverse, key_only, ..request("", "", limit) })?;
-        let (brought, read) = (answer.kvs.len(), reader.taken() - before);
+        let response = scan(&LIMIT, reader, &RawScanRequest { reverse, key_only, ..request("", "", limit) })?;
+        let (returned, read) = (response.kvs.len(), reader.taken() - before);
         ensure!(
             LIMIT,
-            brought == expected && read == expected,
-            "a scan over {held} pairs with limit {limit} should return {expected} pairs; it returned \
-             {brought} and read {read} (reverse {reverse}, key_only {key_only})"
+            returned == expected && read == expected,
+            "a scan over {stored} pairs with limit {limit} should return {expected} pairs; it returned \
+             {returned} and read {read} (reverse {reverse}, key_only {key_only})"
         );
     }
     Ok(())
@@ -187,15 +187,16 @@ pub fn scan_without_values() -> Check {
         (true, request("", "", 2), "fe"),
         (true, request("e", "b", 100), "dcb"),
     ];
-    for (reverse, plain, expected) in cases {
-        let answer = scan(&KEY_ONLY, &sample_reader(), &RawScanRequest { reverse, key_only: true, ..plain })?;
-        let keys: String = answer.kvs.iter().map(|pair| show(&pair.key)).collect();
-        let bare = answer.kvs.iter().all(|pair| pair.value.is_empty());
+    for (reverse, base, expected) in cases {
+        let response =
+            scan(&KEY_ONLY, &sample_reader(), &RawScanRequest { reverse, key_only: true, ..base })?;
+        let keys: String = response.kvs.iter().map(|pair| show(&pair.key)).collect();
+        let has_no_values = response.kvs.iter().all(|pair| pair.value.is_empty());
         ensure!(
             KEY_ONLY,
-            keys == expected && bare,
+            keys == expected && has_no_values,
             "the scan should return only {expected:?}, but returned {}",
-            answer.describe()
+            response.describe()
         );
     }
     Ok(())
@@ -203,7 +204,7 @@ pub fn scan_without_values() -> Check {
 
 /// > A scan returns the first `limit` key-value pairs in a range of one column family, and reads no more than
 /// > those.
-const FAMILY: Promise = Promise::new(
+const STAYS_IN_CF: Promise = Promise::new(
     "1-standalone.md#scan",
     "a scan stays in its column family",
     "locks would be returned as data",
@@ -214,10 +215,10 @@ pub fn scan_stays_in_its_family() -> Check {
     for (name, expected) in [("lock", "bb"), ("write", "cc")] {
         for reverse in [false, true] {
             let request = RawScanRequest { cf: name.to_owned(), reverse, ..request("", "", 100) };
-            let answer = scan(&FAMILY, &sample_reader(), &request)?;
-            let keys: Vec<String> = answer.kvs.iter().map(|pair| show(&pair.key)).collect();
+            let response = scan(&STAYS_IN_CF, &sample_reader(), &request)?;
+            let keys: Vec<String> = response.kvs.iter().map(|pair| show(&pair.key)).collect();
             ensure!(
-                FAMILY,
+                STAYS_IN_CF,
                 keys == [expected],
                 "the column family {name} holds only {expected}, but the scan returned {}",
                 keys.describe()

@@ -7,9 +7,9 @@ use kv::storage::Modify;
 use super::bench::{Table, delete, put};
 
 /// The number of changes in a large batch.
-const MANY: usize = 3_000;
+const MANY_KEYS: usize = 3_000;
 /// The length of a value that exceeds an engine's blocks and buffers.
-const LONG: usize = 1 << 20;
+const LONG_VALUE_BYTES: usize = 1 << 20;
 
 /// A test case: a write batch and the data that exists before it.
 pub struct Shape {
@@ -41,15 +41,15 @@ fn numbered_table(families: &[Cf], count: usize) -> Table {
 /// them.
 pub fn shapes() -> Vec<Shape> {
     let mut shapes = Vec::new();
-    let alone = Cf::DATA.map(|cf| vec![cf]);
-    for families in alone.iter().map(Vec::as_slice).chain([&Cf::DATA[..]]) {
+    let single_cfs = Cf::DATA.map(|cf| vec![cf]);
+    for families in single_cfs.iter().map(Vec::as_slice).chain([&Cf::DATA[..]]) {
         let names: Vec<&str> = families.iter().map(|cf| cf.name()).collect();
-        for count in [1, 2, MANY] {
-            let each = |change: &dyn Fn(Cf, usize) -> Modify| -> Vec<Modify> {
+        for count in [1, 2, MANY_KEYS] {
+            let for_each_key = |change: &dyn Fn(Cf, usize) -> Modify| -> Vec<Modify> {
                 families.iter().flat_map(|cf| (0..count).map(|n| change(*cf, n))).collect()
             };
-            let puts = each(&|cf, n| put(cf, &key(n), "new"));
-            let deletes = each(&|cf, n| delete(cf, &key(n)));
+            let puts = for_each_key(&|cf, n| put(cf, &key(n), "new"));
+            let deletes = for_each_key(&|cf, n| delete(cf, &key(n)));
             let ranges: Vec<Modify> = families.iter().map(|cf| delete_range(*cf, 0, count)).collect();
             for (kind, changes) in [("put", puts), ("deleted", deletes), ("deleted as a range", ranges)] {
                 let name = format!("{count} keys {kind} in {}", names.join(", "));
@@ -57,17 +57,17 @@ pub fn shapes() -> Vec<Shape> {
             }
         }
     }
-    let long = vec![put(Cf::Default, &key(0), &"v".repeat(LONG))];
+    let long = vec![put(Cf::Default, &key(0), &"v".repeat(LONG_VALUE_BYTES))];
     shapes.push(Shape {
         name: "a long value is put".to_owned(),
         held: numbered_table(&[Cf::Default], 1),
         changes: long,
     });
-    let together = (0..6).map(|n| put(Cf::Default, &key(n), &"v".repeat(LONG))).collect();
+    let large_batch = (0..6).map(|n| put(Cf::Default, &key(n), &"v".repeat(LONG_VALUE_BYTES))).collect();
     let name = "six long values are put at once".to_owned();
-    shapes.push(Shape { name, held: numbered_table(&[Cf::Default], 1), changes: together });
-    for (from, to, what) in [(7, 2, "its end is before its start"), (100, 200, "it contains no keys")] {
-        let name = format!("a range is deleted, and {what}");
+    shapes.push(Shape { name, held: numbered_table(&[Cf::Default], 1), changes: large_batch });
+    for (from, to, reason) in [(7, 2, "its end is before its start"), (100, 200, "it contains no keys")] {
+        let name = format!("a range is deleted, and {reason}");
         shapes.push(Shape {
             name,
             held: numbered_table(&[Cf::Write], 9),

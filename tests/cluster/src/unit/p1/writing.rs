@@ -13,19 +13,19 @@ use crate::unit::{Check, Promise, ensure, story};
 ///
 /// > An acknowledged write survives a power failure. An unacknowledged write may survive or be lost, but only
 /// > as a whole.
-const WHOLE: Promise = Promise::new(
+const ATOMIC: Promise = Promise::new(
     "1-standalone.md#write, 1-standalone.md#invariants-to-keep-in-mind",
     "a write is atomic across all column families: no reader sees, and no power loss leaves, only some of \
      its changes",
     "a transaction's lock could exist without its value",
 );
 
-fn check_all_or_nothing(states: &[Table], before: &Table, after: &Table, who: &str) -> Check {
+fn check_all_or_nothing(states: &[Table], before: &Table, after: &Table, observer: &str) -> Check {
     for state in states {
         ensure!(
-            WHOLE,
+            ATOMIC,
             state == before || state == after,
-            "a write must be all or nothing. The data before it is {}, and after it {}, but {who} {}",
+            "a write must be all or nothing. The data before it is {}, and after it {}, but {observer} {}",
             describe_table(before),
             describe_table(after),
             describe_table(state)
@@ -37,7 +37,7 @@ fn check_all_or_nothing(states: &[Table], before: &Table, after: &Table, who: &s
 /// Tests that a write to three column families is atomic. A concurrent reader must see all of its changes or
 /// none, and a power loss before the sync must leave all of them or none.
 pub fn batch_is_whole() -> Check {
-    let held = [(Cf::Default, "a", "1"), (Cf::Lock, "a", "1"), (Cf::Write, "b", "1")];
+    let stored = [(Cf::Default, "a", "1"), (Cf::Lock, "a", "1"), (Cf::Write, "b", "1")];
     let changes = || {
         vec![
             put(Cf::Default, "a", "2"),
@@ -52,12 +52,12 @@ pub fn batch_is_whole() -> Check {
         (Cf::Write, "b", "1"),
         (Cf::Write, "c", "2"),
     ]);
-    let bench = Bench::holding(&held);
+    let bench = Bench::holding(&stored);
     let before = bench.table();
     bench.write_ok(changes())?;
     check_all_or_nothing(&bench.seen_after_batches(&before), &before, &after, "a concurrent reader saw")?;
 
-    let bench = Bench::holding(&held);
+    let bench = Bench::holding(&stored);
     bench.fail(Fault::Sync);
     bench.write(changes())?.err();
     story::note("the power fails".to_owned());
@@ -71,13 +71,13 @@ fn check_batch_is_atomic(shape: &Shape) -> Check {
     let after = changed(held.clone(), changes);
     let bench = Bench::with(held);
     bench.write_ok(changes.clone())?;
-    let who = format!("for {name}, a concurrent reader saw");
-    check_all_or_nothing(&bench.seen_after_batches(held), held, &after, &who)
+    let observer = format!("for {name}, a concurrent reader saw");
+    check_all_or_nothing(&bench.seen_after_batches(held), held, &after, &observer)
 }
 
 /// > To perform a write, put all changes into one batch in their original order, write the batch to the
 /// > engine, sync, and only then return.
-const ALL: Promise = Promise::new(
+const APPLIES_ALL: Promise = Promise::new(
     "1-standalone.md#write",
     "a write applies every one of its changes",
     "the client was told that all changes were written",
@@ -99,13 +99,18 @@ pub fn every_change_of_a_batch_is_made() -> Check {
         })
         .collect();
     let table = bench.table();
-    ensure!(ALL, table == expected, "after a batch of 63 changes, the data is {}", describe_table(&table));
+    ensure!(
+        APPLIES_ALL,
+        table == expected,
+        "after a batch of 63 changes, the data is {}",
+        describe_table(&table)
+    );
     Ok(())
 }
 
 /// > To perform a write, put all changes into one batch in their original order, write the batch to the
 /// > engine, sync, and only then return.
-const ORDER: Promise = Promise::new(
+const APPLIES_IN_ORDER: Promise = Promise::new(
     "1-standalone.md#write",
     "the changes of a write are applied in order, so the last change to a key wins",
     "a key that was removed would come back",
@@ -124,7 +129,7 @@ pub fn changes_are_made_in_order() -> Check {
     ])?;
     let expected = table_of(&[(Cf::Default, "back", "2"), (Cf::Default, "twice", "2")]);
     let table = bench.table();
-    ensure!(ORDER, table == expected, "the data is {}", describe_table(&table));
+    ensure!(APPLIES_IN_ORDER, table == expected, "the data is {}", describe_table(&table));
     Ok(())
 }
 
@@ -146,13 +151,13 @@ pub fn answered_means_durable() -> Check {
         let expected = changed(held, &changes);
         bench.write_ok(changes)?;
         story::note("the power fails right after the acknowledgement".to_owned());
-        for left in bench.after_power_cuts() {
+        for recovered in bench.after_power_cuts() {
             ensure!(
                 DURABLE,
-                left == expected,
+                recovered == expected,
                 "{name}, and the write is acknowledged; the data should be {}, but a power loss leaves {}",
                 describe_table(&expected),
-                describe_table(&left)
+                describe_table(&recovered)
             );
         }
     }
@@ -162,13 +167,13 @@ pub fn answered_means_durable() -> Check {
         bench.write_ok(vec![put(Cf::Default, &key, "1"), put(Cf::Write, &key, "1")])?;
         let expected = bench.table();
         story::note("the power fails right after the acknowledgement".to_owned());
-        for left in bench.after_power_cuts() {
+        for recovered in bench.after_power_cuts() {
             ensure!(
                 DURABLE,
-                left == expected,
+                recovered == expected,
                 "{} writes were acknowledged, and a power loss leaves {}",
                 n + 1,
-                describe_table(&left)
+                describe_table(&recovered)
             );
         }
         let mut disk = bench.disk();
@@ -190,12 +195,12 @@ fn concurrent_writes_are_durable() -> Check {
     ];
     for (first, second) in cases {
         let bench = Bench::holding(&[(Cf::Default, "a", "1")]);
-        for left in bench.write_two(vec![first], vec![second.clone()])? {
+        for recovered in bench.write_two(vec![first], vec![second.clone()])? {
             ensure!(
                 DURABLE,
-                changed(left.clone(), std::slice::from_ref(&second)) == left,
+                changed(recovered.clone(), std::slice::from_ref(&second)) == recovered,
                 "the second of two writes was acknowledged while the first was syncing; a power loss leaves {}",
-                describe_table(&left)
+                describe_table(&recovered)
             );
         }
     }
@@ -222,14 +227,14 @@ fn check_failure(fault: Fault) -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1")]);
     bench.write_ok(vec![put(Cf::Default, "a", "2")])?;
     bench.fail(fault);
-    let answer = bench.write(vec![put(Cf::Default, "a", "3")])?;
-    let told = matches!(answer, Err(Error::Engine(_)));
+    let result = bench.write(vec![put(Cf::Default, "a", "3")])?;
+    let is_reported = matches!(result, Err(Error::Engine(_)));
     ensure!(
         FAILURE,
-        told,
+        is_reported,
         "the engine's next {fault:?} operation was made to fail, so the write should return an engine error, \
          but it returned {}",
-        answer.describe()
+        result.describe()
     );
     bench.fail(Fault::None);
     let later = bench.write(vec![put(Cf::Default, "a", "4")])?;
@@ -286,12 +291,12 @@ pub fn bad_keys_change_nothing() -> Check {
             Modify::Put { cf: Cf::Default, key: key.clone(), value: Bytes::new() },
             Modify::Delete { cf: Cf::Lock, key: key.clone() },
         ] {
-            let answer = bench.write(vec![put(Cf::Default, "a", "2"), bad, put(Cf::Write, "b", "2")])?;
+            let result = bench.write(vec![put(Cf::Default, "a", "2"), bad, put(Cf::Write, "b", "2")])?;
             ensure!(
                 BAD_KEY,
-                matches!(answer, Err(Error::Invalid(_))),
+                matches!(result, Err(Error::Invalid(_))),
                 "the write returned {}",
-                answer.describe()
+                result.describe()
             );
             let table = bench.table();
             ensure!(
@@ -309,7 +314,7 @@ pub fn bad_keys_change_nothing() -> Check {
 ///
 /// > To delete a range, add a deletion for each of its keys, including the keys that earlier changes of the
 /// > same write put.
-const RANGE: Promise = Promise::new(
+const DELETES_RANGE: Promise = Promise::new(
     "1-standalone.md#write, kv::modify::Modify",
     "a range deletion removes the keys from its start (inclusive) to its end (exclusive; empty means no \
      bound) in its column family, in order with the other changes",
@@ -319,7 +324,7 @@ const RANGE: Promise = Promise::new(
 /// Tests that a range deletion takes effect in order with the other changes of its batch. Covers ranges with
 /// and without bounds.
 pub fn ranges_are_removed() -> Check {
-    let held = [
+    let stored = [
         (Cf::Default, "a", "1"),
         (Cf::Default, "b", "1"),
         (Cf::Default, "c", "1"),
@@ -332,25 +337,25 @@ pub fn ranges_are_removed() -> Check {
         end: Bytes::from_static(end.as_bytes()),
     };
     let cases = [
-        (vec![range("b", "d")], vec![held[0], held[3], held[4]]),
-        (vec![range("bb", "")], vec![held[0], held[1], held[4]]),
-        (vec![range("", "c")], vec![held[2], held[3], held[4]]),
-        (vec![range("", "")], vec![held[4]]),
-        (vec![range("x", "y")], held.to_vec()),
+        (vec![range("b", "d")], vec![stored[0], stored[3], stored[4]]),
+        (vec![range("bb", "")], vec![stored[0], stored[1], stored[4]]),
+        (vec![range("", "c")], vec![stored[2], stored[3], stored[4]]),
+        (vec![range("", "")], vec![stored[4]]),
+        (vec![range("x", "y")], stored.to_vec()),
         (
             vec![put(Cf::Default, "bb", "2"), range("b", "d"), put(Cf::Default, "c", "2")],
-            vec![held[0], (Cf::Default, "c", "2"), held[3], held[4]],
+            vec![stored[0], (Cf::Default, "c", "2"), stored[3], stored[4]],
         ),
     ];
-    for (changes, left) in cases {
-        let bench = Bench::holding(&held);
+    for (changes, remaining) in cases {
+        let bench = Bench::holding(&stored);
         bench.write_ok(changes)?;
         let table = bench.table();
         ensure!(
-            RANGE,
-            table == table_of(&left),
+            DELETES_RANGE,
+            table == table_of(&remaining),
             "the data should be {}, but is {}",
-            describe_table(&table_of(&left)),
+            describe_table(&table_of(&remaining)),
             describe_table(&table)
         );
     }

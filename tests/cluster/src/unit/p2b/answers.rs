@@ -18,7 +18,7 @@ use crate::unit::{Check, Convention, Promise, advise, ensure};
 
 /// The peer's current Raft term in these tests. Most of the entries that the tests apply have older terms.
 /// This lets the tests tell a term taken from the entry from one taken from the peer.
-const NOW: u64 = 9;
+const CURRENT_TERM: u64 = 9;
 
 /// The expected outcome of an entry.
 enum Outcome {
@@ -85,7 +85,7 @@ fn entry_of(index: u64, case: &Case) -> Entry {
 /// > Returns a response of the matching type for each read
 ///
 /// > They see the writes of all earlier entries, and of no later ones.
-const FIELDS: Promise = Promise::new(
+const CORRECT_RESULT: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::operation::write::Apply::exec_write, kv::raftstore::operation::read::Apply::exec_read",
     "a valid command gets the result of its own entry: a write succeeds, and each read returns the data at \
@@ -113,7 +113,7 @@ const REJECTED: Promise = Promise::new(
 /// > The responses and the snapshot carry `term`, the term of the entry.
 ///
 /// > The region's key range and epoch at the moment when the engine snapshot for this read was taken.
-const VIEW: Promise = Promise::new(
+const SNAPSHOT_READ: Promise = Promise::new(
     "kv::raftstore::operation::read::Apply::exec_read, kv::raftstore::msg::RegionSnapshot",
     "a snapshot has the data and the region at its log position, and the term of its entry",
     "a write that depends on a read would overwrite data that it has not seen",
@@ -130,22 +130,22 @@ pub(super) const TERM: Convention = Convention::new(
 /// Tests that each client gets the response for its own log entry, with every field correct. The test applies
 /// fourteen entries for which clients are waiting: all at once, three at a time, and one at a time.
 pub fn answers_match_their_entries() -> Check {
-    for together in [14, 3, 1] {
-        let mut side = Applying::of(bounded_region())?;
+    for batch_size in [14, 3, 1] {
+        let mut fsm = Applying::of(bounded_region())?;
         let cases = cases();
         let asks: Vec<Ask> =
-            (6..).zip(&cases).map(|(index, case)| side.add_pending_command(index, case.term)).collect();
+            (6..).zip(&cases).map(|(index, case)| fsm.add_pending_command(index, case.term)).collect();
         let entries: Vec<Entry> = (6..).zip(&cases).map(|(index, case)| entry_of(index, case)).collect();
-        entries.chunks(together).for_each(|some| side.apply_entries(NOW, some));
+        entries.chunks(batch_size).for_each(|batch| fsm.apply_entries(CURRENT_TERM, batch));
         for ((index, case), ask) in (6..).zip(&cases).zip(&asks) {
             check_response(index, case, ask)?;
         }
-        let (image, last) = (side.data(), 5 + cases.len() as u64);
+        let (image, last) = (fsm.data(), 5 + cases.len() as u64);
         let (found, applied) = (data(&image, Cf::Default), apply_state(&image).applied_index);
         ensure!(
-            NEIGHBOURS,
+            REJECTION_IS_ISOLATED,
             found == pairs(&[("d", "1"), ("e", "1")]) && data(&image, Cf::Lock).is_empty() && applied == last,
-            "with {together} entries applied at a time, the valid commands should leave only the keys d \
+            "with {batch_size} entries applied at a time, the valid commands should leave only the keys d \
              and e; the data is {found:?}, and the applied index is {applied} (expected: {last}); the lock \
              column family, which should be empty, holds {:?}",
             data(&image, Cf::Lock)
@@ -156,7 +156,7 @@ pub fn answers_match_their_entries() -> Check {
 
 /// > Every peer applies each entry once, in log order, with the same result. Applying must not depend on the
 /// > clock, on randomness, or on which peer is the leader.
-const EVERY_ENTRY: Promise = Promise::new(
+const APPLIES_EVERY_ENTRY: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind",
     "a committed write is applied even if no callback waits for it, whichever other commands are waiting",
     "a new leader would lose the writes that its predecessor has acknowledged",
@@ -165,16 +165,16 @@ const EVERY_ENTRY: Promise = Promise::new(
 /// Tests the writes of another leader, while this peer has a command waiting before them, after them, or not
 /// at all.
 pub(super) fn entries_without_callbacks_are_applied() -> Check {
-    for waiting in [None, Some((6, 6)), Some((7, 6)), Some((8, NOW))] {
-        let mut side = Applying::of(bounded_region())?;
-        let _ask = waiting.map(|(index, term)| side.add_pending_command(index, term));
-        side.apply_entries(
-            NOW,
+    for waiting in [None, Some((6, 6)), Some((7, 6)), Some((8, CURRENT_TERM))] {
+        let mut fsm = Applying::of(bounded_region())?;
+        let _ask = waiting.map(|(index, term)| fsm.add_pending_command(index, term));
+        fsm.apply_entries(
+            CURRENT_TERM,
             &[entry(6, 7, &command(&[put("d", "1")])), entry(7, 7, &command(&[put("e", "1")]))],
         );
-        let found = data(&side.data(), Cf::Default);
+        let found = data(&fsm.data(), Cf::Default);
         ensure!(
-            EVERY_ENTRY,
+            APPLIES_EVERY_ENTRY,
             found == pairs(&[("d", "1"), ("e", "1")]),
             "the entries 6@7 and 7@7 put the keys d and e, and have no callbacks; the (index, term) of the waiting \
              command is {waiting:?}; the data is {found:?}"
@@ -198,25 +198,32 @@ pub(super) const OVERWRITTEN: Promise = Promise::new(
 /// Checks that an overwritten command fails, whichever kind of entry has replaced its own.
 pub(super) fn any_entry_reveals_stale_commands() -> Check {
     let replacements = [
-        ("an empty entry", Entry { index: 6, term: NOW, ..Entry::default() }),
-        ("a read", entry(6, NOW, &command(&[get("a")]))),
-        ("a put with another epoch", entry_of(6, &case(NOW, vec![put("a", "1")], Outcome::OtherEpoch))),
-        ("a put outside the region", entry(6, NOW, &command(&[put("z", "1")]))),
-        ("a malformed put", entry(6, NOW, &command(&[put("", "1")]))),
+        ("an empty entry", Entry { index: 6, term: CURRENT_TERM, ..Entry::default() }),
+        ("a read", entry(6, CURRENT_TERM, &command(&[get("a")]))),
+        (
+            "a put with another epoch",
+            entry_of(6, &case(CURRENT_TERM, vec![put("a", "1")], Outcome::OtherEpoch)),
+        ),
+        ("a put outside the region", entry(6, CURRENT_TERM, &command(&[put("z", "1")]))),
+        ("a malformed put", entry(6, CURRENT_TERM, &command(&[put("", "1")]))),
     ];
     for (name, replacement) in replacements {
-        let mut side = Applying::of(bounded_region())?;
-        let ask = side.add_pending_command(6, 6);
-        side.apply_entries(NOW, &[replacement]);
+        let mut fsm = Applying::of(bounded_region())?;
+        let ask = fsm.add_pending_command(6, 6);
+        fsm.apply_entries(CURRENT_TERM, &[replacement]);
         ensure!(
             OVERWRITTEN,
             is_retried(&ask),
             "{name} has replaced entry 6@6, whose client got {}",
             ask.describe()
         );
-        let told =
+        let reported =
             ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
-        advise!(TERM, told == NOW, "the peer is in term {NOW}, but its error carries term {told}");
+        advise!(
+            TERM,
+            reported == CURRENT_TERM,
+            "the peer is in term {CURRENT_TERM}, but its error carries term {reported}"
+        );
     }
     Ok(())
 }
@@ -224,7 +231,7 @@ pub(super) fn any_entry_reveals_stale_commands() -> Check {
 /// > A rejected command changes only the applied index, and does so on every replica.
 ///
 /// > All regions in the round share the batch, so a rejected command must not remove anything from it.
-const NEIGHBOURS: Promise = Promise::new(
+const REJECTION_IS_ISOLATED: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply, \
      kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "a command that is rejected when it is applied changes nothing, and does not affect the commands \
@@ -233,44 +240,54 @@ const NEIGHBOURS: Promise = Promise::new(
 );
 
 fn check_response(index: u64, case: &Case, ask: &Ask) -> Check {
-    let place = format!("{index}@{}", case.term);
+    let entry_id = format!("{index}@{}", case.term);
     let Some(Answer::Said(result, _)) = ask.answer() else {
-        return Err(FIELDS.broken(format!("the command of entry {place} got {}", ask.describe())));
+        return Err(CORRECT_RESULT.broken(format!("the command of entry {entry_id} got {}", ask.describe())));
     };
     let response = &result.response;
-    let told = response.header.as_ref().map_or(0, |header| header.current_term);
+    let reported_term = response.header.as_ref().map_or(0, |header| header.current_term);
     advise!(
         TERM,
-        (case.term..=NOW).contains(&told),
-        "entry {place} was applied by a peer in term {NOW}, but its response carries term {told}"
+        (case.term..=CURRENT_TERM).contains(&reported_term),
+        "entry {entry_id} was applied by a peer in term {CURRENT_TERM}, but its response carries term \
+         {reported_term}"
     );
     if matches!(case.outcome, Outcome::OtherEpoch | Outcome::Outside) {
         ensure!(
             REJECTED,
             is_retried(ask),
-            "entry {place} should be rejected; the client got {}",
+            "entry {entry_id} should be rejected; the client got {}",
             ask.describe()
         );
         return Ok(());
     }
-    ensure!(FIELDS, ask.succeeded(), "entry {place} should succeed; the client got {}", ask.describe());
-    let asked: Vec<CmdType> = case.requests.iter().map(Request::cmd_type).collect();
-    // `all_requests_are_carried_out` checks the responses to writes.
-    let is_write = !matches!(asked[0], CmdType::Get | CmdType::Snap);
-    let kinds: Vec<CmdType> = response.responses.iter().map(|one| one.cmd_type()).collect();
     ensure!(
-        FIELDS,
-        is_write || kinds == asked,
-        "the request types of entry {place} are {asked:?}, but the response types are {kinds:?}"
+        CORRECT_RESULT,
+        ask.succeeded(),
+        "entry {entry_id} should succeed; the client got {}",
+        ask.describe()
     );
-    let gets = response.responses.iter().filter_map(|one| one.get.as_ref());
+    let expected_kinds: Vec<CmdType> = case.requests.iter().map(Request::cmd_type).collect();
+    // `all_requests_are_carried_out` checks the responses to writes.
+    let is_write = !matches!(expected_kinds[0], CmdType::Get | CmdType::Snap);
+    let kinds: Vec<CmdType> = response.responses.iter().map(|item| item.cmd_type()).collect();
+    ensure!(
+        CORRECT_RESULT,
+        is_write || kinds == expected_kinds,
+        "the request types of entry {entry_id} are {expected_kinds:?}, but the response types are {kinds:?}"
+    );
+    let gets = response.responses.iter().filter_map(|item| item.get.as_ref());
     let found: Vec<String> = gets.map(|get| String::from_utf8_lossy(&get.value).into_owned()).collect();
     match case.outcome {
         Outcome::Done(values) => {
-            ensure!(FIELDS, found == values, "the gets of entry {place} find {found:?}, not {values:?}");
+            ensure!(
+                CORRECT_RESULT,
+                found == values,
+                "the gets of entry {entry_id} find {found:?}, not {values:?}"
+            );
             Ok(())
         }
-        Outcome::View(shown) => check_read_snapshot(index, case.term, result.snapshot.as_ref(), shown),
+        Outcome::View(expected) => check_read_snapshot(index, case.term, result.snapshot.as_ref(), expected),
         Outcome::OtherEpoch | Outcome::Outside => Ok(()),
     }
 }
@@ -279,11 +296,13 @@ fn check_read_snapshot(
     index: u64,
     term: u64,
     view: Option<&RegionSnapshot>,
-    shown: &[(&str, &str)],
+    expected: &[(&str, &str)],
 ) -> Check {
-    let place = format!("{index}@{term}");
+    let entry_id = format!("{index}@{term}");
     let Some(view) = view else {
-        return Err(VIEW.broken(format!("entry {place} requests a snapshot, but its response has none")));
+        return Err(
+            SNAPSHOT_READ.broken(format!("entry {entry_id} requests a snapshot, but its response has none"))
+        );
     };
     let found = view.snapshot.range(Cf::Default, std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
     let found: Vec<(String, String)> = found
@@ -294,19 +313,20 @@ fn check_read_snapshot(
             (String::from_utf8_lossy(&key).into_owned(), String::from_utf8_lossy(&value).into_owned())
         })
         .collect();
-    let same = found.iter().map(|(key, value)| (key.as_str(), value.as_str())).eq(shown.iter().copied());
-    ensure!(VIEW, same, "the snapshot of entry {place} holds {found:?}, not {shown:?}");
+    let is_same =
+        found.iter().map(|(key, value)| (key.as_str(), value.as_str())).eq(expected.iter().copied());
+    ensure!(SNAPSHOT_READ, is_same, "the snapshot of entry {entry_id} holds {found:?}, not {expected:?}");
     ensure!(
-        VIEW,
+        SNAPSHOT_READ,
         *view.region == bounded_region(),
-        "the snapshot of entry {place} has the wrong region: {}",
+        "the snapshot of entry {entry_id} has the wrong region: {}",
         describe_region(&view.region)
     );
     ensure!(
-        VIEW,
+        SNAPSHOT_READ,
         view.term == term,
-        "the snapshot of entry {place} carries term {} instead of the entry's term, so a write that depends \
-         on the snapshot would be accepted in that term",
+        "the snapshot of entry {entry_id} carries term {} instead of the entry's term, so a write that \
+         depends on the snapshot would be accepted in that term",
         view.term
     );
     Ok(())

@@ -23,7 +23,7 @@ use crate::unit::{Check, Convention, Promise, advise, ensure};
 use crate::witness::call;
 
 /// > The changes of an entry and the applied index that covers it are written to kvdb in one atomic batch.
-const TOGETHER: Promise = Promise::new(
+const INDEX_WITH_DATA: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind",
     "the data of an entry and the applied index that includes it are in one batch",
     "a power loss between two separate batches would cause entries to be applied twice, or never",
@@ -37,8 +37,8 @@ fn after_power_cuts(store: &Store) -> impl Iterator<Item = (String, u64, BTreeMa
         let mut disk = store.disks.kv.disk();
         disk.lose_power(keep);
         let image = disk.image();
-        let kept = format!("{keep} of {tail} batches");
-        (kept, apply_state(&image).applied_index, data(&image, Cf::Default))
+        let survived = format!("{keep} of {tail} batches");
+        (survived, apply_state(&image).applied_index, data(&image, Cf::Default))
     })
 }
 
@@ -57,14 +57,14 @@ pub fn data_and_applied_index_survive_together() -> Check {
             store.deliver_append(6, (commit, 6), &[], commit);
             store.run_until_idle()?;
         }
-        for (kept, applied, found) in after_power_cuts(&store) {
+        for (survived, applied, found) in after_power_cuts(&store) {
             let value = applied.to_string();
             let expected = if applied > INIT { pairs(&[("k", &value)]) } else { pairs(&[]) };
             ensure!(
-                TOGETHER,
+                INDEX_WITH_DATA,
                 found == expected,
-                "entries 6 to 11 each write their own index as the value; a power loss kept {kept}, and left \
-                 applied index {applied} with the data {found:?}, which do not match"
+                "entries 6 to 11 each write their own index as the value; a power loss kept {survived}, and \
+                 left applied index {applied} with the data {found:?}, which do not match"
             );
         }
     }
@@ -80,7 +80,7 @@ fn deleted_range_survives() -> Check {
         entry(8, 6, &command(&[put("j", "1"), delete_range_cf("", "k", "m")])),
         put_entry(9, 6, "n", "1"),
     ];
-    let held = [
+    let expected_sizes = [
         pairs(&[]),
         pairs(&[("k", "1")]),
         pairs(&[("k", "1"), ("l", "1")]),
@@ -91,12 +91,12 @@ fn deleted_range_survives() -> Check {
     store.run_until_idle()?;
     store.deliver_append(6, (9, 6), &[], 9);
     store.run_until_idle()?;
-    for (kept, applied, found) in after_power_cuts(&store) {
+    for (survived, applied, found) in after_power_cuts(&store) {
         ensure!(
-            TOGETHER,
-            held.get((applied - INIT) as usize) == Some(&found),
-            "entries 6, 7 and 9 put k, l and n, and 8 puts j and deletes k to m; a power loss kept {kept}, \
-             and left applied index {applied} with the data {found:?}, which do not match"
+            INDEX_WITH_DATA,
+            expected_sizes.get((applied - INIT) as usize) == Some(&found),
+            "entries 6, 7 and 9 put k, l and n, and 8 puts j and deletes k to m; a power loss kept \
+             {survived}, and left applied index {applied} with the data {found:?}, which do not match"
         );
     }
     Ok(())
@@ -105,32 +105,32 @@ fn deleted_range_survives() -> Check {
 /// Tests that data and applied index match after a power loss, for a command with many changes and for one
 /// with a long value.
 fn large_commands_survive() -> Check {
-    const LONG: usize = 1 << 20;
+    const LONG_VALUE_BYTES: usize = 1 << 20;
     let mut store = Setup::new(3).follower()?;
     store.disks.power.forget();
-    let many: Vec<Request> = (0..3_000).map(|n| put(&format!("k{n:04}"), "1")).collect();
+    let puts: Vec<Request> = (0..3_000).map(|n| put(&format!("k{n:04}"), "1")).collect();
     let log = [
         put_entry(6, 6, "k0000", "old"),
-        entry(7, 6, &command(&many)),
-        put_entry(8, 6, "k0000", &"v".repeat(LONG)),
+        entry(7, 6, &command(&puts)),
+        put_entry(8, 6, "k0000", &"v".repeat(LONG_VALUE_BYTES)),
     ];
     // The expected number of keys, and length of the first key's value, at each applied index.
-    let held = [(0, 0), (1, 3), (3_000, 1), (3_000, LONG)];
+    let expected_sizes = [(0, 0), (1, 3), (3_000, 1), (3_000, LONG_VALUE_BYTES)];
     store.deliver_append(6, (INIT, 5), &log, 8);
     store.run_until_idle()?;
-    for (kept, applied, found) in after_power_cuts(&store) {
+    for (survived, applied, found) in after_power_cuts(&store) {
         let found = (found.len(), found.get("k0000").map_or(0, String::len));
         ensure!(
-            TOGETHER,
-            held.get((applied - INIT) as usize) == Some(&found),
-            "entry 6 puts one key, entry 7 puts 3000 keys, and entry 8 puts {LONG} bytes to the first of \
-             those. A power loss kept {kept}, and the data does not match the applied index {applied}: the \
-             number of keys and the length of that value are {found:?}"
+            INDEX_WITH_DATA,
+            expected_sizes.get((applied - INIT) as usize) == Some(&found),
+            "entry 6 puts one key, entry 7 puts 3000 keys, and entry 8 puts {LONG_VALUE_BYTES} bytes to the \
+             first of those. A power loss kept {survived}, and the data does not match the applied index \
+             {applied}: the number of keys and the length of that value are {found:?}"
         );
     }
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
-        WRITTEN,
+        INDEX_ADVANCES,
         applied == 8,
         "entries 6 to 8 are committed, but the applied index on disk is {applied}"
     );
@@ -140,7 +140,7 @@ fn large_commands_survive() -> Check {
 /// > Executes one entry, and then advances the applied index to it
 ///
 /// > A new leader's empty entry changes no data.
-const WRITTEN: Promise = Promise::new(
+const INDEX_ADVANCES: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "the applied index on disk advances with every entry, including empty ones",
@@ -160,22 +160,22 @@ pub fn applied_index_moves_with_every_entry() -> Check {
         store.run_until_idle()?;
         let on_disk = apply_state(&store.data()).applied_index;
         ensure!(
-            WRITTEN,
+            INDEX_ADVANCES,
             on_disk == commit,
             "entry {commit} of the log {} is committed, but the applied index on disk is {on_disk}",
             ids(&log)
         );
         store.wake_peer()?;
-        let known = store.applied();
+        let reported = store.applied();
         ensure!(
-            WRITTEN,
-            known == commit,
-            "entry {commit} of the log {} is applied, but the peer's applied index is {known}",
+            INDEX_ADVANCES,
+            reported == commit,
+            "entry {commit} of the log {} is applied, but the peer's applied index is {reported}",
             ids(&log)
         );
     }
     let found = data(&store.data(), Cf::Default);
-    ensure!(WRITTEN, found == pairs(&[("a", "1"), ("b", "2")]), "the data is {found:?}");
+    ensure!(INDEX_ADVANCES, found == pairs(&[("a", "1"), ("b", "2")]), "the data is {found:?}");
     entries_without_callbacks_are_applied()
 }
 
@@ -183,7 +183,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
 /// > applied again.
 ///
 /// > Every peer applies each entry once, in log order, with the same result.
-const NOT_TWICE: Promise = Promise::new(
+const REAPPLIES_LOST: Promise = Promise::new(
     "2b-store.md#restart, 2b-store.md#invariants-to-keep-in-mind",
     "a restart reapplies exactly the entries whose changes kvdb lost",
     "a read would see an old state of the data, or miss acknowledged writes",
@@ -197,22 +197,26 @@ pub fn restart_applies_what_is_missing() -> Check {
         store.submit(command(&[put("k", &n.to_string())]));
         store.run_until_idle()?;
     }
-    let reborn = store.copy_after_power_loss(Tail::Kept, Tail::Kept)?;
+    let restarted = store.copy_after_power_loss(Tail::Kept, Tail::Kept)?;
     let writes = |disk_op: &DiskOp| match disk_op {
         DiskOp::Wrote(Db::Kv, batch) => {
             batch.ops().iter().any(|op| matches!(op, Op::Put { cf: Cf::Default, .. }))
         }
         _ => false,
     };
-    let again = reborn.disks.power.disk_ops().iter().filter(|disk_op| writes(disk_op)).count();
-    ensure!(NOT_TWICE, again == 0, "no write was lost, but the restart rewrote data in {again} batches");
+    let reapplied = restarted.disks.power.disk_ops().iter().filter(|disk_op| writes(disk_op)).count();
+    ensure!(
+        REAPPLIES_LOST,
+        reapplied == 0,
+        "no write was lost, but the restart rewrote data in {reapplied} batches"
+    );
     for kv in [Tail::Lost, Tail::First] {
-        let mut reborn = store.copy_after_power_loss(Tail::Kept, kv)?;
-        reborn.win_election()?;
-        reborn.run_until_idle()?;
-        let found = data(&reborn.data(), Cf::Default);
+        let mut restarted = store.copy_after_power_loss(Tail::Kept, kv)?;
+        restarted.win_election()?;
+        restarted.run_until_idle()?;
+        let found = data(&restarted.data(), Cf::Default);
         ensure!(
-            NOT_TWICE,
+            REAPPLIES_LOST,
             found == pairs(&[("k", "5")]),
             "five puts were acknowledged; the data is {found:?}"
         );
@@ -259,29 +263,29 @@ pub fn old_values_do_not_come_back() -> Check {
 /// Tests that a command whose entry was overwritten fails. The test deposes a leader before its three
 /// proposals are replicated, and overwrites their entries.
 pub fn overwritten_commands_are_stale() -> Check {
-    for theirs in 1..=4 {
+    for new_entries in 1..=4 {
         let mut store = Setup::new(3).start_as_leader()?;
         let (term, base) = (store.term(), store.last_index());
         let asks = [1, 2, 3].map(|n| store.submit(command(&[put("mine", &n.to_string())])));
         store.run_until_idle()?;
         let new: Vec<Entry> =
-            (0..theirs).map(|n| put_entry(base + 1 + n, term + 1, "theirs", &n.to_string())).collect();
-        store.deliver_append(term + 1, (base, term), &new, base + theirs);
+            (0..new_entries).map(|n| put_entry(base + 1 + n, term + 1, "theirs", &n.to_string())).collect();
+        store.deliver_append(term + 1, (base, term), &new, base + new_entries);
         store.run_until_idle()?;
         for (n, ask) in (1..=3).zip(&asks) {
             // `pending_commands_by_the_table` checks that a command fails before its own index is applied.
             ensure!(
                 OVERWRITTEN,
-                is_retried(ask) || (n > theirs && ask.answer().is_none()),
+                is_retried(ask) || (n > new_entries && ask.answer().is_none()),
                 "commands 1 to 3 of term {term} were overwritten by {} of term {}, which {} applied; command \
                  {n} should fail with StaleCommand, but got {}",
                 ids(&new),
                 term + 1,
-                if theirs == 1 { "is" } else { "are" },
+                if new_entries == 1 { "is" } else { "are" },
                 ask.describe()
             );
         }
-        let last = (theirs - 1).to_string();
+        let last = (new_entries - 1).to_string();
         let found = data(&store.data(), Cf::Default);
         ensure!(IN_ORDER, found == pairs(&[("theirs", &last)]), "the data is {found:?}");
     }
@@ -292,7 +296,7 @@ pub fn overwritten_commands_are_stale() -> Check {
 ///
 /// > A command succeeds only if the applied entry has both the index and the term with which the command was
 /// > proposed.
-const CARRIED: Promise = Promise::new(
+const SURVIVES_LEADER_CHANGE: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#invariants-to-keep-in-mind",
     "a command whose entry a later leader commits gets a successful response",
     "the client would repeat a write that has already taken effect",
@@ -304,25 +308,25 @@ pub fn command_survives_its_leader() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let (term, base) = (store.term(), store.last_index());
     let ask = store.submit(command(&[put("a", "1")]));
-    let lost = store.submit(command(&[put("a", "2")]));
+    let overwritten = store.submit(command(&[put("a", "2")]));
     store.run_until_idle()?;
     let new = [Entry { index: base + 2, term: term + 1, ..Entry::default() }];
     store.deliver_append(term + 1, (base + 1, term), &new, base + 2);
     store.run_until_idle()?;
     ensure!(
-        CARRIED,
+        SURVIVES_LEADER_CHANGE,
         ask.succeeded(),
         "the first command's entry was committed by the next leader; the client got {}",
         ask.describe()
     );
     ensure!(
         OVERWRITTEN,
-        !lost.succeeded(),
+        !overwritten.succeeded(),
         "the second command's entry was overwritten; its client got {}",
-        lost.describe()
+        overwritten.describe()
     );
     let found = data(&store.data(), Cf::Default);
-    ensure!(CARRIED, found == pairs(&[("a", "1")]), "the data is {found:?}");
+    ensure!(SURVIVES_LEADER_CHANGE, found == pairs(&[("a", "1")]), "the data is {found:?}");
     Ok(())
 }
 
@@ -330,7 +334,7 @@ pub fn command_survives_its_leader() -> Check {
 /// > proves to be overwritten.
 ///
 /// > Proposals that may still be applied stay in the queue.
-const PENDING: Promise = Promise::new(
+const RESOLVES_PENDING: Promise = Promise::new(
     "kv::raftstore::proposals::PendingProposals::resolve",
     "applying an entry resolves the pending command with the same index and term, marks as stale the \
      commands that can no longer be committed, and leaves the others pending",
@@ -340,8 +344,8 @@ const PENDING: Promise = Promise::new(
 /// Tests `PendingProposals::resolve` on a table of cases: given the index and term of an applied entry, it
 /// must find that entry's pending command and those that have become stale.
 pub fn pending_commands_by_the_table() -> Check {
-    type Place = (u64, u64);
-    type Case<'a> = (&'a [Place], Place, Option<usize>, &'a [usize]);
+    type EntryId = (u64, u64);
+    type Case<'a> = (&'a [EntryId], EntryId, Option<usize>, &'a [usize]);
     let cases: [Case<'_>; 11] = [
         (&[], (6, 6), None, &[]),
         (&[(6, 6)], (6, 6), Some(0), &[]),
@@ -359,30 +363,35 @@ pub fn pending_commands_by_the_table() -> Check {
         (&[(7, 6), (8, 6), (8, 8), (9, 8)], (8, 8), Some(2), &[0, 1]),
     ];
     for (waiting, (index, term), found, stale) in cases {
-        let [early, told_found, mut told_stale, left] = call(|| resolve_proposals(waiting, index, term));
+        let [premature, resolved, mut reported_stale, remaining] =
+            call(|| resolve_proposals(waiting, index, term));
         ensure!(
-            PENDING,
-            early.is_empty(),
+            RESOLVES_PENDING,
+            premature.is_empty(),
             "the commands with (index, term) {waiting:?} are pending, and entry {index}@{term} is applied; \
-             resolve() itself dropped the commands at the list positions {early:?}"
+             resolve() itself dropped the commands at the list positions {premature:?}"
         );
-        told_stale.sort_unstable();
-        let left = left.len();
+        reported_stale.sort_unstable();
+        let remaining = remaining.len();
         let name = format!(
             "the commands with (index, term) {waiting:?} are pending, and entry {index}@{term} is applied"
         );
         ensure!(
-            PENDING,
-            told_found == Vec::from_iter(found),
-            "{name}: the resolved command is at list position {told_found:?} instead of {found:?}"
+            RESOLVES_PENDING,
+            resolved == Vec::from_iter(found),
+            "{name}: the resolved command is at list position {resolved:?} instead of {found:?}"
         );
         ensure!(
-            PENDING,
-            told_stale == stale,
-            "{name}: the stale commands are at the list positions {told_stale:?} instead of {stale:?}"
+            RESOLVES_PENDING,
+            reported_stale == stale,
+            "{name}: the stale commands are at the list positions {reported_stale:?} instead of {stale:?}"
         );
         let expected = waiting.len() - stale.len() - usize::from(found.is_some());
-        ensure!(PENDING, left == expected, "{name}: {left} commands are still pending, not {expected}");
+        ensure!(
+            RESOLVES_PENDING,
+            remaining == expected,
+            "{name}: {remaining} commands are still pending, not {expected}"
+        );
     }
     super::queue::commands_can_be_taken_out()
 }
@@ -400,17 +409,17 @@ fn resolve_proposals(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usiz
     }
     let called = || calls.lock().map(|mut calls| std::mem::take(&mut *calls)).unwrap_or_default();
     let resolved = pending.resolve(index, term);
-    let early = called();
+    let premature = called();
     drop(resolved.found);
     let found = called();
     drop(resolved.stale);
     let stale = called();
     drop(pending);
-    [early, found, stale, called()]
+    [premature, found, stale, called()]
 }
 
 /// > The callbacks are called only after that batch has been written.
-const AFTER: Promise = Promise::new(
+const RESPONDS_AFTER_WRITE: Promise = Promise::new(
     "2b-store.md#apply",
     "a response is sent only after the command's batch is written, so the client can then read the data",
     "an acknowledged write would be missing for a reader, or after a crash",
@@ -423,10 +432,14 @@ pub fn answers_come_after_the_write() -> Check {
     store.replicate()?;
     for (n, ask) in asks {
         let Some(Answer::Said(_, image)) = ask.answer() else {
-            return Err(AFTER.broken(format!("the put of k{n} got {}", ask.describe())));
+            return Err(RESPONDS_AFTER_WRITE.broken(format!("the put of k{n} got {}", ask.describe())));
         };
-        let there = data(&image, Cf::Default).contains_key(&format!("k{n}"));
-        ensure!(AFTER, there, "the put of k{n} was acknowledged before it was written to the engine");
+        let is_written = data(&image, Cf::Default).contains_key(&format!("k{n}"));
+        ensure!(
+            RESPONDS_AFTER_WRITE,
+            is_written,
+            "the put of k{n} was acknowledged before it was written to the engine"
+        );
     }
     Ok(())
 }
@@ -473,7 +486,7 @@ pub fn refused_command_changes_nothing() -> Check {
 /// > The store stops (`ctx.store.fatal`) if the entry is not valid protobuf
 ///
 /// > An entry that cannot be decoded means that the log is corrupt, and the store stops.
-const NO_COMMAND: Promise = Promise::new(
+const UNDECODABLE_STOPS: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply, \
      kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "an entry that cannot be decoded as a command stops the store, and does not count as applied",
@@ -489,7 +502,7 @@ pub fn damaged_entry_stops_the_store() -> Check {
     store.run_until_idle()?;
     let (stopped, applied) = (store.why_it_stopped(), apply_state(&store.data()).applied_index);
     ensure!(
-        NO_COMMAND,
+        UNDECODABLE_STOPS,
         stopped.is_some() && applied < 7,
         "entry 7 cannot be decoded, so the store should stop without applying it; the applied index is \
          {applied}, and the store {}",
@@ -502,7 +515,7 @@ pub fn damaged_entry_stops_the_store() -> Check {
 /// > points.
 ///
 /// > Every peer applies each entry once, in log order, with the same result.
-const CHECKED_AGAIN: Promise = Promise::new(
+const EPOCH_RECHECKED: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind",
     "a write with another version never changes a key outside the region. The effect of a write with \
      another epoch matches its response, and is the same on a peer without a waiting client",
@@ -527,36 +540,36 @@ pub fn epoch_is_checked_again() -> Check {
         entry(index, 6, &request)
     };
     let log: Vec<Entry> = (6..).zip(puts).map(entry_of).collect();
-    let what = "the region has version 1, and ends at m. The puts of a, b and z carry the versions 9, 0 and \
-                0, that of c has another conf_ver, and that of d the current epoch";
+    let scenario = "the region has version 1, and ends at m. The puts of a, b and z carry the versions 9, 0 \
+                and 0, that of c has another conf_ver, and that of d the current epoch";
     let region = Region { end_key: text("m"), ..region(3) };
     let (mut leader, mut follower) = (Applying::of(region.clone())?, Applying::of(region)?);
     let asks: Vec<Ask> = log.iter().map(|entry| leader.add_pending_command(entry.index, 6)).collect();
     leader.apply_entries(6, &log);
     follower.apply_entries(6, &log);
-    let [found, replica] = [&leader, &follower].map(|side| data(&side.data(), Cf::Default));
+    let [found, replica] = [&leader, &follower].map(|fsm| data(&fsm.data(), Cf::Default));
     ensure!(
-        CHECKED_AGAIN,
+        EPOCH_RECHECKED,
         found.contains_key("d") && !found.contains_key("z"),
-        "{what}; the data is {found:?}"
+        "{scenario}; the data is {found:?}"
     );
     ensure!(
-        CHECKED_AGAIN,
+        EPOCH_RECHECKED,
         found == replica,
-        "{what}; the data is {found:?} with waiting clients, but {replica:?} without"
+        "{scenario}; the data is {found:?} with waiting clients, but {replica:?} without"
     );
     for ((key, ..), ask) in puts.iter().zip(&asks) {
         ensure!(
-            CHECKED_AGAIN,
+            EPOCH_RECHECKED,
             if found.contains_key(*key) { ask.succeeded() } else { is_retried(ask) },
-            "{what}; the data is {found:?}, but the put of {key} got {}",
+            "{scenario}; the data is {found:?}, but the put of {key} got {}",
             ask.describe()
         );
     }
     advise!(
         OTHER_VERSION,
         !found.contains_key("a") && !found.contains_key("b"),
-        "{what}; the data is {found:?}"
+        "{scenario}; the data is {found:?}"
     );
     Ok(())
 }

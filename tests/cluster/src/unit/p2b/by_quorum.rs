@@ -20,7 +20,7 @@ use crate::witness::call;
 ///
 /// > With read index, the leader confirms its leadership with a round of heartbeats, and then reads locally,
 /// > once it has applied everything that was committed when the read arrived.
-pub(super) const BY_INDEX: Promise = Promise::new(
+pub(super) const READ_INDEX_READS: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, 2b-store.md#read",
     "the reads that a Ready confirms are served; with `ReadMode::Index` or `ReadMode::Lease`, reads do \
      not go through the log",
@@ -31,7 +31,10 @@ pub(super) const BY_INDEX: Promise = Promise::new(
 /// Plays the follower with id 102. For each message in `sent` that is addressed to that follower, delivers a
 /// successful response to the leader on `store`.
 fn respond_as_peer_102(store: &Store, sent: &[Message]) {
-    sent.iter().filter(|sent| sent.to == TWO).filter_map(answer_of).for_each(|answer| store.deliver(answer));
+    sent.iter()
+        .filter(|sent| sent.to == TWO)
+        .filter_map(answer_of)
+        .for_each(|response| store.deliver(response));
 }
 
 /// Tests that with read index, a heartbeat quorum for one read does not also confirm a read that arrived
@@ -39,32 +42,32 @@ fn respond_as_peer_102(store: &Store, sent: &[Message]) {
 ///
 /// It runs twice. First, the leader receives the follower's two heartbeat responses separately. Then it
 /// receives both at once.
-pub(super) fn reads_are_confirmed_in_turn() -> Check {
-    for together in [false, true] {
+pub(super) fn reads_are_confirmed_in_order() -> Check {
+    for is_batched in [false, true] {
         let mut setup = Setup::new(3);
         setup.config.read_mode = ReadMode::Index;
         let mut store = setup.start_as_leader()?;
         let first = store.submit(command(&[get("a")]));
         store.run_until_idle()?;
-        let questions = store.take_messages();
+        let heartbeats = store.take_messages();
         store.run_ticks(1)?;
         let second = store.submit(command(&[get("a")]));
         store.run_until_idle()?;
-        respond_as_peer_102(&store, &questions);
-        if together {
+        respond_as_peer_102(&store, &heartbeats);
+        if is_batched {
             respond_as_peer_102(&store, &store.take_messages());
         } else {
             store.run_until_idle()?;
             ensure!(
-                BY_INDEX,
+                READ_INDEX_READS,
                 first.succeeded(),
                 "peer 102 has confirmed the read, but it got {}",
                 first.describe()
             );
-            let silent = second.answer().is_none();
+            let is_pending = second.answer().is_none();
             ensure!(
-                BY_INDEX,
-                silent,
+                READ_INDEX_READS,
+                is_pending,
                 "peer 102 has responded only to messages from before the second read, so that read should \
                  still wait, but it got {}",
                 second.describe()
@@ -73,7 +76,7 @@ pub(super) fn reads_are_confirmed_in_turn() -> Check {
         store.replicate_to(&[TWO])?;
         for (n, read) in [(1, first), (2, second)] {
             ensure!(
-                BY_INDEX,
+                READ_INDEX_READS,
                 read.succeeded(),
                 "peer 102 has responded to all messages; read {n} got {}",
                 read.describe()
@@ -97,16 +100,16 @@ pub(super) fn reads_wait_for_what_is_committed() -> Check {
     store.run_except(applies)?;
     respond_as_peer_102(&store, &store.take_messages());
     store.run_except(applies)?;
-    let silent = read.answer().is_none();
+    let is_pending = read.answer().is_none();
     ensure!(
-        BY_INDEX,
-        silent,
+        READ_INDEX_READS,
+        is_pending,
         "a put was committed before the read arrived, but is not applied yet; the read should wait, but got \
          {}",
         read.describe()
     );
     store.replicate()?;
-    ensure!(BY_INDEX, read.succeeded(), "the put is now applied; the read got {}", read.describe());
+    ensure!(READ_INDEX_READS, read.succeeded(), "the put is now applied; the read got {}", read.describe());
     Ok(())
 }
 
@@ -118,7 +121,7 @@ pub(super) fn reads_wait_for_what_is_committed() -> Check {
 ///
 /// > Does nothing if there is no lease, if the leader has not applied an entry of its own term yet, or if it
 /// > has proposed a split that is not applied yet.
-const BY_LEASE: Promise = Promise::new(
+const LEASE_READS: Promise = Promise::new(
     "2b-store.md#read, kv::raftstore::operation::ready::Peer::handle_raft_ready_append, \
      kv::raftstore::operation::ready::Peer::on_role_changed, \
      kv::raftstore::operation::read::Peer::renew_lease",
@@ -158,15 +161,15 @@ fn core_has_leases() -> bool {
         read_mode: raft::ReadMode::Lease,
         ..raft::Config::new(1)
     };
-    let Ok(mut alone) = raft::RawNode::new(&config, raft::MemStorage::new(&[1])) else { return false };
+    let Ok(mut node) = raft::RawNode::new(&config, raft::MemStorage::new(&[1])) else { return false };
     (0..4 * config.election_ticks).any(|_| {
-        alone.tick();
-        let ready = alone.ready();
-        alone.storage_mut().append(&ready.entries);
+        node.tick();
+        let ready = node.ready();
+        node.storage_mut().append(&ready.entries);
         let applied = ready.committed_entries.last().map(|entry| entry.index);
-        alone.advance(ready);
-        applied.into_iter().for_each(|index| alone.advance_apply(index));
-        alone.lease_age().is_some()
+        node.advance(ready);
+        applied.into_iter().for_each(|index| node.advance_apply(index));
+        node.lease_age().is_some()
     })
 }
 
@@ -180,28 +183,33 @@ pub(super) fn lease_is_shared() -> Check {
     let (term, applied) = (store.term(), store.last_index());
     let read = store.submit(command(&[get("a")]));
     store.replicate()?;
-    ensure!(BY_LEASE, read.succeeded(), "all followers have responded; the read got {}", read.describe());
+    ensure!(LEASE_READS, read.succeeded(), "all followers have responded; the read got {}", read.describe());
     if !call(core_has_leases) {
         return Ok(());
     }
     let read = try_local_read(&store, snap());
     let Some(Answer::Said(result, _)) = read.answer() else {
-        return Err(BY_LEASE.broken(format!(
+        return Err(LEASE_READS.broken(format!(
             "a quorum has just confirmed a read, so the lease should serve the next read; that read got {}",
             read.describe()
         )));
     };
     let seen = result.snapshot.map(|view| (view.term, view.applied_index));
     ensure!(
-        BY_LEASE,
+        LEASE_READS,
         seen == Some((term, applied)),
         "entry {applied} is applied in term {term}, but a lease read reports (term, applied index) {seen:?}"
     );
     store.deliver(msg::heartbeat(THREE, ME, term + 1, INIT));
     store.run_until_idle()?;
     let read = try_local_read(&store, get("a"));
-    let silent = read.answer().is_none();
-    ensure!(BY_LEASE, silent, "peer {THREE} is now the leader, but a lease read got {}", read.describe());
+    let is_pending = read.answer().is_none();
+    ensure!(
+        LEASE_READS,
+        is_pending,
+        "peer {THREE} is now the leader, but a lease read got {}",
+        read.describe()
+    );
     Ok(())
 }
 
@@ -211,11 +219,11 @@ pub(super) fn lease_is_shared() -> Check {
 pub(super) fn lease_is_not_shared_in_a_split() -> Check {
     let mut store = leader_with_leases()?;
     let last = store.last_index();
-    let asked = panics::catch(|| {
+    let result = panics::catch(|| {
         store.submit(split(&[("m", 8)], 3, false));
         store.run_until_idle()
     });
-    if asked.is_err() || store.last_index() == last {
+    if result.is_err() || store.last_index() == last {
         return Ok(());
     }
     store.submit(command(&[get("a")]));
@@ -225,10 +233,10 @@ pub(super) fn lease_is_not_shared_in_a_split() -> Check {
     respond_as_peer_102(&store, &sent);
     store.run_until_idle()?;
     let read = try_local_read(&store, get("z"));
-    let silent = read.answer().is_none();
+    let is_pending = read.answer().is_none();
     ensure!(
-        BY_LEASE,
-        silent,
+        LEASE_READS,
+        is_pending,
         "the region is being split, so the key z may soon have another leader, but a lease read got {}",
         read.describe()
     );
@@ -238,7 +246,7 @@ pub(super) fn lease_is_not_shared_in_a_split() -> Check {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn our_core_is_not_spared_the_test_of_leases() {
+    fn lease_test_is_not_skipped_for_the_reference_core() {
         assert!(super::core_has_leases());
     }
 }

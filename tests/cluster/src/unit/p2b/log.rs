@@ -12,7 +12,7 @@ use crate::unit::{Check, Convention, Promise, advise, ensure};
 /// > Your `append` writes each entry to raftdb, under a key made of the region id and the entry's index
 ///
 /// > Adds everything in `ready` that must be persisted to the round's writes.
-const WRITTEN: Promise = Promise::new(
+const ENTRIES_WRITTEN: Promise = Promise::new(
     "2b-store.md#log, kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "all entries of a Ready are written and can be read back, also after a restart",
     "acknowledged entries would be lost",
@@ -24,19 +24,19 @@ pub fn entries_are_written() -> Check {
     let mut fixture = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 6, 7]);
     fixture.save_ready(&ready(Some(hard(6, 0, 5)), all[..3].to_vec()))?;
-    fixture.check_log(&WRITTEN, &all[..3], "after entries 6, 7 and 8")?;
+    fixture.check_log(&ENTRIES_WRITTEN, &all[..3], "after entries 6, 7 and 8")?;
     fixture.save_ready(&ready(Some(hard(7, 0, 5)), all[3..].to_vec()))?;
-    fixture.check_log(&WRITTEN, &all, "after entry 9 as well")?;
+    fixture.check_log(&ENTRIES_WRITTEN, &all, "after entry 9 as well")?;
     let on_disk = log(&fixture.disks.raft.image());
     ensure!(
-        WRITTEN,
+        ENTRIES_WRITTEN,
         on_disk == all,
         "raftdb holds {}, not {}: {}",
         ids(&on_disk),
         ids(&all),
         compare_entries(&all, &on_disk)
     );
-    fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(&WRITTEN, &all, "after a power loss")
+    fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(&ENTRIES_WRITTEN, &all, "after a power loss")
 }
 
 /// > `ctx` describes a log that ends with the last new entry, in both index and term.
@@ -83,7 +83,7 @@ pub fn last_index_is_saved() -> Check {
 }
 
 /// > Once `writes` are on disk, raftdb holds the new entries, and no entry after them.
-const TAIL: Promise = Promise::new(
+const OLD_TAIL_DELETED: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "when new entries overwrite part of the log, all old entries after the last new entry are deleted from \
      disk",
@@ -110,7 +110,7 @@ pub fn old_tail_is_deleted() -> Check {
         let expected: Vec<Entry> = kept.chain(new.clone()).collect();
         let on_disk = log(&fixture.disks.raft.image());
         ensure!(
-            TAIL,
+            OLD_TAIL_DELETED,
             on_disk == expected,
             "the log was {}, then {} was appended; raftdb holds {}: {}",
             ids(&old),
@@ -118,9 +118,9 @@ pub fn old_tail_is_deleted() -> Check {
             ids(&on_disk),
             compare_entries(&expected, &on_disk)
         );
-        fixture.check_log(&SAME, &expected, "after the conflict")?;
+        fixture.check_log(&CACHE_MATCHES_DISK, &expected, "after the conflict")?;
         fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(
-            &TAIL,
+            &OLD_TAIL_DELETED,
             &expected,
             "after the conflict and a power loss",
         )?;
@@ -143,8 +143,8 @@ pub fn last_term_moves() -> Check {
     ensure!(LAST_TERM, term == 5, "a new region's log ends with 5@5; term(5) is {term}");
     for (index, term) in [(6, 6), (7, 8), (7, 9), (8, 9)] {
         fixture.save_ready(&ready(Some(hard(term, 0, 5)), entries(index, &[term])))?;
-        let told = fixture.term(index)?;
-        ensure!(LAST_TERM, told == term, "entry {index}@{term} was saved; term({index}) is {told}");
+        let actual = fixture.term(index)?;
+        ensure!(LAST_TERM, actual == term, "entry {index}@{term} was saved; term({index}) is {actual}");
     }
     Ok(())
 }
@@ -154,7 +154,7 @@ pub fn last_term_moves() -> Check {
 /// > The entries are consecutive, and replace the existing log from their first index on.
 ///
 /// > `ctx` describes a log that ends with the last new entry, in both index and term.
-const SAME: Promise = Promise::new(
+const CACHE_MATCHES_DISK: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "the entry cache and the last index in memory match the log on disk",
     "overwritten entries would be sent to followers or applied",
@@ -174,18 +174,20 @@ pub fn memory_agrees_with_the_disk() -> Check {
             expected.extend(round.clone());
             let term = round[0].term;
             fixture.save_ready(&ready(Some(hard(term, 0, 5)), round))?;
-            fixture.check_log(&SAME, &expected, "read back")?;
+            fixture.check_log(&CACHE_MATCHES_DISK, &expected, "read back")?;
         }
         for index in 6..=10 {
-            let one = fixture.storage.call(|storage| storage.entries(index, index + 1, u64::MAX));
-            let one = one.map_err(|error| SAME.broken(format!("entry {index} cannot be read: {error}")))?;
-            let right = one == expected[index as usize - 6..][..1];
+            let single = fixture.storage.call(|storage| storage.entries(index, index + 1, u64::MAX));
+            let single = single.map_err(|error| {
+                CACHE_MATCHES_DISK.broken(format!("entry {index} cannot be read: {error}"))
+            })?;
+            let is_correct = single == expected[index as usize - 6..][..1];
             ensure!(
-                SAME,
-                right,
+                CACHE_MATCHES_DISK,
+                is_correct,
                 "entry {index} is read as {}: {}",
-                ids(&one),
-                compare_entries(&expected[index as usize - 6..][..1], &one)
+                ids(&single),
+                compare_entries(&expected[index as usize - 6..][..1], &single)
             );
         }
     }
@@ -209,18 +211,18 @@ fn new_entries_are_read_from_memory() -> Check {
     all.iter().for_each(|entry| batch.delete(kv::engine::Cf::Raft, keys::raft_log_key(REGION, entry.index)));
     kv::engine::Engine::write(&*fixture.disks.raft, batch).expect("this test injects no power loss here");
     let read = fixture.storage.call(|storage| storage.entries(6, 9, u64::MAX));
-    let told = read.as_ref().map_or_else(ToString::to_string, |entries| ids(entries));
+    let actual = read.as_ref().map_or_else(ToString::to_string, |entries| ids(entries));
     advise!(
         FROM_MEMORY,
         read == Ok(all),
         "entries 6 to 8 were appended and then deleted from disk, so they should come from the cache; the \
-         read returned: {told}"
+         read returned: {actual}"
     );
     Ok(())
 }
 
 /// > Does nothing if `entries` is empty.
-const NOTHING: Promise = Promise::new(
+const LOG_UNCHANGED: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "a Ready without entries leaves the log unchanged",
     "a heartbeat would truncate the log",
@@ -232,14 +234,18 @@ pub fn no_entries_change_nothing() -> Check {
     let all = entries(6, &[6, 6]);
     fixture.save_ready(&ready(Some(hard(6, 0, 5)), all.clone()))?;
     fixture.save_ready(&ready(Some(hard(7, 0, 6)), Vec::new()))?;
-    fixture.check_log(&NOTHING, &all, "after a Ready with a hard state only")?;
+    fixture.check_log(&LOG_UNCHANGED, &all, "after a Ready with a hard state only")?;
     fixture.save_ready(&ready(None, Vec::new()))?;
-    fixture.check_log(&NOTHING, &all, "after an empty Ready")?;
-    fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(&NOTHING, &all, "after an empty Ready and a power loss")
+    fixture.check_log(&LOG_UNCHANGED, &all, "after an empty Ready")?;
+    fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(
+        &LOG_UNCHANGED,
+        &all,
+        "after an empty Ready and a power loss",
+    )
 }
 
 /// > Your `append` writes each entry to raftdb, under a key made of the region id and the entry's index
-const ITS_OWN: Promise = Promise::new(
+const USES_REGION_KEYS: Promise = Promise::new(
     "2b-store.md#log",
     "a peer writes its entries under the keys of its own region",
     "regions on one store would overwrite each other's logs",
@@ -249,10 +255,10 @@ const ITS_OWN: Promise = Promise::new(
 pub fn other_regions_are_left_alone() -> Check {
     use kv::raftstore::meta::{keys, states};
     let mut fixture = StorageFixture::new()?;
-    let theirs = put_entry(6, 6, "k", "theirs");
+    let other_entry = put_entry(6, 6, "k", "theirs");
     let mut batch = kv::engine::WriteBatch::new();
     for region in [6, 8, 101] {
-        batch.put(kv::engine::Cf::Raft, keys::raft_log_key(region, 6), states::encode_entry(&theirs));
+        batch.put(kv::engine::Cf::Raft, keys::raft_log_key(region, 6), states::encode_entry(&other_entry));
     }
     kv::engine::Engine::write(&*fixture.disks.raft, batch).expect("this test injects no power loss here");
     fixture.save_ready(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
@@ -261,13 +267,13 @@ pub fn other_regions_are_left_alone() -> Check {
     for region in [6, 8, 101] {
         let found: Vec<Entry> =
             (0..12).filter_map(|index| states::load_entry(&image, region, index).ok().flatten()).collect();
-        let untouched = found == std::slice::from_ref(&theirs);
+        let untouched = found == std::slice::from_ref(&other_entry);
         ensure!(
-            ITS_OWN,
+            USES_REGION_KEYS,
             untouched,
             "the log of region {region} was [6@6], and now is {}: {}",
             ids(&found),
-            compare_entries(&[theirs], &found)
+            compare_entries(&[other_entry], &found)
         );
     }
     Ok(())

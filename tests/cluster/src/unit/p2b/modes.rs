@@ -14,7 +14,7 @@ use crate::unit::{Check, Promise};
 /// > The command that waits for exactly this entry gets the result, once the batch is written
 ///
 /// > The read lease, the leader's timers and the rest of the store follow any change of leader or role.
-const SAME: Promise = Promise::new(
+const SAME_IN_EVERY_ROLE: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::operation::ready::Peer::handle_raft_ready_append",
     "a command has the same effect and the same response whatever the peer's role is, and however late the \
@@ -33,5 +33,5 @@ pub fn commands_apply_in_every_role() -> Check {
         &[Put(Default, &["c"]), Restart, Delete(Default, "b"), Restart, Get(Default, "c")],
     ];
     let region = Region { start_key: text("a"), end_key: text("y"), ..region(3) };
-    check_histories(&SAME, &region, &Mode::VOTERS, &histories)
+    check_histories(&SAME_IN_EVERY_ROLE, &region, &Mode::VOTERS, &histories)
 }

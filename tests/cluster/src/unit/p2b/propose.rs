@@ -28,15 +28,15 @@ pub fn follower_names_the_leader() -> Check {
         setup.config.raft_entry_bytes_max = 100;
         setup
     };
-    let named = |ask: &Ask| ask.error()?.not_leader?.leader.map(|peer| (peer.id, peer.store_id));
+    let leader_hint = |ask: &Ask| ask.error()?.not_leader?.leader.map(|peer| (peer.id, peer.store_id));
     let mut follower = setup().follower()?;
     let ask = check_rejected_at_once(&mut follower, &NOT_LEADER, command(&[put("a", "1")]))?;
     ensure!(
         NOT_LEADER,
-        named(&ask) == Some((TWO, 2)),
+        leader_hint(&ask) == Some((TWO, 2)),
         "peer {TWO} on store 2 is the leader; the client got {}, which names {:?}",
         ask.describe(),
-        named(&ask)
+        leader_hint(&ask)
     );
     advise_not_leader(&mut follower, "a follower")?;
 
@@ -44,10 +44,10 @@ pub fn follower_names_the_leader() -> Check {
     let ask = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[get("a")]))?;
     ensure!(
         NOT_LEADER,
-        is_retried(&ask) && named(&ask).is_none_or(|(id, _)| id == 0),
+        is_retried(&ask) && leader_hint(&ask).is_none_or(|(id, _)| id == 0),
         "there is no leader yet; the client got {}, which names {:?}",
         ask.describe(),
-        named(&ask)
+        leader_hint(&ask)
     );
     store.run_ticks(20)?;
     advise_not_leader(&mut store, "a peer that campaigns")
@@ -88,7 +88,7 @@ pub fn old_term_is_stale() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let term = store.term();
     let cases = [(1, false), (term - 2, false), (term, true), (0, true)];
-    for ((header_term, fine), request) in
+    for ((header_term, is_valid), request) in
         cases.into_iter().flat_map(|case| [(case, put("a", "1")), (case, get("a"))])
     {
         let mut request = command(&[request]);
@@ -98,14 +98,14 @@ pub fn old_term_is_stale() -> Check {
             "the leader is in term {term}, and the command's header has term {header_term}; the client got {}",
             ask.describe()
         );
-        ensure!(CURRENT_TERM, ask.succeeded() || (!fine && is_retried(&ask)), "{seen}");
-        advise!(STALE_TERM, fine || !is_proposed, "{seen}");
+        ensure!(CURRENT_TERM, ask.succeeded() || (!is_valid && is_retried(&ask)), "{seen}");
+        advise!(STALE_TERM, is_valid || !is_proposed, "{seen}");
     }
     Ok(())
 }
 
 /// > The keys are checked before the proposal too
-const KEY: Convention = Convention::new(
+const REJECTS_KEY: Convention = Convention::new(
     "2b-store.md#propose",
     "a command with any key outside its region is rejected before it is proposed",
     "every peer would have to persist the command, only to reject it when applying it",
@@ -114,7 +114,7 @@ const KEY: Convention = Convention::new(
 /// > `KeyNotInRegion` | The command reads or writes a key outside the region.
 ///
 /// > The command is atomic: if one of its changes is invalid, none of them is made.
-const OUTSIDE: Promise = Promise::new(
+const KEY_OUTSIDE_REGION: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command, 2b-store.md#write",
     "a command with any key outside its region changes nothing, and gets an error that the client retries",
     "the region would hold a key that clients look for in another region",
@@ -126,22 +126,27 @@ pub fn impossible_keys_are_refused() -> Check {
         let mut setup = Setup::new(3);
         (setup.region.start_key, setup.region.end_key) = (text("b"), text("m"));
         let mut store = setup.start_as_leader()?;
-        let what = format!("the region covers b..m, and the command has the key {key}");
+        let scenario = format!("the region covers b..m, and the command has the key {key}");
         for requests in [vec![put(key, "1")], vec![put("c", "1"), put(key, "1")]] {
             let (ask, is_proposed) = submit_and_commit(&mut store, command(&requests))?;
             let found = data(&store.data(), Cf::Default);
             ensure!(
-                OUTSIDE,
+                KEY_OUTSIDE_REGION,
                 is_retried(&ask) && found.is_empty(),
-                "{what}; the client got {}, and the data is {found:?}",
+                "{scenario}; the client got {}, and the data is {found:?}",
                 ask.describe()
             );
-            advise!(KEY, !is_proposed, "{what}, but it was appended to the log");
+            advise!(REJECTS_KEY, !is_proposed, "{scenario}, but it was appended to the log");
         }
         // The get is not committed, because executing it belongs to a later task.
         let (ask, is_proposed) = submit(&mut store, command(&[get(key)]))?;
-        ensure!(OUTSIDE, is_proposed || is_retried(&ask), "{what}; the client got {}", ask.describe());
-        advise!(KEY, !is_proposed, "{what}, but the get was appended to the log");
+        ensure!(
+            KEY_OUTSIDE_REGION,
+            is_proposed || is_retried(&ask),
+            "{scenario}; the client got {}",
+            ask.describe()
+        );
+        advise!(REJECTS_KEY, !is_proposed, "{scenario}, but the get was appended to the log");
     }
     Ok(())
 }
@@ -196,7 +201,7 @@ pub fn too_large_is_refused() -> Check {
 }
 
 /// > The entry contains the whole command, including its header
-const AS_IT_CAME: Promise = Promise::new(
+const COMMAND_UNCHANGED: Promise = Promise::new(
     "2b-store.md#propose",
     "the entry holds the unchanged command, including its header",
     "the command's epoch could not be checked when it is applied",
@@ -212,7 +217,7 @@ pub fn entry_holds_the_command() -> Check {
     let log = log(&store.disks.raft.image());
     let last = log.last().map(|entry| RaftCmdRequest::decode(&entry.data[..]));
     ensure!(
-        AS_IT_CAME,
+        COMMAND_UNCHANGED,
         last.as_ref().is_some_and(|last| last.as_ref() == Ok(&request)),
         "the log entry should hold the unchanged command, but holds {last:?}"
     );
@@ -225,7 +230,7 @@ pub fn entry_holds_the_command() -> Check {
 ///
 /// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
 /// > type for each.
-const ITS_OWN: Promise = Promise::new(
+const WAITS_FOR_ITS_ENTRY: Promise = Promise::new(
     "kv::raftstore::operation::propose::Peer::propose_normal, \
      kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::operation::write::Apply::exec_write",
@@ -242,7 +247,12 @@ pub fn each_command_waits_for_its_entry() -> Check {
     let mut store = setup.start_as_leader()?;
     let ask = store.submit(command(&[put("a", "0")]));
     store.replicate()?;
-    ensure!(ITS_OWN, ask.succeeded(), "a put was replicated to all peers; the client got {}", ask.describe());
+    ensure!(
+        WAITS_FOR_ITS_ENTRY,
+        ask.succeeded(),
+        "a put was replicated to all peers; the client got {}",
+        ask.describe()
+    );
     let asks: Vec<Ask> = (1..=4)
         .map(|n| {
             let value = n.to_string();
@@ -253,29 +263,33 @@ pub fn each_command_waits_for_its_entry() -> Check {
     store.replicate()?;
     for (n, ask) in (1..=4).zip(asks) {
         let responses = ask.response().unwrap_or_default().responses;
-        let values = Vec::from_iter(responses.into_iter().filter_map(|one| Some(one.get?.value)));
+        let values = Vec::from_iter(responses.into_iter().filter_map(|item| Some(item.get?.value)));
         ensure!(
-            ITS_OWN,
+            WAITS_FOR_ITS_ENTRY,
             ask.succeeded(),
             "four commands were proposed together; the client of command {n} got {}",
             ask.describe()
         );
         let gets = usize::from(n % 2 == 0);
-        ensure!(ITS_OWN, values.len() == gets, "command {n} has {gets} gets, but got the values {values:?}");
+        ensure!(
+            WAITS_FOR_ITS_ENTRY,
+            values.len() == gets,
+            "command {n} has {gets} gets, but got the values {values:?}"
+        );
     }
-    let many: Vec<Ask> = (0..500).map(|_| store.submit(command(&[put("a", "1")]))).collect();
+    let puts: Vec<Ask> = (0..500).map(|_| store.submit(command(&[put("a", "1")]))).collect();
     store.replicate()?;
-    let unlucky = many.iter().find(|ask| !ask.succeeded()).map(Ask::describe);
+    let failed = puts.iter().find(|ask| !ask.succeeded()).map(Ask::describe);
     ensure!(
-        ITS_OWN,
-        unlucky.is_none(),
-        "500 puts were proposed together; one of the clients got {unlucky:?}"
+        WAITS_FOR_ITS_ENTRY,
+        failed.is_none(),
+        "500 puts were proposed together; one of the clients got {failed:?}"
     );
     Ok(())
 }
 
 /// > A proposed command gets its result only after its entry has been committed and applied.
-const NOT_BEFORE: Promise = Promise::new(
+const WAITS_FOR_MAJORITY: Promise = Promise::new(
     "2b-store.md#propose",
     "a command gets no response before a majority holds its entry",
     "an acknowledged write would be lost if the leader failed",
@@ -290,19 +304,19 @@ pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
     let read = store.submit(command(&[get("a")]));
     store.run_until_idle()?;
     for (name, ask) in [("put", &write), ("get", &read)] {
-        let silent = ask.answer().is_none();
+        let is_pending = ask.answer().is_none();
         ensure!(
-            NOT_BEFORE,
-            silent,
+            WAITS_FOR_MAJORITY,
+            is_pending,
             "no follower has responded to the leader; the client's {name} got {}",
             ask.describe()
         );
     }
     store.replicate()?;
-    let both = write.succeeded() && read.succeeded();
+    let both_ok = write.succeeded() && read.succeeded();
     ensure!(
-        ITS_OWN,
-        both,
+        WAITS_FOR_ITS_ENTRY,
+        both_ok,
         "all followers have now responded; the put got {}, and the get {}",
         write.describe(),
         read.describe()

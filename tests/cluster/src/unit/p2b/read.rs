@@ -12,8 +12,10 @@ use crate::unit::{Check, Promise, ensure};
 /// Returns the values that a command's gets found.
 fn get_results(ask: &Ask) -> Vec<String> {
     let responses = ask.response().map_or_else(Vec::new, |response| response.responses);
-    let value = |one: &proto::raft_cmdpb::Response| {
-        one.get.as_ref().map_or("no value".to_owned(), |get| String::from_utf8_lossy(&get.value).into_owned())
+    let value = |item: &proto::raft_cmdpb::Response| {
+        item.get
+            .as_ref()
+            .map_or("no value".to_owned(), |get| String::from_utf8_lossy(&get.value).into_owned())
     };
     responses.iter().map(value).collect()
 }
@@ -33,7 +35,7 @@ fn value_in_snapshot(view: &RegionSnapshot, key: &str) -> Option<String> {
 }
 
 /// > They see the writes of all earlier entries, and of no later ones.
-const IN_TURN: Promise = Promise::new(
+const READS_IN_LOG_ORDER: Promise = Promise::new(
     "kv::raftstore::operation::read::Apply::exec_read",
     "a read sees exactly the writes of the entries before it, even if later entries are applied together \
      with it",
@@ -50,31 +52,35 @@ pub fn reads_take_their_turn() -> Check {
         .map(|n| {
             store.submit(command(&[put("a", &n.to_string()), put(&format!("k{n}"), "v")]));
             let gets = command(&[get("a"), get(&format!("k{n}")), get(&format!("k{}", n + 1))]);
-            let at_once = store.submit(gets);
+            let multi_get = store.submit(gets);
             let snap = store.submit(command(&[snap()]));
-            let again = store.submit(command(&[get("a")]));
-            [at_once, snap, again]
+            let single_get = store.submit(command(&[get("a")]));
+            [multi_get, snap, single_get]
         })
         .collect();
     store.replicate()?;
-    for (n, [at_once, snap, again]) in (1..=3).zip(&reads) {
+    for (n, [multi_get, snap, single_get]) in (1..=3).zip(&reads) {
         let value = n.to_string();
-        let seen = get_results(at_once);
+        let seen = get_results(multi_get);
         ensure!(
-            IN_TURN,
+            READS_IN_LOG_ORDER,
             seen == [value.as_str(), "v", ""],
             "after put {n} of 3, reading the keys a, k{n} and k{} returns {seen:?}; the client got {}",
             n + 1,
-            at_once.describe()
+            multi_get.describe()
         );
-        let view = expect_snapshot(snap, &IN_TURN)?;
+        let view = expect_snapshot(snap, &READS_IN_LOG_ORDER)?;
         let seen = (value_in_snapshot(&view, "a"), value_in_snapshot(&view, &format!("k{}", n + 1)));
-        ensure!(IN_TURN, seen == (Some(value.clone()), None), "a snapshot after put {n} of 3 shows {seen:?}");
         ensure!(
-            IN_TURN,
-            get_results(again) == [value.as_str()],
+            READS_IN_LOG_ORDER,
+            seen == (Some(value.clone()), None),
+            "a snapshot after put {n} of 3 shows {seen:?}"
+        );
+        ensure!(
+            READS_IN_LOG_ORDER,
+            get_results(single_get) == [value.as_str()],
             "a later read of a returns {:?}",
-            get_results(again)
+            get_results(single_get)
         );
     }
     Ok(())
@@ -83,7 +89,7 @@ pub fn reads_take_their_turn() -> Check {
 /// > Returns a response of the matching type for each read, and a snapshot of the data for a `Snap`.
 ///
 /// > A get reads the column family that it names, and yields an empty value if the key is missing.
-const BY_FAMILY: Promise = Promise::new(
+const READS_NAMED_CF: Promise = Promise::new(
     "kv::raftstore::operation::read::Apply::exec_read, kv::raftstore::operation::read::serve",
     "a get reads the column family that it names; a missing key yields an empty value, not an error",
     "clients would find locks where they look for values, or retry forever",
@@ -110,7 +116,7 @@ pub fn get_reads_its_family() -> Check {
     store.run_until_idle()?;
     let seen = get_results(&ask);
     ensure!(
-        BY_FAMILY,
+        READS_NAMED_CF,
         seen == ["d", "l", "", "w", ""],
         "gets of default/k, lock/k, write/k, write/w and default/w return {seen:?}; the client got {}",
         ask.describe()
@@ -123,7 +129,7 @@ pub fn get_reads_its_family() -> Check {
 /// > The region's applied index when the view was taken.
 ///
 /// > The region's key range and epoch at the moment when the engine snapshot for this read was taken.
-const VIEW: Promise = Promise::new(
+const SNAPSHOT_READ: Promise = Promise::new(
     "kv::raftstore::operation::read::Apply::exec_read, kv::raftstore::msg::RegionSnapshot",
     "a Snap returns the data, region and applied index as of its own log position, and later writes do not \
      change them",
@@ -137,19 +143,19 @@ pub fn snap_stands_still() -> Check {
     store.submit(command(&[put("a", "1")]));
     let ask = store.submit(command(&[snap()]));
     store.run_until_idle()?;
-    let own = store.last_index();
+    let read_index = store.last_index();
     store.submit(command(&[put("a", "2"), put("b", "2")]));
     store.run_until_idle()?;
-    let view = expect_snapshot(&ask, &VIEW)?;
+    let view = expect_snapshot(&ask, &SNAPSHOT_READ)?;
     let seen = (value_in_snapshot(&view, "a"), value_in_snapshot(&view, "b"));
     ensure!(
-        VIEW,
+        SNAPSHOT_READ,
         seen == (Some("1".to_owned()), None),
         "the key a was put before the Snap request, and a and b were put after it; the snapshot should show \
          only the first put, but shows {seen:?}"
     );
     ensure!(
-        VIEW,
+        SNAPSHOT_READ,
         *view.region == region(1),
         "the snapshot has the wrong region: {}",
         describe_region(&view.region)
@@ -157,9 +163,9 @@ pub fn snap_stands_still() -> Check {
     // The read's own entry changes no data, so the applied index may or may not include it.
     let applied = view.applied_index;
     ensure!(
-        VIEW,
-        applied == own || applied + 1 == own,
-        "the Snap request is entry {own}, but the snapshot reports the applied index {applied}"
+        SNAPSHOT_READ,
+        applied == read_index || applied + 1 == read_index,
+        "the Snap request is entry {read_index}, but the snapshot reports the applied index {applied}"
     );
     Ok(())
 }
@@ -168,7 +174,7 @@ pub fn snap_stands_still() -> Check {
 ///
 /// > A command succeeds only if the applied entry has both the index and the term with which the command was
 /// > proposed.
-const DEPOSED: Promise = Promise::new(
+const NO_DEPOSED_READ: Promise = Promise::new(
     "2b-store.md#propose, 2b-store.md#invariants-to-keep-in-mind",
     "a leader that does not yet know that it was deposed serves no read",
     "a client would read a value that an acknowledged write has replaced",
@@ -182,22 +188,22 @@ pub fn deposed_leader_answers_no_read() -> Check {
     store.replicate()?;
     let (term, base) = (store.term(), store.last_index());
     let reads = [store.submit(command(&[get("a")])), store.submit(command(&[snap()]))];
-    let silent = |store: &Store, when: &str| -> Check {
+    let check_pending = |store: &Store, when: &str| -> Check {
         for read in &reads {
-            let quiet = read.answer().is_none();
-            ensure!(DEPOSED, quiet, "{when}; the client's read got {}", read.describe());
+            let is_pending = read.answer().is_none();
+            ensure!(NO_DEPOSED_READ, is_pending, "{when}; the client's read got {}", read.describe());
         }
         store.has_not_lied()
     };
     store.run_until_idle()?;
-    silent(&store, "no follower has responded since the read arrived")?;
+    check_pending(&store, "no follower has responded since the read arrived")?;
     store.run_ticks(3)?;
-    silent(&store, "3 ticks passed, and no follower has responded since the read arrived")?;
+    check_pending(&store, "3 ticks passed, and no follower has responded since the read arrived")?;
     store.deliver_append(term + 1, (base, term), &[put_entry(base + 1, term + 1, "a", "new")], base + 1);
     store.run_until_idle()?;
     for read in reads {
         ensure!(
-            DEPOSED,
+            NO_DEPOSED_READ,
             !read.succeeded(),
             "another leader has committed a write in place of the read; the client's read got {}",
             read.describe()
@@ -209,7 +215,7 @@ pub fn deposed_leader_answers_no_read() -> Check {
 /// > On the other peers no callback waits for the read, so its entry changes no data.
 ///
 /// > Executes one entry, and then advances the applied index to it
-const FOLLOWERS: Promise = Promise::new(
+const READ_CHANGES_NOTHING: Promise = Promise::new(
     "2b-store.md#read, kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "applying a read entry changes nothing on a peer that has no pending command for it",
     "a follower would get stuck at the entry",
@@ -225,7 +231,7 @@ pub fn reads_of_others_are_passed_over() -> Check {
     store.run_until_idle()?;
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
-        FOLLOWERS,
+        READ_CHANGES_NOTHING,
         applied == 8,
         "a put, a get and a Snap request were committed, so the applied index should be 8, but is {applied}"
     );

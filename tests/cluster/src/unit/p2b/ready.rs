@@ -42,7 +42,7 @@ pub fn nothing_is_sent_before_it_is_durable() -> Check {
     voter.run_until_idle()?;
     let granted = voter.take_messages().iter().any(|sent| sent.to == THREE && sent.term == 9 && !sent.reject);
     ensure!(
-        BOTH,
+        SENDS_AND_APPLIES,
         granted,
         "peer {THREE} requested a vote in term 9 with an up-to-date log, but did not get it"
     );
@@ -63,7 +63,7 @@ fn send_follower_messages(store: &mut Store) -> Check {
 /// > A message is sent only after the state that it depends on is durable.
 ///
 /// > Adds everything in `ready` that must be persisted to the round's writes.
-const KEPT: Promise = Promise::new(
+const SENT_STATE_SURVIVES: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "a vote or acknowledgement that was sent survives a power loss at any later moment",
@@ -73,11 +73,11 @@ const KEPT: Promise = Promise::new(
 /// Tests that votes and acknowledged entries survive a power loss after any write or sync, with every
 /// combination of surviving unsynced writes.
 pub fn promises_survive_a_power_cut_anywhere() -> Check {
-    let mut whole = Setup::new(3).start_ready_to_vote()?;
-    whole.disks.power.forget();
-    send_follower_messages(&mut whole)?;
-    let calls = whole.disks.power.calls();
-    ensure!(KEPT, calls > 0, "the peer voted and accepted entries, but wrote nothing");
+    let mut baseline = Setup::new(3).start_ready_to_vote()?;
+    baseline.disks.power.forget();
+    send_follower_messages(&mut baseline)?;
+    let calls = baseline.disks.power.calls();
+    ensure!(SENT_STATE_SURVIVES, calls > 0, "the peer voted and accepted entries, but wrote nothing");
     for cut in 0..=calls {
         let mut store = Setup::new(3).start_ready_to_vote()?;
         store.disks.power.cut_after(cut);
@@ -86,8 +86,8 @@ pub fn promises_survive_a_power_cut_anywhere() -> Check {
         let sent = store.take_messages();
         for raft in Tail::ALL {
             for kv in Tail::ALL {
-                let reborn = store.copy_after_power_loss(raft, kv)?;
-                check_state_survived(&sent, &reborn)?;
+                let restarted = store.copy_after_power_loss(raft, kv)?;
+                check_state_survived(&sent, &restarted)?;
             }
         }
     }
@@ -95,28 +95,33 @@ pub fn promises_survive_a_power_cut_anywhere() -> Check {
 }
 
 /// Checks that a restarted store still has the term, vote and entries that its `sent` messages depended on.
-fn check_state_survived(sent: &[Message], reborn: &Store) -> Check {
-    let image = reborn.disks.raft.image();
+fn check_state_survived(sent: &[Message], restarted: &Store) -> Check {
+    let image = restarted.disks.raft.image();
     let (state, last) = (hard_state(&image), raft_state(&image).last_index);
     for message in sent.iter().filter(|message| !message.reject) {
-        let told = msg::describe(message);
+        let description = msg::describe(message);
         let term = state.term >= message.term;
-        ensure!(KEPT, term, "the peer sent {told}; after the power loss it is in term {}", state.term);
+        ensure!(
+            SENT_STATE_SURVIVES,
+            term,
+            "the peer sent {description}; after the power loss it is in term {}",
+            state.term
+        );
         match message.msg_type() {
             MessageType::MsgRequestVoteResponse => {
                 let voted = state.term > message.term || state.vote == message.to;
                 ensure!(
-                    KEPT,
+                    SENT_STATE_SURVIVES,
                     voted,
-                    "the peer sent {told}; after the power loss its vote is for peer {}",
+                    "the peer sent {description}; after the power loss its vote is for peer {}",
                     state.vote
                 );
             }
             MessageType::MsgAppendResponse => {
                 ensure!(
-                    KEPT,
+                    SENT_STATE_SURVIVES,
                     message.index <= last,
-                    "the peer sent {told}; after the power loss its log ends at index {last}"
+                    "the peer sent {description}; after the power loss its log ends at index {last}"
                 );
             }
             _ => {}
@@ -181,12 +186,12 @@ pub fn nothing_leaves_between_the_halves() -> Check {
     append.entries = entries(6, &[6, 6, 6]);
     peer.receive(append);
     let writes = peer.collect_ready();
-    let left = peer.take_output();
+    let output = peer.take_output();
     ensure!(
         DURABLE,
-        left.is_empty(),
+        output.is_empty(),
         "an append arrived; before anything was written, the peer {}",
-        left.join("; ")
+        output.join("; ")
     );
 
     // The saved entries may be returned as committed in this round or in a later one.
@@ -196,23 +201,29 @@ pub fn nothing_leaves_between_the_halves() -> Check {
 
         peer.finish_ready(writes);
     }
-    let left = peer.take_output();
-    let (sent, handed): (Vec<&String>, Vec<&String>) = left.iter().partition(|what| what.starts_with("sent"));
-    ensure!(BOTH, !sent.is_empty(), "an append was received and written, but the peer sent no response");
+    let output = peer.take_output();
+    let (sent, to_apply): (Vec<&String>, Vec<&String>) =
+        output.iter().partition(|line| line.starts_with("sent"));
     ensure!(
-        BOTH,
-        !handed.is_empty(),
+        SENDS_AND_APPLIES,
+        !sent.is_empty(),
+        "an append was received and written, but the peer sent no response"
+    );
+    ensure!(
+        SENDS_AND_APPLIES,
+        !to_apply.is_empty(),
         "entries 6 to 8 are written and committed, but the peer sent none to the apply FSM"
     );
-    let wrong = handed.iter().find(|what| !what.ends_with("term 7"));
-    advise!(TERM, wrong.is_none(), "the peer is in term 7, but {}", wrong.map_or("", |what| what));
-    let again = peer.collect_ready().raft.ops().len();
+    let wrong_term = to_apply.iter().find(|line| !line.ends_with("term 7"));
+    advise!(TERM, wrong_term.is_none(), "the peer is in term 7, but {}", wrong_term.map_or("", |line| line));
+    let repeated_ops = peer.collect_ready().raft.ops().len();
     ensure!(
         ADVANCED,
-        again < 3,
-        "entries 6 to 8 were persisted four rounds ago, but the next round has {again} more writes to raftdb"
+        repeated_ops < 3,
+        "entries 6 to 8 were persisted four rounds ago, but the next round has {repeated_ops} more writes to \
+         raftdb"
     );
-    lone_leader_waits_for_its_write()?;
+    single_voter_waits_for_its_write()?;
     peer_writes_nothing_to_kvdb()
 }
 
@@ -251,17 +262,17 @@ fn peer_writes_nothing_to_kvdb() -> Check {
 
 /// Checks that the only peer of a region, which commits an entry without any response, does not apply it
 /// before it is written.
-fn lone_leader_waits_for_its_write() -> Check {
+fn single_voter_waits_for_its_write() -> Check {
     let mut peer = Halves::of(1)?;
     peer.campaign();
     for _ in 0..4 {
         let writes = peer.collect_ready();
-        let left = peer.take_output();
+        let output = peer.take_output();
         ensure!(
             DURABLE,
-            left.is_empty(),
+            output.is_empty(),
             "before its writes were durable, the only peer {}",
-            left.join("; ")
+            output.join("; ")
         );
         peer.finish_ready(writes);
         peer.take_output();
@@ -271,7 +282,7 @@ fn lone_leader_waits_for_its_write() -> Check {
 }
 
 /// > Its remaining messages reach the transport, and its committed entries the apply FSM, each once.
-const BOTH: Promise = Promise::new(
+const SENDS_AND_APPLIES: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready",
     "the messages of a Ready are sent, and its committed entries are applied",
     "the leader would wait for a response that was created but never sent",
@@ -294,17 +305,17 @@ pub fn messages_and_committed_entries_go_together() -> Check {
     store.deliver_append(6, (6, 6), &[put_entry(7, 6, "b", "2")], 6);
     store.run_until_idle()?;
     let sent = store.take_messages();
-    let answered = sent.iter().any(|message| {
+    let responded = sent.iter().any(|message| {
         message.msg_type() == MessageType::MsgAppendResponse && !message.reject && message.index == 7
     });
     ensure!(
-        BOTH,
-        answered,
+        SENDS_AND_APPLIES,
+        responded,
         "an append carried entry 7 and committed entry 6; the follower sent {}",
         msg::describe_all(&sent)
     );
     let found = data(&store.data(), Cf::Default);
-    ensure!(BOTH, found == pairs(&[("a", "1")]), "entry 6 was committed; the data is {found:?}");
+    ensure!(SENDS_AND_APPLIES, found == pairs(&[("a", "1")]), "entry 6 was committed; the data is {found:?}");
     Ok(())
 }
 
@@ -313,7 +324,7 @@ pub fn messages_and_committed_entries_go_together() -> Check {
 /// > Also records the entries in `self.handed`
 ///
 /// > Work that Raft still has is done even if no further message or tick arrives.
-const ONCE: Promise = Promise::new(
+const APPLIED_ONCE: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::apply_committed, \
      kv::raftstore::operation::ready::Peer::post_raft_ready",
     "committed entries reach the apply FSM exactly once, in order, and without gaps",
@@ -333,21 +344,25 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
         let value = commit.to_string();
         let (found, applied) = (data(&store.data(), Cf::Default), apply_state(&store.data()).applied_index);
         ensure!(
-            ONCE,
+            APPLIED_ONCE,
             found == pairs(&[("k", &value)]) && applied == commit,
             "entries up to {commit} are committed, and each writes its own index as the value; the applied \
              index is {applied}, and the data is {found:?}"
         );
         store.wake_peer()?;
-        let known = store.applied();
-        ensure!(ONCE, known == commit, "entry {commit} is applied, but the peer's applied index is {known}");
+        let reported = store.applied();
+        ensure!(
+            APPLIED_ONCE,
+            reported == commit,
+            "entry {commit} is applied, but the peer's applied index is {reported}"
+        );
     }
     raft_waits_for_the_apply_fsm()
 }
 
 /// > Do not call `advance_apply` in `post_raft_ready`. The given code calls it when the apply FSM reports its
 /// > progress.
-const REPORTED: Promise = Promise::new(
+const WAITS_FOR_APPLY: Promise = Promise::new(
     "2b-store.md#ready",
     "Raft learns that an entry is applied only when the apply FSM reports it",
     "Raft would return committed entries without limit while the apply FSM lags, and accept a membership \
@@ -358,24 +373,24 @@ const REPORTED: Promise = Promise::new(
 /// follower, on a leader, and on the only peer of a region.
 fn raft_waits_for_the_apply_fsm() -> Check {
     let is_apply = |job: &Job| matches!(job, Job::Apply(_));
-    for (peers, leads) in [(3, false), (3, true), (1, true)] {
+    for (peers, is_leader) in [(3, false), (3, true), (1, true)] {
         let mut store =
-            if leads { Setup::new(peers).start_as_leader()? } else { Setup::new(peers).follower()? };
+            if is_leader { Setup::new(peers).start_as_leader()? } else { Setup::new(peers).follower()? };
         story::note("the apply FSM is paused".to_owned());
         for _ in 0..3 {
-            if leads {
+            if is_leader {
                 store.submit(command(&[put("a", "1")]));
             } else {
                 let last = store.last_index();
                 store.deliver_append(6, (last, last.min(6)), &entries(last + 1, &[6]), last + 1);
             }
             store.run_except(is_apply)?;
-            store.take_messages().iter().filter_map(answer_of).for_each(|answer| store.deliver(answer));
+            store.take_messages().iter().filter_map(answer_of).for_each(|response| store.deliver(response));
             store.run_except(is_apply)?;
             let reported = store.status().map_or(0, |status| status.raft.applied);
             let applied = apply_state(&store.data()).applied_index;
             ensure!(
-                REPORTED,
+                WAITS_FOR_APPLY,
                 reported <= applied,
                 "the apply FSM is paused at index {applied}, but Raft's applied index is {reported}"
             );
@@ -387,7 +402,7 @@ fn raft_waits_for_the_apply_fsm() -> Check {
 /// > Work that Raft still has is done even if no further message or tick arrives.
 ///
 /// > The command that waits for exactly this entry gets the result, once the batch is written
-const GOES_ON: Promise = Promise::new(
+const POLLED_AGAIN: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, \
      kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "a peer that has more to do after handling a Ready is polled again, without waiting for a message or a \
@@ -404,7 +419,7 @@ pub fn lone_peer_goes_on_by_itself() -> Check {
         let ask = store.submit(command(&[put("a", &n.to_string())]));
         store.run_until_idle()?;
         ensure!(
-            GOES_ON,
+            POLLED_AGAIN,
             ask.succeeded(),
             "a leader that is the only peer received a put, and no tick passed; the client got {}",
             ask.describe()
@@ -416,7 +431,7 @@ pub fn lone_peer_goes_on_by_itself() -> Check {
 /// > Its remaining messages reach the transport, and its committed entries the apply FSM, each once.
 ///
 /// > The command that waits for exactly this entry gets the result, once the batch is written
-const EVERYBODY: Promise = Promise::new(
+const HANDLES_ALL_WORK: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, \
      kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "a peer sends, commits and applies everything that is due in one poller iteration, in any combination",
@@ -429,8 +444,8 @@ pub fn a_round_may_commit_and_propose() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let first = store.submit(command(&[put("a", "1")]));
     store.run_until_idle()?;
-    let answers: Vec<Message> = store.take_messages().iter().filter_map(answer_of).collect();
-    answers.into_iter().for_each(|answer| store.deliver(answer));
+    let responses: Vec<Message> = store.take_messages().iter().filter_map(answer_of).collect();
+    responses.into_iter().for_each(|response| store.deliver(response));
     let second = store.submit(command(&[put("b", "2")]));
     store.replicate()?;
     for _ in 0..10 {
@@ -438,9 +453,9 @@ pub fn a_round_may_commit_and_propose() -> Check {
         store.run_ticks(1)?;
         store.replicate()?;
     }
-    ensure!(EVERYBODY, first.succeeded(), "the first put got {}", first.describe());
-    ensure!(EVERYBODY, second.succeeded(), "the second put got {}", second.describe());
+    ensure!(HANDLES_ALL_WORK, first.succeeded(), "the first put got {}", first.describe());
+    ensure!(HANDLES_ALL_WORK, second.succeeded(), "the second put got {}", second.describe());
     let found = data(&store.data(), Cf::Default);
-    ensure!(EVERYBODY, found == pairs(&[("a", "1"), ("b", "2")]), "the data is {found:?}");
+    ensure!(HANDLES_ALL_WORK, found == pairs(&[("a", "1"), ("b", "2")]), "the data is {found:?}");
     Ok(())
 }

@@ -34,7 +34,7 @@ enum Fault {
     Key,
 }
 
-const OF_THE_COMMAND: [Fault; 4] = [Fault::Store, Fault::Peer, Fault::Epoch, Fault::Key];
+const COMMAND_FAULTS: [Fault; 4] = [Fault::Store, Fault::Peer, Fault::Epoch, Fault::Key];
 
 /// Returns the configuration of a test store whose region covers the keys from `b` to `m`.
 fn bounded_region_setup() -> Setup {
@@ -46,10 +46,10 @@ fn bounded_region_setup() -> Setup {
 /// Builds a deliberately invalid command. `faults` lists the mistakes to put into it, such as a wrong store
 /// id.
 ///
-/// The command normally contains the request `good`. If `faults` includes `Fault::Key`, it contains
+/// The command normally contains the request `valid`. If `faults` includes `Fault::Key`, it contains
 /// `outside`, a request for a key outside the region.
-fn invalid_command(faults: &[Fault], (good, outside): (&Request, &Request)) -> RaftCmdRequest {
-    let mut command = command(&[if faults.contains(&Fault::Key) { outside.clone() } else { good.clone() }]);
+fn invalid_command(faults: &[Fault], (valid, outside): (&Request, &Request)) -> RaftCmdRequest {
+    let mut command = command(&[if faults.contains(&Fault::Key) { outside.clone() } else { valid.clone() }]);
     let header = command.header.get_or_insert_default();
     for fault in faults {
         match fault {
@@ -65,19 +65,19 @@ fn invalid_command(faults: &[Fault], (good, outside): (&Request, &Request)) -> R
 /// Builds the region error that the store must return for a command with the mistake `fault`, such as a wrong
 /// store id. The error's human-readable `message` field is left empty.
 fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
-    let mut told = errorpb::Error::default();
+    let mut error = errorpb::Error::default();
     match fault {
         Fault::Store => {
-            told.store_not_match = Some(errorpb::StoreNotMatch { request_store_id: 9, actual_store_id: 1 });
+            error.store_not_match = Some(errorpb::StoreNotMatch { request_store_id: 9, actual_store_id: 1 });
         }
         Fault::NoLeader => {
-            told.not_leader = Some(errorpb::NotLeader { region_id: REGION, leader: Some(region.peers[1]) });
+            error.not_leader = Some(errorpb::NotLeader { region_id: REGION, leader: Some(region.peers[1]) });
         }
         Fault::Peer | Fault::Epoch => {
-            told.epoch_not_match = Some(errorpb::EpochNotMatch { current_regions: vec![region.clone()] });
+            error.epoch_not_match = Some(errorpb::EpochNotMatch { current_regions: vec![region.clone()] });
         }
         Fault::Key => {
-            told.key_not_in_region = Some(errorpb::KeyNotInRegion {
+            error.key_not_in_region = Some(errorpb::KeyNotInRegion {
                 key: text(key),
                 region_id: REGION,
                 start_key: region.start_key.clone(),
@@ -85,11 +85,11 @@ fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
             });
         }
     }
-    told
+    error
 }
 
 /// > `StoreNotMatch` | The command is for another store.
-const STORE: Scoped = Promise::new(
+const REJECTS_STORE: Scoped = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "a command that is meant for another store is rejected before it is proposed, with an error that the \
      client retries",
@@ -98,7 +98,7 @@ const STORE: Scoped = Promise::new(
 .owned_by("2b::other_store_is_refused");
 
 /// > `EpochNotMatch` | The command is for another peer.
-const PEER: Scoped = Promise::new(
+const REJECTS_PEER: Scoped = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "a command that is meant for another peer is rejected before it is proposed, with an error that the \
      client retries",
@@ -109,7 +109,7 @@ const PEER: Scoped = Promise::new(
 /// > `EpochNotMatch` | The epoch differs from the region's in a part that the command depends on.
 ///
 /// > Each `EpochNotMatch` carries the current region.
-const EPOCH: Scoped = Promise::new(
+const REJECTS_EPOCH: Scoped = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "a command whose region version differs from the current one is rejected before it is proposed, with an \
      EpochNotMatch error that carries the current region",
@@ -128,7 +128,7 @@ const NOT_LEADER: Scoped = Promise::new(
 .needed();
 
 /// > Reads and writes depend on the range (`version`).
-const SAME_RANGE: Promise = Promise::new(
+const IGNORES_CONF_VER: Promise = Promise::new(
     "kv::raftstore::command::CommandBody::epoch_parts",
     "a write whose epoch differs only in its conf_ver is served",
     "after every membership change, the requests in flight would have to be retried",
@@ -150,7 +150,7 @@ pub fn other_epoch_is_refused() -> Check {
         let ask = store.submit(request);
         store.replicate()?;
         ensure!(
-            SAME_RANGE,
+            IGNORES_CONF_VER,
             ask.succeeded(),
             "a put with conf_ver {conf_ver} should succeed; the client got {}",
             ask.describe()
@@ -165,20 +165,20 @@ pub fn every_fault_is_refused() -> Check {
     check_single_faults()?;
     let (mut leader, mut follower) =
         (bounded_region_setup().start_as_leader()?, bounded_region_setup().follower()?);
-    for (good, outside, key) in &requests() {
-        for (n, first) in OF_THE_COMMAND.iter().enumerate() {
-            for second in &OF_THE_COMMAND[n..] {
+    for (valid, outside, key) in &requests() {
+        for (n, first) in COMMAND_FAULTS.iter().enumerate() {
+            for second in &COMMAND_FAULTS[n..] {
                 let mut faults = vec![*first, *second];
                 faults.dedup();
-                let (ask, _) = submit(&mut leader, invalid_command(&faults, (good, outside)))?;
+                let (ask, _) = submit(&mut leader, invalid_command(&faults, (valid, outside)))?;
                 advise_error(&ask, &faults, key);
                 faults.push(Fault::NoLeader);
                 let ask =
-                    check_rejection(&mut follower, NOT_LEADER, invalid_command(&faults, (good, outside)))?;
+                    check_rejection(&mut follower, NOT_LEADER, invalid_command(&faults, (valid, outside)))?;
                 advise_error(&ask, &faults, key);
             }
         }
-        check_rejection(&mut follower, NOT_LEADER, command(std::slice::from_ref(good)))?;
+        check_rejection(&mut follower, NOT_LEADER, command(std::slice::from_ref(valid)))?;
     }
     Ok(())
 }
@@ -196,17 +196,17 @@ fn requests() -> [(Request, Request, &'static str); 4] {
 /// Sends a leader each type of request with each single defect of the header.
 fn check_single_faults() -> Check {
     let mut leader = bounded_region_setup().start_as_leader()?;
-    for (good, outside, _) in &requests() {
-        check_rejection(&mut leader, STORE, invalid_command(&[Fault::Store], (good, outside)))?;
-        check_rejection(&mut leader, PEER, invalid_command(&[Fault::Peer], (good, outside)))?;
+    for (valid, outside, _) in &requests() {
+        check_rejection(&mut leader, REJECTS_STORE, invalid_command(&[Fault::Store], (valid, outside)))?;
+        check_rejection(&mut leader, REJECTS_PEER, invalid_command(&[Fault::Peer], (valid, outside)))?;
         for version in [0, 2] {
-            let mut request = command(std::slice::from_ref(good));
+            let mut request = command(std::slice::from_ref(valid));
             request.header.get_or_insert_default().region_epoch.get_or_insert_default().version = version;
-            let ask = check_rejection(&mut leader, EPOCH, request)?;
+            let ask = check_rejection(&mut leader, REJECTS_EPOCH, request)?;
             let regions =
                 ask.error().and_then(|error| error.epoch_not_match).unwrap_or_default().current_regions;
             ensure!(
-                EPOCH,
+                REJECTS_EPOCH,
                 regions == [bounded_region_setup().region],
                 "the region has version 1, and the command {version}; the client got {}, with the regions \
                  {regions:?}",
@@ -246,7 +246,7 @@ fn advise_error(ask: &Ask, faults: &[Fault], key: &str) {
 /// > If the command cannot be proposed, responds immediately with an error.
 ///
 /// > If Raft rejects the proposal, `Peer::proposal_refused` converts its error.
-const BY_RAFT: Promise = Promise::new(
+const DROPPED_PROPOSAL: Promise = Promise::new(
     "kv::raftstore::operation::propose::Peer::propose_normal",
     "a command whose proposal Raft drops immediately gets an error that the client retries",
     "the command's callback would wait for an entry that was never proposed, and the client would time out",
@@ -257,14 +257,14 @@ const BY_RAFT: Promise = Promise::new(
 /// failure message.
 fn check_not_dropped(store: &Store, last_before: u64, ask: &Ask, when: &str) -> Check<bool> {
     let proposed = store.last_index() > last_before;
-    let answered = is_retried(ask);
+    let is_rejected = is_retried(ask);
     ensure!(
-        BY_RAFT,
-        proposed || answered,
+        DROPPED_PROPOSAL,
+        proposed || is_rejected,
         "{when}; the log has not grown, and the client got {}",
         ask.describe()
     );
-    Ok(answered)
+    Ok(is_rejected)
 }
 
 /// Tests that a command whose proposal Raft drops gets an error response. The test proposes on a leader with
@@ -290,7 +290,7 @@ pub fn refused_by_raft_is_answered() -> Check {
     }
     store.replicate()?;
     ensure!(
-        NEIGHBOURS,
+        REJECTION_IS_ISOLATED,
         first.succeeded(),
         "the first command, which fits within the limit on uncommitted bytes, got {}",
         first.describe()
@@ -302,11 +302,11 @@ pub fn refused_by_raft_is_answered() -> Check {
 /// transfers.
 fn check_rejected_during_transfer() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
-    let asked = panics::catch(|| {
+    let result = panics::catch(|| {
         store.submit(transfer_leader(region(3).peers[1]));
         store.run_until_idle()
     });
-    if asked.is_err() {
+    if result.is_err() {
         return Ok(());
     }
     story::note(format!("a leader transfer to {TWO} is in progress"));
@@ -330,7 +330,7 @@ fn check_rejected_during_transfer() -> Check {
 /// > Rejecting one command must not affect the other commands that the poller handles in the same round.
 ///
 /// > A rejected command gets its error immediately.
-const NEIGHBOURS: Promise = Promise::new(
+const REJECTION_IS_ISOLATED: Promise = Promise::new(
     "2b-store.md#propose",
     "a rejected command does not affect the other commands that the peer handles together with it",
     "one client's mistake would cost other clients their writes or responses",
@@ -343,27 +343,37 @@ pub fn refused_commands_leave_the_others_alone() -> Check {
     setup.config.raft_entry_bytes_max = 5_000;
     let mut store = setup.start_as_leader()?;
     let requests = (&put("c", "1"), &put("z", "1"));
-    let mut bad = OF_THE_COMMAND.map(|fault| invalid_command(&[fault], requests)).to_vec();
+    let mut bad = COMMAND_FAULTS.map(|fault| invalid_command(&[fault], requests)).to_vec();
     bad.push(command(&[put("d", &"v".repeat(9_000))]));
-    let (mut good, mut invalid) = (Vec::new(), Vec::new());
+    let (mut valid, mut invalid) = (Vec::new(), Vec::new());
     for (n, bad) in bad.into_iter().enumerate() {
-        good.push(store.submit(command(&[put(&format!("k{n}"), "1")])));
+        valid.push(store.submit(command(&[put(&format!("k{n}"), "1")])));
         invalid.push(store.submit(bad));
     }
-    good.push(store.submit(command(&[put(&format!("k{}", good.len()), "1")])));
+    valid.push(store.submit(command(&[put(&format!("k{}", valid.len()), "1")])));
     store.replicate()?;
-    let what = "valid and invalid commands were sent together";
+    let scenario = "valid and invalid commands were sent together";
     // Other tests check that each invalid command is rejected.
     for (n, ask) in invalid.iter().enumerate() {
-        ensure!(NEIGHBOURS, ask.response().is_some(), "{what}; invalid command {n} got {}", ask.describe());
+        ensure!(
+            REJECTION_IS_ISOLATED,
+            ask.response().is_some(),
+            "{scenario}; invalid command {n} got {}",
+            ask.describe()
+        );
     }
     let found = data(&store.data(), Cf::Default);
-    for (n, ask) in good.iter().enumerate() {
-        ensure!(NEIGHBOURS, ask.succeeded(), "{what}; valid command {n} got {}", ask.describe());
+    for (n, ask) in valid.iter().enumerate() {
         ensure!(
-            NEIGHBOURS,
+            REJECTION_IS_ISOLATED,
+            ask.succeeded(),
+            "{scenario}; valid command {n} got {}",
+            ask.describe()
+        );
+        ensure!(
+            REJECTION_IS_ISOLATED,
             found.contains_key(&format!("k{n}")),
-            "{what}; valid command {n} put k{n}, but the keys are {:?}",
+            "{scenario}; valid command {n} put k{n}, but the keys are {:?}",
             found.keys()
         );
     }

@@ -15,7 +15,7 @@ use crate::unit::{Check, Promise, ensure, story};
 /// > peers.
 ///
 /// > Every acknowledged write is therefore recovered, however much unsynced data each database has lost.
-const SERVES: Promise = Promise::new(
+const RESUMES_SERVING: Promise = Promise::new(
     "2b-store.md#restart",
     "a restarted store has every acknowledged write, and resumes serving",
     "clients would lose acknowledged writes",
@@ -30,7 +30,12 @@ pub fn store_goes_on_after_a_restart() -> Check {
             let (key, value) = (format!("k{n}"), format!("{round}.{n}"));
             let ask = store.submit(command(&[put(&key, &value), delete_cf("", "gone"), put("gone", "1")]));
             store.run_until_idle()?;
-            ensure!(SERVES, ask.succeeded(), "in run {round} of the store, a put got {}", ask.describe());
+            ensure!(
+                RESUMES_SERVING,
+                ask.succeeded(),
+                "in run {round} of the store, a put got {}",
+                ask.describe()
+            );
             expected.insert(key, value);
             expected.insert("gone".to_owned(), "1".to_owned());
         }
@@ -38,13 +43,17 @@ pub fn store_goes_on_after_a_restart() -> Check {
         store.win_election()?;
         store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
-        ensure!(SERVES, found == expected, "after restart {round} the data is {found:?}, not {expected:?}");
+        ensure!(
+            RESUMES_SERVING,
+            found == expected,
+            "after restart {round} the data is {found:?}, not {expected:?}"
+        );
     }
     Ok(())
 }
 
 /// > Every acknowledged write is therefore recovered, however much unsynced data each database has lost.
-const LASTS: Promise = Promise::new(
+const WRITES_SURVIVE: Promise = Promise::new(
     "2b-store.md#restart",
     "acknowledged writes survive a power loss at any moment, whichever unsynced writes the two databases \
      lose",
@@ -65,10 +74,10 @@ fn submit_four_commands(store: &mut Store) -> Check<Vec<Ask>> {
 /// power after each of the resulting disk writes and fsyncs in turn. At each point, it tries every
 /// combination of unsynced writes that may survive.
 pub fn acknowledged_writes_survive_power_cuts() -> Check {
-    let mut whole = Setup::new(1).start_as_leader()?;
-    whole.disks.power.forget();
-    submit_four_commands(&mut whole)?;
-    let calls = whole.disks.power.calls();
+    let mut baseline = Setup::new(1).start_as_leader()?;
+    baseline.disks.power.forget();
+    submit_four_commands(&mut baseline)?;
+    let calls = baseline.disks.power.calls();
     for cut in 0..=calls {
         let mut store = Setup::new(1).start_as_leader()?;
         store.disks.power.forget();
@@ -79,13 +88,13 @@ pub fn acknowledged_writes_survive_power_cuts() -> Check {
         let acknowledged = count_responses_before_crash(&asks);
         for raft in Tail::ALL {
             for kv in Tail::ALL {
-                let mut reborn = store.copy_after_power_loss(raft, kv)?;
-                reborn.win_election()?;
-                reborn.run_until_idle()?;
-                let found = data(&reborn.data(), Cf::Default);
+                let mut restarted = store.copy_after_power_loss(raft, kv)?;
+                restarted.win_election()?;
+                restarted.run_until_idle()?;
+                let found = data(&restarted.data(), Cf::Default);
                 let last: usize = found.get("k").and_then(|value| value.parse().ok()).unwrap_or(0);
                 ensure!(
-                    LASTS,
+                    WRITES_SURVIVE,
                     last >= acknowledged
                         && (1..=4).all(|n| found.contains_key(&format!("k{n}")) == (n <= last)),
                     "{acknowledged} puts were acknowledged before the power loss (unsynced writes: raftdb \
@@ -103,7 +112,7 @@ fn count_responses_before_crash(asks: &[Ask]) -> usize {
 
 /// > If the applied index is behind the commit index, Raft returns the entries in between, and they are
 /// > applied again.
-const BEHIND: Promise = Promise::new(
+const REPLAYS_LOG: Promise = Promise::new(
     "2b-store.md#restart",
     "a follower that lost unsynced data reapplies it from its log as soon as a leader reports the commit \
      index",
@@ -126,7 +135,7 @@ pub fn follower_replays_its_log() -> Check {
         store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(
-            BEHIND,
+            REPLAYS_LOG,
             found == pairs(&[("k", "9@6")]),
             "entries 6 to 9 are committed; the data is {found:?}"
         );
@@ -185,15 +194,20 @@ pub fn failing_disk_silences_a_follower() -> Check {
         store.deliver(msg::vote(crate::unit::fixture::words::THREE, ME, 9, msg::at(20, 6)));
         store.run_until_idle()?;
         store.has_not_lied()?;
-        let off = store.disks.power.is_off();
+        let has_failed = store.disks.power.is_off();
         ensure!(
             FAIL_STOP,
-            off,
+            has_failed,
             "entries arrived, but raftdb was written fewer than {after} times, so the injected disk failure \
              never occurred"
         );
-        let said = store.sent_late();
-        ensure!(FAIL_STOP, said.is_empty(), "raftdb's disk failed; then the store sent {}", said.join("; "));
+        let late_messages = store.sent_late();
+        ensure!(
+            FAIL_STOP,
+            late_messages.is_empty(),
+            "raftdb's disk failed; then the store sent {}",
+            late_messages.join("; ")
+        );
     }
     Ok(())
 }

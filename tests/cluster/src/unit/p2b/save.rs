@@ -33,9 +33,9 @@ pub fn vote_is_saved() -> Check {
             found == state,
             "{state:?} was saved, but after a power loss the hard state is {found:?}"
         );
-        let told = fixture.storage.call(|storage| storage.initial_state().map(|state| state.hard_state));
-        let told = told.map_err(|error| HARD_STATE.broken(format!("initial_state() failed: {error}")))?;
-        ensure!(HARD_STATE, told == state, "{state:?} was saved, but initial_state() returns {told:?}");
+        let actual = fixture.storage.call(|storage| storage.initial_state().map(|state| state.hard_state));
+        let actual = actual.map_err(|error| HARD_STATE.broken(format!("initial_state() failed: {error}")))?;
+        ensure!(HARD_STATE, actual == state, "{state:?} was saved, but initial_state() returns {actual:?}");
     }
     Ok(())
 }
@@ -56,7 +56,7 @@ pub fn vote_of_a_new_peer_is_saved() -> Check {
 }
 
 /// > By convention it is written whenever it changes
-const COMMIT: Convention = Convention::new(
+const SAVES_COMMIT: Convention = Convention::new(
     "2b-store.md#save",
     "the hard state is written even if only the commit index changed",
     "a restarted peer would not know what is committed before a leader tells it again",
@@ -69,9 +69,9 @@ const COMMIT: Convention = Convention::new(
 pub fn commit_alone_is_saved() -> Check {
     let mut fixture = StorageFixture::new()?;
     fixture.save_ready(&ready(Some(hard(6, TWO, 5)), entries(6, &[6, 6])))?;
-    let mut news = ready(Some(hard(6, TWO, 7)), Vec::new());
-    news.must_sync = false;
-    fixture.save_ready(&news)?;
+    let mut update = ready(Some(hard(6, TWO, 7)), Vec::new());
+    update.must_sync = false;
+    fixture.save_ready(&update)?;
     let disk = fixture.reopen(Tail::Kept, Tail::Kept)?.disks.raft.image();
     let (found, last) = (hard_state(&disk), raft_state(&disk).last_index);
     ensure!(
@@ -81,7 +81,7 @@ pub fn commit_alone_is_saved() -> Check {
          index {last}"
     );
     advise!(
-        COMMIT,
+        SAVES_COMMIT,
         found == hard(6, TWO, 7),
         "commit index 7 was saved, but after a restart the hard state is {found:?}"
     );
@@ -89,7 +89,7 @@ pub fn commit_alone_is_saved() -> Check {
 }
 
 /// > Adds everything in `ready` that must be persisted to the round's writes.
-const BOTH: Promise = Promise::new(
+const ENTRIES_AND_STATE: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "a Ready with entries and a hard state saves both",
     "a new leader's first message changes both the log and the hard state, and one of the changes would be \
@@ -103,12 +103,12 @@ pub fn entries_and_hard_state_are_saved() -> Check {
     let all = entries(6, &[6, 6, 7, 7]);
     let state = hard(7, TWO, 8);
     fixture.save_ready(&ready(Some(state), all.clone()))?;
-    fixture.check_log(&BOTH, &all, "after entries and a hard state in one Ready")?;
+    fixture.check_log(&ENTRIES_AND_STATE, &all, "after entries and a hard state in one Ready")?;
     let reopened = fixture.reopen(Tail::Lost, Tail::Lost)?;
-    reopened.check_log(&BOTH, &all, "after a power loss")?;
+    reopened.check_log(&ENTRIES_AND_STATE, &all, "after a power loss")?;
     let found = hard_state(&reopened.disks.raft.image());
     ensure!(
-        BOTH,
+        ENTRIES_AND_STATE,
         found == state,
         "{state:?} was saved with 4 entries, but after a power loss the hard state is {found:?}"
     );
@@ -149,19 +149,19 @@ const SYNC: Promise = Promise::new(
 /// Checks that the peer storage asks for an fsync of raftdb (sets `sync_raft`) when it saves a `Ready` with a
 /// new hard state, new entries, or both.
 pub fn sync_is_asked_for() -> Check {
-    let readys = [
+    let updates = [
         ready(Some(hard(8, TWO, 5)), Vec::new()),
         ready(None, entries(6, &[5])),
         ready(Some(hard(8, 0, 5)), entries(6, &[8])),
     ];
-    for news in readys {
+    for update in updates {
         let mut fixture = StorageFixture::new()?;
-        let (_, writes) = fixture.collect_writes(&news)?;
-        let what = (ids(&news.entries), news.hard_state);
+        let (_, writes) = fixture.collect_writes(&update)?;
+        let contents = (ids(&update.entries), update.hard_state);
         ensure!(
             SYNC,
             writes.sync_raft,
-            "a Ready has must_sync set, with the entries and hard state {what:?}, but sync_raft is false"
+            "a Ready has must_sync set, with the entries and hard state {contents:?}, but sync_raft is false"
         );
     }
     let mut fixture = StorageFixture::new()?;
@@ -179,11 +179,11 @@ pub fn sync_is_asked_for() -> Check {
 /// peers save a `Ready`, and the last needs no sync.
 pub fn sync_is_never_taken_back() -> Check {
     let mut round = RoundWrites::default();
-    let (mut one, mut two, mut three) =
+    let (mut first, mut second, mut third) =
         (StorageFixture::new()?, StorageFixture::new()?, StorageFixture::new()?);
-    one.collects_into(&ready(None, entries(6, &[5])), &mut round)?;
-    two.collects_into(&ready(Some(hard(6, 0, 5)), Vec::new()), &mut round)?;
-    three.collects_into(&ready(None, Vec::new()), &mut round)?;
+    first.collects_into(&ready(None, entries(6, &[5])), &mut round)?;
+    second.collects_into(&ready(Some(hard(6, 0, 5)), Vec::new()), &mut round)?;
+    third.collects_into(&ready(None, Vec::new()), &mut round)?;
     ensure!(
         SYNC,
         round.sync_raft,
@@ -194,7 +194,7 @@ pub fn sync_is_never_taken_back() -> Check {
 
 /// > It adds them to two write batches, one for raftdb and one for kvdb. All peers in a poller's round share
 /// > these batches, so they may already hold the writes of other peers.
-const ROUND: Promise = Promise::new(
+const SHARES_BATCHES: Promise = Promise::new(
     "2b-store.md#save",
     "save_ready_state adds to the shared write batches, and keeps the writes that other peers have put there",
     "peers of one store would lose each other's votes",
@@ -224,11 +224,16 @@ pub fn writes_of_other_peers_stay() -> Check {
         |image: &crate::disk::Image| image.pairs(kv::engine::Cf::Raft).any(|(key, _)| &key[..] == b"theirs");
     let (raft, kv) = (fixture.disks.raft.image(), fixture.disks.kv.image());
     ensure!(
-        ROUND,
+        SHARES_BATCHES,
         found(&raft) && found(&kv),
         "the shared write batches contained another peer's writes, but they are gone after save_ready_state"
     );
-    ensure!(ROUND, ids(&log(&raft)) == "[6@6]", "entry 6@6 was saved; raftdb holds {}", ids(&log(&raft)));
+    ensure!(
+        SHARES_BATCHES,
+        ids(&log(&raft)) == "[6@6]",
+        "entry 6@6 was saved; raftdb holds {}",
+        ids(&log(&raft))
+    );
     Ok(())
 }
 

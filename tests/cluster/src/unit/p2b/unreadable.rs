@@ -13,7 +13,7 @@ use crate::unit::{Check, Promise, ensure, story};
 /// > or if the execution returns `Error::Engine`
 ///
 /// > Every peer applies each entry once, in log order, with the same result.
-const STOPS: Promise = Promise::new(
+const STOPS_STORE: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#invariants-to-keep-in-mind, \
      kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "an entry that fails because of the engine stops the store, and does not count as applied",
@@ -49,13 +49,13 @@ impl Engine for FailingScanEngine {
 
 /// Checks that a range deletion that cannot find its keys is not skipped like an invalid command.
 pub(super) fn engine_error_is_no_rejection() -> Check {
-    let mut side = Applying::with_kvdb(region(3), |kvdb| Arc::new(FailingScanEngine(kvdb)))?;
+    let mut fsm = Applying::with_kvdb(region(3), |kvdb| Arc::new(FailingScanEngine(kvdb)))?;
     story::note("every scan of kvdb fails; entry 6 puts the key b, and entry 7 deletes a..c".to_owned());
-    side.apply_entries(6, &[put_entry(6, 6, "b", "1")]);
-    side.apply_entries(6, &[entry(7, 6, &command(&[delete_range_cf("", "a", "c")]))]);
-    let image = side.data();
+    fsm.apply_entries(6, &[put_entry(6, 6, "b", "1")]);
+    fsm.apply_entries(6, &[entry(7, 6, &command(&[delete_range_cf("", "a", "c")]))]);
+    let image = fsm.data();
     // A solution may find the keys in an engine snapshot, which still works.
     let is_skipped = apply_state(&image).applied_index == 7 && !data(&image, Cf::Default).is_empty();
-    ensure!(STOPS, !is_skipped, "entry 7 could not delete the key b, but kvdb records it as applied");
+    ensure!(STOPS_STORE, !is_skipped, "entry 7 could not delete the key b, but kvdb records it as applied");
     Ok(())
 }

@@ -9,7 +9,7 @@ use kv::raftstore::system::Job;
 use raft::Role;
 use raft_tests::unit::msg;
 
-use super::by_quorum::{self, BY_INDEX};
+use super::by_quorum::{self, READ_INDEX_READS};
 use crate::unit::fixture::ask::{Answer, Ask};
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::store::{Setup, Store};
@@ -32,26 +32,26 @@ pub fn confirmed_reads_are_served() -> Check {
         let value = n.to_string();
         let write = store.submit(command(&[put("a", &value)]));
         store.replicate()?;
-        ensure!(BY_INDEX, write.succeeded(), "put {n} got {}", write.describe());
+        ensure!(READ_INDEX_READS, write.succeeded(), "put {n} got {}", write.describe());
         let reads = [store.submit(command(&[get("a")])), store.submit(command(&[snap()]))];
         store.run_until_idle()?;
-        let silent = reads.iter().all(|read| read.answer().is_none());
+        let are_pending = reads.iter().all(|read| read.answer().is_none());
         ensure!(
-            BY_INDEX,
-            silent,
+            READ_INDEX_READS,
+            are_pending,
             "no follower has responded since the reads arrived, but a read already got a response"
         );
         store.replicate()?;
         let found = reads[0].response().and_then(|response| response.responses.into_iter().next());
         let found = found.and_then(|response| response.get).map(|get| get.value);
         ensure!(
-            BY_INDEX,
+            READ_INDEX_READS,
             found.as_ref().is_some_and(|found| *found == value),
             "the key a is {value}, and all followers have responded; the read got {}",
             reads[0].describe()
         );
         let view = matches!(reads[1].answer(), Some(Answer::Said(result, _)) if result.snapshot.is_some());
-        ensure!(BY_INDEX, view, "all followers have responded; a Snap got {}", reads[1].describe());
+        ensure!(READ_INDEX_READS, view, "all followers have responded; a Snap got {}", reads[1].describe());
     }
     // The second read arrives while the first is being confirmed. Only one follower responds, and no tick
     // passes.
@@ -63,7 +63,7 @@ pub fn confirmed_reads_are_served() -> Check {
     for (n, read) in (1..).zip(reads) {
         let read = read?;
         ensure!(
-            BY_INDEX,
+            READ_INDEX_READS,
             read.succeeded(),
             "two of three peers have confirmed the reads; read {n} of 2 got {}",
             read.describe()
@@ -74,14 +74,14 @@ pub fn confirmed_reads_are_served() -> Check {
     store.run_until_idle()?;
     store.deliver_append(term + 1, (base, term), &[put_entry(base + 1, term + 1, "a", "new")], base + 1);
     store.run_until_idle()?;
-    let refused = read.response().is_some() && !read.succeeded();
+    let is_rejected = read.response().is_some() && !read.succeeded();
     ensure!(
-        BY_INDEX,
-        refused,
+        READ_INDEX_READS,
+        is_rejected,
         "another peer became leader after the read arrived; the client got {}",
         read.describe()
     );
-    by_quorum::reads_are_confirmed_in_turn()?;
+    by_quorum::reads_are_confirmed_in_order()?;
     by_quorum::reads_wait_for_what_is_committed()?;
     by_quorum::lease_is_shared()?;
     by_quorum::lease_is_not_shared_in_a_split()
@@ -90,7 +90,7 @@ pub fn confirmed_reads_are_served() -> Check {
 /// > The read lease, the leader's timers and the rest of the store follow any change of leader or role.
 ///
 /// > records the new leader in the store's shared metadata
-const ROLE: Promise = Promise::new(
+const REPORTS_LEADER: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::handle_raft_ready_append, \
      kv::raftstore::operation::ready::Peer::on_role_changed",
     "the store's metadata names a region's new leader as soon as a Ready reports it",
@@ -102,32 +102,37 @@ const ROLE: Promise = Promise::new(
 /// follower to leader to follower, and checks the store's metadata and events.
 pub fn new_leaders_are_known() -> Check {
     let mut store = Setup::new(3).follower()?;
-    let leads = |store: &Store| -> Option<u64> {
-        let known = store.call(|store| store.local_reader().writable_region(REGION, region(3).region_epoch));
-        match known {
+    let leader_of = |store: &Store| -> Option<u64> {
+        let writable =
+            store.call(|store| store.local_reader().writable_region(REGION, region(3).region_epoch));
+        match writable {
             Ok(Some(_)) => Some(ME),
             Ok(None) => None,
             Err(kv::raftstore::Error::NotLeader { leader, .. }) => Some(leader.map_or(0, |peer| peer.id)),
             Err(_) => None,
         }
     };
-    let told = leads(&store);
-    ensure!(ROLE, told == Some(TWO), "peer {TWO} is the leader, but the store's metadata names {told:?}");
+    let reported = leader_of(&store);
+    ensure!(
+        REPORTS_LEADER,
+        reported == Some(TWO),
+        "peer {TWO} is the leader, but the store's metadata names {reported:?}"
+    );
     store.win_election()?;
     store.replicate()?;
-    let told = leads(&store);
+    let reported = leader_of(&store);
     ensure!(
-        ROLE,
-        told == Some(ME),
-        "the store's own peer {ME} is the leader, but the store's metadata names {told:?}"
+        REPORTS_LEADER,
+        reported == Some(ME),
+        "the store's own peer {ME} is the leader, but the store's metadata names {reported:?}"
     );
     store.deliver(msg::heartbeat(THREE, ME, store.term() + 1, INIT));
     store.run_until_idle()?;
-    let told = leads(&store);
+    let reported = leader_of(&store);
     ensure!(
-        ROLE,
-        told == Some(THREE),
-        "peer {THREE} is the new leader, but the store's metadata names {told:?}"
+        REPORTS_LEADER,
+        reported == Some(THREE),
+        "peer {THREE} is the new leader, but the store's metadata names {reported:?}"
     );
     let term = store.term();
     let changed = |term, role, leader_id| StoreEvent::RoleChanged {
@@ -139,7 +144,11 @@ pub fn new_leaders_are_known() -> Check {
     };
     let events = store.events();
     for event in [changed(term - 1, Role::Leader, ME), changed(term, Role::Follower, THREE)] {
-        ensure!(ROLE, events.contains(&event), "the store did not report {event:?}; it reported {events:?}");
+        ensure!(
+            REPORTS_LEADER,
+            events.contains(&event),
+            "the store did not report {event:?}; it reported {events:?}"
+        );
     }
     store.deliver(msg::heartbeat(TWO, ME, term + 1, INIT));
     store.run_until_idle()?;
@@ -157,7 +166,7 @@ fn check_role_is_reported(store: &Store, when: &str) -> Check {
     });
     let actual = store.status().map(|status| (status.raft.role, status.raft.leader_id));
     ensure!(
-        ROLE,
+        REPORTS_LEADER,
         reported == actual,
         "{when}; Raft's role and leader are {actual:?}, but `on_role_changed` was last called with {reported:?}"
     );
@@ -168,7 +177,7 @@ fn check_role_is_reported(store: &Store, when: &str) -> Check {
 ///
 /// > If this peer is now the leader, starts its timers for log compaction, split checks and consistency
 /// > checks.
-const JOBS: Promise = Promise::new(
+const STARTS_JOBS: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::handle_raft_ready_append, \
      kv::raftstore::operation::ready::Peer::on_role_changed",
     "a new leader starts its periodic jobs: the split check and, if configured, the consistency check",
@@ -179,10 +188,10 @@ const JOBS: Promise = Promise::new(
 /// The jobs must also start in a one-peer region, whose peer wins its election at once, so that the store
 /// never sees it in the candidate role.
 fn leader_runs_periodic_jobs() -> Check {
-    for (peers, every, compares) in [(3, 0, false), (3, 1, true), (1, 1, true)] {
+    for (peers, interval, expects_check) in [(3, 0, false), (3, 1, true), (1, 1, true)] {
         let mut setup = Setup::new(peers);
         setup.config.split_check_ticks = 2;
-        setup.config.consistency_check_ticks = every;
+        setup.config.consistency_check_ticks = interval;
         let mut store = setup.start_as_leader()?;
         store.submit(command(&[put("a", &"v".repeat(1_000))]));
         store.replicate()?;
@@ -191,19 +200,19 @@ fn leader_runs_periodic_jobs() -> Check {
             store.run_ticks(1)?;
             store.replicate()?;
         }
-        let grown = store.last_index() > last;
+        let log_grew = store.last_index() > last;
         ensure!(
-            JOBS,
-            grown == compares,
-            "the consistency check should propose an entry every {every} ticks (0 means never); in 6 ticks, \
-             the last log index went from {last} to {}",
+            STARTS_JOBS,
+            log_grew == expects_check,
+            "the consistency check should propose an entry every {interval} ticks (0 means never); in 6 \
+             ticks, the last log index went from {last} to {}",
             store.last_index()
         );
         store.submit(command(&[put("b", "1")]));
         store.replicate()?;
         let bytes = store.status().map_or(0, |status| status.approximate_bytes);
         ensure!(
-            JOBS,
+            STARTS_JOBS,
             bytes >= 1_000,
             "the region holds 1000 bytes and the split check has had time to run, but the size estimate is \
              {bytes}"
@@ -217,7 +226,7 @@ fn leader_runs_periodic_jobs() -> Check {
 /// > `KeyNotInRegion` | The command reads or writes a key outside the region.
 ///
 /// > Every acknowledged write is therefore recovered, however much unsynced data each database has lost.
-const APART: Promise = Promise::new(
+const REGIONS_ISOLATED: Promise = Promise::new(
     "2b-store.md#apply, kv::raftstore::operation::check::Peer::pre_propose_raft_command, 2b-store.md#restart",
     "regions on one store share its write batches and databases, but a command's outcome in one region never \
      affects another",
@@ -232,44 +241,48 @@ pub fn regions_share_a_store() -> Check {
     setup.region.end_key = text("m");
     setup.beside = Some(region_beside());
     let mut store = setup.start_as_leader()?;
-    let beside = region_beside();
-    let mut good: Vec<Ask> = Vec::new();
+    let neighbour = region_beside();
+    let mut valid: Vec<Ask> = Vec::new();
     for n in 1..=4 {
         let value = n.to_string();
-        good.push(store.submit(command(&[put("a", &value), put(&format!("a{n}"), "v")])));
-        let wrong = [
+        valid.push(store.submit(command(&[put("a", &value), put(&format!("a{n}"), "v")])));
+        let invalid = [
             store.submit(command(&[put("a", "wrong"), put("x", "wrong")])),
-            store.submit(command_to(&beside, &[put("x", "wrong"), put("a", "wrong")])),
+            store.submit(command_to(&neighbour, &[put("x", "wrong"), put("a", "wrong")])),
         ];
-        good.push(store.submit(command_to(&beside, &[put("x", &value), put(&format!("x{n}"), "v")])));
+        valid.push(store.submit(command_to(&neighbour, &[put("x", &value), put(&format!("x{n}"), "v")])));
         store.run_until_idle()?;
-        for (what, ask) in [("m", &wrong[0]), ("beside", &wrong[1])] {
-            let refused = ask.response().is_some() && !ask.succeeded();
+        for (label, ask) in [("m", &invalid[0]), ("beside", &invalid[1])] {
+            let is_rejected = ask.response().is_some() && !ask.succeeded();
             ensure!(
-                APART,
-                refused,
-                "a command put a key that belongs to the store's other region (case {what}), so it should be \
-                 rejected; the client got {}",
+                REGIONS_ISOLATED,
+                is_rejected,
+                "a command put a key that belongs to the store's other region (case {label}), so it should \
+                 be rejected; the client got {}",
                 ask.describe()
             );
         }
     }
-    for ask in &good {
-        ensure!(APART, ask.succeeded(), "a put to the key's own region got {}", ask.describe());
+    for ask in &valid {
+        ensure!(REGIONS_ISOLATED, ask.succeeded(), "a put to the key's own region got {}", ask.describe());
     }
     let expected: BTreeMap<String, String> = (1..=4)
         .flat_map(|n| [(format!("a{n}"), "v".to_owned()), (format!("x{n}"), "v".to_owned())])
         .chain(["a", "x"].map(|key| (key.to_owned(), "4".to_owned())))
         .collect();
     let found = data(&store.data(), Cf::Default);
-    ensure!(APART, found == expected, "both regions put their keys four times; the data is {found:?}");
+    ensure!(
+        REGIONS_ISOLATED,
+        found == expected,
+        "both regions put their keys four times; the data is {found:?}"
+    );
     for kv in Tail::ALL {
-        let mut reborn = store.copy_after_power_loss(Tail::Lost, kv)?;
-        reborn.win_election()?;
-        reborn.run_ticks(30)?;
-        let found = data(&reborn.data(), Cf::Default);
+        let mut restarted = store.copy_after_power_loss(Tail::Lost, kv)?;
+        restarted.win_election()?;
+        restarted.run_ticks(30)?;
+        let found = data(&restarted.data(), Cf::Default);
         ensure!(
-            APART,
+            REGIONS_ISOLATED,
             found == expected,
             "after a power loss (unsynced writes of kvdb: {kv:?}), the data is {found:?}"
         );
@@ -278,7 +291,7 @@ pub fn regions_share_a_store() -> Check {
 }
 
 /// > A lagging follower is no reason to reject a command, because a majority is enough to commit it.
-const MAJORITY: Promise = Promise::new(
+const MAJORITY_SERVES: Promise = Promise::new(
     "2b-store.md#propose",
     "a majority that is connected serves its clients, however far one follower has fallen behind",
     "the failure of one store would stop all of them, which defeats replication",
@@ -292,7 +305,7 @@ pub fn majority_serves_while_a_follower_is_away() -> Check {
         let ask = store.submit(command(&[request]));
         store.replicate_to(&[TWO])?;
         ensure!(
-            MAJORITY,
+            MAJORITY_SERVES,
             ask.succeeded(),
             "two of three peers are healthy, and the third lacks {n} entries; the client got {}",
             ask.describe()
@@ -304,7 +317,7 @@ pub fn majority_serves_while_a_follower_is_away() -> Check {
 /// > Work that Raft still has is done even if no further message or tick arrives.
 ///
 /// > Also records the entries in `self.handed`
-const GOES_ON: Promise = Promise::new(
+const NEEDS_NO_TICK: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, \
      kv::raftstore::operation::ready::Peer::apply_committed",
     "committed entries are applied and acknowledged without waiting for a tick, however many arrive at once",
@@ -323,7 +336,7 @@ pub fn a_burst_is_applied_at_once() -> Check {
     store.run_until_idle()?;
     for (n, ask) in (1..).zip(&asks) {
         ensure!(
-            GOES_ON,
+            NEEDS_NO_TICK,
             ask.succeeded(),
             "12 puts of 400 KiB arrived at once, with a limit of 2 MiB of unapplied entries; put {n} got {}",
             ask.describe()
@@ -331,12 +344,12 @@ pub fn a_burst_is_applied_at_once() -> Check {
     }
     let asks: Vec<Ask> = (0..1_500).map(|n| store.submit(command(&[put(&n.to_string(), "1")]))).collect();
     store.run_until_idle()?;
-    let late = asks.iter().find(|ask| !ask.succeeded());
+    let failed = asks.iter().find(|ask| !ask.succeeded());
     ensure!(
-        GOES_ON,
-        late.is_none(),
+        NEEDS_NO_TICK,
+        failed.is_none(),
         "1500 short puts arrived at once; one of them got {}",
-        late.map_or(String::new(), Ask::describe)
+        failed.map_or(String::new(), Ask::describe)
     );
     // Raft returns the short entry alone, which is too small to trigger a report. Only the peer knows that
     // more is pending.
@@ -344,7 +357,7 @@ pub fn a_burst_is_applied_at_once() -> Check {
     let [_, long] = [1, 3 << 20].map(|bytes| store.submit(command(&[put("k", &"v".repeat(bytes))])));
     store.run_until_idle()?;
     ensure!(
-        GOES_ON,
+        NEEDS_NO_TICK,
         long.succeeded(),
         "a short put and a put of 3 MiB arrived together; the large one should succeed, but got {}",
         long.describe()
@@ -369,7 +382,7 @@ fn follower_applies_a_burst() -> Check {
     store.run_until_idle()?;
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
-        GOES_ON,
+        NEEDS_NO_TICK,
         applied == 13,
         "a follower received 7 committed entries of 400 KiB, with a limit of 2 MiB of unapplied entries; its \
          applied index should be 13, but is {applied}"
@@ -385,7 +398,7 @@ fn follower_applies_a_burst() -> Check {
     store.run_until_idle()?;
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
-        GOES_ON,
+        NEEDS_NO_TICK,
         applied == 15,
         "a follower received a short and a long committed entry; its applied index should be 15, but is {applied}"
     );
@@ -396,7 +409,7 @@ fn follower_applies_a_burst() -> Check {
 /// > type for each.
 ///
 /// > Once the FSM has written `apply_round_bytes_max`, its remaining messages wait until it is polled again
-const TURNS: Promise = Promise::new(
+const YIELDS_AT_LIMIT: Promise = Promise::new(
     "kv::raftstore::operation::write::Apply::exec_write, \
      kv::raftstore::fsm::handler::ApplyPoller::handle_normal",
     "a command's changes go into the shared batch, where they are counted; a region that reaches its byte \
@@ -422,7 +435,7 @@ pub fn a_region_takes_turns() -> Check {
     store.apply_round();
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
-        TURNS,
+        YIELDS_AT_LIMIT,
         (6..9).contains(&applied),
         "four committed batches of 2000 bytes are waiting, and a region's limit per iteration of the apply \
          poller is 1000 bytes, but one iteration applied up to index {applied}"
@@ -430,7 +443,7 @@ pub fn a_region_takes_turns() -> Check {
     store.run_until_idle()?;
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
-        TURNS,
+        YIELDS_AT_LIMIT,
         applied == 9,
         "after the store has become idle, the applied index should be 9, but is {applied}"
     );
@@ -442,7 +455,7 @@ pub fn a_region_takes_turns() -> Check {
 ///
 /// > A test fails only if they are several times higher than expected, or if the store keeps sending its
 /// > messages twice.
-const PROPORTION: Promise = Promise::new(
+const LINEAR_WORK: Promise = Promise::new(
     "2b-store.md#costs",
     "a store's work is proportional to its entries: for each entry it writes and syncs a few times, and \
      sends each message once",
@@ -450,25 +463,25 @@ const PROPORTION: Promise = Promise::new(
 );
 
 /// Checks that a store has not needed too many disk writes, syncs or messages for `entries` log entries. The
-/// limits are generous. `sent` is the number of messages that it sent, and `who` names its role in the
+/// limits are generous. `sent` is the number of messages that it sent, and `role` names its role in the
 /// failure message.
-fn check_io_cost(store: &Store, entries: usize, sent: usize, who: &str) -> Check {
-    let mut done: BTreeMap<&str, usize> = BTreeMap::new();
+fn check_io_cost(store: &Store, entries: usize, sent: usize, role: &str) -> Check {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for disk_op in store.disks.power.disk_ops() {
-        let what = match disk_op {
+        let kind = match disk_op {
             DiskOp::Wrote(Db::Raft, batch) => {
-                *done.entry("bytes in raftdb").or_default() += batch.bytes();
+                *counts.entry("bytes in raftdb").or_default() += batch.bytes();
                 "writes of raftdb"
             }
             DiskOp::Wrote(Db::Kv, _) => "writes of kvdb",
             DiskOp::Synced(Db::Raft) => "syncs of raftdb",
             DiskOp::Synced(Db::Kv) => "syncs of kvdb",
         };
-        *done.entry(what).or_default() += 1;
+        *counts.entry(kind).or_default() += 1;
     }
-    done.insert("messages", sent);
+    counts.insert("messages", sent);
     // The limits per entry, several times what the reference needs.
-    let most = [
+    let limits = [
         ("bytes in raftdb", 1_000),
         ("writes of raftdb", 6),
         ("writes of kvdb", 4),
@@ -476,13 +489,13 @@ fn check_io_cost(store: &Store, entries: usize, sent: usize, who: &str) -> Check
         ("syncs of kvdb", 2),
         ("messages", 20),
     ];
-    for (what, most) in most {
-        let count = done.get(what).copied().unwrap_or(0);
+    for (kind, limit) in limits {
+        let count = counts.get(kind).copied().unwrap_or(0);
         ensure!(
-            PROPORTION,
-            count <= most * entries,
-            "a {who} needed {count} {what} for {entries} entries, which is too many; all its counts are \
-             {done:?}"
+            LINEAR_WORK,
+            count <= limit * entries,
+            "a {role} needed {count} {kind} for {entries} entries, which is too many; all its counts are \
+             {counts:?}"
         );
     }
     Ok(())
@@ -512,7 +525,7 @@ pub fn work_is_in_proportion() -> Check {
         repeated += usize::from((1..responses.len()).any(|n| responses[..n].contains(&responses[n])));
     }
     ensure!(
-        PROPORTION,
+        LINEAR_WORK,
         2 * repeated < ENTRIES,
         "{ENTRIES} appends arrived one by one, and the follower sent the same response twice to {repeated} \
          of them"

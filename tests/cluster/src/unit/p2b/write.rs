@@ -12,7 +12,7 @@ use crate::unit::{Check, Fail, Promise, ensure};
 
 /// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
 /// > type for each.
-const TYPES: Scoped = Promise::new(
+const RESPONSE_TYPES: Scoped = Promise::new(
     "kv::raftstore::operation::write::Apply::exec_write",
     "a write command gets one response of the matching type for each of its requests, in order",
     "a caller could not match the responses to its requests",
@@ -29,9 +29,13 @@ fn execute_and_check(store: &mut Store, promise: &Promise, requests: &[Request])
         return Err(promise.broken(format!("the client got {}", ask.describe())));
     };
     ensure!(promise, error_of(&response).is_none(), "the client got {}", describe(&response));
-    let asked: Vec<CmdType> = requests.iter().map(Request::cmd_type).collect();
-    let told: Vec<CmdType> = response.responses.iter().map(|one| one.cmd_type()).collect();
-    ensure!(TYPES, asked == told, "the request types were {asked:?}, but the response types are {told:?}");
+    let expected: Vec<CmdType> = requests.iter().map(Request::cmd_type).collect();
+    let actual: Vec<CmdType> = response.responses.iter().map(|item| item.cmd_type()).collect();
+    ensure!(
+        RESPONSE_TYPES,
+        expected == actual,
+        "the request types were {expected:?}, but the response types are {actual:?}"
+    );
     Ok(())
 }
 
@@ -111,7 +115,7 @@ pub fn delete_goes_to_its_family() -> Check {
 
 /// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
 /// > type for each.
-const ALL: Promise = Promise::new(
+const EXECUTES_ALL: Promise = Promise::new(
     "kv::raftstore::operation::write::Apply::exec_write",
     "all requests of a command are executed in order",
     "only a part of a client's batch would take effect",
@@ -120,27 +124,27 @@ const ALL: Promise = Promise::new(
 /// Tests that all requests of a command are executed in order, using puts and deletes of the same keys.
 pub fn all_requests_are_carried_out() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
-    execute_and_check(&mut store, &ALL, &[put("a", "1"), put("b", "1"), put("c", "1")])?;
+    execute_and_check(&mut store, &EXECUTES_ALL, &[put("a", "1"), put("b", "1"), put("c", "1")])?;
     check_data(
         &store,
-        &ALL,
+        &EXECUTES_ALL,
         Cf::Default,
         &[("a", "1"), ("b", "1"), ("c", "1")],
         "one command put a, b and c",
     )?;
     let mixed =
         [put("a", "2"), delete_cf("", "b"), put("c", "2"), put("c", "3"), delete_cf("", "a"), put("d", "1")];
-    execute_and_check(&mut store, &ALL, &mixed)?;
+    execute_and_check(&mut store, &EXECUTES_ALL, &mixed)?;
     let after = "then put a, delete b, put c, put c to 3, delete a, put d";
-    check_data(&store, &ALL, Cf::Default, &[("c", "3"), ("d", "1")], after)?;
-    execute_and_check(&mut store, &ALL, &[delete_range_cf("", "x", "y"), put("e", "1")])
+    check_data(&store, &EXECUTES_ALL, Cf::Default, &[("c", "3"), ("d", "1")], after)?;
+    execute_and_check(&mut store, &EXECUTES_ALL, &[delete_range_cf("", "x", "y"), put("e", "1")])
 }
 
 /// > Removes all keys of `start..end`.
 ///
 /// > A range deletion also removes the keys that earlier commands and earlier writes of this command have
 /// > put.
-const RANGE: Promise = Promise::new(
+const DELETES_RANGE: Promise = Promise::new(
     "kv::modify::Modify, kv::raftstore::operation::write::Apply::exec_write",
     "a range deletion removes the keys from its start (inclusive) to its end (exclusive), including keys \
      that were put just before it",
@@ -151,19 +155,31 @@ const RANGE: Promise = Promise::new(
 /// command.
 pub fn delete_range_deletes_the_range() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
-    execute_and_check(&mut store, &RANGE, &[put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1")])?;
-    execute_and_check(&mut store, &RANGE, &[put_cf("lock", "b", "1")])?;
+    execute_and_check(
+        &mut store,
+        &DELETES_RANGE,
+        &[put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1")],
+    )?;
+    execute_and_check(&mut store, &DELETES_RANGE, &[put_cf("lock", "b", "1")])?;
     let ask = store.submit(command(&[put("bb", "1")]));
-    execute_and_check(&mut store, &RANGE, &[put("bbb", "1"), delete_range_cf("", "b", "d"), put("cc", "1")])?;
-    ensure!(RANGE, ask.succeeded(), "the put of bb got {}", ask.describe());
+    execute_and_check(
+        &mut store,
+        &DELETES_RANGE,
+        &[put("bbb", "1"), delete_range_cf("", "b", "d"), put("cc", "1")],
+    )?;
+    ensure!(DELETES_RANGE, ask.succeeded(), "the put of bb got {}", ask.describe());
     let after = "a, b, bb, bbb, c and d were put, then b..d deleted, then cc put";
-    check_data(&store, &RANGE, Cf::Default, &[("a", "1"), ("cc", "1"), ("d", "1")], after)?;
-    check_data(&store, &RANGE, Cf::Lock, &[("b", "1")], "b..d was deleted in default")?;
-    execute_and_check(&mut store, &RANGE, &[put_cf("lock", "d", "1"), delete_range_cf("lock", "a", "c")])?;
-    check_data(&store, &RANGE, Cf::Lock, &[("d", "1")], "a..c was deleted in lock")?;
+    check_data(&store, &DELETES_RANGE, Cf::Default, &[("a", "1"), ("cc", "1"), ("d", "1")], after)?;
+    check_data(&store, &DELETES_RANGE, Cf::Lock, &[("b", "1")], "b..d was deleted in default")?;
+    execute_and_check(
+        &mut store,
+        &DELETES_RANGE,
+        &[put_cf("lock", "d", "1"), delete_range_cf("lock", "a", "c")],
+    )?;
+    check_data(&store, &DELETES_RANGE, Cf::Lock, &[("d", "1")], "a..c was deleted in lock")?;
     check_data(
         &store,
-        &RANGE,
+        &DELETES_RANGE,
         Cf::Default,
         &[("a", "1"), ("cc", "1"), ("d", "1")],
         "a..c was deleted in lock",

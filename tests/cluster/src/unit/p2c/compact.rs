@@ -31,7 +31,7 @@ use crate::witness::call;
 /// > Any of the other indexes may be below `first_index`.
 ///
 /// > A log that is far past its limits must be compacted, even if a follower lags.
-const WHEN: Promise = Promise::new(
+const COMPACTS_LONG_LOG: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::compact_index, 2c-store.md#compact",
     "a log that is far past its limits is compacted, even past lagging followers. A compaction removes at least \
      one entry, and none after `last_free_index`",
@@ -39,7 +39,7 @@ const WHEN: Promise = Promise::new(
 );
 
 /// > The thresholds and indexes in the doc comment of `compact_index` are a convention
-const HOW_FAR: Convention = Convention::new(
+const COMPACT_INDEX: Convention = Convention::new(
     "2c-store.md#compact",
     "the log is compacted when and as far as the doc comment of `compact_index` says, give or take two \
      entries",
@@ -93,20 +93,20 @@ pub fn when_and_how_far_by_the_table() -> Check {
     ];
     for ((first_index, replicated_index, applied_index, last_free_index, bytes), expected) in table {
         let extent = LogExtent { first_index, replicated_index, applied_index, last_free_index, bytes };
-        let told = call(|| compact_index(&extent, &config));
-        let is_sound = match told {
+        let actual = call(|| compact_index(&extent, &config));
+        let is_valid = match actual {
             Some(index) => (first_index..=last_free_index).contains(&index),
             // `size_of_the_log_is_known` enforces the limit in bytes.
             None => expected.is_none() || applied_index < first_index + 150,
         };
         let truncated = |index: Option<u64>| index.unwrap_or(first_index - 1);
-        let is_near = truncated(told).abs_diff(truncated(expected)) <= 2;
+        let is_near = truncated(actual).abs_diff(truncated(expected)) <= 2;
         let seen = format!(
             "with a threshold of 10 entries and limits of 100 entries and 5000 bytes, the compaction index \
-             for {extent:?} is {told:?} instead of {expected:?}"
+             for {extent:?} is {actual:?} instead of {expected:?}"
         );
-        ensure!(WHEN, is_sound || (is_near && told.is_none()), "{seen}");
-        advise!(HOW_FAR, is_near, "{seen}");
+        ensure!(COMPACTS_LONG_LOG, is_valid || (is_near && actual.is_none()), "{seen}");
+        advise!(COMPACT_INDEX, is_near, "{seen}");
     }
     Ok(())
 }
@@ -134,7 +134,7 @@ fn follower(last: u64, commands: &[(u64, u64)]) -> Check<Store> {
 /// > in kvdb.
 ///
 /// > if its epoch does not match in the parts that `CommandBody::epoch_parts` names
-const EVERYWHERE: Promise = Promise::new(
+const EVERY_PEER_TRUNCATES: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
      kv::raftstore::operation::compact_log::Peer::on_ready_compact_log, \
      kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries, \
@@ -154,13 +154,13 @@ pub fn compact_log_truncates() -> Check {
     let store = follower(12, &[(9, 6)])?;
     let state = apply_state(&store.data());
     ensure!(
-        EVERYWHERE,
+        EVERY_PEER_TRUNCATES,
         truncated(&state) == (9, 6),
         "CompactLog up to 9@6 was applied, but the truncated state on disk is {:?}",
         truncated(&state)
     );
     ensure!(
-        EVERYWHERE,
+        EVERY_PEER_TRUNCATES,
         state.applied_index == 13,
         "entry 13 is committed, but the applied index on disk is {}",
         state.applied_index
@@ -168,20 +168,24 @@ pub fn compact_log_truncates() -> Check {
     let on_disk = log(&store.disks.raft.image());
     let kept: Vec<u64> = on_disk.iter().map(|entry| entry.index).collect();
     ensure!(
-        EVERYWHERE,
+        EVERY_PEER_TRUNCATES,
         kept == [10, 11, 12, 13] || (may_leave_one && kept == [9, 10, 11, 12, 13]),
         "the log held entries 6 to 13, and was compacted up to index 9; raftdb now holds {}",
         ids(&on_disk)
     );
     let first = store.status().map_or(0, |status| status.raft.first_index);
-    ensure!(EVERYWHERE, first == 10, "the log was compacted up to 9, but Raft's first index is {first}");
+    ensure!(
+        EVERY_PEER_TRUNCATES,
+        first == 10,
+        "the log was compacted up to 9, but Raft's first index is {first}"
+    );
     for tail in Tail::ALL {
-        let mut reborn = store.copy_after_power_loss(Tail::Lost, tail)?;
-        reborn.deliver_append(6, (13, 6), &entries(14, &[6]), 14);
-        reborn.run_until_idle()?;
-        let found = data(&reborn.data(), Cf::Default);
+        let mut restarted = store.copy_after_power_loss(Tail::Lost, tail)?;
+        restarted.deliver_append(6, (13, 6), &entries(14, &[6]), 14);
+        restarted.run_until_idle()?;
+        let found = data(&restarted.data(), Cf::Default);
         ensure!(
-            EVERYWHERE,
+            EVERY_PEER_TRUNCATES,
             found == pairs(&[("k", "14@6")]),
             "after a power loss, and after entry 14 was applied, the data is {found:?}"
         );
@@ -200,7 +204,7 @@ fn truncated_state_comes_from_command() -> Check {
     store.run_until_idle()?;
     let found = truncated(&apply_state(&store.data()));
     ensure!(
-        EVERYWHERE,
+        EVERY_PEER_TRUNCATES,
         found == (7, 6),
         "entry 9@7 is a CompactLog up to 7@6, which does not depend on the epoch; the truncated state is {found:?}"
     );
@@ -214,7 +218,7 @@ fn truncated_state_comes_from_command() -> Check {
 /// > A command is rejected if `Command::parse` or its execution returns an error
 ///
 /// > A rejected command changes only the applied index, and does so on every replica.
-const FORWARD: Promise = Promise::new(
+const ONLY_ADVANCES: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
      kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
@@ -226,22 +230,22 @@ const FORWARD: Promise = Promise::new(
 /// Tests that the truncated index never decreases and never passes the applied index, even with outdated or
 /// invalid `CompactLog` commands.
 pub fn truncated_index_never_moves_back() -> Check {
-    for late in [(7, 6), (9, 6), (5, 5), (1, 5), (14, 6), (40, 6), (11, 0)] {
-        let store = follower(12, &[(9, 6), late])?;
+    for invalid in [(7, 6), (9, 6), (5, 5), (1, 5), (14, 6), (40, 6), (11, 0)] {
+        let store = follower(12, &[(9, 6), invalid])?;
         let state = apply_state(&store.data());
         ensure!(
-            FORWARD,
+            ONLY_ADVANCES,
             truncated(&state) == (9, 6) && state.applied_index == 14,
             "the log was compacted up to index 9, term 6. Entry 14, a CompactLog up to index {}, term {}, \
              should be applied without effect, but the truncated state is {:?}, and the applied index is {}",
-            late.0,
-            late.1,
+            invalid.0,
+            invalid.1,
             truncated(&state),
             state.applied_index
         );
         let found = data(&store.data(), Cf::Default);
         ensure!(
-            FORWARD,
+            ONLY_ADVANCES,
             found == pairs(&[("k", "12@6")]),
             "the puts before the CompactLog command end at entry 12; the data is {found:?}"
         );
@@ -249,7 +253,7 @@ pub fn truncated_index_never_moves_back() -> Check {
     }
     let state = apply_state(&follower(12, &[(12, 6)])?.data());
     ensure!(
-        EVERYWHERE,
+        EVERY_PEER_TRUNCATES,
         truncated(&state) == (12, 6),
         "entry 12 was applied, and then CompactLog up to 12; the truncated state is {:?}",
         truncated(&state)
@@ -257,7 +261,7 @@ pub fn truncated_index_never_moves_back() -> Check {
     let store = follower(12, &[(8, 6), (10, 6)])?;
     let state = apply_state(&store.data());
     ensure!(
-        EVERYWHERE,
+        EVERY_PEER_TRUNCATES,
         truncated(&state) == (10, 6),
         "the log was compacted up to 8 and then up to 10; the truncated state is {:?}",
         truncated(&state)
@@ -266,7 +270,7 @@ pub fn truncated_index_never_moves_back() -> Check {
     let ask = leader.submit(compact_log(leader.last_index() + 10, leader.term()));
     leader.run_until_idle()?;
     ensure!(
-        FORWARD,
+        ONLY_ADVANCES,
         ask.error().is_some(),
         "a CompactLog command for entries that are not applied yet should be rejected, but got {}",
         ask.describe()
@@ -276,7 +280,7 @@ pub fn truncated_index_never_moves_back() -> Check {
 
 /// > An entry may therefore be deleted only if a truncated state that covers it is durable. The apply FSM
 /// > keeps writing newer states, without a sync, while this function runs.
-const SYNCED: Promise = Promise::new(
+const SYNCS_BEFORE_DELETE: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "an entry is deleted only after kvdb has synced both the entry's changes and the truncated state that \
      covers it",
@@ -300,7 +304,7 @@ pub fn kvdb_is_synced_before_entries_go() -> Check {
                     deleted += 1;
                     let durable = index <= truncated(&synced).0 && index <= synced.applied_index;
                     ensure!(
-                        SYNCED,
+                        SYNCS_BEFORE_DELETE,
                         durable,
                         "entry {index} was deleted while the durable applied index in kvdb was {} and the \
                          durable truncated index was {}",
@@ -312,7 +316,11 @@ pub fn kvdb_is_synced_before_entries_go() -> Check {
             DiskOp::Synced(Db::Raft) => {}
         }
     }
-    ensure!(EVERYWHERE, deleted >= 5, "the log was compacted up to 10, and {deleted} entries were deleted");
+    ensure!(
+        EVERY_PEER_TRUNCATES,
+        deleted >= 5,
+        "the log was compacted up to 10, and {deleted} entries were deleted"
+    );
     log_is_truncated_meanwhile(&[REGION])?;
     log_is_truncated_meanwhile(&[REGION - 1, REGION, REGION + 1])
 }
@@ -326,7 +334,7 @@ fn deleted_entries(batch: &WriteBatch) -> Vec<u64> {
 }
 
 /// > After any crash, it matches the deletions that survived, and the next task does the rest.
-const REMEMBERS: Promise = Promise::new(
+const RECORDS_GC_INDEX: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the batch that deletes entries also records the index up to which they are deleted",
     "each deletion would start at index 1 again, and delete every entry that the region has ever had",
@@ -337,23 +345,23 @@ const REMEMBERS: Promise = Promise::new(
 /// so far.
 pub fn deleted_index_is_kept() -> Check {
     let store = follower(12, &[(9, 6)])?;
-    let mut told = 0;
+    let mut gc_index = 0;
     for disk_op in store.disks.power.disk_ops() {
         let DiskOp::Wrote(Db::Raft, batch) = disk_op else { continue };
         let mut image = crate::disk::Image::default();
         image.write(&batch);
-        told = told.max(states::load_raft_gc_index(&image, REGION).unwrap_or(0));
+        gc_index = gc_index.max(states::load_raft_gc_index(&image, REGION).unwrap_or(0));
         let last = deleted_entries(&batch).into_iter().max().unwrap_or(0);
         ensure!(
-            REMEMBERS,
-            told >= last,
-            "a batch deletes the entries up to index {last}, but the index recorded as deleted is {told}"
+            RECORDS_GC_INDEX,
+            gc_index >= last,
+            "a batch deletes the entries up to index {last}, but the index recorded as deleted is {gc_index}"
         );
     }
     ensure!(
-        REMEMBERS,
-        is_deleted_up_to(told + 1, 9),
-        "entries up to 9 are deleted; the index that the disk records as deleted is {told}"
+        RECORDS_GC_INDEX,
+        is_deleted_up_to(gc_index + 1, 9),
+        "entries up to 9 are deleted; the index that the disk records as deleted is {gc_index}"
     );
     Ok(())
 }
@@ -369,7 +377,7 @@ impl Observer for NoopObserver {
 
 /// > Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
 /// > in kvdb.
-const WORKER: Promise = Promise::new(
+const DELETES_ONLY_COVERED: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the log GC worker deletes the entries below its task's end index, but only those that the truncated \
      state in kvdb covers",
@@ -419,11 +427,11 @@ fn put_truncated(batch: &mut WriteBatch, region_id: u64, index: u64) {
     );
 }
 
-/// Runs a log GC worker with one task for each of `regions` and each index in `ends`, which asks it to delete
-/// the region's log up to that index. Returns whether the worker stopped the store with a fatal error.
-fn run_log_gc(engines: Engines, regions: &[u64], ends: &[u64]) -> bool {
+/// Runs a log GC worker with one task for each of `regions` and each index in `end_indexes`, which asks it to
+/// delete the region's log up to that index. Returns whether the worker stopped the store with a fatal error.
+fn run_log_gc(engines: Engines, regions: &[u64], end_indexes: &[u64]) -> bool {
     let tasks_of =
-        |&region_id: &u64| ends.iter().map(move |&end_index| RaftLogGcTask { region_id, end_index });
+        |&region_id: &u64| end_indexes.iter().map(move |&end_index| RaftLogGcTask { region_id, end_index });
     call(|| {
         let fatal = Arc::new(Fatal::new(Arc::new(NoopObserver)));
         let mut worker = RaftLogGcRunner::new(engines, Arc::new(NoopObserver), fatal.clone());
@@ -446,14 +454,14 @@ fn log_is_truncated_meanwhile(regions: &[u64]) -> Check {
     put_truncated(&mut next, REGION, 15);
     let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
     written.expect("this test injects no power loss here");
-    let busy = RacingEngine { kv: disks.kv.clone(), pending_batch: Mutex::new(Some(next)) };
-    let engines = Engines { kv: Arc::new(busy), ..disks.engines() };
+    let racing = RacingEngine { kv: disks.kv.clone(), pending_batch: Mutex::new(Some(next)) };
+    let engines = Engines { kv: Arc::new(racing), ..disks.engines() };
     run_log_gc(engines, regions, &[16]);
     let after = disks.after_power_cut(Tail::Kept, Tail::Lost);
     let first = log(&after.raft.image()).first().map_or(0, |entry| entry.index);
     let (covered, _) = truncated(&apply_state(&after.kv.image()));
     ensure!(
-        SYNCED,
+        SYNCS_BEFORE_DELETE,
         first <= covered + 1,
         "the log of region {REGION} was truncated at index 10, and then at 15 while the log GC worker was \
          running for the regions {regions:?}. After a power loss the log begins at index {first}, but the \
@@ -463,7 +471,7 @@ fn log_is_truncated_meanwhile(regions: &[u64]) -> Check {
 }
 
 /// > Fails if either engine fails.
-const UNREADABLE: Promise = Promise::new(
+const STOPS_ON_READ_ERROR: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the log GC worker stops the store if it cannot read a region's state from kvdb",
     "the region's log would fill the disk without any error being reported",
@@ -478,7 +486,11 @@ pub(super) fn unreadable_states_stop_the_store() -> Check {
     disks.power.fail_after(Db::Kv, 0);
     disks.kv.sync().expect_err("this disk fails");
     let is_stopped = run_log_gc(disks.engines(), &[REGION], &[11]);
-    ensure!(UNREADABLE, is_stopped, "the log GC worker could not read kvdb, but did not stop the store");
+    ensure!(
+        STOPS_ON_READ_ERROR,
+        is_stopped,
+        "the log GC worker could not read kvdb, but did not stop the store"
+    );
     Ok(())
 }
 
@@ -486,7 +498,7 @@ pub(super) fn unreadable_states_stop_the_store() -> Check {
 /// the truncated index in kvdb. The test uses tasks that end before, at and after the truncated index.
 pub fn worker_deletes_no_more_than_it_may() -> Check {
     let log_of = |last: u64| -> Vec<Entry> { entries(6, &vec![6; last as usize - 5]) };
-    for (last, covered, ends, kept_from) in [
+    for (last, covered, end_indexes, kept_from) in [
         (20, 10, vec![11], 11),
         (20, 10, vec![16], 11),
         (20, 10, vec![8], 8),
@@ -505,19 +517,21 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
         kv.put_msg(Cf::Raft, keys::apply_state_key(REGION), &state);
         let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
         written.expect("this test injects no power loss here");
-        run_log_gc(disks.engines(), &[REGION], &ends);
-        let left = log(&disks.raft.image());
-        let right = left.first().is_some_and(|entry| entry.index == kept_from)
-            && left.last().is_some_and(|entry| entry.index == last)
-            && left.len() as u64 == last + 1 - kept_from;
-        let (from, to) =
-            (left.first().map_or(0, |entry| entry.index), left.last().map_or(0, |entry| entry.index));
+        run_log_gc(disks.engines(), &[REGION], &end_indexes);
+        let remaining = log(&disks.raft.image());
+        let is_correct = remaining.first().is_some_and(|entry| entry.index == kept_from)
+            && remaining.last().is_some_and(|entry| entry.index == last)
+            && remaining.len() as u64 == last + 1 - kept_from;
+        let (from, to) = (
+            remaining.first().map_or(0, |entry| entry.index),
+            remaining.last().map_or(0, |entry| entry.index),
+        );
         ensure!(
-            WORKER,
-            right,
+            DELETES_ONLY_COVERED,
+            is_correct,
             "the log held entries 6 to {last} and is truncated at index {covered}. After log GC tasks with \
-             the exclusive end indexes {ends:?}, {} entries remain, from index {from} to {to}",
-            left.len()
+             the exclusive end indexes {end_indexes:?}, {} entries remain, from index {from} to {to}",
+            remaining.len()
         );
     }
     Ok(())
@@ -528,7 +542,7 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
 /// > A log that is far past its limits must be compacted
 ///
 /// > Schedules a task that deletes the entries of an applied log compaction from disk.
-const BY_ITSELF: Promise = Promise::new(
+const AUTO_COMPACTS: Promise = Promise::new(
     "2c-store.md#compact, kv::raftstore::operation::compact_log::compact_index, \
      kv::raftstore::operation::compact_log::Peer::on_ready_compact_log",
     "a leader whose followers are up to date eventually compacts its log on its own",
@@ -552,19 +566,19 @@ pub fn leader_compacts_by_itself() -> Check {
         store.replicate()?;
     }
     let (index, _) = truncated(&apply_state(&store.data()));
-    let left = log(&store.disks.raft.image());
+    let remaining = log(&store.disks.raft.image());
     ensure!(
-        BY_ITSELF,
-        index > 8 && left.first().is_none_or(|entry| is_deleted_up_to(entry.index, index)),
+        AUTO_COMPACTS,
+        index > 8 && remaining.first().is_none_or(|entry| is_deleted_up_to(entry.index, index)),
         "all followers have all 13 entries, the threshold is 5 entries and the limit 7, and the compaction \
          check runs every 2 ticks; after 12 ticks the truncated index is {index}, and raftdb holds {}",
-        ids(&left)
+        ids(&remaining)
     );
     check_compaction_ends(&mut store)
 }
 
 /// > A region that gets no writes must stop compacting
-const ENDS: Promise = Promise::new(
+const STOPS_WHEN_IDLE: Promise = Promise::new(
     "2c-store.md#compact",
     "a leader without new writes stops proposing compactions",
     "each compaction adds an entry, so an idle region would write to its disks forever",
@@ -578,7 +592,7 @@ pub(super) fn check_compaction_ends(store: &mut Store) -> Check {
     };
     let (before, after) = (last_after(20)?, last_after(10)?);
     ensure!(
-        ENDS,
+        STOPS_WHEN_IDLE,
         after == before,
         "the region has had no write for 20 ticks, but in 10 more its last index went from {before} to {after}"
     );

@@ -36,7 +36,7 @@ fn peer() -> Check<StorageFixture> {
 /// > the finished snapshot.
 ///
 /// > After a call that returns no snapshot, exactly one request is in progress
-const ONE: Promise = Promise::new(
+const ONE_TASK: Promise = Promise::new(
     "2c-store.md#generate, kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
     "the first call to snapshot() starts a generation task and reports that no snapshot is available; \
      later calls report the same and start no task until that one ends",
@@ -47,38 +47,48 @@ const ONE: Promise = Promise::new(
 /// delivered.
 pub fn snapshot_is_asked_for_once() -> Check {
     let mut fixture = peer()?;
-    let early = fixture.snapshot().is_some();
-    ensure!(ONE, !early, "snapshot() returned a snapshot on the first call");
+    let premature = fixture.snapshot().is_some();
+    ensure!(ONE_TASK, !premature, "snapshot() returned a snapshot on the first call");
     let Some(task) = fixture.take_snapshot_task() else {
-        return Err(ONE.broken("snapshot() was called, but take_gen_snap_task() returns no task".to_owned()));
+        return Err(
+            ONE_TASK.broken("snapshot() was called, but take_gen_snap_task() returns no task".to_owned())
+        );
     };
     let region_id = task.call(|task| task.region_id);
-    ensure!(ONE, region_id == REGION, "the snapshot generation task is for the wrong region: {region_id}");
+    ensure!(
+        ONE_TASK,
+        region_id == REGION,
+        "the snapshot generation task is for the wrong region: {region_id}"
+    );
     for n in 2..=5 {
-        let early = fixture.snapshot().is_some();
-        ensure!(ONE, !early, "snapshot() returned a snapshot before one was generated");
-        let more = fixture.take_snapshot_task().is_some();
-        ensure!(ONE, !more, "a snapshot is being generated, but call {n} started another task");
+        let premature = fixture.snapshot().is_some();
+        ensure!(ONE_TASK, !premature, "snapshot() returned a snapshot before one was generated");
+        let has_second_task = fixture.take_snapshot_task().is_some();
+        ensure!(
+            ONE_TASK,
+            !has_second_task,
+            "a snapshot is being generated, but call {n} started another task"
+        );
     }
     let snapshot = described(&region(3), 18, 6);
-    let heard = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
+    let is_delivered = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
     ensure!(
-        ONE,
-        heard,
+        ONE_TASK,
+        is_delivered,
         "the snapshot was generated, but the storage has dropped the channel on which the generation task \
          returns it, or has created it with a capacity of 0"
     );
-    let given = fixture.snapshot();
+    let returned = fixture.snapshot();
     ensure!(
-        ONE,
-        given == Some(snapshot),
-        "a snapshot at index 18 was generated; snapshot() returned {given:?}"
+        ONE_TASK,
+        returned == Some(snapshot),
+        "a snapshot at index 18 was generated; snapshot() returned {returned:?}"
     );
-    let kept = fixture.storage.call(|storage| storage.snapshot_floor());
+    let floor = fixture.storage.call(|storage| storage.snapshot_floor());
     ensure!(
-        IN_TURN,
-        kept.is_none(),
-        "no snapshot is being generated, but snapshot_floor() still retains the log from index {kept:?}"
+        STARTS_NEXT_TASK,
+        floor.is_none(),
+        "no snapshot is being generated, but snapshot_floor() still retains the log from index {floor:?}"
     );
     Ok(())
 }
@@ -86,7 +96,7 @@ pub fn snapshot_is_asked_for_once() -> Check {
 /// > A request that failed, was dropped or produced an unusable snapshot is no longer in progress.
 ///
 /// > After a call that returns no snapshot, exactly one request is in progress
-const AGAIN: Promise = Promise::new(
+const RETRIES: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
     "if an attempt to generate a snapshot fails or its result is outdated, another is started when Raft asks \
      again",
@@ -101,12 +111,12 @@ pub fn failed_attempt_is_repeated() -> Check {
         // The storage may notice the failure in one call, and start a new task in the next.
         let mut task = None;
         for _ in 0..3 {
-            let early = fixture.snapshot().is_some();
-            ensure!(AGAIN, !early, "snapshot() returned a snapshot although none was generated");
+            let premature = fixture.snapshot().is_some();
+            ensure!(RETRIES, !premature, "snapshot() returned a snapshot although none was generated");
             task = task.or_else(|| fixture.take_snapshot_task());
         }
         ensure!(
-            AGAIN,
+            RETRIES,
             task.is_some(),
             "after {} failed attempts, three more calls to snapshot() started no task",
             attempt - 1
@@ -117,7 +127,7 @@ pub fn failed_attempt_is_repeated() -> Check {
 }
 
 /// > That ends the request, so each snapshot is returned only once.
-const IN_TURN: Promise = Promise::new(
+const STARTS_NEXT_TASK: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
     "returning a snapshot ends its request, so the next call starts a new task",
     "a second lagging follower would get a stale snapshot or none",
@@ -127,31 +137,31 @@ const IN_TURN: Promise = Promise::new(
 pub fn snapshots_are_made_in_turn() -> Check {
     let mut fixture = peer()?;
     for index in 17..=19 {
-        let early = fixture.snapshot();
+        let premature = fixture.snapshot();
         ensure!(
-            IN_TURN,
-            early.is_none(),
-            "no snapshot has been generated yet, but snapshot() returned {early:?}"
+            STARTS_NEXT_TASK,
+            premature.is_none(),
+            "no snapshot has been generated yet, but snapshot() returned {premature:?}"
         );
         let Some(task) = fixture.take_snapshot_task() else {
-            return Err(IN_TURN.broken(format!(
+            return Err(STARTS_NEXT_TASK.broken(format!(
                 "after {} snapshots were returned, the next call started no task",
                 index - 17
             )));
         };
         let snapshot = described(&region(3), index, 6);
-        let heard = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
+        let is_delivered = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
         ensure!(
-            IN_TURN,
-            heard,
+            STARTS_NEXT_TASK,
+            is_delivered,
             "a snapshot at index {index} was generated, but the storage has dropped the channel on which the \
              generation task returns it"
         );
-        let given = fixture.snapshot();
+        let returned = fixture.snapshot();
         ensure!(
-            IN_TURN,
-            given == Some(snapshot),
-            "a snapshot at index {index} was generated; snapshot() returned {given:?}"
+            STARTS_NEXT_TASK,
+            returned == Some(snapshot),
+            "a snapshot at index {index} was generated; snapshot() returned {returned:?}"
         );
     }
 
@@ -160,7 +170,7 @@ pub fn snapshots_are_made_in_turn() -> Check {
 
 /// > The exception is a peer that is installing a snapshot, or whose installation was aborted: it makes no
 /// > request.
-const INSTALLING: Promise = Promise::new(
+const NOT_WHILE_INSTALLING: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
     "no snapshot is generated while one is being installed",
     "the peer would forget that it is installing a snapshot",
@@ -169,26 +179,26 @@ const INSTALLING: Promise = Promise::new(
 /// Requests a snapshot from a peer that is installing one.
 pub(super) fn check_no_generation_while_installing() -> Check {
     let mut fixture = peer()?;
-    let mut news = ready(Some(hard(8, 0, 30)), Vec::new());
-    news.snapshot = Some(described(&region(3), 30, 7));
-    fixture.save_ready(&news)?;
+    let mut update = ready(Some(hard(8, 0, 30)), Vec::new());
+    update.snapshot = Some(described(&region(3), 30, 7));
+    fixture.save_ready(&update)?;
     story::note("a snapshot at index 30 is being installed; Raft asks for a snapshot to send".to_owned());
-    let given = fixture.snapshot().is_some();
+    let returned = fixture.snapshot().is_some();
     let started = fixture.take_snapshot_task().is_some();
-    let waits = fixture.storage.call(|storage| storage.is_applying_snapshot());
+    let is_applying = fixture.storage.call(|storage| storage.is_applying_snapshot());
     ensure!(
-        INSTALLING,
-        !given && !started && waits,
+        NOT_WHILE_INSTALLING,
+        !returned && !started && is_applying,
         "while the peer is installing a snapshot, snapshot() should return nothing and start no task, and \
-         the installation should continue (snapshot returned: {given}; task started: {started}; still \
-         installing: {waits})"
+         the installation should continue (snapshot returned: {returned}; task started: {started}; still \
+         installing: {is_applying})"
     );
     Ok(())
 }
 
 /// > A finished snapshot is usable only if the log still has the entries after it, and if its `conf_ver`,
 /// > which counts the membership changes, is current.
-const OF_USE: Promise = Promise::new(
+const ONLY_USABLE: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot, 2c-store.md#generate",
     "a snapshot is returned to Raft only if the log continues right after it and its conf_ver is current",
     "a follower would install a stale snapshot, and then need entries that are compacted, or find that it is \
@@ -207,30 +217,29 @@ pub fn old_snapshot_is_not_sent() -> Check {
         ("at 20", described(&region(3), 20, 6), true),
         ("at 18 with an old conf_ver", described(&old_members, 18, 6), false),
     ];
-    for (name, snapshot, of_use) in cases {
+    for (name, snapshot, is_usable) in cases {
         let mut fixture = peer()?;
-        let nothing = fixture.snapshot().is_none();
+        let is_pending = fixture.snapshot().is_none();
         let Some(task) = fixture.take_snapshot_task() else {
-            return Err(
-                ONE.broken(format!("snapshot() started no task (it returned no snapshot: {nothing})"))
-            );
+            return Err(ONE_TASK
+                .broken(format!("snapshot() started no task (it returned no snapshot: {is_pending})")));
         };
         // The receiver may already be dropped, which counts as rejecting the snapshot.
         task.call(|task| _ = task.notifier.try_send(snapshot));
         drop(task);
-        let given = fixture.snapshot().is_some();
+        let returned = fixture.snapshot().is_some();
         ensure!(
-            OF_USE,
-            given == of_use,
+            ONLY_USABLE,
+            returned == is_usable,
             "the log is truncated at index 15, and a snapshot {name} was generated; it was returned to Raft: \
-             {given}"
+             {returned}"
         );
-        if !of_use {
-            let mut again = fixture.take_snapshot_task().is_some();
+        if !is_usable {
+            let mut retried = fixture.take_snapshot_task().is_some();
             for _ in 0..2 {
-                again |= fixture.snapshot().is_none() && fixture.take_snapshot_task().is_some();
+                retried |= fixture.snapshot().is_none() && fixture.take_snapshot_task().is_some();
             }
-            ensure!(AGAIN, again, "a snapshot {name} was stale, but no new task was started");
+            ensure!(RETRIES, retried, "a snapshot {name} was stale, but no new task was started");
         }
     }
     Ok(())
@@ -246,7 +255,7 @@ struct LaggingFollower {
 }
 
 /// > A leader sends a snapshot to a follower that needs compacted entries.
-const SENDS: Promise = Promise::new(
+const SENDS_SNAPSHOT: Promise = Promise::new(
     "2c-store.md#generate",
     "a follower whose next entry is compacted is sent a snapshot",
     "the follower would never catch up",
@@ -296,17 +305,18 @@ impl LaggingFollower {
         for _ in 0..40 {
             self.store.run_until_idle()?;
             let sent = self.store.take_messages();
-            let to_three = |sent: &&Message| sent.to == THREE && sent.msg_type() == MessageType::MsgSnapshot;
-            if let Some(snapshot) = sent.iter().find(to_three) {
+            let is_to_103 = |sent: &&Message| sent.to == THREE && sent.msg_type() == MessageType::MsgSnapshot;
+            if let Some(snapshot) = sent.iter().find(is_to_103) {
                 return Ok(snapshot.clone());
             }
-            let answers = |sent: &&Message| sent.to == TWO || sent.msg_type() == MessageType::MsgHeartbeat;
-            for answer in sent.iter().filter(answers).filter_map(answer_of) {
-                self.store.deliver(answer);
+            let gets_response =
+                |sent: &&Message| sent.to == TWO || sent.msg_type() == MessageType::MsgHeartbeat;
+            for response in sent.iter().filter(gets_response).filter_map(answer_of) {
+                self.store.deliver(response);
             }
             self.store.run_ticks(1)?;
         }
-        Err(SENDS
+        Err(SENDS_SNAPSHOT
             .broken("follower 103 needs compacted entries, but was sent no snapshot in 40 ticks".to_owned()))
     }
 
@@ -316,34 +326,34 @@ impl LaggingFollower {
         let snapshot = message.snapshot.clone().unwrap_or_default();
         let at = snapshot.metadata.clone().unwrap_or_default();
         let Some((term, data)) = self.history.get(&at.index) else {
-            return Err(MOMENT
+            return Err(CONSISTENT
                 .broken(format!("the snapshot has index {}, which was never the applied index", at.index)));
         };
         ensure!(
-            MOMENT,
+            CONSISTENT,
             at.term == *term,
             "the snapshot has index {}, whose entry has term {term}, but carries term {}",
             at.index,
             at.term
         );
         let file = file_of(&self.store, &snapshot)
-            .map_err(|error| MOMENT.broken(format!("the snapshot's file cannot be read: {error}")))?;
+            .map_err(|error| CONSISTENT.broken(format!("the snapshot's file cannot be read: {error}")))?;
         ensure!(
-            MOMENT,
+            CONSISTENT,
             file == *data,
             "the snapshot has index {}; its file holds {file:?}, but the data at that index was {data:?}",
             at.index
         );
-        let told = RaftSnapshotData::decode(&snapshot.data[..]).ok().and_then(|data| data.region);
+        let sent_region = RaftSnapshotData::decode(&snapshot.data[..]).ok().and_then(|data| data.region);
         ensure!(
-            MOMENT,
-            told == Some(region(3)),
+            CONSISTENT,
+            sent_region == Some(region(3)),
             "the snapshot has the wrong region: {}",
-            describe_regions(&told)
+            describe_regions(&sent_region)
         );
         let mut voters = at.conf_state.unwrap_or_default().voters;
         voters.sort_unstable();
-        ensure!(MOMENT, voters == [ME, TWO, THREE], "the snapshot has the wrong voters: {voters:?}");
+        ensure!(CONSISTENT, voters == [ME, TWO, THREE], "the snapshot has the wrong voters: {voters:?}");
         Ok(())
     }
 }
@@ -352,7 +362,7 @@ impl LaggingFollower {
 ///
 /// > The task carries the term of that entry, and an engine snapshot with the changes of exactly the applied
 /// > entries.
-const MOMENT: Promise = Promise::new(
+const CONSISTENT: Promise = Promise::new(
     "2c-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::snapshot::Apply::handle_snapshot",
     "a snapshot holds exactly the term, region and data as of the entry at its index",
     "the follower would miss entries forever, or apply them twice",
@@ -371,7 +381,7 @@ pub fn snapshot_is_of_one_moment() -> Check {
     sent.iter()
         .filter(|sent| sent.to == TWO)
         .filter_map(answer_of)
-        .for_each(|answer| lagging.store.deliver(answer));
+        .for_each(|response| lagging.store.deliver(response));
     story::note(
         "in one poller iteration, peer 102 acknowledges a put and peer 103 responds to a heartbeat"
             .to_owned(),
@@ -388,7 +398,7 @@ pub fn snapshot_is_of_one_moment() -> Check {
     sent.iter()
         .filter(|sent| sent.to == TWO)
         .filter_map(answer_of)
-        .for_each(|answer| lagging.store.deliver(answer));
+        .for_each(|response| lagging.store.deliver(response));
     lagging.store.run_except(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
     let message = lagging.tick_until_snapshot()?;
     lagging.check_snapshot_is_consistent(&message)?;
@@ -396,7 +406,7 @@ pub fn snapshot_is_of_one_moment() -> Check {
 }
 
 /// > The changes of an entry and the applied index that covers it are written to kvdb in one atomic batch.
-const TOGETHER: Promise = Promise::new(
+const INDEX_WITH_DATA: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::snapshot::Apply::handle_snapshot",
     "data that is written early for a snapshot is in one batch with its applied index",
     "a power loss between two separate batches would cause entries to be applied twice",
@@ -407,7 +417,7 @@ fn check_data_is_written_with_apply_state(store: &Store) -> Check {
         let DiskOp::Wrote(Db::Kv, batch) = disk_op else { continue };
         let changes = batch.ops().iter().filter(|op| op.cf() != Cf::Raft).count();
         ensure!(
-            TOGETHER,
+            INDEX_WITH_DATA,
             changes == 0 || put_apply_state(&batch).is_some(),
             "a batch of kvdb changes {changes} of the region's keys, but has no apply state"
         );
@@ -434,15 +444,15 @@ pub fn snapshot_bears_the_term_of_its_entry() -> Check {
         if let Some(message) = sent.iter().find(|sent| sent.msg_type() == MessageType::MsgSnapshot) {
             return lagging.check_snapshot_is_consistent(message);
         }
-        let to_three = |sent: &&Message| sent.to == THREE && sent.msg_type() == MessageType::MsgAppend;
-        for append in sent.iter().filter(to_three) {
+        let is_to_103 = |sent: &&Message| sent.to == THREE && sent.msg_type() == MessageType::MsgAppend;
+        for append in sent.iter().filter(is_to_103) {
             // The log of 103 ends at 5@5.
-            let answer = msg::append_reject(THREE, ME, now, append.index, msg::at(INIT, INIT));
-            lagging.store.deliver(answer);
+            let response = msg::append_reject(THREE, ME, now, append.index, msg::at(INIT, INIT));
+            lagging.store.deliver(response);
         }
         lagging.heartbeat_response_from_103();
     }
-    Err(SENDS.broken(
+    Err(SENDS_SNAPSHOT.broken(
         "follower 103 needs compacted entries and responded for 40 ticks, but was sent no snapshot"
             .to_owned(),
     ))
@@ -450,7 +460,7 @@ pub fn snapshot_bears_the_term_of_its_entry() -> Check {
 
 /// > If the snapshot is lost in transit, the transport reports the failure, and Raft asks for a snapshot
 /// > again.
-const REPORTED: Promise = Promise::new(
+const RESENDS_LOST: Promise = Promise::new(
     "2c-store.md#generate",
     "a snapshot is sent again after the transport reports that it was lost",
     "the leader would wait forever for a response",
@@ -462,7 +472,11 @@ pub fn lost_snapshot_is_sent_again() -> Check {
     lagging.tick_until_snapshot()?;
     story::note("the snapshot gets lost, and the transport reports it".to_owned());
     lagging.store.call(|store| store.router().report_snapshot(REGION, THREE, SnapshotStatus::Failure));
-    let again = lagging.tick_until_snapshot();
-    ensure!(REPORTED, again.is_ok(), "the snapshot was reported as lost, but was not sent again in 40 ticks");
+    let resent = lagging.tick_until_snapshot();
+    ensure!(
+        RESENDS_LOST,
+        resent.is_ok(),
+        "the snapshot was reported as lost, but was not sent again in 40 ticks"
+    );
     Ok(())
 }

@@ -74,7 +74,7 @@ fn check_data(store: &Store, promise: &Promise, expected: &Data, when: &str) -> 
 /// > Normal.
 ///
 /// > The region is Normal, with all of the snapshot's data and without that copy.
-const REPLACED: Promise = Promise::new(
+const REPLACES_DATA: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install",
     "a snapshot replaces all data of the region: the old data is deleted, and all data in the file is \
      written",
@@ -87,9 +87,9 @@ pub fn snapshot_replaces_the_data() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     snapshot.deliver_to(&store, 6);
     store.run_until_idle()?;
-    check_data(&store, &REPLACED, &snapshot.data, "after the snapshot")?;
-    let reborn = store.copy_after_power_loss(Tail::Lost, Tail::Lost)?;
-    check_data(&reborn, &REPLACED, &snapshot.data, "after the snapshot and a power loss")?;
+    check_data(&store, &REPLACES_DATA, &snapshot.data, "after the snapshot")?;
+    let restarted = store.copy_after_power_loss(Tail::Lost, Tail::Lost)?;
+    check_data(&restarted, &REPLACES_DATA, &snapshot.data, "after the snapshot and a power loss")?;
     let applied = (store.applied(), apply_state(&store.data()).applied_index);
     ensure!(
         STATES,
@@ -104,7 +104,7 @@ pub fn snapshot_replaces_the_data() -> Check {
 ///
 /// > The caller deletes the file once this function reports the installation, so the second state must be
 /// > durable by then.
-const CLEAN: Promise = Promise::new(
+const CLEANS_UP: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install",
     "once the data is installed, the region is Normal, and both the copy of the Raft state in kvdb and the \
      snapshot file are deleted",
@@ -113,7 +113,7 @@ const CLEAN: Promise = Promise::new(
 );
 
 /// > Does nothing if the region is in another state.
-const REPEATED: Promise = Promise::new(
+const IGNORES_REPEAT: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install",
     "an installation task for a region that is not in the state Applying does nothing",
     "a task that was queued twice would stop the store, because the snapshot file is gone",
@@ -127,28 +127,28 @@ pub fn nothing_is_left_behind() -> Check {
     let kv = store.data();
     let state = states::load_region_state(&kv, REGION).ok().flatten().map(|state| state.state());
     ensure!(
-        CLEAN,
+        CLEANS_UP,
         state == Some(PeerState::Normal),
         "the data is installed; the region's state in kvdb is {state:?}"
     );
     let copy = states::load_snapshot_raft_state(&kv, REGION).ok().flatten();
     ensure!(
-        CLEAN,
+        CLEANS_UP,
         copy.is_none(),
         "the data is installed; kvdb still holds the copy of the Raft state, {copy:?}"
     );
     let copy = states::load_snapshot_raft_state(&store.disks.kv.safe_image(), REGION).ok().flatten();
     ensure!(
-        CLEAN,
+        CLEANS_UP,
         copy.is_none(),
         "the data is installed; a power loss would bring back the copy of the Raft state, {copy:?}"
     );
     let files = call(|| store.files.list().unwrap_or_default());
-    ensure!(CLEAN, files.is_empty(), "the data is installed; the files {files:?} are still there");
+    ensure!(CLEANS_UP, files.is_empty(), "the data is installed; the files {files:?} are still there");
     // A repeated installation task must find nothing to do.
     let (ended, is_stopped) = run_install_job(&store, store.disks.engines(), &Arc::default());
     ensure!(
-        REPEATED,
+        IGNORES_REPEAT,
         ended == task::JobStatus::Finished && !is_stopped,
         "the region is Normal, so a repeated installation task should finish without stopping the store; \
          its final status is {ended:?}, and the store {}",
@@ -173,7 +173,7 @@ fn run_install_job(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (ta
 ///
 /// > Afterwards `ctx` describes a peer of the snapshot's region that has committed, applied and compacted its
 /// > whole log, which ends with the snapshot's last entry.
-const KNOWN: Promise = Promise::new(
+const UPDATES_METADATA: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, \
      kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "installing a snapshot updates the region in the store's metadata, and discards the old size estimate",
@@ -190,23 +190,27 @@ fn snapshot_resets_size_estimate() -> Check {
     store.run_ticks(2)?;
     store.submit(command(&[put_cf("default", "a", "1")]));
     store.replicate()?;
-    let mut later = region(3);
-    later.region_epoch.get_or_insert_default().version += 1;
+    let mut newer = region(3);
+    newer.region_epoch.get_or_insert_default().version += 1;
     let (index, term) = (store.last_index() + 20, store.term() + 1);
     let value = "v".repeat(10_000);
-    generate(&later, index, term, &[(Cf::Default, "a", &value)]).deliver_to(&store, term);
+    generate(&newer, index, term, &[(Cf::Default, "a", &value)]).deliver_to(&store, term);
     store.run_until_idle()?;
     let bytes = store.status().map_or(0, |status| status.approximate_bytes);
     ensure!(
-        KNOWN,
+        UPDATES_METADATA,
         bytes == 0 || bytes >= 10_000,
         "after a snapshot of 10000 bytes, the size estimate should be 0 (unknown) or at least 10000, but \
          is {bytes}"
     );
     store.win_election()?;
-    let known = store.call(|store| store.local_reader().writable_region(REGION, later.region_epoch));
-    let is_known = matches!(&known, Ok(Some(known)) if **known == later);
-    ensure!(KNOWN, is_known, "the snapshot's region is {later:?}, but for a write the store uses {known:?}");
+    let writable = store.call(|store| store.local_reader().writable_region(REGION, newer.region_epoch));
+    let is_known = matches!(&writable, Ok(Some(writable)) if **writable == newer);
+    ensure!(
+        UPDATES_METADATA,
+        is_known,
+        "the snapshot's region is {newer:?}, but for a write the store uses {writable:?}"
+    );
     Ok(())
 }
 
@@ -215,7 +219,7 @@ fn snapshot_resets_size_estimate() -> Check {
 /// > later entries are applied to its region and apply state.
 ///
 /// > work that Raft has gathered meanwhile is done even if no further message or tick arrives.
-const WAITS: Promise = Promise::new(
+const PAUSES_PEER: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, \
      kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
     "the peer applies no entry and sends no acknowledgement while the data is being replaced; afterwards it \
@@ -244,11 +248,15 @@ pub fn peer_waits_for_its_data() -> Check {
         store.call(|store| store.router().tick());
         store.run_except(worker)?;
     }
-    let early = data_of(&store.data()).contains_key(&("default", "late".to_owned()));
-    ensure!(WAITS, !early, "the snapshot's data is not installed yet, but entry 31 is already applied");
+    let applied_early = data_of(&store.data()).contains_key(&("default", "late".to_owned()));
+    ensure!(
+        PAUSES_PEER,
+        !applied_early,
+        "the snapshot's data is not installed yet, but entry 31 is already applied"
+    );
     let sent = store.take_messages();
     ensure!(
-        WAITS,
+        PAUSES_PEER,
         sent.iter().all(|sent| sent.reject || sent.index < 30),
         "the snapshot's data is not installed yet, but the follower already sent {}",
         msg::describe_all(&sent)
@@ -263,22 +271,22 @@ pub fn peer_waits_for_its_data() -> Check {
     for key in ["late", "later"] {
         expected.insert(("default", key.to_owned()), "1".to_owned());
     }
-    check_data(&store, &WAITS, &expected, "after a snapshot at index 30 and then entries 31 and 32")?;
+    check_data(&store, &PAUSES_PEER, &expected, "after a snapshot at index 30 and then entries 31 and 32")?;
     store.wake_peer()?;
     let status = store.status().map(|status| status.raft).unwrap_or_default();
     ensure!(
-        WAITS,
+        PAUSES_PEER,
         status.applied == 32,
         "entry 32 is applied, but Raft's applied index is {}",
         status.applied
     );
     let sent = store.take_messages();
-    let answered = sent
+    let responded = sent
         .iter()
         .any(|sent| sent.msg_type() == MessageType::MsgAppendResponse && !sent.reject && sent.index == 32);
     ensure!(
-        WAITS,
-        answered,
+        PAUSES_PEER,
+        responded,
         "the follower should acknowledge entry 32, but sent {}",
         msg::describe_all(&sent)
     );
@@ -289,7 +297,7 @@ pub fn peer_waits_for_its_data() -> Check {
 /// > Raft and the apply FSM both continue from the snapshot: they count its entries as applied
 ///
 /// > The messages and committed entries that waited for it are delivered
-const GOES_ON: Promise = Promise::new(
+const RESUMES_PEER: Promise = Promise::new(
     "kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
     "once the data is installed, Raft is told that the snapshot is applied, and the leader gets an \
      acknowledgement",
@@ -308,18 +316,18 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
     store.run_until_idle()?;
     let status = store.status().map(|status| status.raft).unwrap_or_default();
     ensure!(
-        GOES_ON,
+        RESUMES_PEER,
         status.applied == 30,
         "the snapshot at index 30 is installed, but Raft's applied index is {}",
         status.applied
     );
     let sent = store.take_messages();
-    let answered = sent
+    let responded = sent
         .iter()
         .any(|sent| sent.msg_type() == MessageType::MsgAppendResponse && !sent.reject && sent.index >= 30);
     ensure!(
-        GOES_ON,
-        answered,
+        RESUMES_PEER,
+        responded,
         "the follower should acknowledge the snapshot at index 30, but sent {}",
         msg::describe_all(&sent)
     );
@@ -328,7 +336,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
 
 /// > The kvdb batch, which marks the region as Applying a snapshot, must be durable before the raftdb batch
 /// > deletes the old log.
-const ORDER: Promise = Promise::new(
+const SYNCS_KVDB_FIRST: Promise = Promise::new(
     "2c-store.md#install",
     "kvdb is written and synced with the state Applying before raftdb deletes the old log",
     "in the opposite order, a power loss could leave the log deleted and no record of the snapshot in kvdb",
@@ -355,7 +363,7 @@ pub fn kvdb_is_durable_before_the_log_goes() -> Check {
                 image.write(&batch);
                 let moved = raft_state(&image).last_index >= 30;
                 ensure!(
-                    ORDER,
+                    SYNCS_KVDB_FIRST,
                     !moved || durable,
                     "the snapshot's Raft state was written to raftdb before kvdb was synced"
                 );
@@ -364,7 +372,7 @@ pub fn kvdb_is_durable_before_the_log_goes() -> Check {
         }
     }
     ensure!(
-        ORDER,
+        SYNCS_KVDB_FIRST,
         durable,
         "a snapshot arrived, but kvdb was never synced with the region in state Applying"
     );
@@ -374,7 +382,7 @@ pub fn kvdb_is_durable_before_the_log_goes() -> Check {
 /// > Fails if the engine fails, if the region's states cannot be read, or if the file is missing or corrupt.
 ///
 /// > While a region's data is being replaced, its state in kvdb is Applying.
-const DAMAGED: Promise = Promise::new(
+const STOPS_ON_BAD_FILE: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install, 2c-store.md#invariants-to-keep-in-mind",
     "if the snapshot file is missing or corrupt during the installation, the store stops and the region \
      stays *Applying*",
@@ -403,10 +411,14 @@ pub fn damaged_file_stops_the_store() -> Check {
         store.take_messages();
         store.run_until_idle()?;
         let (stopped, kv) = (store.why_it_stopped(), store.data());
-        ensure!(DAMAGED, stopped.is_some(), "the snapshot file is {damage}, but the store keeps running");
+        ensure!(
+            STOPS_ON_BAD_FILE,
+            stopped.is_some(),
+            "the snapshot file is {damage}, but the store keeps running"
+        );
         let state = states::load_region_state(&kv, REGION).ok().flatten().map(|state| state.state());
         ensure!(
-            DAMAGED,
+            STOPS_ON_BAD_FILE,
             state == Some(PeerState::Applying),
             "its snapshot's file is {damage}; the region's state in kvdb is {state:?}"
         );
@@ -417,7 +429,7 @@ pub fn damaged_file_stops_the_store() -> Check {
 /// > Fails if the engine fails, if the region's states cannot be read, or if the file is missing or corrupt.
 ///
 /// > Stops the store if the state cannot be saved, for example because the disk cannot be read.
-const UNREADABLE: Promise = Promise::new(
+const STOPS_ON_READ_ERROR: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install, \
      kv::raftstore::operation::ready::Peer::handle_raft_ready_append",
     "a store stops if it cannot read its own states, both when a snapshot arrives and when it is installed",
@@ -432,7 +444,7 @@ fn damaged_state_stops_the_store() -> Check {
     story::note("raftdb's disk has failed, and the store has not noticed it yet".to_owned());
     store.run_until_idle()?;
     ensure!(
-        UNREADABLE,
+        STOPS_ON_READ_ERROR,
         store.why_it_stopped().is_some(),
         "a snapshot arrived while raftdb was unreadable, but the store keeps running"
     );
@@ -447,7 +459,7 @@ fn damaged_state_stops_the_store() -> Check {
     store.run_until_idle()?;
     let stopped = store.why_it_stopped();
     ensure!(
-        UNREADABLE,
+        STOPS_ON_READ_ERROR,
         stopped.is_some(),
         "the worker could not read the region's state, but the store keeps running"
     );
@@ -458,7 +470,7 @@ fn damaged_state_stops_the_store() -> Check {
 /// > needs to repeat the installation.
 ///
 /// > A message is sent only after the state that it depends on is durable.
-const ANYWHERE: Promise = Promise::new(
+const SURVIVES_POWER_LOSS: Promise = Promise::new(
     "2c-store.md#invariants-to-keep-in-mind, 2b-store.md#invariants-to-keep-in-mind",
     "after a power loss at any point, whichever unsynced writes each database loses, the store restarts \
      and ends up with the same data",
@@ -506,7 +518,7 @@ impl Engine for CancellingEngine {
 
 /// Tests that a cancelled snapshot installation is repeated after a restart. The test cancels it midway, as
 /// destroying the peer would, and restarts the store before the peer is destroyed.
-fn cancelled_installation_is_done_again(snapshot: &Made) -> Check {
+fn cancelled_installation_is_repeated(snapshot: &Made) -> Check {
     let mut store = follower()?;
     snapshot.deliver_to(&store, 6);
     store.run_except(|job| matches!(job, Job::Region))?;
@@ -515,9 +527,9 @@ fn cancelled_installation_is_done_again(snapshot: &Made) -> Check {
     let engines = Engines { kv: Arc::new(kvdb), ..store.disks.engines() };
     story::note("the worker is told to stop after its first write".to_owned());
     run_install_job(&store, engines, &job);
-    let reborn = store.copy_after_power_loss(Tail::Kept, Tail::Kept)?;
+    let restarted = store.copy_after_power_loss(Tail::Kept, Tail::Kept)?;
     check_data(
-        &reborn,
+        &restarted,
         &CANCELLED,
         &snapshot.data,
         "the installation was cancelled, and the store started again",
@@ -528,12 +540,12 @@ fn cancelled_installation_is_done_again(snapshot: &Made) -> Check {
 /// restart after a cancelled installation.
 pub fn power_cut_anywhere_in_an_installation() -> Check {
     let snapshot = snapshot();
-    cancelled_installation_is_done_again(&snapshot)?;
-    let mut whole = follower()?;
-    whole.disks.power.forget();
-    snapshot.deliver_to(&whole, 6);
-    whole.run_until_idle()?;
-    let calls = whole.disks.power.calls();
+    cancelled_installation_is_repeated(&snapshot)?;
+    let mut baseline = follower()?;
+    baseline.disks.power.forget();
+    snapshot.deliver_to(&baseline, 6);
+    baseline.run_until_idle()?;
+    let calls = baseline.disks.power.calls();
     let mut expected = snapshot.data.clone();
     expected.insert(("default", "late".to_owned()), "1".to_owned());
     for cut in 0..=calls {
@@ -545,37 +557,37 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
         snapshot.deliver_to(&store, 6);
         store.run_until_idle()?;
         let sent = store.take_messages();
-        let promised = sent.iter().filter(|sent| !sent.reject).map(|sent| sent.index).max().unwrap_or(0);
+        let acked_index = sent.iter().filter(|sent| !sent.reject).map(|sent| sent.index).max().unwrap_or(0);
         for (raft, kv) in [Tail::Lost, Tail::First, Tail::Kept]
             .into_iter()
             .flat_map(|raft| [Tail::Lost, Tail::First, Tail::Kept].map(|kv| (raft, kv)))
         {
-            let mut reborn = store.copy_after_power_loss(raft, kv)?;
-            let last = raft_state(&reborn.disks.raft.image()).last_index;
+            let mut restarted = store.copy_after_power_loss(raft, kv)?;
+            let last = raft_state(&restarted.disks.raft.image()).last_index;
             ensure!(
-                ANYWHERE,
-                last >= promised,
-                "the peer acknowledged index {promised}, but now its log ends at {last}"
+                SURVIVES_POWER_LOSS,
+                last >= acked_index,
+                "the peer acknowledged index {acked_index}, but now its log ends at {last}"
             );
-            let stopped = reborn.why_it_stopped();
+            let stopped = restarted.why_it_stopped();
             ensure!(
-                ANYWHERE,
+                SURVIVES_POWER_LOSS,
                 stopped.is_none(),
                 "the store stops right after the restart: {}",
                 stopped.unwrap_or_default()
             );
-            if reborn.applied() < 30 {
-                reborn.deliver_append(6, (9, 6), &[], 9);
-                snapshot.deliver_to(&reborn, 6);
-                reborn.run_until_idle()?;
+            if restarted.applied() < 30 {
+                restarted.deliver_append(6, (9, 6), &[], 9);
+                snapshot.deliver_to(&restarted, 6);
+                restarted.run_until_idle()?;
             }
-            reborn.deliver_append(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
-            reborn.run_until_idle()?;
+            restarted.deliver_append(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
+            restarted.run_until_idle()?;
             let when = format!(
                 "power loss after {cut} of {calls} writes and syncs; unsynced writes: raftdb {raft:?}, kvdb \
                  {kv:?}"
             );
-            check_data(&reborn, &ANYWHERE, &expected, &when)?;
+            check_data(&restarted, &SURVIVES_POWER_LOSS, &expected, &when)?;
         }
     }
     Ok(())

@@ -36,8 +36,8 @@ struct LogSetup {
     last_index: u64,
 }
 
-fn write_log(disks: &Disks, held: &LogSetup) {
-    let &LogSetup { region_id, deleted_up_to: deleted, truncated_index: truncated, last_index: last } = held;
+fn write_log(disks: &Disks, setup: &LogSetup) {
+    let &LogSetup { region_id, deleted_up_to: deleted, truncated_index: truncated, last_index: last } = setup;
     let (mut raft, mut kv) = (WriteBatch::new(), WriteBatch::new());
     for entry in entries(deleted + 1, &vec![6; (last - deleted) as usize]) {
         raft.put(Cf::Raft, keys::raft_log_key(region_id, entry.index), states::encode_entry(&entry));
@@ -65,7 +65,7 @@ fn write_log(disks: &Disks, held: &LogSetup) {
 /// Returns the first index, the last index and the number of a region's entries on disk.
 fn log_extent(image: &Image, region_id: u64) -> (u64, u64, u64) {
     let indexes = image.pairs(Cf::Raft).filter_map(|(key, _)| keys::decode_raft_log_key(key));
-    let indexes: Vec<u64> = indexes.filter(|(of, _)| *of == region_id).map(|(_, index)| index).collect();
+    let indexes: Vec<u64> = indexes.filter(|(id, _)| *id == region_id).map(|(_, index)| index).collect();
     let (first, last) = (indexes.first().copied(), indexes.last().copied());
     (first.unwrap_or(0), last.unwrap_or(0), indexes.len() as u64)
 }
@@ -73,7 +73,7 @@ fn log_extent(image: &Image, region_id: u64) -> (u64, u64, u64) {
 /// > In kvdb: every state of the peer, including any that an unfinished snapshot installation has left.
 ///
 /// > In raftdb: everything that is stored for the region
-const FORGOTTEN: Promise = Promise::new(
+const CLEARS_METADATA: Promise = Promise::new(
     "kv::raftstore::peer_storage::clear::clear_meta",
     "`clear_meta` deletes all of a region's metadata and nothing else. In kvdb, that is the region state, \
      the apply state and the copy of the Raft state. In raftdb, it is the log, the Raft state and the index \
@@ -104,28 +104,31 @@ pub fn forgotten_region_leaves_nothing() -> Check {
             keys::snapshot_raft_state_key(region_id),
         ];
         keys.extend((0..30).map(|index| keys::raft_log_key(region_id, index)));
-        image.pairs(Cf::Raft).filter(|(key, _)| keys.iter().any(|known| known[..] == key[..])).count()
+        image
+            .pairs(Cf::Raft)
+            .filter(|(key, _)| keys.iter().any(|region_key| region_key[..] == key[..]))
+            .count()
     };
     let before = [disks.raft.image(), disks.kv.image()];
     let mut writes = RoundWrites::default();
     let writes = call(|| clear_meta(&disks.engines(), REGION, &mut writes).map(|()| writes))
-        .map_err(|error| FORGOTTEN.broken(format!("clear_meta failed: {error}")))?;
+        .map_err(|error| CLEARS_METADATA.broken(format!("clear_meta failed: {error}")))?;
     let written = disks.raft.write(writes.raft).and_then(|()| disks.kv.write(writes.kv));
     written.expect("this test injects no power loss here");
     for (name, before, after) in
         [("raftdb", &before[0], disks.raft.image()), ("kvdb", &before[1], disks.kv.image())]
     {
-        let left = of_region(&after, REGION);
+        let remaining = of_region(&after, REGION);
         ensure!(
-            FORGOTTEN,
-            left == 0,
-            "region {REGION} was cleared, but {name} still holds {left} of its keys"
+            CLEARS_METADATA,
+            remaining == 0,
+            "region {REGION} was cleared, but {name} still holds {remaining} of its keys"
         );
-        let (had, has) = (all(before).len() - of_region(before, REGION), all(&after).len());
+        let (count_before, count_after) = (all(before).len() - of_region(before, REGION), all(&after).len());
         ensure!(
-            FORGOTTEN,
-            had == has,
-            "{name} held {had} keys of other regions, but now holds {has}: {:?}",
+            CLEARS_METADATA,
+            count_before == count_after,
+            "{name} held {count_before} keys of other regions, but now holds {count_after}: {:?}",
             all(&after)
         );
     }
@@ -145,13 +148,14 @@ impl Observer for EventCollector {
 }
 
 /// Runs the log GC worker on one batch of (region, end index) tasks, and returns its events.
-fn run_log_gc(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
-    let told = Arc::new(EventCollector::default());
-    let fatal = Arc::new(Fatal::new(told.clone()));
+fn run_log_gc(disks: &Disks, end_indexes: &[(u64, u64)]) -> Vec<StoreEvent> {
+    let collector = Arc::new(EventCollector::default());
+    let fatal = Arc::new(Fatal::new(collector.clone()));
     let task = |&(region_id, end_index): &(u64, u64)| RaftLogGcTask { region_id, end_index };
     call(|| {
-        RaftLogGcRunner::new(disks.engines(), told.clone(), fatal).run(ends.iter().map(task).collect());
-        told.0.lock().map(|mut events| std::mem::take(&mut *events)).unwrap_or_default()
+        RaftLogGcRunner::new(disks.engines(), collector.clone(), fatal)
+            .run(end_indexes.iter().map(task).collect());
+        collector.0.lock().map(|mut events| std::mem::take(&mut *events)).unwrap_or_default()
     })
 }
 
@@ -161,7 +165,7 @@ fn run_log_gc(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
 /// > The deleted index in raftdb is the last index that has been deleted
 ///
 /// > After any crash, it matches the deletions that survived, and the next task does the rest.
-const STOPPED: Promise = Promise::new(
+const GC_SURVIVES_STOP: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the log GC worker handles the tasks of all regions. If it is stopped between any two writes, entries \
      recorded as deleted are gone, needed entries remain, and repeating the tasks finishes the job",
@@ -169,14 +173,14 @@ const STOPPED: Promise = Promise::new(
 );
 
 /// > By convention it shares that sync between all regions, and deletes a long log in several batches
-const BATCHED: Convention = Convention::new(
+const GC_IS_BATCHED: Convention = Convention::new(
     "2c-store.md#compact",
     "the log GC worker syncs kvdb once for all its tasks, and deletes a long log in several batches",
     "log GC would delay the store's other writes",
 );
 
 /// > Returns the last deleted index of each region that had entries to delete.
-const REPORTED: Promise = Promise::new(
+const REPORTS_GC_INDEX: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "`delete_entries` returns the last deleted index of exactly the regions that had entries to delete",
     "the store's log would report compactions that did not happen, or miss some",
@@ -184,7 +188,7 @@ const REPORTED: Promise = Promise::new(
 
 /// The initial logs of four test regions. The log GC worker has a few entries to delete in the first, many in
 /// the second, and none in the third. The fourth region, which has the lowest id, has been destroyed.
-const MANY: [LogSetup; 4] = [
+const LOGS: [LogSetup; 4] = [
     LogSetup { region_id: 6, deleted_up_to: 5, truncated_index: Some(9), last_index: 20 },
     LogSetup { region_id: REGION, deleted_up_to: 5, truncated_index: Some(2_500), last_index: 2_510 },
     LogSetup { region_id: 8, deleted_up_to: 9, truncated_index: Some(9), last_index: 20 },
@@ -194,16 +198,16 @@ const MANY: [LogSetup; 4] = [
 /// Checks that deleting entries of twenty regions at once needs only a few syncs.
 fn advise_shared_syncs() {
     let disks = Disks::new();
-    let ends: Vec<(u64, u64)> = (1..=20).map(|region_id| (region_id, 10)).collect();
-    for &(region_id, _) in &ends {
-        write_log(&disks, &LogSetup { region_id, ..MANY[0] });
+    let end_indexes: Vec<(u64, u64)> = (1..=20).map(|region_id| (region_id, 10)).collect();
+    for &(region_id, _) in &end_indexes {
+        write_log(&disks, &LogSetup { region_id, ..LOGS[0] });
     }
     disks.power.forget();
-    run_log_gc(&disks, &ends);
+    run_log_gc(&disks, &end_indexes);
     let syncs =
         disks.power.disk_ops().iter().filter(|disk_op| matches!(disk_op, DiskOp::Synced(Db::Kv))).count();
     advise!(
-        BATCHED,
+        GC_IS_BATCHED,
         syncs < 4,
         "the log GC worker ran the tasks of 20 regions together; it synced kvdb {syncs} times"
     );
@@ -215,18 +219,18 @@ fn advise_shared_syncs() {
 pub fn worker_may_be_stopped_anywhere() -> Check {
     /// The approximate maximum number of power loss points to try.
     const CUTS_MAX: usize = 100;
-    let ends = [(5, 15), (6, 10), (REGION, 2_501), (8, 10), (6, 7)];
+    let end_indexes = [(5, 15), (6, 10), (REGION, 2_501), (8, 10), (6, 7)];
     let disks = Disks::new();
-    MANY.iter().for_each(|held| write_log(&disks, held));
+    LOGS.iter().for_each(|setup| write_log(&disks, setup));
     disks.power.forget();
-    let told = run_log_gc(&disks, &ends);
+    let events = run_log_gc(&disks, &end_indexes);
     let compacted = |region_id, index| StoreEvent::LogCompacted { region_id, index };
     let expected = [compacted(6, 9), compacted(REGION, 2_500)];
     ensure!(
-        REPORTED,
-        told.len() == 2 && expected.iter().all(|event| told.contains(event)),
+        REPORTS_GC_INDEX,
+        events.len() == 2 && expected.iter().all(|event| events.contains(event)),
         "the worker should report compacting region 6 up to 9 and region {REGION} up to 2500; it reported \
-         {told:?}"
+         {events:?}"
     );
     advise_shared_syncs();
     let sizes = disks.power.disk_ops().into_iter().map(|disk_op| match disk_op {
@@ -235,7 +239,7 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     });
     let largest = sizes.max().unwrap_or(0);
     advise!(
-        BATCHED,
+        GC_IS_BATCHED,
         largest <= 2_000,
         "the worker had to delete 2500 entries, and put {largest} changes into one batch, which is too many"
     );
@@ -246,7 +250,7 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     check_entries(&disks, true)?;
     let after = states::load_raft_gc_index(&disks.raft.image(), REGION).unwrap_or(0);
     ensure!(
-        STOPPED,
+        GC_SURVIVES_STOP,
         after >= before,
         "an outdated task has lowered the deleted index from {before} to {after}"
     );
@@ -254,16 +258,16 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     for cut in (0..=calls).step_by(calls / CUTS_MAX + 1) {
         for tail in Tail::ALL {
             let disks = Disks::new();
-            MANY.iter().for_each(|held| write_log(&disks, held));
+            LOGS.iter().for_each(|setup| write_log(&disks, setup));
             disks.power.forget();
             disks.power.cut_after(cut);
             story::note(format!(
                 "power fails after {cut} writes and syncs of the worker; unsynced writes: {tail:?}"
             ));
-            run_log_gc(&disks, &ends);
+            run_log_gc(&disks, &end_indexes);
             let disks = disks.after_power_cut(tail, Tail::Lost);
             check_entries(&disks, false)?;
-            run_log_gc(&disks, &ends);
+            run_log_gc(&disks, &end_indexes);
             check_entries(&disks, true)?;
         }
     }
@@ -275,17 +279,17 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
 /// to that index may exist. If the worker has finished (`is_done`), no compacted entry may exist.
 fn check_entries(disks: &Disks, is_done: bool) -> Check {
     let image = disks.raft.image();
-    for LogSetup { region_id, deleted_up_to: deleted, truncated_index: truncated, last_index: last } in MANY {
-        let told = states::load_raft_gc_index(&image, region_id).unwrap_or(0);
+    for LogSetup { region_id, deleted_up_to: deleted, truncated_index: truncated, last_index: last } in LOGS {
+        let gc_index = states::load_raft_gc_index(&image, region_id).unwrap_or(0);
         let needed = truncated.unwrap_or(deleted);
         let (first, end, count) = log_extent(&image, region_id);
-        let whole = end == last && count == last + 1 - first && first <= needed + 1;
-        let clean = first > told && (!is_done || first == needed + 1);
+        let is_intact = end == last && count == last + 1 - first && first <= needed + 1;
+        let has_no_leak = first > gc_index && (!is_done || first == needed + 1);
         ensure!(
-            STOPPED,
-            whole && clean,
+            GC_SURVIVES_STOP,
+            is_intact && has_no_leak,
             "region {region_id} is truncated at index {needed}, and its log is recorded as deleted up to \
-             index {told}{}; the disk holds {count} entries, from index {first} to {end}",
+             index {gc_index}{}; the disk holds {count} entries, from index {first} to {end}",
             if is_done { ", and the worker has finished" } else { "" }
         );
     }
@@ -299,7 +303,7 @@ fn check_entries(disks: &Disks, is_done: bool) -> Check {
 /// > FSM
 ///
 /// > Also records the entries in `self.handed`
-const SIZE: Promise = Promise::new(
+const TRACKS_LOG_SIZE: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::compact_index, \
      kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
      kv::raftstore::operation::ready::Peer::apply_committed",
@@ -309,7 +313,7 @@ const SIZE: Promise = Promise::new(
 );
 
 /// > The thresholds and indexes in the doc comment of `compact_index` are a convention
-const NOT_EARLY: Convention = Convention::new(
+const KEEPS_SHORT_LOG: Convention = Convention::new(
     "2c-store.md#compact",
     "a log that is below its threshold and its limits is not compacted",
     "a follower that pauses would need a snapshot sooner",
@@ -317,8 +321,8 @@ const NOT_EARLY: Convention = Convention::new(
 
 /// Checks a step after which the log must have been compacted if it `is_too_large`, and otherwise should not.
 fn check_compaction(is_compacted: bool, is_too_large: bool, seen: &str) -> Check {
-    ensure!(SIZE, is_compacted || !is_too_large, "{seen}");
-    advise!(NOT_EARLY, is_too_large || !is_compacted, "{seen}");
+    ensure!(TRACKS_LOG_SIZE, is_compacted || !is_too_large, "{seen}");
+    advise!(KEEPS_SHORT_LOG, is_too_large || !is_compacted, "{seen}");
     Ok(())
 }
 
@@ -389,7 +393,7 @@ pub fn size_of_the_log_is_known() -> Check {
     store.submit(compact_log(before, store.term()));
     let now = grow_log(&mut store, 0).and_then(|_| grow_log(&mut store, 10))?;
     ensure!(
-        SIZE,
+        TRACKS_LOG_SIZE,
         now > before,
         "after 14 puts of 500 bytes, a compaction of one entry and 10 more puts, the log exceeds its limit \
          of 10000 bytes, but the truncated index is still {now}"
@@ -400,7 +404,7 @@ pub fn size_of_the_log_is_known() -> Check {
 /// > The deleted index in raftdb shows that the log on disk starts right after the snapshot.
 ///
 /// > The deleted index in raftdb is the last index that has been deleted, so the deletions start after it.
-const BEGINS: Promise = Promise::new(
+const GC_AFTER_SNAPSHOT: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot, \
      kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "installing a snapshot records that the log is deleted up to the snapshot's index, and the next deletion \
@@ -416,7 +420,11 @@ pub fn compaction_goes_on_behind_a_snapshot() -> Check {
     first.snapshot = Some(described(&region(3), 30, 6));
     new.save_ready(&first)?;
     let deleted = states::load_raft_gc_index(&new.disks.raft.image(), REGION).unwrap_or(0);
-    ensure!(BEGINS, deleted == 30, "after a new peer's snapshot at index 30, its deleted index is {deleted}");
+    ensure!(
+        GC_AFTER_SNAPSHOT,
+        deleted == 30,
+        "after a new peer's snapshot at index 30, its deleted index is {deleted}"
+    );
 
     let mut store = Setup::new(3).follower()?;
     generate(&region(3), 5_000, 6, &[(Cf::Default, "a", "1")]).deliver_to(&store, 6);
@@ -428,7 +436,7 @@ pub fn compaction_goes_on_behind_a_snapshot() -> Check {
     store.run_until_idle()?;
     let (first, last, _) = log_extent(&store.disks.raft.image(), REGION);
     ensure!(
-        BEGINS,
+        GC_AFTER_SNAPSHOT,
         is_deleted_up_to(first, 5_008) && last == 5_010,
         "the log was compacted up to 5008; raftdb holds entries {first} to {last}"
     );
@@ -443,7 +451,7 @@ pub fn compaction_goes_on_behind_a_snapshot() -> Check {
     }
     let count = deleted.len();
     ensure!(
-        BEGINS,
+        GC_AFTER_SNAPSHOT,
         count < 100,
         "the compaction should delete the 8 entries after a snapshot at index 5000, but it deleted {count} \
          keys"

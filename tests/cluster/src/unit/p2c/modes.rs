@@ -20,7 +20,7 @@ use crate::unit::{Check, Promise};
 /// > whole log, which ends with the snapshot's last entry.
 ///
 /// > Every peer applies each entry once, in log order, with the same result.
-const REPEATED: Promise = Promise::new(
+const LOG_IS_TRUNCATED: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
      kv::raftstore::operation::compact_log::Peer::on_ready_compact_log, \
      kv::raftstore::runner::region::RegionRunner::install, \
@@ -44,7 +44,7 @@ pub fn log_is_truncated_in_every_role() -> Check {
             &[PUT, first, PUT, Restart],
             &[PUT, Restart, PUT, first],
         ];
-        check_histories(&REPEATED, &region, &Mode::VOTERS, &histories)?;
+        check_histories(&LOG_IS_TRUNCATED, &region, &Mode::VOTERS, &histories)?;
     }
     Ok(())
 }

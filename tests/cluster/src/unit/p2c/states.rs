@@ -34,12 +34,13 @@ fn peer() -> Check<StorageFixture> {
     Ok(fixture)
 }
 
-/// Returns a `Ready` with a snapshot at index 30, term 7, followed by entries with the terms in `behind`.
-fn ready_with_snapshot(behind: &[u64]) -> Ready {
-    let commit = 30 + behind.len() as u64;
-    let mut news = ready(Some(hard(8, 0, commit)), entries(31, behind));
-    news.snapshot = Some(described(&new_region(), 30, 7));
-    news
+/// Returns a `Ready` with a snapshot at index 30, term 7, followed by entries with the terms in
+/// `later_terms`.
+fn ready_with_snapshot(later_terms: &[u64]) -> Ready {
+    let commit = 30 + later_terms.len() as u64;
+    let mut update = ready(Some(hard(8, 0, commit)), entries(31, later_terms));
+    update.snapshot = Some(described(&new_region(), 30, 7));
+    update
 }
 
 fn state_of(image: &Image) -> (Option<PeerState>, Option<Region>) {
@@ -77,36 +78,36 @@ pub fn snapshot_replaces_the_states() -> Check {
 fn check_states_are_replaced(mut fixture: StorageFixture) -> Check {
     fixture.save_ready(&ready_with_snapshot(&[]))?;
     let (raft, kv) = (fixture.disks.raft.image(), fixture.disks.kv.image());
-    let (state, told) = state_of(&kv);
+    let (state, stored_region) = state_of(&kv);
     ensure!(STATES, state == Some(PeerState::Applying), "the region's state in kvdb is {state:?}");
     ensure!(
         STATES,
-        told == Some(new_region()),
+        stored_region == Some(new_region()),
         "kvdb should hold the snapshot's region, but holds {}",
-        describe_regions(&told)
+        describe_regions(&stored_region)
     );
     let apply = apply_state(&kv);
-    let places = (apply.applied_index, truncated(&apply), raft_state(&raft).last_index);
+    let indexes = (apply.applied_index, truncated(&apply), raft_state(&raft).last_index);
     ensure!(
         STATES,
-        places == (30, (30, 7), 30),
+        indexes == (30, (30, 7), 30),
         "after a snapshot at index 30, term 7, the applied index, truncated state and last index on disk are \
-         {places:?}"
+         {indexes:?}"
     );
     ensure!(STATES, hard_state(&raft) == hard(8, 0, 30), "the hard state on disk is {:?}", hard_state(&raft));
-    let left = log(&raft);
-    ensure!(STATES, left.is_empty(), "the old entries {} are still on disk", ids(&left));
+    let remaining = log(&raft);
+    ensure!(STATES, remaining.is_empty(), "the old entries {} are still on disk", ids(&remaining));
     let memory = (fixture.first_index()?, fixture.last_index()?, fixture.term(30)?);
     ensure!(STATES, memory == (31, 30, 7), "first_index(), last_index() and term(30) are {memory:?}");
-    let known = fixture.storage.call(|storage| storage.region().clone());
+    let in_memory = fixture.storage.call(|storage| storage.region().clone());
     ensure!(
         STATES,
-        *known == new_region(),
+        *in_memory == new_region(),
         "region() should return the snapshot's region, but returns {}",
-        describe_region(&known)
+        describe_region(&in_memory)
     );
-    let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
-    let memory = (again.first_index()?, again.last_index()?, again.term(30)?);
+    let reopened = fixture.reopen(Tail::Lost, Tail::Lost)?;
+    let memory = (reopened.first_index()?, reopened.last_index()?, reopened.term(30)?);
     ensure!(
         STATES,
         memory == (31, 30, 7),
@@ -117,7 +118,7 @@ fn check_states_are_replaced(mut fixture: StorageFixture) -> Check {
 
 /// > This function only prepares the changes to the metadata, and does not touch the region's data. It adds
 /// > the changes to `writes`
-const ONLY_PREPARES: Promise = Promise::new(
+const ONLY_COLLECTS: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "saving a snapshot only adds its metadata to the shared write batches: it writes nothing itself, and no \
      user data",
@@ -130,11 +131,11 @@ fn check_only_metadata_is_collected() -> Check {
     fixture.disks.power.forget();
     let (_, writes) = fixture.collect_writes(&ready_with_snapshot(&[]))?;
     let calls = fixture.disks.power.calls();
-    ensure!(ONLY_PREPARES, calls == 0, "saving a snapshot made {calls} writes and syncs of its own");
+    ensure!(ONLY_COLLECTS, calls == 0, "saving a snapshot made {calls} writes and syncs of its own");
     fixture.persist_writes(writes);
     for cf in Cf::DATA {
         ensure!(
-            ONLY_PREPARES,
+            ONLY_COLLECTS,
             fixture.disks.kv.image().pairs(cf).count() == 0,
             "the snapshot's states were written into the data of the column family {cf:?}"
         );
@@ -146,7 +147,7 @@ fn check_only_metadata_is_collected() -> Check {
 ///
 /// > Afterwards `ctx` describes a peer of the snapshot's region that has committed, applied and compacted its
 /// > whole log, which ends with the snapshot's last entry.
-const NO_PEER: Promise = Promise::new(
+const INITIALIZES_PEER: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "an uninitialized peer gets its region metadata and log indexes from its first snapshot",
     "a new peer could never join",
@@ -158,17 +159,24 @@ pub fn new_peer_gets_its_states() -> Check {
     let mut fixture = StorageFixture::created_by_a_message()?;
     fixture.save_ready(&ready(Some(hard(8, TWO, 0)), Vec::new()))?;
     fixture.save_ready(&ready_with_snapshot(&[]))?;
-    let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
-    let places =
-        (again.first_index()?, again.last_index()?, again.storage.call(|storage| storage.applied_index()));
-    ensure!(NO_PEER, places == (31, 30, 30), "first_index(), last_index(), applied_index() are {places:?}");
-
-    let (state, told) = state_of(&again.disks.kv.image());
+    let reopened = fixture.reopen(Tail::Lost, Tail::Lost)?;
+    let indexes = (
+        reopened.first_index()?,
+        reopened.last_index()?,
+        reopened.storage.call(|storage| storage.applied_index()),
+    );
     ensure!(
-        NO_PEER,
-        (state, told.clone()) == (Some(PeerState::Applying), Some(new_region())),
+        INITIALIZES_PEER,
+        indexes == (31, 30, 30),
+        "first_index(), last_index(), applied_index() are {indexes:?}"
+    );
+
+    let (state, stored_region) = state_of(&reopened.disks.kv.image());
+    ensure!(
+        INITIALIZES_PEER,
+        (state, stored_region.clone()) == (Some(PeerState::Applying), Some(new_region())),
         "the region should be the snapshot's, in state Applying; kvdb holds {} in state {state:?}",
-        describe_regions(&told)
+        describe_regions(&stored_region)
     );
     Ok(())
 }
@@ -179,7 +187,7 @@ pub fn new_peer_gets_its_states() -> Check {
 /// > whole log, which ends with the snapshot's last entry.
 ///
 /// > After both writes, the next startup finds Applying, and installs the data again from the beginning.
-const TASK: Promise = Promise::new(
+const SCHEDULES_INSTALL: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "once a snapshot's states are persisted, and again after a restart, the region worker is asked to \
      install its data; the peer counts as applying a snapshot until the worker has finished",
@@ -193,33 +201,41 @@ pub fn data_is_asked_for() -> Check {
     let mut fixture = peer()?;
     let (ctx, writes) = fixture.collect_writes(&ready_with_snapshot(&[]))?;
 
-    let early = fixture.tasks.installation().is_some();
-    ensure!(TASK, !early, "the installation task was scheduled before the states were persisted");
+    let premature = fixture.tasks.installation().is_some();
+    ensure!(
+        SCHEDULES_INSTALL,
+        !premature,
+        "the installation task was scheduled before the states were persisted"
+    );
     fixture.persist_writes(writes);
     fixture.finish_ready(ctx);
-    let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
-    for (name, mut fixture) in [("after the round", fixture), ("after a power loss", again)] {
+    let reopened = fixture.reopen(Tail::Lost, Tail::Lost)?;
+    for (name, mut fixture) in [("after the round", fixture), ("after a power loss", reopened)] {
         let Some(job) = fixture.tasks.installation() else {
-            return Err(TASK.broken(format!("{name}, no installation task was scheduled")));
+            return Err(SCHEDULES_INSTALL.broken(format!("{name}, no installation task was scheduled")));
         };
-        let waits = fixture.storage.call_mut(|storage| storage.check_applying_snap())
+        let is_applying = fixture.storage.call_mut(|storage| storage.check_applying_snap())
             && fixture.storage.call(|storage| storage.is_applying_snapshot());
-        ensure!(TASK, waits, "{name}, the data is not installed, but the peer does not wait for it");
+        ensure!(
+            SCHEDULES_INSTALL,
+            is_applying,
+            "{name}, the data is not installed, but the peer does not wait for it"
+        );
         job.call(|job| job.start());
         ensure!(
-            TASK,
+            SCHEDULES_INSTALL,
             fixture.storage.call_mut(|storage| storage.check_applying_snap()),
             "{name}, the installation is running, but the peer does not wait for it"
         );
         job.call(|job| job.end(kv::raftstore::peer_storage::JobStatus::Finished));
-        let waits = fixture.storage.call_mut(|storage| storage.check_applying_snap());
-        ensure!(TASK, !waits, "{name}, the data is installed, but the peer still waits");
+        let is_applying = fixture.storage.call_mut(|storage| storage.check_applying_snap());
+        ensure!(SCHEDULES_INSTALL, !is_applying, "{name}, the data is installed, but the peer still waits");
     }
     Ok(())
 }
 
 /// > The entries of a `Ready` with a snapshot continue the log after that snapshot.
-const BEHIND: Promise = Promise::new(
+const ENTRIES_FOLLOW: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "entries that come in the same Ready as the snapshot follow it in the log",
     "the entries would be acknowledged and then lost",
@@ -233,22 +249,26 @@ pub fn entries_follow_the_snapshot() -> Check {
         fixture.save_ready(&ready(Some(hard(6, TWO, 7)), entries(6, &vec![6; old_log])))?;
         fixture.save_ready(&ready_with_snapshot(&[8, 8]))?;
         let expected = entries(31, &[8, 8]);
-        fixture.check_log(&BEHIND, &expected, "after a snapshot at index 30 and entries 31 and 32")?;
+        fixture.check_log(
+            &ENTRIES_FOLLOW,
+            &expected,
+            "after a snapshot at index 30 and entries 31 and 32",
+        )?;
         let on_disk = log(&fixture.disks.raft.image());
         ensure!(
-            BEHIND,
+            ENTRIES_FOLLOW,
             on_disk == expected,
             "the old log had {old_log} entries; raftdb holds {}: {}",
             ids(&on_disk),
             compare_entries(&expected, &on_disk)
         );
-        let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
-        again.check_log(&BEHIND, &expected, "after a power loss")?;
+        let reopened = fixture.reopen(Tail::Lost, Tail::Lost)?;
+        reopened.check_log(&ENTRIES_FOLLOW, &expected, "after a power loss")?;
         ensure!(
-            BEHIND,
-            hard_state(&again.disks.raft.image()) == hard(8, 0, 32),
+            ENTRIES_FOLLOW,
+            hard_state(&reopened.disks.raft.image()) == hard(8, 0, 32),
             "commit index 32 was not saved with the snapshot; raftdb holds {:?}",
-            hard_state(&again.disks.raft.image())
+            hard_state(&reopened.disks.raft.image())
         );
     }
     Ok(())
@@ -258,7 +278,7 @@ pub fn entries_follow_the_snapshot() -> Check {
 /// > needs to repeat the installation.
 ///
 /// > With a snapshot, kvdb also gets the apply state, and a copy of the Raft state as of the snapshot.
-const CUT: Promise = Promise::new(
+const SURVIVES_POWER_LOSS: Promise = Promise::new(
     "2c-store.md#invariants-to-keep-in-mind, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "after a power loss between any two writes, a restart finds either the complete old peer or the \
@@ -279,17 +299,17 @@ const STEPS: [&str; 5] = [
 /// state. The test injects it at each point in `STEPS`, with every combination of surviving writes, with and
 /// without entries after the snapshot.
 pub fn power_cut_between_the_databases() -> Check {
-    for behind in [&[][..], &[8, 8]] {
+    for later_terms in [&[][..], &[8, 8]] {
         for (step, name) in STEPS.iter().enumerate() {
             for raft in Tail::ALL {
                 for kv in Tail::ALL {
                     let mut fixture = peer()?;
-                    let (_, writes) = fixture.collect_writes(&ready_with_snapshot(behind))?;
+                    let (_, writes) = fixture.collect_writes(&ready_with_snapshot(later_terms))?;
                     story::note(format!("power fails {name}"));
                     write_to(&fixture, writes, step);
-                    let again = fixture.reopen(raft, kv)?;
+                    let reopened = fixture.reopen(raft, kv)?;
                     let name = format!("power loss {name}; unsynced writes: raftdb {raft:?}, kvdb {kv:?}");
-                    check_state_is_consistent(&again, step, &name)?;
+                    check_state_is_consistent(&reopened, step, &name)?;
                 }
             }
         }
@@ -298,67 +318,73 @@ pub fn power_cut_between_the_databases() -> Check {
 }
 
 fn write_to(fixture: &StorageFixture, writes: RoundWrites, step: usize) {
-    let fine = "this test injects no power loss here";
+    let no_fault = "this test injects no power loss here";
     if step >= 1 {
-        fixture.disks.kv.write(writes.kv).expect(fine);
+        fixture.disks.kv.write(writes.kv).expect(no_fault);
     }
     if step >= 2 {
-        fixture.disks.kv.sync().expect(fine);
+        fixture.disks.kv.sync().expect(no_fault);
     }
     if step >= 3 {
-        fixture.disks.raft.write(writes.raft).expect(fine);
+        fixture.disks.raft.write(writes.raft).expect(no_fault);
     }
     if step >= 4 {
-        fixture.disks.raft.sync().expect(fine);
+        fixture.disks.raft.sync().expect(no_fault);
     }
 }
 
 fn check_state_is_consistent(fixture: &StorageFixture, step: usize, name: &str) -> Check {
-    let places = (
+    let indexes = (
         fixture.first_index()?,
         fixture.last_index()?,
         fixture.storage.call(|storage| storage.applied_index()),
     );
     let hard_state = hard_state(&fixture.disks.raft.image());
-    ensure!(CUT, hard_state.term >= 6, "{name}: the term went back from 6 to {}", hard_state.term);
+    ensure!(
+        SURVIVES_POWER_LOSS,
+        hard_state.term >= 6,
+        "{name}: the term went back from 6 to {}",
+        hard_state.term
+    );
     if fixture.storage.call(|storage| storage.is_applying_snapshot()) {
-        let right = (places.0, places.2) == (31, 30) && places.1 >= 30;
+        let is_correct = (indexes.0, indexes.2) == (31, 30) && indexes.1 >= 30;
         ensure!(
-            CUT,
-            right,
+            SURVIVES_POWER_LOSS,
+            is_correct,
             "{name}: the peer resumes installing the snapshot at index 30, but its first, last and applied \
-             index are {places:?}"
+             index are {indexes:?}"
         );
         ensure!(
-            CUT,
+            SURVIVES_POWER_LOSS,
             hard_state.term >= 7,
             "{name}: the log ends at 30@7, but the hard state has term {}",
             hard_state.term
         );
         ensure!(
-            CUT,
+            SURVIVES_POWER_LOSS,
             fixture.term(30)? == 7,
             "{name}: the snapshot was at index 30, term 7, but term(30) is {}",
             fixture.term(30)?
         );
-        let left = log(&fixture.disks.raft.image());
-        let stale: Vec<u64> = left.iter().map(|entry| entry.index).filter(|index| *index <= 30).collect();
-        ensure!(CUT, stale.is_empty(), "{name}: the old entries {stale:?} are still on disk");
+        let remaining = log(&fixture.disks.raft.image());
+        let stale: Vec<u64> =
+            remaining.iter().map(|entry| entry.index).filter(|index| *index <= 30).collect();
+        ensure!(SURVIVES_POWER_LOSS, stale.is_empty(), "{name}: the old entries {stale:?} are still on disk");
     } else {
-        ensure!(CUT, step < 2, "{name}: kvdb was synced, but the snapshot is lost");
+        ensure!(SURVIVES_POWER_LOSS, step < 2, "{name}: kvdb was synced, but the snapshot is lost");
         ensure!(
-            CUT,
-            places == (6, 9, 5),
-            "{name}: the peer has its old state, but its first, last and applied index are {places:?}"
+            SURVIVES_POWER_LOSS,
+            indexes == (6, 9, 5),
+            "{name}: the peer has its old state, but its first, last and applied index are {indexes:?}"
         );
-        fixture.check_log(&CUT, &entries(6, &[6, 6, 6, 6]), name)?;
+        fixture.check_log(&SURVIVES_POWER_LOSS, &entries(6, &[6, 6, 6, 6]), name)?;
     }
     fixture.log()?;
     Ok(())
 }
 
 /// > `Error::Invalid` if `snapshot` is not a valid snapshot of this region
-const WRONG: Promise = Promise::new(
+const REJECTS_OTHER_REGION: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "a snapshot of another region, or without a region, is rejected",
     "the peer would turn into a peer of another region",
@@ -368,14 +394,18 @@ const WRONG: Promise = Promise::new(
 pub fn snapshot_of_another_region_is_refused() -> Check {
     let mut other = new_region();
     other.id = 8;
-    let mut nothing = described(&new_region(), 30, 7);
-    nothing.data = bytes::Bytes::new();
-    for (name, snapshot) in [("of region 8", described(&other, 30, 7)), ("without a region", nothing)] {
+    let mut no_region = described(&new_region(), 30, 7);
+    no_region.data = bytes::Bytes::new();
+    for (name, snapshot) in [("of region 8", described(&other, 30, 7)), ("without a region", no_region)] {
         let mut fixture = peer()?;
-        let mut news = ready_with_snapshot(&[]);
-        news.snapshot = Some(snapshot);
-        let taken = fixture.collect_writes(&news).is_ok();
-        ensure!(WRONG, !taken, "the peer belongs to region {REGION}, but accepted a snapshot {name}");
+        let mut update = ready_with_snapshot(&[]);
+        update.snapshot = Some(snapshot);
+        let is_accepted = fixture.collect_writes(&update).is_ok();
+        ensure!(
+            REJECTS_OTHER_REGION,
+            !is_accepted,
+            "the peer belongs to region {REGION}, but accepted a snapshot {name}"
+        );
     }
     Ok(())
 }

@@ -19,13 +19,13 @@ use crate::unit::fixture::words::{INIT, ME, THREE, TWO, describe_region, region}
 use crate::unit::{Check, Promise, ensure, story};
 
 /// The epoch of the receiver's region.
-const OWN: RegionEpoch = epoch(5, 5);
+const CURRENT_EPOCH: RegionEpoch = epoch(5, 5);
 /// The number of ticks without a message after which a leader reports a peer as down.
 const DOWN_TICKS: u32 = 3;
 const MEMBER: Peer = Peer::voter(TWO, 2);
 /// Peers that are not members: on a member's store with a lower and a higher id than that member's, and on a
 /// store without a member. The id of the last one equals the id of a member's store.
-const OUTSIDERS: [Peer; 4] =
+const NON_MEMBERS: [Peer; 4] =
     [Peer::voter(92, 2), Peer::voter(203, 3), Peer::voter(109, 9), Peer::voter(3, 9)];
 
 const fn epoch(conf_ver: u64, version: u64) -> RegionEpoch {
@@ -64,7 +64,7 @@ const CONTENTS: [Content; 10] = [
     Content::Raft(MsgTimeoutNow),
 ];
 
-/// A store with hibernation turned on, whose peer has the epoch [`OWN`].
+/// A store with hibernation turned on, whose peer has the epoch [`CURRENT_EPOCH`].
 struct Fixture {
     store: Store,
     receiver: Receiver,
@@ -73,7 +73,7 @@ struct Fixture {
 
 impl Fixture {
     fn start(receiver: Receiver) -> Check<Fixture> {
-        let mut region = Region { region_epoch: Some(OWN), ..region(4) };
+        let mut region = Region { region_epoch: Some(CURRENT_EPOCH), ..region(4) };
         region.peers[3] = Peer::learner(104, 4);
         if receiver == Receiver::Learner {
             region.peers[0] = Peer::learner(ME, 1);
@@ -164,7 +164,7 @@ pub fn messages_are_filtered_by_peer_id() -> Check {
 ///
 /// > Look the sender up by its peer id, because its store may hold an earlier or a later peer of the region
 /// > than the one in our list.
-const STALE: Promise = Promise::new(
+const STALE_SENDER: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a sender is stale if its epoch is older and its peer id is not in the region, even if its store has a \
      member. None of its messages reach Raft, and the only reply is a tombstone message",
@@ -176,13 +176,15 @@ fn check_stale_senders(receiver: Receiver) -> Check {
     let contents = if late_echoes_are_dropped().is_ok() { &CONTENTS[..] } else { &CONTENTS[..2] };
     let mut fixture = Fixture::start(receiver)?;
     let before = fixture.term_and_leader();
-    for sender in OUTSIDERS.into_iter().flat_map(|from| [epoch(4, 5), epoch(1, 1)].map(|epoch| (from, epoch)))
+    for sender in
+        NON_MEMBERS.into_iter().flat_map(|from| [epoch(4, 5), epoch(1, 1)].map(|epoch| (from, epoch)))
     {
         for &content in contents {
             let sent = fixture.deliver(sender, ME, content)?;
             // `removed_peer_is_told` checks that a vote request gets a reply.
             let replies = !tombstone_messages(&sent).is_empty();
-            let expected = Vec::from_iter(replies.then_some((sender.0.id, sender.0.store_id, OWN.conf_ver)));
+            let expected =
+                Vec::from_iter(replies.then_some((sender.0.id, sender.0.store_id, CURRENT_EPOCH.conf_ver)));
             let mut diff = Diff::default();
             diff.value("the receiver's (term, leader)", before, fixture.term_and_leader());
             diff.value("the number of replies", expected.len(), count_messages_to(&sent, sender.0.id));
@@ -191,7 +193,7 @@ fn check_stale_senders(receiver: Receiver) -> Check {
                 expected,
                 tombstone_messages(&sent),
             );
-            diff.check(&STALE)?;
+            diff.check(&STALE_SENDER)?;
         }
     }
     Ok(())
@@ -203,7 +205,7 @@ fn check_stale_senders(receiver: Receiver) -> Check {
 ///
 /// > Look the sender up by its peer id, because its store may hold an earlier or a later peer of the region
 /// > than the one in our list.
-const ACCEPTED: Promise = Promise::new(
+const ACCEPTED_SENDER: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message is accepted if its sender is a member, or if the sender's epoch is not older, even if the \
      region has another peer on the sender's store",
@@ -211,12 +213,12 @@ const ACCEPTED: Promise = Promise::new(
 );
 
 fn check_accepted_senders(receiver: Receiver) -> Check {
-    let epochs = [OWN, epoch(7, 5), epoch(7, 8), epoch(4, 5), epoch(5, 4), epoch(1, 1)];
+    let epochs = [CURRENT_EPOCH, epoch(7, 5), epoch(7, 8), epoch(4, 5), epoch(5, 4), epoch(1, 1)];
     // Peer 104 may have been promoted without the receiver knowing.
     let members =
         [MEMBER, Peer::voter(104, 4)].into_iter().flat_map(|from| epochs.map(|epoch| (from, epoch)));
     // A new peer has a higher id than the members.
-    let added = OUTSIDERS[1..3].iter().flat_map(|from| epochs[..3].iter().map(|epoch| (*from, *epoch)));
+    let added = NON_MEMBERS[1..3].iter().flat_map(|from| epochs[..3].iter().map(|epoch| (*from, *epoch)));
     for sender in members.chain(added) {
         let mut fixture = Fixture::start(receiver)?;
         for content in CONTENTS.into_iter().filter(|content| *content != Content::Raft(MsgTimeoutNow)) {
@@ -236,7 +238,7 @@ fn check_accepted_senders(receiver: Receiver) -> Check {
                     fixture.term_and_leader(),
                 );
             }
-            diff.check(&ACCEPTED)?;
+            diff.check(&ACCEPTED_SENDER)?;
         }
     }
     Ok(())
@@ -253,13 +255,13 @@ const RECIPIENT: Promise = Promise::new(
 );
 
 fn check_recipients(receiver: Receiver) -> Check {
-    let mut kept = Fixture::start(receiver)?;
-    let before = kept.term_and_leader();
-    for sender in [MEMBER, OUTSIDERS[1]].map(|from| (from, epoch(7, 5))) {
+    let mut reused = Fixture::start(receiver)?;
+    let before = reused.term_and_leader();
+    for sender in [MEMBER, NON_MEMBERS[1]].map(|from| (from, epoch(7, 5))) {
         for content in CONTENTS.into_iter().chain([Content::Tombstone]) {
-            let sent = kept.deliver(sender, ME - 10, content)?;
+            let sent = reused.deliver(sender, ME - 10, content)?;
             let mut diff = Diff::default();
-            diff.value("the receiver's (term, leader)", before, kept.term_and_leader());
+            diff.value("the receiver's (term, leader)", before, reused.term_and_leader());
             diff.value("the number of replies", 0, count_messages_to(&sent, sender.0.id));
             diff.check(&RECIPIENT)?;
         }
@@ -277,7 +279,7 @@ fn check_recipients(receiver: Receiver) -> Check {
 }
 
 /// > Only the id counts: a sender may still take a promoted peer for a learner.
-const BY_ID: Promise = Promise::new(
+const RECIPIENT_BY_ID: Promise = Promise::new(
     "3b-regions.md#strangers",
     "the recipient of a message is identified by its peer id, whatever role the sender believes it to have",
     "a promoted learner would ignore a leader that has not applied the promotion yet, or destroy itself",
@@ -301,7 +303,7 @@ fn check_recipient_role_is_ignored() -> Check {
     let mut diff = Diff::default();
     diff.value("whether the receiver still exists", true, fixture.is_alive());
     diff.value("the receiver's (term, leader)", Some((term, TWO)), fixture.term_and_leader());
-    diff.check(&BY_ID)
+    diff.check(&RECIPIENT_BY_ID)
 }
 
 /// > An uninitialized peer accepts vote requests too, because the region may need its vote to elect the
@@ -341,7 +343,7 @@ fn check_uninitialized_receiver() -> Check {
 /// > It does not matter whether the receiver knows the sender.
 ///
 /// > This peer starts to destroy itself if the message proves that it has been removed or replaced.
-const REMOVED: Promise = Promise::new(
+const TOMBSTONE_DESTROYS: Promise = Promise::new(
     "3b-regions.md#strangers, kv::raftstore::operation::step::Peer::concerns_me",
     "a tombstone message destroys a peer exactly if its conf_ver is higher than the peer's own. The version, \
      the sender and the receiver's role do not matter",
@@ -349,14 +351,14 @@ const REMOVED: Promise = Promise::new(
 );
 
 fn check_tombstones(receiver: Receiver) -> Check {
-    for from in [Peer::voter(THREE, 3), OUTSIDERS[1], OUTSIDERS[2]] {
+    for from in [Peer::voter(THREE, 3), NON_MEMBERS[1], NON_MEMBERS[2]] {
         let mut fixture = Fixture::start(receiver)?;
-        for epoch in [epoch(4, 5), OWN, epoch(5, 8), epoch(6, 5)] {
+        for epoch in [epoch(4, 5), CURRENT_EPOCH, epoch(5, 8), epoch(6, 5)] {
             let sent = fixture.deliver((from, epoch), ME, Content::Tombstone)?;
             let mut diff = Diff::default();
             diff.value(
                 format_args!("whether peer {ME} still exists"),
-                epoch.conf_ver <= OWN.conf_ver,
+                epoch.conf_ver <= CURRENT_EPOCH.conf_ver,
                 fixture.is_alive(),
             );
             diff.value(
@@ -364,7 +366,7 @@ fn check_tombstones(receiver: Receiver) -> Check {
                 Vec::new(),
                 tombstone_messages(&sent),
             );
-            diff.check(&REMOVED)?;
+            diff.check(&TOMBSTONE_DESTROYS)?;
         }
     }
     Ok(())
@@ -382,7 +384,7 @@ const HIBERNATION: Promise = Promise::new(
 fn check_hibernation() -> Check {
     for receiver in [Receiver::Follower, Receiver::Learner] {
         let request = Content::Hibernation(MsgHibernateRequest);
-        let sent = Fixture::start(receiver)?.deliver((MEMBER, OWN), ME, request)?;
+        let sent = Fixture::start(receiver)?.deliver((MEMBER, CURRENT_EPOCH), ME, request)?;
         let replies = sent.iter().filter_map(|sent| Some(sent.extra_msg?.r#type())).collect();
         let mut diff = Diff::default();
         diff.value("the idle peer's replies", vec![MsgHibernateResponse], replies);
@@ -393,7 +395,7 @@ fn check_hibernation() -> Check {
     for kind in [MsgHibernateResponse, MsgRegionWakeUp] {
         let mut fixture = Fixture::start(Receiver::Leader)?;
         for _ in 0..2 * DOWN_TICKS {
-            fixture.deliver((MEMBER, OWN), ME, Content::Hibernation(kind))?;
+            fixture.deliver((MEMBER, CURRENT_EPOCH), ME, Content::Hibernation(kind))?;
             fixture.store.run_ticks(1)?;
         }
         story::note(format!("peer {TWO} has sent such a message at each of {} ticks", 2 * DOWN_TICKS));

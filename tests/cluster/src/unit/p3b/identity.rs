@@ -65,11 +65,11 @@ const ID_AND_STORE: Promise = Promise::new(
 /// same numbers, which exposes code that compares one with the other.
 pub(super) fn check_every_change() -> Check {
     let all = [Peer::voter(1, 2), Peer::learner(3, 1), Peer::voter(2, 3)];
-    let named = peer_combinations(&[1, 2, 3, 4], &[1, 2, 3, 4]);
+    let peers = peer_combinations(&[1, 2, 3, 4], &[1, 2, 3, 4]);
     for members in 1..=all.len() {
         let before = Region { peers: all[..members].to_vec(), ..region(1) };
         for (change_type, peer) in
-            KINDS.into_iter().flat_map(|kind| named.iter().map(move |peer| (kind, *peer)))
+            KINDS.into_iter().flat_map(|kind| peers.iter().map(move |peer| (kind, *peer)))
         {
             story::forget();
             story::note(format!(
@@ -149,7 +149,7 @@ pub(super) fn check_invalid_changes_on_a_store() -> Check {
 /// > `callback` is called before this function returns
 ///
 /// > Starts a leader transfer to `target`
-const CURRENT_VOTER: Promise = Promise::new(
+const TRANSFERS_TO_VOTER: Promise = Promise::new(
     "3b-regions.md#transfer, kv::raftstore::operation::transfer_leader::Peer::propose_transfer_leader",
     "a transfer gets an immediate response, and starts if the region has a voter with the target's id, \
      whatever role the command gives it. It never goes to another peer",
@@ -158,7 +158,7 @@ const CURRENT_VOTER: Promise = Promise::new(
 );
 
 /// > By convention the leader rejects a transfer to a learner or to a peer that is not in the region
-const VOTER: Convention = Convention::new(
+const REJECTS_NON_VOTER: Convention = Convention::new(
     "3b-regions.md#transfer",
     "a transfer to a peer that is not a voter of the region is rejected",
     "an administrator would wait for a transfer that never happens",
@@ -203,14 +203,14 @@ fn check_transfer(replica: &mut Replica, target: Peer, is_transferring: bool) ->
     // A voter's id with the wrong store may be either accepted or rejected.
     let starts = voter.is_some_and(|voter| voter.store_id == target.store_id || ask.succeeded());
     let seen = format!("the transfer to {} got {}", describe_peer(target), ask.describe());
-    ensure!(CURRENT_VOTER, if starts { ask.succeeded() } else { ask.response().is_some() }, "{seen}");
-    advise!(VOTER, starts || !ask.succeeded(), "{seen}");
+    ensure!(TRANSFERS_TO_VOTER, if starts { ask.succeeded() } else { ask.response().is_some() }, "{seen}");
+    advise!(REJECTS_NON_VOTER, starts || !ask.succeeded(), "{seen}");
     let expected = BTreeSet::from_iter(Some(target.id).filter(|id| starts && *id != ME));
     let recipients = replica.recipients(&[MsgTimeoutNow]);
     // Raft may ignore a request while an earlier transfer is in progress.
     let is_ignored = is_transferring && recipients.is_empty();
     ensure!(
-        CURRENT_VOTER,
+        TRANSFERS_TO_VOTER,
         is_ignored || recipients == expected,
         "{seen}; MsgTimeoutNow should go to the peers {expected:?}, but went to {recipients:?}"
     );

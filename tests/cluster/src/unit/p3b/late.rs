@@ -15,11 +15,11 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure, story};
 
 /// The id of the region that the split creates.
-const NEW: u64 = 8;
+const NEW_REGION: u64 = 8;
 
 /// Returns the original and the new region after a split at `m`, as the code under test computes them.
 pub(super) fn halves() -> [Region; 2] {
-    let mut parts = split_parts(&region(3), &[("m", NEW)], false);
+    let mut parts = split_parts(&region(3), &[("m", NEW_REGION)], false);
     parts.sort_by_key(|part| part.id);
     parts.try_into().expect("`split_parts` checks the number of parts")
 }
@@ -35,7 +35,7 @@ pub(super) fn key_in(half: &Region) -> &'static str {
 /// > A message has created a peer with a higher id, so the split's peer has been removed since. | The split
 /// > creates no peer, and the old data in the new region's range is deleted. The newer peer waits for its
 /// > snapshot.
-const ALREADY: Promise = Promise::new(
+const PEER_ALREADY_EXISTS: Promise = Promise::new(
     "3b-regions.md#split",
     "a message may create a peer of the new region before the split is applied. If that peer has the id that \
      the split assigns, the split initializes it. If it has a higher id, the split creates no peer, and the \
@@ -55,9 +55,9 @@ fn store_with_uninitialized_peer(id: u64) -> Check<Store> {
     let mut store = setup.start()?;
     let [_, new] = halves();
     let (from, to) = (new.peers[1], Peer::voter(id, 1));
-    story::note(format!("the leader of region {NEW} sends a message to its new peer {id}"));
+    story::note(format!("the leader of region {NEW_REGION} sends a message to its new peer {id}"));
     store.deliver_envelope(RaftMessage {
-        region_id: NEW,
+        region_id: NEW_REGION,
         from_peer: Some(from),
         to_peer: Some(to),
         region_epoch: Some(RegionEpoch { conf_ver: 3, version: 2 }),
@@ -79,36 +79,41 @@ fn store_with_uninitialized_peer(id: u64) -> Check<Store> {
 /// higher id, it has replaced the peer that the split assigns. The split must then create no peer, and the
 /// existing one waits for a snapshot.
 pub(super) fn split_finds_existing_peer() -> Check {
-    let [kept, new] = halves();
+    let [old, new] = halves();
     let assigned = new.peers[0].id;
-    for (id, is_born) in [(assigned, true), (assigned + 50, false)] {
+    for (id, is_assigned) in [(assigned, true), (assigned + 50, false)] {
         let mut store = store_with_uninitialized_peer(id)?;
-        store.deliver_append(6, (30, 6), &[entry(31, 6, &split(&[("m", NEW)], 3, false))], 31);
+        store.deliver_append(6, (30, 6), &[entry(31, 6, &split(&[("m", NEW_REGION)], 3, false))], 31);
         store.run_until_idle()?;
-        let what = format!("region {REGION} is split at m while peer {id} of region {NEW} already exists");
-        let state = region_on(&store.data(), NEW).map(|(state, _)| state);
-        let expected = is_born.then_some(PeerState::Normal);
+        let scenario =
+            format!("region {REGION} is split at m while peer {id} of region {NEW_REGION} already exists");
+        let state = region_on(&store.data(), NEW_REGION).map(|(state, _)| state);
+        let expected = is_assigned.then_some(PeerState::Normal);
         ensure!(
-            ALREADY,
+            PEER_ALREADY_EXISTS,
             state == expected,
-            "{what}: the new region's state in kvdb is {state:?}, not {expected:?}"
+            "{scenario}: the new region's state in kvdb is {state:?}, not {expected:?}"
         );
         // `split_creates_only_missing_peers` checks that the data of a region without a peer is deleted.
-        let holds = data(&store.data(), Cf::Default);
+        let stored = data(&store.data(), Cf::Default);
         ensure!(
-            ALREADY,
-            holds.contains_key(key_in(&kept)) && (holds.contains_key(key_in(&new)) || !is_born),
-            "{what}: the keys were a and p, but the data is {holds:?}"
+            PEER_ALREADY_EXISTS,
+            stored.contains_key(key_in(&old)) && (stored.contains_key(key_in(&new)) || !is_assigned),
+            "{scenario}: the keys were a and p, but the data is {stored:?}"
         );
         let mut regions = store.regions();
         regions.sort_unstable();
-        ensure!(ALREADY, regions == [REGION, NEW], "{what}: the store has peers of the regions {regions:?}");
+        ensure!(
+            PEER_ALREADY_EXISTS,
+            regions == [REGION, NEW_REGION],
+            "{scenario}: the store has peers of the regions {regions:?}"
+        );
     }
     Ok(())
 }
 
 /// > Errors of the storage engine. They stop the store.
-const UNREADABLE: Promise = Promise::new(
+const STOPS_ON_READ_ERROR: Promise = Promise::new(
     "kv::raftstore::operation::split::Apply::exec_split",
     "a store stops if it cannot read the new region's earlier state; an engine error must not be treated \
      as a rejected split",
@@ -118,16 +123,16 @@ const UNREADABLE: Promise = Promise::new(
 /// Checks that a split stops the store if it cannot tell whether the new region has a tombstone.
 pub(super) fn unreadable_region_state_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
-    story::note(format!("the state of region {NEW} in kvdb is corrupt"));
+    story::note(format!("the state of region {NEW_REGION} in kvdb is corrupt"));
     let mut damage = WriteBatch::new();
-    damage.put(Cf::Raft, keys::region_state_key(NEW), text("no state"));
+    damage.put(Cf::Raft, keys::region_state_key(NEW_REGION), text("no state"));
     store.disks.kv.write(damage).expect("no disk fault is injected here");
-    store.deliver_append(6, (INIT, 5), &[entry(6, 6, &split(&[("m", NEW)], 3, false))], 6);
+    store.deliver_append(6, (INIT, 5), &[entry(6, 6, &split(&[("m", NEW_REGION)], 3, false))], 6);
     store.run_until_idle()?;
     ensure!(
-        UNREADABLE,
+        STOPS_ON_READ_ERROR,
         store.why_it_stopped().is_some(),
-        "the split creates region {NEW}, whose state is corrupt, but the store keeps running"
+        "the split creates region {NEW_REGION}, whose state is corrupt, but the store keeps running"
     );
     Ok(())
 }
@@ -139,7 +144,7 @@ pub(super) fn split_follower() -> Check<Store> {
     store.deliver_append(
         6,
         (5, 5),
-        &[put_entry(6, 6, key_in(&new), "1"), entry(7, 6, &split(&[("m", NEW)], 3, false))],
+        &[put_entry(6, 6, key_in(&new), "1"), entry(7, 6, &split(&[("m", NEW_REGION)], 3, false))],
         7,
     );
     store.run_until_idle()?;
@@ -150,20 +155,20 @@ pub(super) fn split_follower() -> Check<Store> {
 /// follower receives a snapshot of region 7. It must install the snapshot only if the snapshot's key range
 /// does not overlap region 8.
 pub(super) fn snapshot_takes_no_keys_of_others(promise: &Promise) -> Check {
-    let [kept, new] = halves();
-    let (own, other) = (key_in(&kept), key_in(&new));
-    let whole = Region { region_epoch: kept.region_epoch, ..region(3) };
-    for (of, expected) in [(whole, &[(other, "1")][..]), (kept, &[(own, "2"), (other, "1")])] {
+    let [old, new] = halves();
+    let (old_key, new_key) = (key_in(&old), key_in(&new));
+    let unsplit = Region { region_epoch: old.region_epoch, ..region(3) };
+    for (target, expected) in [(unsplit, &[(new_key, "1")][..]), (old, &[(old_key, "2"), (new_key, "1")])] {
         let mut store = split_follower()?;
 
-        generate(&of, 20, 6, &[(Cf::Default, own, "2")]).deliver_to(&store, 6);
+        generate(&target, 20, 6, &[(Cf::Default, old_key, "2")]).deliver_to(&store, 6);
         store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(
             promise,
             found == pairs(expected),
-            "region {NEW} holds the key {other}; after a snapshot of {}, the data is {found:?}",
-            describe_region(&of)
+            "region {NEW_REGION} holds the key {new_key}; after a snapshot of {}, the data is {found:?}",
+            describe_region(&target)
         );
     }
     Ok(())

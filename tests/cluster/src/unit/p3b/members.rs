@@ -26,16 +26,16 @@ use crate::unit::p2b::errors::{check_rejected_at_once, submit, submit_and_commit
 use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 
 /// The peer that the tests add.
-const FOUR: Peer = Peer::voter(104, 4);
+const PEER_104: Peer = Peer::voter(104, 4);
 
 /// Returns the region under test after peer 104 has been added.
 fn region_with_peer_104() -> Region {
-    region_after(&region(3), AddNode, FOUR).expect("the change is valid")
+    region_after(&region(3), AddNode, PEER_104).expect("the change is valid")
 }
 
 /// > The entry must be a `ConfChange`, so that Raft recognizes it as a membership change. It carries the type
 /// > of the change, the peer's id, and the encoded `command` as its `context`.
-const ITS_KIND: Promise = Promise::new(
+const CONF_CHANGE_ENTRY: Promise = Promise::new(
     "kv::raftstore::operation::change_peer::Peer::propose_change_peer",
     "a membership change is proposed as an EntryConfChange entry whose ConfChange holds the change type, \
      the peer id, and the unchanged command as its context",
@@ -45,10 +45,10 @@ const ITS_KIND: Promise = Promise::new(
 /// Tests that each type of membership change is proposed as a conf change entry that contains the command,
 /// and that a change gets the result of its own entry.
 pub fn change_has_an_entry_of_its_kind() -> Check {
-    let learner = |id| Peer::learner(id, FOUR.store_id);
+    let learner = |id| Peer::learner(id, PEER_104.store_id);
     for (kind, peer) in [
-        (AddNode, FOUR),
-        (AddLearnerNode, learner(FOUR.id)),
+        (AddNode, PEER_104),
+        (AddLearnerNode, learner(PEER_104.id)),
         // The id just below that of a voter, which exposes off-by-one errors.
         (AddLearnerNode, learner(ME - 1)),
         (RemoveNode, region(3).peers[2]),
@@ -58,45 +58,47 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
         let ask = store.submit(request.clone());
         store.run_until_idle()?;
         let log = log(&store.disks.raft.image());
-        let Some(last) = log.last() else { return Err(ITS_KIND.broken("the log is empty".to_owned())) };
+        let Some(last) = log.last() else {
+            return Err(CONF_CHANGE_ENTRY.broken("the log is empty".to_owned()));
+        };
         ensure!(
-            ITS_KIND,
+            CONF_CHANGE_ENTRY,
             last.entry_type() == EntryType::EntryConfChange,
             "the entry is of type {:?}",
             last.entry_type()
         );
         let change = ConfChange::decode(&last.data[..])
-            .map_err(|error| ITS_KIND.broken(format!("the entry holds no ConfChange: {error}")))?;
-        let named = (change.change_type(), change.node_id);
+            .map_err(|error| CONF_CHANGE_ENTRY.broken(format!("the entry holds no ConfChange: {error}")))?;
+        let proposed = (change.change_type(), change.node_id);
         ensure!(
-            ITS_KIND,
-            named == (kind, peer.id),
-            "the command is {kind:?} of peer {}, but the entry holds {named:?}",
+            CONF_CHANGE_ENTRY,
+            proposed == (kind, peer.id),
+            "the command is {kind:?} of peer {}, but the entry holds {proposed:?}",
             peer.id
         );
-        let mut inside = RaftCmdRequest::decode(&change.context[..]);
+        let mut embedded = RaftCmdRequest::decode(&change.context[..]);
         // Nothing reads the term of a command once it is in the log.
-        inside.iter_mut().flat_map(|command| &mut command.header).for_each(|header| header.term = 0);
+        embedded.iter_mut().flat_map(|command| &mut command.header).for_each(|header| header.term = 0);
         ensure!(
-            ITS_KIND,
-            inside == Ok(request),
-            "the context of the ConfChange is {inside:?}, not the command"
+            CONF_CHANGE_ENTRY,
+            embedded == Ok(request),
+            "the context of the ConfChange is {embedded:?}, not the command"
         );
-        let early = ask.answer();
+        let premature = ask.answer();
         ensure!(
-            ANSWERED,
-            early.is_none(),
+            ONE_RESPONSE,
+            premature.is_none(),
             "no follower has the entry yet, but the client got {}",
             ask.describe()
         );
     }
-    check_proposal_after_pending_entry(&ANSWERED, &change_peer(AddNode, FOUR))
+    check_proposal_after_pending_entry(&ONE_RESPONSE, &change_peer(AddNode, PEER_104))
 }
 
 /// > `callback` is called exactly once. If the change is invalid, would make the region unavailable at the
 /// > moment, or is rejected by Raft, the callback gets the error immediately and nothing is appended to the
 /// > log. Otherwise it is called when the outcome of the entry is known.
-const ANSWERED: Promise = Promise::new(
+const ONE_RESPONSE: Promise = Promise::new(
     "kv::raftstore::operation::change_peer::Peer::propose_change_peer",
     "every membership change gets one response: a rejection immediately and without a log entry, or success \
      when it is applied",
@@ -117,7 +119,7 @@ const ONE_AT_A_TIME: Promise = Promise::new(
 /// unavailable, or if another change or a leader transfer is in progress.
 pub fn refused_changes_are_answered() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
-    let first = store.submit(change_peer(AddNode, FOUR));
+    let first = store.submit(change_peer(AddNode, PEER_104));
     store.run_until_idle()?;
     let second =
         check_rejected_at_once(&mut store, &ONE_AT_A_TIME, change_peer(AddNode, Peer::voter(105, 5)))?;
@@ -129,7 +131,7 @@ pub fn refused_changes_are_answered() -> Check {
     );
     store.replicate()?;
     ensure!(
-        ANSWERED,
+        ONE_RESPONSE,
         first.succeeded(),
         "the first change is committed; its client got {}",
         first.describe()
@@ -139,7 +141,7 @@ pub fn refused_changes_are_answered() -> Check {
     store.run_until_idle()?;
     store.submit(transfer_leader(region(3).peers[1]));
     story::note("Raft rejects proposals while the target of a leader transfer catches up".to_owned());
-    check_rejected_at_once(&mut store, &ANSWERED, change_peer(AddNode, FOUR))?;
+    check_rejected_at_once(&mut store, &ONE_RESPONSE, change_peer(AddNode, PEER_104))?;
 
     removal_needs_caught_up_quorum()?;
     learners_catch_up_before_they_vote()?;
@@ -150,7 +152,7 @@ pub fn refused_changes_are_answered() -> Check {
 ///
 /// > The leader rejects a change after which half or more of the voters would need a snapshot before they
 /// > could acknowledge entries. A region with a single voter is exempt
-const KEEPS_UP: Promise = Promise::new(
+const NEEDS_LIVE_QUORUM: Promise = Promise::new(
     "3b-regions.md#members",
     "a membership change is rejected temporarily unless a majority of the new members can catch up from the \
      log without a snapshot; a single peer may always add a second one",
@@ -167,20 +169,20 @@ fn removal_needs_caught_up_quorum() -> Check {
     let mut store = Setup::new(3).leader()?;
     store.replicate_to(&[TWO])?;
     let removal = change_peer(RemoveNode, Peer::voter(TWO, 2));
-    let early = check_rejected_at_once(&mut store, &KEEPS_UP, removal.clone())?;
+    let rejection = check_rejected_at_once(&mut store, &NEEDS_LIVE_QUORUM, removal.clone())?;
     ensure!(
-        KEEPS_UP,
-        must_wait(&early),
+        NEEDS_LIVE_QUORUM,
+        must_wait(&rejection),
         "removing peer {TWO} while peer {THREE} may have no log should return ServerIsBusy; the client got \
          {}",
-        early.describe()
+        rejection.describe()
     );
     store.deliver(msg::append_ok(THREE, ME, store.term(), INIT));
     store.run_until_idle()?;
     let ask = store.submit(removal);
     store.replicate()?;
     ensure!(
-        KEEPS_UP,
+        NEEDS_LIVE_QUORUM,
         ask.succeeded(),
         "removing peer {TWO} should succeed, because peer {THREE} can catch up from the log; the client got \
          {}",
@@ -190,7 +192,7 @@ fn removal_needs_caught_up_quorum() -> Check {
     let ask = store.submit(change_peer(AddNode, Peer::voter(TWO, 2)));
     store.run_until_idle()?;
     ensure!(
-        KEEPS_UP,
+        NEEDS_LIVE_QUORUM,
         ask.succeeded(),
         "the only peer {ME} should be able to add peer {TWO}; the client got {}",
         ask.describe()
@@ -199,7 +201,7 @@ fn removal_needs_caught_up_quorum() -> Check {
 }
 
 /// > By convention the leader does not promote a learner while that learner lags far behind
-const CATCHES_UP: Convention = Convention::new(
+const PROMOTION_WAITS: Convention = Convention::new(
     "3b-regions.md#members",
     "a learner that lags far behind is not promoted yet",
     "the quorum would grow by a peer that cannot acknowledge yet, so after a failure commits would wait for \
@@ -216,8 +218,8 @@ const NOT_BLOCKED: Promise = Promise::new(
 /// Tests that a lagging learner is promoted only after it has caught up, and that it does not block other
 /// membership changes. Learner 104 has missed a write that the voters applied some ticks ago.
 fn learners_catch_up_before_they_vote() -> Check {
-    let learner = Peer::learner(FOUR.id, FOUR.store_id);
-    let behind = || -> Check<Store> {
+    let learner = Peer::learner(PEER_104.id, PEER_104.store_id);
+    let lagging_setup = || -> Check<Store> {
         let mut setup = Setup::new(4);
         setup.region.peers[3] = learner;
         setup.config.raft_log_gc_ticks = 1;
@@ -230,20 +232,24 @@ fn learners_catch_up_before_they_vote() -> Check {
         Ok(store)
     };
     for (kind, peer) in [(RemoveNode, learner), (AddNode, Peer::voter(105, 5))] {
-        let mut store = behind()?;
+        let mut store = lagging_setup()?;
         let ask = store.submit(change_peer(kind, peer));
         store.replicate_to(&[TWO, THREE])?;
         ensure!(NOT_BLOCKED, ask.succeeded(), "{kind:?} of {}; the client got {}", peer.id, ask.describe());
     }
-    let mut store = behind()?;
-    let (ask, is_proposed) = submit(&mut store, change_peer(AddNode, FOUR))?;
-    if !advise!(CATCHES_UP, !is_proposed, "learner 104 has missed a write, but its promotion was proposed") {
+    let mut store = lagging_setup()?;
+    let (ask, is_proposed) = submit(&mut store, change_peer(AddNode, PEER_104))?;
+    if !advise!(
+        PROMOTION_WAITS,
+        !is_proposed,
+        "learner 104 has missed a write, but its promotion was proposed"
+    ) {
         return Ok(());
     }
     ensure!(NOT_BLOCKED, must_wait(&ask), "the promotion only has to wait, but got {}", ask.describe());
-    store.deliver(msg::append_ok(FOUR.id, ME, store.term(), store.last_index()));
+    store.deliver(msg::append_ok(PEER_104.id, ME, store.term(), store.last_index()));
     store.run_until_idle()?;
-    let ask = store.submit(change_peer(AddNode, FOUR));
+    let ask = store.submit(change_peer(AddNode, PEER_104));
     store.replicate()?;
     ensure!(
         NOT_BLOCKED,
@@ -261,7 +267,7 @@ fn learners_catch_up_before_they_vote() -> Check {
 /// > The rest of the store sees the new region
 ///
 /// > the client receives the current region in an `EpochNotMatch` error.
-const KNOWN: Promise = Promise::new(
+const REGION_UPDATED: Promise = Promise::new(
     "3b-regions.md#members, kv::raftstore::operation::change_peer::Apply::exec_change_peer",
     "once a membership change is applied, the new region is in the response, durable on disk, in the \
      store's metadata, and in the error for a request with the old conf_ver",
@@ -273,34 +279,36 @@ const KNOWN: Promise = Promise::new(
 /// disk after a power loss, in the store's metadata, and in the error for a stale client.
 pub fn everybody_knows_the_new_region() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
-    let ask = store.submit(change_peer(AddNode, FOUR));
+    let ask = store.submit(change_peer(AddNode, PEER_104));
     store.replicate()?;
-    let answer = ask.response().and_then(|response| response.admin_response);
+    let admin = ask.response().and_then(|response| response.admin_response);
 
-    let told = answer.and_then(|answer| answer.change_peer).and_then(|change| change.region);
-    check_has_peer_104("the response holds", told)?;
-    let safe = region_on(&store.disks.kv.safe_image(), REGION);
-    check_has_peer_104("after a power loss kvdb would hold", safe.map(|(_, region)| region))?;
-    let known = store.call(|store| store.local_reader().writable_region(REGION, None)).ok().flatten();
-    check_has_peer_104("the store's metadata holds", known.map(|region| Region::clone(&region)))?;
-    let (late, _) = submit_and_commit(&mut store, change_peer(AddNode, Peer::voter(105, 5)))?;
+    let reported = admin.and_then(|admin| admin.change_peer).and_then(|change| change.region);
+    check_has_peer_104("the response holds", reported)?;
+    let durable = region_on(&store.disks.kv.safe_image(), REGION);
+    check_has_peer_104("after a power loss kvdb would hold", durable.map(|(_, region)| region))?;
+    let writable = store.call(|store| store.local_reader().writable_region(REGION, None)).ok().flatten();
+    check_has_peer_104("the store's metadata holds", writable.map(|region| Region::clone(&region)))?;
+    let (stale, _) = submit_and_commit(&mut store, change_peer(AddNode, Peer::voter(105, 5)))?;
     // Other tests check that this command is rejected, and that the error has a region.
-    let regions = late.error().and_then(|error| error.epoch_not_match).unwrap_or_default().current_regions;
+    let regions = stale.error().and_then(|error| error.epoch_not_match).unwrap_or_default().current_regions;
     if let Some(region) = regions.into_iter().next() {
         check_has_peer_104("the error for the old conf_ver holds", Some(region))?;
     }
-    check_power_loss_during_change(AddNode, FOUR)
+    check_power_loss_during_change(AddNode, PEER_104)
 }
 
-fn check_has_peer_104(who: &str, told: Option<Region>) -> Check {
-    let Some(mut told) = told else { return Err(KNOWN.broken(format!("{who} no region"))) };
-    told.peers.sort_by_key(|peer| peer.id);
+fn check_has_peer_104(source: &str, reported: Option<Region>) -> Check {
+    let Some(mut reported) = reported else {
+        return Err(REGION_UPDATED.broken(format!("{source} no region")));
+    };
+    reported.peers.sort_by_key(|peer| peer.id);
     let expected = region_with_peer_104();
     ensure!(
-        KNOWN,
-        told == expected,
-        "{who} {}; expected {}",
-        describe_region(&told),
+        REGION_UPDATED,
+        reported == expected,
+        "{source} {}; expected {}",
+        describe_region(&reported),
         describe_region(&expected)
     );
     Ok(())
@@ -311,7 +319,7 @@ fn check_has_peer_104(who: &str, told: Option<Region>) -> Check {
 /// > it does not vote and does not count towards the quorum until it is promoted.
 ///
 /// > The leader simply starts sending heartbeats to it
-const COUNTED: Promise = Promise::new(
+const RAFT_UPDATED: Promise = Promise::new(
     "3b-regions.md#members",
     "once a membership change is applied, Raft counts the new members and its messages reach them",
     "a majority of the old members would commit entries that a majority of the new members lacks",
@@ -321,23 +329,26 @@ const COUNTED: Promise = Promise::new(
 /// leader and one follower are no longer a majority.
 pub fn new_members_count() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
-    store.submit(change_peer(AddNode, FOUR));
+    store.submit(change_peer(AddNode, PEER_104));
     store.replicate()?;
     store.take_envelopes();
     store.submit_with_current_epoch(command(&[put("a", "1")]));
     // The leader may hold entries back until the new peer responds, but it still sends heartbeats.
     store.run_ticks(3)?;
-    let to_four =
-        store.take_envelopes().into_iter().filter_map(|sent| sent.to_peer).find(|peer| peer.id == FOUR.id);
+    let sent_to_104 = store
+        .take_envelopes()
+        .into_iter()
+        .filter_map(|sent| sent.to_peer)
+        .find(|peer| peer.id == PEER_104.id);
     ensure!(
-        COUNTED,
-        to_four == Some(FOUR),
-        "after a put, the leader should send a message to peer 104 on store 4; it sent {to_four:?}"
+        RAFT_UPDATED,
+        sent_to_104 == Some(PEER_104),
+        "after a put, the leader should send a message to peer 104 on store 4; it sent {sent_to_104:?}"
     );
     let second = store.submit_with_current_epoch(command(&[put("a", "2")]));
     store.replicate_to(&[TWO])?;
     ensure!(
-        COUNTED,
+        RAFT_UPDATED,
         second.answer().is_none(),
         "only two of four members hold the entry, but the client got {}",
         second.describe()
@@ -347,7 +358,7 @@ pub fn new_members_count() -> Check {
     store.run_ticks(3)?;
     store.replicate()?;
     ensure!(
-        COUNTED,
+        RAFT_UPDATED,
         second.succeeded() && third.succeeded(),
         "three of four members hold the entries; the clients got {} and {}",
         second.describe(),
@@ -363,16 +374,16 @@ pub fn removed_members_do_not_count() -> Check {
     let first = store.submit(command(&[put("a", "1")]));
     store.replicate_to(&[TWO])?;
     ensure!(
-        COUNTED,
+        RAFT_UPDATED,
         first.answer().is_none(),
         "only two of four members hold the entry, but the client got {}",
         first.describe()
     );
-    let removal = store.submit(change_peer(RemoveNode, FOUR));
+    let removal = store.submit(change_peer(RemoveNode, PEER_104));
     store.run_ticks(3)?;
     store.replicate()?;
     ensure!(
-        COUNTED,
+        RAFT_UPDATED,
         removal.succeeded(),
         "removing peer 104 should succeed; the client got {}",
         removal.describe()
@@ -380,7 +391,7 @@ pub fn removed_members_do_not_count() -> Check {
     let second = store.submit_with_current_epoch(command(&[put("a", "2")]));
     store.replicate_to(&[TWO])?;
     ensure!(
-        COUNTED,
+        RAFT_UPDATED,
         second.succeeded(),
         "two of three members hold the entry; the client got {}",
         second.describe()
@@ -389,7 +400,7 @@ pub fn removed_members_do_not_count() -> Check {
 }
 
 /// > The rest of the store sees the new region, and no longer redirects clients to a removed peer.
-const NOT_THERE: Promise = Promise::new(
+const NO_STALE_REDIRECT: Promise = Promise::new(
     "3b-regions.md#members",
     "a client is never redirected to a removed peer",
     "until the next election, the client would be sent to a store that no longer has the region",
@@ -402,10 +413,10 @@ pub fn nobody_is_sent_to_a_removed_peer() -> Check {
     let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(TWO, 2)));
     store.deliver_append(6, (5, 5), &[removal], 6);
     store.run_until_idle()?;
-    let ask = check_rejected_at_once(&mut store, &NOT_THERE, command(&[put("a", "1")]))?;
-    let leader = ask.error().and_then(|error| error.not_leader).and_then(|told| told.leader);
+    let ask = check_rejected_at_once(&mut store, &NO_STALE_REDIRECT, command(&[put("a", "1")]))?;
+    let leader = ask.error().and_then(|error| error.not_leader).and_then(|hint| hint.leader);
     ensure!(
-        NOT_THERE,
+        NO_STALE_REDIRECT,
         leader.is_none_or(|leader| leader.id != TWO),
         "peer {TWO} has left the region, but the client was redirected to {leader:?}"
     );
@@ -414,7 +425,7 @@ pub fn nobody_is_sent_to_a_removed_peer() -> Check {
 
 /// > If the membership has changed since a command was issued, the `conf_ver` counter in the command's epoch
 /// > no longer matches the region's. The command then has no effect
-const TOO_LATE: Promise = Promise::new(
+const STALE_CONF_VER: Promise = Promise::new(
     "3b-regions.md#members",
     "a membership change that was proposed with an outdated conf_ver has no effect",
     "two schedulers, or one that retries, would produce a membership that neither intended",
@@ -424,25 +435,25 @@ const TOO_LATE: Promise = Promise::new(
 /// were both proposed for the original three members.
 pub fn change_for_other_members_changes_nothing() -> Check {
     let mut store = Setup::new(3).follower()?;
-    let five = Peer::voter(105, 5);
+    let peer_105 = Peer::voter(105, 5);
     let log = [
-        change_entry(6, 6, &change_peer(AddNode, FOUR)),
-        change_entry(7, 6, &change_peer(AddNode, five)),
+        change_entry(6, 6, &change_peer(AddNode, PEER_104)),
+        change_entry(7, 6, &change_peer(AddNode, peer_105)),
         entry(8, 6, &addressed(command(&[put("a", "1")]), &region_with_peer_104(), 1)),
     ];
     store.deliver_append(6, (5, 5), &log, 8);
     store.run_until_idle()?;
     let now = region_on(&store.data(), REGION).map(|(_, region)| region).unwrap_or_default();
-    let is_alone = now.peers.len() == 4 && now.peers.contains(&FOUR);
+    let is_only_change = now.peers.len() == 4 && now.peers.contains(&PEER_104);
     ensure!(
-        TOO_LATE,
-        is_alone && now.region_epoch == region_with_peer_104().region_epoch,
+        STALE_CONF_VER,
+        is_only_change && now.region_epoch == region_with_peer_104().region_epoch,
         "peer 104 was added, and adding peer 105 with the old conf_ver should have no effect; the region is \
          {}",
         describe_region(&now)
     );
     let put = data(&store.data(), Cf::Default);
-    ensure!(TOO_LATE, put.contains_key("a"), "the entry after the two changes was not applied");
+    ensure!(STALE_CONF_VER, put.contains_key("a"), "the entry after the two changes was not applied");
     Ok(())
 }
 
@@ -450,7 +461,7 @@ pub fn change_for_other_members_changes_nothing() -> Check {
 /// > Raft and apply states and its data are deleted, and a tombstone remains.
 ///
 /// > A destroyed peer is never created again
-const GONE: Promise = Promise::new(
+const PEER_DESTROYED: Promise = Promise::new(
     "3b-regions.md#members, 3b-regions.md#invariants-to-keep-in-mind",
     "a peer that has applied its own removal is destroyed: its log, states and data are deleted, a \
      tombstone remains, and it does not come back",
@@ -459,16 +470,20 @@ const GONE: Promise = Promise::new(
 
 fn check_peer_destroyed(store: &Store, when: &str) -> Check {
     let state = region_on(&store.data(), REGION).map(|(state, _)| state);
-    ensure!(GONE, state == Some(PeerState::Tombstone), "{when}, the region's state in kvdb is {state:?}");
     ensure!(
-        GONE,
+        PEER_DESTROYED,
+        state == Some(PeerState::Tombstone),
+        "{when}, the region's state in kvdb is {state:?}"
+    );
+    ensure!(
+        PEER_DESTROYED,
         store.regions().is_empty(),
         "{when}, the store still has peers of the regions {:?}",
         store.regions()
     );
     let (log, data) = (log(&store.disks.raft.image()), data(&store.data(), Cf::Default));
-    ensure!(GONE, log.is_empty(), "{when}, raftdb still holds {} entries", log.len());
-    ensure!(GONE, data.is_empty(), "{when}, kvdb still holds the keys {:?}", data.keys());
+    ensure!(PEER_DESTROYED, log.is_empty(), "{when}, raftdb still holds {} entries", log.len());
+    ensure!(PEER_DESTROYED, data.is_empty(), "{when}, kvdb still holds the keys {:?}", data.keys());
     Ok(())
 }
 
@@ -482,10 +497,14 @@ pub fn removed_peer_ends() -> Check {
     store.run_until_idle()?;
     check_peer_destroyed(&store, &format!("peer {ME} was removed"))?;
 
-    let mut reborn = store.restart(Tail::Lost, Tail::Lost)?;
-    reborn.run_ticks(30)?;
-    check_peer_destroyed(&reborn, "after a restart")?;
-    ensure!(GONE, reborn.take_messages().is_empty(), "the removed peer sends messages after a restart");
+    let mut restarted = store.restart(Tail::Lost, Tail::Lost)?;
+    restarted.run_ticks(30)?;
+    check_peer_destroyed(&restarted, "after a restart")?;
+    ensure!(
+        PEER_DESTROYED,
+        restarted.take_messages().is_empty(),
+        "the removed peer sends messages after a restart"
+    );
     check_tombstone_has_new_epoch()?;
     check_power_loss_during_change(RemoveNode, Peer::voter(ME, 1))
 }
@@ -534,24 +553,24 @@ pub fn learner_counts_once_it_votes() -> Check {
     [Peer::voter(THREE, 3), Peer::learner(THREE, 3)].into_iter().try_for_each(check_promotion)
 }
 
-fn check_promotion(named: Peer) -> Check {
+fn check_promotion(target: Peer) -> Check {
     let mut setup = Setup::new(3);
     setup.region.peers[2] = Peer::learner(THREE, 3);
     let mut store = setup.start_as_leader()?;
     let before = store.submit(command(&[put("a", "1")]));
     store.replicate_to(&[THREE])?;
     ensure!(
-        COUNTED,
+        RAFT_UPDATED,
         before.answer().is_none(),
         "only one of two voters holds the entry, but the client got {}",
         before.describe()
     );
-    story::note(format!("the command AddNode promotes the learner, and names it as {named:?}"));
-    let promotion = store.submit(change_peer(AddNode, named));
+    story::note(format!("the command AddNode promotes the learner, and names it as {target:?}"));
+    let promotion = store.submit(change_peer(AddNode, target));
     store.run_ticks(3)?;
     store.replicate()?;
     ensure!(
-        COUNTED,
+        RAFT_UPDATED,
         promotion.succeeded(),
         "promoting the learner should succeed; the client got {}",
         promotion.describe()
@@ -559,7 +578,7 @@ fn check_promotion(named: Peer) -> Check {
     let after = store.submit_with_current_epoch(command(&[put("a", "2")]));
     store.replicate_to(&[THREE])?;
     ensure!(
-        COUNTED,
+        RAFT_UPDATED,
         after.succeeded(),
         "two of three voters hold the entry; the client got {}",
         after.describe()
@@ -571,15 +590,15 @@ fn check_promotion(named: Peer) -> Check {
 /// election timeout expires.
 pub fn new_members_are_asked_for_votes() -> Check {
     let mut store = Setup::new(3).follower()?;
-    store.deliver_append(6, (5, 5), &[change_entry(6, 6, &change_peer(AddNode, FOUR))], 6);
+    store.deliver_append(6, (5, 5), &[change_entry(6, 6, &change_peer(AddNode, PEER_104))], 6);
     store.run_until_idle()?;
     store.run_ticks(40)?;
-    let asked: Vec<u64> =
+    let recipients: Vec<u64> =
         store.take_envelopes().into_iter().filter_map(|sent| sent.to_peer).map(|peer| peer.id).collect();
     ensure!(
-        COUNTED,
-        asked.contains(&FOUR.id),
-        "peer 104 is a member, but votes were requested only from the peers {asked:?}. Raft has not \
+        RAFT_UPDATED,
+        recipients.contains(&PEER_104.id),
+        "peer 104 is a member, but votes were requested only from the peers {recipients:?}. Raft has not \
          applied the change: it was not told, or with an index below that of the change's own entry"
     );
     Ok(())

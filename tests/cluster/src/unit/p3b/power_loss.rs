@@ -19,7 +19,7 @@ const CHANGE_INDEX: u64 = INIT + 2;
 /// > synced to disk
 ///
 /// > If `region` no longer contains this peer, writes a tombstone instead.
-const TOGETHER: Promise = Promise::new(
+const REGION_WITH_INDEX: Promise = Promise::new(
     "3b-regions.md#power, kv::raftstore::apply::Apply::set_region",
     "once the applied index in kvdb covers a membership change, the new region is there too. If the change \
      removes this peer, its tombstone is written together with that index",
@@ -67,7 +67,7 @@ pub(super) fn check_power_loss_during_change(kind: ConfChangeType, peer: Peer) -
 /// removes the peer under test. `when` starts the failure message.
 fn check_kvdb(kvdb: &Image, removes_self: bool, when: &str) -> Check {
     let Some((state, region)) = region_on(kvdb, REGION) else {
-        return Err(TOGETHER.broken(format!("{when}: kvdb holds no state of region {REGION}")));
+        return Err(REGION_WITH_INDEX.broken(format!("{when}: kvdb holds no state of region {REGION}")));
     };
     let applied = apply_state(kvdb).applied_index;
     let conf_ver = region.region_epoch.unwrap_or_default().conf_ver;
@@ -87,7 +87,7 @@ fn check_kvdb(kvdb: &Image, removes_self: bool, when: &str) -> Check {
         (state == PeerState::Normal && conf_ver == 2, "Normal with conf_ver 2")
     };
     ensure!(
-        TOGETHER,
+        REGION_WITH_INDEX,
         is_expected,
         "{when}: the applied index in kvdb is {applied}, so the region state should be {expected}, but it is \
          {state:?} with {}",

@@ -23,7 +23,7 @@ const SPLIT_KEYS: &[&str] = &["e", "p", "u"];
 /// > The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
 ///
 /// > The store starts a peer for each region in `born`.
-const ONLY_THOSE: Promise = Promise::new(
+const SKIPS_SUPERSEDED: Promise = Promise::new(
     "3b-regions.md#split, kv::raftstore::operation::split::Peer::on_ready_split",
     "a split creates no peer for a new region that has a tombstone or a newer peer on the store. It deletes \
      the data of exactly those regions, and leaves their ranges free in the store map",
@@ -87,45 +87,45 @@ fn check_split(earlier: [StateBeforeSplit; 3], mode: Mode, right_derive: bool, r
 
     let mut replica = Replica::new(store, model, mode);
     replica.run(Step::Split(SPLIT_KEYS, right_derive))?;
-    replica.verify(&ONLY_THOSE)?;
+    replica.verify(&SKIPS_SUPERSEDED)?;
     if restarts {
         replica.run(Step::Restart)?;
-        replica.verify(&ONLY_THOSE)?;
+        replica.verify(&SKIPS_SUPERSEDED)?;
     }
     for part in &parts {
         add_newer_peer(&mut replica, with_newer_peer(part))?;
     }
-    replica.verify(&ONLY_THOSE)?;
+    replica.verify(&SKIPS_SUPERSEDED)?;
     if !restarts {
         replica.run(Step::Restart)?;
-        replica.verify(&ONLY_THOSE)?;
+        replica.verify(&SKIPS_SUPERSEDED)?;
     }
     Ok(())
 }
 
 /// Returns `part` after its peer on store 1 has been removed, and another one has been added there.
 fn with_newer_peer(part: &Region) -> Region {
-    let mut later = part.clone();
-    later.peers[0] = Peer::voter(part.peers[0].id + 50, 1);
-    later.region_epoch.get_or_insert_default().conf_ver += 2;
-    later
+    let mut newer = part.clone();
+    newer.peers[0] = Peer::voter(part.peers[0].id + 50, 1);
+    newer.region_epoch.get_or_insert_default().conf_ver += 2;
+    newer
 }
 
 /// Sends the messages of the new region `part` that leave the store with `earlier`.
 fn prepare(store: &mut Store, part: &Region, earlier: StateBeforeSplit) -> Check {
-    let later = with_newer_peer(part);
-    let (region, what) = match earlier {
+    let newer = with_newer_peer(part);
+    let (region, label) = match earlier {
         StateBeforeSplit::Nothing => return Ok(()),
         StateBeforeSplit::SamePeer => (part, "with the id that the split will assign"),
-        StateBeforeSplit::NewerPeer => (&later, "with a higher id than the split will assign"),
+        StateBeforeSplit::NewerPeer => (&newer, "with a higher id than the split will assign"),
         StateBeforeSplit::Tombstone => (part, "and a tombstone message destroys it"),
     };
     let (from, to) = (region.peers[1], region.peers[0]);
-    story::note(format!("a heartbeat creates peer {} of region {}, {what}", to.id, part.id));
+    story::note(format!("a heartbeat creates peer {} of region {}, {label}", to.id, part.id));
     store.deliver_envelope(first_heartbeat(region, from, to));
     store.run_until_idle()?;
     if earlier == StateBeforeSplit::Tombstone {
-        store.deliver_envelope(RaftMessage { is_tombstone: true, ..envelope(&later, from, to) });
+        store.deliver_envelope(RaftMessage { is_tombstone: true, ..envelope(&newer, from, to) });
     }
     store.run_until_idle()
 }

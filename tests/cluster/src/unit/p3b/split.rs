@@ -29,7 +29,7 @@ use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 use crate::witness::call;
 
 /// The id of the region that the split creates.
-const NEW: u64 = 8;
+const NEW_REGION: u64 = 8;
 
 /// Returns a store that holds the only peer of its region, and some data.
 fn single_peer_store() -> Check<Store> {
@@ -44,7 +44,7 @@ fn single_peer_store() -> Check<Store> {
 /// Returns the two regions that result from splitting the test region at the key `m`, the left one first.
 /// Each has one peer.
 fn split_halves(right_derive: bool) -> [Region; 2] {
-    let parts = split_parts(&region(1), &[("m", NEW)], right_derive);
+    let parts = split_parts(&region(1), &[("m", NEW_REGION)], right_derive);
     parts.try_into().expect("`split_parts` checks the number of parts")
 }
 
@@ -57,14 +57,14 @@ fn submit_and_run(store: &mut Store, region: &Region, request: RaftCmdRequest) -
 /// > After a split, each region serves its own keys, including the data written before the split.
 ///
 /// > Each new region that gets a peer on this store has a region state (`Normal`)
-const SERVE: Promise = Promise::new(
+const HALVES_SERVE: Promise = Promise::new(
     "3b-regions.md#split, kv::raftstore::operation::split::Apply::exec_split",
     "after a split both regions are on disk, and each serves its own keys with the existing data",
     "half of the keys would be unavailable",
 );
 
 /// > Returns a `BatchSplit` response that lists all resulting regions in key order.
-const LISTS: Promise = Promise::new(
+const LISTS_REGIONS: Promise = Promise::new(
     "kv::raftstore::operation::split::Apply::exec_split",
     "the response to a split lists the resulting regions in key order",
     "the caller could not tell which regions the split has created",
@@ -75,44 +75,50 @@ const LISTS: Promise = Promise::new(
 pub fn both_halves_serve() -> Check {
     for right_derive in [false, true] {
         let mut store = single_peer_store()?;
-        let ask = store.submit(split(&[("m", NEW)], 1, right_derive));
+        let ask = store.submit(split(&[("m", NEW_REGION)], 1, right_derive));
         store.run_until_idle()?;
         let expected = split_halves(right_derive);
-        let answer = ask.response().and_then(|response| response.admin_response);
+        let admin = ask.response().and_then(|response| response.admin_response);
 
-        let told = answer.and_then(|answer| answer.splits).map(|splits| splits.regions).unwrap_or_default();
-        let told: Vec<String> = told.iter().map(describe_region).collect();
+        let reported = admin.and_then(|admin| admin.splits).map(|splits| splits.regions).unwrap_or_default();
+        let reported: Vec<String> = reported.iter().map(describe_region).collect();
         let parts = expected.each_ref().map(describe_region);
         ensure!(
-            LISTS,
-            told == parts,
-            "the response should list the regions {parts:?}; the client got {}: {told:?}",
+            LISTS_REGIONS,
+            reported == parts,
+            "the response should list the regions {parts:?}; the client got {}: {reported:?}",
             ask.describe()
         );
         for (half, old, new, other) in [(&expected[0], "a", "b", "q"), (&expected[1], "p", "q", "b")] {
             let on_disk = region_on(&store.data(), half.id);
             ensure!(
-                SERVE,
+                HALVES_SERVE,
                 on_disk.as_ref().is_some_and(|(state, region)| *state == PeerState::Normal && region == half),
                 "the state of region {} in kvdb is {:?}",
                 half.id,
                 on_disk.map(|(state, region)| (state, describe_region(&region)))
             );
             let write = submit_and_run(&mut store, half, command(&[put(new, "2")]))?;
-            ensure!(SERVE, write.succeeded(), "a put of {new} to region {}: {}", half.id, write.describe());
-            let wrong = submit_and_run(&mut store, half, command(&[put(other, "3")]))?;
             ensure!(
-                SERVE,
-                is_retried(&wrong),
+                HALVES_SERVE,
+                write.succeeded(),
+                "a put of {new} to region {}: {}",
+                half.id,
+                write.describe()
+            );
+            let misrouted = submit_and_run(&mut store, half, command(&[put(other, "3")]))?;
+            ensure!(
+                HALVES_SERVE,
+                is_retried(&misrouted),
                 "a put of {other} to region {} should be rejected, but got {}",
                 half.id,
-                wrong.describe()
+                misrouted.describe()
             );
             let read = submit_and_run(&mut store, half, command(&[get(old)]))?;
             let value = read.response().and_then(|response| response.responses.first()?.get.clone());
             let value = value.map(|get| get.value);
             ensure!(
-                SERVE,
+                HALVES_SERVE,
                 value == Some(text("1")),
                 "the key {old} had the value 1 before the split, but is now read as {value:?}; the client \
                  got {}",
@@ -120,13 +126,13 @@ pub fn both_halves_serve() -> Check {
             );
         }
     }
-    all_of_four_serve()
+    four_members_all_serve()
 }
 
 /// Tests that all four regions serve writes after a region is split at three keys at once.
-fn all_of_four_serve() -> Check {
+fn four_members_all_serve() -> Check {
     let mut store = single_peer_store()?;
-    let cuts = [("g", NEW), ("m", NEW + 1), ("t", NEW + 2)];
+    let cuts = [("g", NEW_REGION), ("m", NEW_REGION + 1), ("t", NEW_REGION + 2)];
     store.submit(split(&cuts, 1, false));
     store.run_until_idle()?;
     for (Region { id, .. }, key) in
@@ -134,13 +140,13 @@ fn all_of_four_serve() -> Check {
     {
         let found = region_on(&store.data(), id);
         let Some((PeerState::Normal, region)) = found else {
-            return Err(SERVE.broken(format!(
+            return Err(HALVES_SERVE.broken(format!(
                 "the region was split at g, m and t, but the state of region {id} in kvdb is {found:?}"
             )));
         };
         let write = submit_and_run(&mut store, &region, command(&[put(key, "2")]))?;
         ensure!(
-            SERVE,
+            HALVES_SERVE,
             write.succeeded(),
             "a put of {key} to {}: {}",
             describe_region(&region),
@@ -152,7 +158,7 @@ fn all_of_four_serve() -> Check {
 
 /// > `callback` is called exactly once. If the split is invalid or cannot be proposed, the callback gets the
 /// > error
-const REFUSED: Promise = Promise::new(
+const REJECTS_INVALID: Promise = Promise::new(
     "kv::raftstore::operation::split::Peer::propose_split",
     "a split that is invalid gets an error, and one that Raft rejects gets its error immediately",
     "the caller would wait for its timeout, or rely on a split that was not made",
@@ -176,9 +182,9 @@ pub fn refused_splits_are_answered() -> Check {
         story::note(format!(
             "region {REGION} (keys b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
         ));
-        let (ask, is_proposed) = submit_and_commit(&mut store, split(&[(key, NEW)], peers, false))?;
+        let (ask, is_proposed) = submit_and_commit(&mut store, split(&[(key, NEW_REGION)], peers, false))?;
         ensure!(
-            REFUSED,
+            REJECTS_INVALID,
             ask.error().is_some(),
             "the split is invalid, but the client got {}",
             ask.describe()
@@ -190,20 +196,25 @@ pub fn refused_splits_are_answered() -> Check {
         );
     }
     story::forget();
-    let fine = store.submit(split(&[("m", NEW)], 3, false));
+    let valid = store.submit(split(&[("m", NEW_REGION)], 3, false));
     store.replicate()?;
-    ensure!(OWN_RESULT, fine.succeeded(), "a valid split should succeed; the client got {}", fine.describe());
+    ensure!(
+        WAITS_FOR_ENTRY,
+        valid.succeeded(),
+        "a valid split should succeed; the client got {}",
+        valid.describe()
+    );
     let mut store = Setup::new(3).start_as_leader()?;
     store.submit(command(&[put("a", "1")]));
     store.run_until_idle()?;
     store.submit(transfer_leader(region(3).peers[1]));
     story::note("Raft rejects proposals while the target of a leader transfer catches up".to_owned());
-    check_rejected_at_once(&mut store, &REFUSED, split(&[("m", NEW)], 3, false))?;
-    check_proposal_after_pending_entry(&OWN_RESULT, &split(&[("m", NEW)], 3, false))
+    check_rejected_at_once(&mut store, &REJECTS_INVALID, split(&[("m", NEW_REGION)], 3, false))?;
+    check_proposal_after_pending_entry(&WAITS_FOR_ENTRY, &split(&[("m", NEW_REGION)], 3, false))
 }
 
 /// > Otherwise it is called when the outcome of the entry is known.
-const OWN_RESULT: Promise = Promise::new(
+const WAITS_FOR_ENTRY: Promise = Promise::new(
     "kv::raftstore::operation::split::Peer::propose_split",
     "a split that is appended to the log gets its response when the outcome of that entry is known",
     "the client would get the result of another command, or an error for a split that takes effect",
@@ -211,7 +222,7 @@ const OWN_RESULT: Promise = Promise::new(
 
 /// > A command that was proposed with the old epoch, and that follows the split in the log, is rejected when
 /// > it is applied.
-const EPOCH: Promise = Promise::new(
+const REJECTS_OLD_EPOCH: Promise = Promise::new(
     "3b-regions.md#split",
     "a command that follows a split in the log with the epoch from before it is rejected if it writes a key \
      of the new region, or takes a snapshot. Any other write has an effect exactly if it succeeds",
@@ -222,32 +233,37 @@ const EPOCH: Promise = Promise::new(
 /// Tests that a command with the old epoch that follows a split in the log is rejected. The test proposes a
 /// split and, together with it, a write to either half or a snapshot read.
 pub fn commands_behind_a_split_are_refused() -> Check {
-    let [own, other] = halves().each_ref().map(key_in);
-    for (what, request, may_succeed) in [
-        ("a key of the original region was put", put(own, "late"), true),
-        ("a key of the new region was put", put(other, "late"), false),
+    let [old_key, new_key] = halves().each_ref().map(key_in);
+    for (label, request, may_succeed) in [
+        ("a key of the original region was put", put(old_key, "late"), true),
+        ("a key of the new region was put", put(new_key, "late"), false),
         ("a snapshot was requested", snap(), false),
     ] {
         let mut store = single_peer_store()?;
-        store.submit(split(&[("m", NEW)], 1, false));
-        let late = store.submit(command(&[request]));
+        store.submit(split(&[("m", NEW_REGION)], 1, false));
+        let stale = store.submit(command(&[request]));
         store.run_until_idle()?;
         ensure!(
-            EPOCH,
-            is_retried(&late) || (may_succeed && late.succeeded()),
-            "{what} after the split, with the old version, so the response should be EpochNotMatch; the \
+            REJECTS_OLD_EPOCH,
+            is_retried(&stale) || (may_succeed && stale.succeeded()),
+            "{label} after the split, with the old version, so the response should be EpochNotMatch; the \
              client got {}",
-            late.describe()
+            stale.describe()
         );
-        let holds = data(&store.data(), Cf::Default);
-        let expected = pairs(&[(own, if late.succeeded() { "late" } else { "1" }), (other, "1")]);
-        ensure!(EPOCH, holds == expected, "the client got {}, but the data is {holds:?}", late.describe());
+        let stored = data(&store.data(), Cf::Default);
+        let expected = pairs(&[(old_key, if stale.succeeded() { "late" } else { "1" }), (new_key, "1")]);
+        ensure!(
+            REJECTS_OLD_EPOCH,
+            stored == expected,
+            "the client got {}, but the data is {stored:?}",
+            stale.describe()
+        );
     }
     Ok(())
 }
 
 /// > A client with a stale region cache gets an `EpochNotMatch` error that lists both halves of the split.
-const BOTH: Promise = Promise::new(
+const UPDATES_METADATA: Promise = Promise::new(
     "3b-regions.md#split",
     "the store's metadata reflects a split immediately: the error for a request with the old epoch lists \
      both regions",
@@ -260,20 +276,20 @@ const BOTH: Promise = Promise::new(
 pub fn old_maps_are_corrected() -> Check {
     for right_derive in [false, true] {
         let mut store = single_peer_store()?;
-        store.submit(split(&[("m", NEW)], 1, right_derive));
+        store.submit(split(&[("m", NEW_REGION)], 1, right_derive));
         store.run_until_idle()?;
         let (ask, is_proposed) = submit_and_commit(&mut store, command(&[put("a", "2")]))?;
-        let told = ask.error().and_then(|error| error.epoch_not_match).unwrap_or_default();
-        if is_proposed || told.current_regions.is_empty() {
+        let reported = ask.error().and_then(|error| error.epoch_not_match).unwrap_or_default();
+        if is_proposed || reported.current_regions.is_empty() {
             // `2b::other_epoch_is_refused` fails for that.
             continue;
         }
-        let told: Vec<String> = told.current_regions.iter().map(describe_region).collect();
+        let reported: Vec<String> = reported.current_regions.iter().map(describe_region).collect();
         let parts = split_halves(right_derive).each_ref().map(describe_region);
         ensure!(
-            BOTH,
-            told == parts,
-            "the regions are {parts:?}, but the error for the old epoch lists {told:?}"
+            UPDATES_METADATA,
+            reported == parts,
+            "the regions are {parts:?}, but the error for the old epoch lists {reported:?}"
         );
     }
     Ok(())
@@ -282,7 +298,7 @@ pub fn old_maps_are_corrected() -> Check {
 /// > On each store, a key belongs to at most one region.
 ///
 /// > The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
-const FREE: Promise = Promise::new(
+const RESERVES_RANGES: Promise = Promise::new(
     "3b-regions.md#invariants-to-keep-in-mind, kv::raftstore::operation::split::Peer::on_ready_split",
     "after a split each region reserves exactly its own range on the store, until its peer is destroyed",
     "a peer would be created inside another region's range, or never be created because a free range \
@@ -317,22 +333,22 @@ fn first_heartbeat(region_id: u64, start: &str) -> RaftMessage {
 /// create a peer for it. The test then destroys the split-off region's peer, which frees that range, and
 /// sends the message again.
 pub fn each_region_holds_its_keys() -> Check {
-    let (mut store, [kept, new]) = (split_follower()?, halves());
+    let (mut store, [old, new]) = (split_follower()?, halves());
     store.deliver_envelope(first_heartbeat(9, key_in(&new)));
-    store.deliver_envelope(first_heartbeat(10, key_in(&kept)));
+    store.deliver_envelope(first_heartbeat(10, key_in(&old)));
     store.run_until_idle()?;
     let mut regions = store.regions();
     regions.sort_unstable();
     ensure!(
-        FREE,
-        regions == [REGION, NEW],
-        "the regions {REGION} and {NEW} together hold all keys, so no other peer may be created; \
+        RESERVES_RANGES,
+        regions == [REGION, NEW_REGION],
+        "the regions {REGION} and {NEW_REGION} together hold all keys, so no other peer may be created; \
          the store has peers of {regions:?}"
     );
     let (from, to) = (new.peers[1], new.peers[0]);
-    story::note(format!("peer {} is told that it was removed from region {NEW}", to.id));
+    story::note(format!("peer {} is told that it was removed from region {NEW_REGION}", to.id));
     store.deliver_envelope(RaftMessage {
-        region_id: NEW,
+        region_id: NEW_REGION,
         from_peer: Some(from),
         to_peer: Some(to),
         region_epoch: new.region_epoch.map(|epoch| RegionEpoch { conf_ver: epoch.conf_ver + 1, ..epoch }),
@@ -345,16 +361,16 @@ pub fn each_region_holds_its_keys() -> Check {
     let mut regions = store.regions();
     regions.sort_unstable();
     ensure!(
-        FREE,
+        RESERVES_RANGES,
         regions == [REGION, 9],
-        "region {NEW} was destroyed, so region 9 may take its keys; the store has peers of {regions:?}"
+        "region {NEW_REGION} was destroyed, so region 9 may take its keys; the store has peers of {regions:?}"
     );
-    snapshot_takes_no_keys_of_others(&FREE)
+    snapshot_takes_no_keys_of_others(&RESERVES_RANGES)
 }
 
 /// > It has a tombstone here. | The split creates no peer, and the old data in the new region's range is
 /// > deleted. The tombstone stays.
-const STAYS_GONE: Promise = Promise::new(
+const STAYS_DESTROYED: Promise = Promise::new(
     "3b-regions.md#split",
     "a split does not create a peer that was already created and destroyed on this store, and keeps the \
      data of the other regions",
@@ -364,12 +380,12 @@ const STAYS_GONE: Promise = Promise::new(
 /// Tests that a split does not recreate a peer that has a tombstone. The test applies a split late, after one
 /// or both of the new regions' peers were created on this store by a snapshot and destroyed again.
 pub fn peer_that_has_gone_is_not_born_again() -> Check {
-    let cuts = [("m", NEW), ("t", NEW + 1)];
+    let cuts = [("m", NEW_REGION), ("t", NEW_REGION + 1)];
     let parts = split_parts(&region(3), &cuts, false);
-    for gone in [&[NEW][..], &[NEW + 1], &[NEW, NEW + 1]] {
+    for destroyed in [&[NEW_REGION][..], &[NEW_REGION + 1], &[NEW_REGION, NEW_REGION + 1]] {
         let mut store = Setup::new(3).follower()?;
         let mut batch = WriteBatch::new();
-        for part in parts.iter().filter(|part| gone.contains(&part.id)) {
+        for part in parts.iter().filter(|part| destroyed.contains(&part.id)) {
             let tombstone = RegionLocalState {
                 state: PeerState::Tombstone.into(),
                 region: Some(part.clone()),
@@ -378,32 +394,37 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
             batch.put_msg(Cf::Raft, keys::region_state_key(part.id), &tombstone);
         }
         store.disks.kv.write(batch).expect("this test injects no power loss here");
-        story::note(format!("the store has tombstones of the regions {gone:?}"));
+        story::note(format!("the store has tombstones of the regions {destroyed:?}"));
         let mut log: Vec<_> = (6..).zip(["a", "p", "x"]).map(|(n, key)| put_entry(n, 6, key, "1")).collect();
         log.push(entry(9, 6, &split(&cuts, 3, false)));
         store.deliver_append(6, (5, 5), &log, 9);
         store.run_until_idle()?;
-        for id in gone {
+        for id in destroyed {
             let state = region_on(&store.data(), *id).map(|(state, _)| state);
             ensure!(
-                STAYS_GONE,
+                STAYS_DESTROYED,
                 state == Some(PeerState::Tombstone),
                 "after the split of region {REGION}, region {id} should still be a tombstone, but is \
                  {state:?}"
             );
         }
-        let here = parts.iter().map(|part| part.id).zip(["a", "p", "x"]).filter(|(id, _)| !gone.contains(id));
-        let (mut ids, left): (Vec<u64>, Vec<&str>) = here.unzip();
+        let surviving =
+            parts.iter().map(|part| part.id).zip(["a", "p", "x"]).filter(|(id, _)| !destroyed.contains(id));
+        let (mut ids, keys): (Vec<u64>, Vec<&str>) = surviving.unzip();
         ids.sort_unstable();
         let mut regions = store.regions();
         regions.sort_unstable();
-        ensure!(STAYS_GONE, regions == ids, "the store has peers of the regions {regions:?}, not {ids:?}");
-        let holds = data(&store.data(), Cf::Default);
         ensure!(
-            STAYS_GONE,
-            left.iter().all(|key| holds.contains_key(*key)),
-            "region {REGION} was split at m and t, and the regions {gone:?} are tombstones on this store; \
-             the data is {holds:?}"
+            STAYS_DESTROYED,
+            regions == ids,
+            "the store has peers of the regions {regions:?}, not {ids:?}"
+        );
+        let stored = data(&store.data(), Cf::Default);
+        ensure!(
+            STAYS_DESTROYED,
+            keys.iter().all(|key| stored.contains_key(*key)),
+            "region {REGION} was split at m and t, and the regions {destroyed:?} are tombstones on this \
+             store; the data is {stored:?}"
         );
     }
     unreadable_region_state_stops_the_store()
@@ -411,7 +432,7 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
 
 /// > The power can fail at any write. After the restart, the regions on disk must not overlap or lose keys,
 /// > and they must serve requests again. A split that was acknowledged to the client must still be in effect.
-const ANYWHERE: Promise = Promise::new(
+const SURVIVES_POWER_LOSS: Promise = Promise::new(
     "3b-regions.md#power",
     "after a power loss at any point, the regions on disk cover each key exactly once and keep serving, \
      and an acknowledged split is not lost",
@@ -420,17 +441,17 @@ const ANYWHERE: Promise = Promise::new(
 
 /// Tests that a store recovers from a power loss after any write or sync of a split, at one key or at two.
 pub fn power_cut_anywhere_in_a_split() -> Check {
-    check_power_loss_at_each_step(&[("m", NEW)], false)?;
-    check_power_loss_at_each_step(&[("g", NEW), ("m", NEW + 1)], true)
+    check_power_loss_at_each_step(&[("m", NEW_REGION)], false)?;
+    check_power_loss_at_each_step(&[("g", NEW_REGION), ("m", NEW_REGION + 1)], true)
 }
 
 fn check_power_loss_at_each_step(cuts: &[(&str, u64)], right_derive: bool) -> Check {
     let request = split(cuts, 1, right_derive);
-    let mut whole = single_peer_store()?;
-    whole.disks.power.forget();
-    whole.submit(request.clone());
-    whole.run_until_idle()?;
-    let calls = whole.disks.power.calls();
+    let mut baseline = single_peer_store()?;
+    baseline.disks.power.forget();
+    baseline.submit(request.clone());
+    baseline.run_until_idle()?;
+    let calls = baseline.disks.power.calls();
     for cut in 0..=calls {
         let mut store = single_peer_store()?;
         store.disks.power.forget();
@@ -441,7 +462,7 @@ fn check_power_loss_at_each_step(cuts: &[(&str, u64)], right_derive: bool) -> Ch
         story::note(failure.clone());
         let ask = store.submit(request.clone());
         store.run_until_idle()?;
-        let was_answered = ask.succeeded() && !ask.was_late();
+        let was_acked = ask.succeeded() && !ask.was_late();
         for (raft, kv) in Tail::ALL.into_iter().flat_map(|raft| Tail::ALL.map(|kv| (raft, kv))) {
             let when = format!(
                 "power loss after {cut} of {calls} writes and syncs; unsynced writes: raftdb {raft:?}, kvdb \
@@ -449,15 +470,15 @@ fn check_power_loss_at_each_step(cuts: &[(&str, u64)], right_derive: bool) -> Ch
             );
             story::forget();
             story::note(failure.clone());
-            let mut reborn = store.copy_after_power_loss(raft, kv)?;
-            reborn.run_ticks(2)?;
-            let stopped = reborn.why_it_stopped();
+            let mut restarted = store.copy_after_power_loss(raft, kv)?;
+            restarted.run_ticks(2)?;
+            let stopped = restarted.why_it_stopped();
             ensure!(
-                ANYWHERE,
+                SURVIVES_POWER_LOSS,
                 stopped.is_none(),
                 "{when}: the store stops right after the restart: {stopped:?}"
             );
-            check_regions_serve(&mut reborn, &when, was_answered.then_some(parts))?;
+            check_regions_serve(&mut restarted, &when, was_acked.then_some(parts))?;
         }
     }
     Ok(())
@@ -467,28 +488,38 @@ fn check_power_loss_at_each_step(cuts: &[(&str, u64)], right_derive: bool) -> Ch
 /// acknowledged, `parts` is the number of regions that must exist. `when` starts the failure message.
 fn check_regions_serve(store: &mut Store, when: &str, parts: Option<usize>) -> Check {
     let regions = regions_on(&store.data());
-    let told: Vec<String> = regions.iter().map(describe_region).collect();
-    let begins = regions.first().is_some_and(|first| first.start_key.is_empty());
-    let ends = regions.last().is_some_and(|last| last.end_key.is_empty());
-    let fits =
+    let listing: Vec<String> = regions.iter().map(describe_region).collect();
+    let covers_start = regions.first().is_some_and(|first| first.start_key.is_empty());
+    let covers_end = regions.last().is_some_and(|last| last.end_key.is_empty());
+    let are_adjacent =
         regions.windows(2).all(|pair| pair[0].end_key == pair[1].start_key && !pair[0].end_key.is_empty());
     ensure!(
-        ANYWHERE,
-        begins && ends && fits,
-        "{when}: the regions on disk do not cover every key exactly once: {told:?}"
+        SURVIVES_POWER_LOSS,
+        covers_start && covers_end && are_adjacent,
+        "{when}: the regions on disk do not cover every key exactly once: {listing:?}"
     );
     ensure!(
-        ANYWHERE,
+        SURVIVES_POWER_LOSS,
         parts.is_none_or(|parts| regions.len() == parts),
-        "{when}: the split was acknowledged, but the regions on disk are {told:?}"
+        "{when}: the split was acknowledged, but the regions on disk are {listing:?}"
     );
     for region in &regions {
         let key = format!("{}b", String::from_utf8_lossy(&region.start_key));
         let ask = submit_and_run(store, region, command(&[put(&key, "2")]))?;
-        ensure!(ANYWHERE, ask.succeeded(), "{when}: a put to region {}: {}", region.id, ask.describe());
+        ensure!(
+            SURVIVES_POWER_LOSS,
+            ask.succeeded(),
+            "{when}: a put to region {}: {}",
+            region.id,
+            ask.describe()
+        );
     }
-    let holds = data(&store.data(), Cf::Default);
-    ensure!(ANYWHERE, holds.contains_key("a") && holds.contains_key("p"), "{when}: the data is {holds:?}");
+    let stored = data(&store.data(), Cf::Default);
+    ensure!(
+        SURVIVES_POWER_LOSS,
+        stored.contains_key("a") && stored.contains_key("p"),
+        "{when}: the data is {stored:?}"
+    );
     Ok(())
 }
 
@@ -496,8 +527,8 @@ fn check_regions_serve(store: &mut Store, when: &str, parts: Option<usize>) -> C
 /// are destroyed or are installing a snapshot.
 fn regions_on(disk: &Image) -> Vec<Region> {
     let states = states::load_region_states(disk).unwrap_or_default();
-    let living = states.into_iter().filter(|state| state.state() == PeerState::Normal);
-    let mut regions: Vec<Region> = living.filter_map(|state| state.region).collect();
+    let live = states.into_iter().filter(|state| state.state() == PeerState::Normal);
+    let mut regions: Vec<Region> = live.filter_map(|state| state.region).collect();
     regions.sort_by(|a, b| a.start_key.cmp(&b.start_key));
     regions
 }
@@ -509,7 +540,7 @@ struct RecordingPlacement(Mutex<Vec<(u64, u64)>>);
 impl Placement for RecordingPlacement {
     fn ask_split(&self, region: Arc<Region>, _: Peer, _: Vec<Bytes>) {
         let version = region.region_epoch.unwrap_or_default().version;
-        self.0.lock().map(|mut asked| asked.push((region.id, version))).unwrap_or_default();
+        self.0.lock().map(|mut requests| requests.push((region.id, version))).unwrap_or_default();
     }
 
     fn validate_peer(&self, _: Arc<Region>, _: Peer) {}
@@ -518,7 +549,7 @@ impl Placement for RecordingPlacement {
 /// > It happens when the region grows too large
 ///
 /// > This peer has its smaller region. The peer FSM notices that, and measures the region again.
-const AGAIN: Promise = Promise::new(
+const SPLITS_AGAIN: Promise = Promise::new(
     "3b-regions.md#split, kv::raftstore::operation::split::Peer::on_ready_split",
     "a split invalidates the region's size estimate: the region is measured again, and split again if it \
      is still too large",
@@ -528,12 +559,12 @@ const AGAIN: Promise = Promise::new(
 /// Tests that a region that is still too large after a split is split again. The test splits a quarter off a
 /// 4000-byte region whose size limit is 2000 bytes.
 pub fn half_that_is_too_large_is_split_again() -> Check {
-    let asked = Arc::new(RecordingPlacement::default());
+    let placement = Arc::new(RecordingPlacement::default());
     let mut setup = Setup::new(1);
     setup.config.region_bytes_max = 2_000;
     setup.config.region_split_bytes = 1_000;
     setup.config.split_check_ticks = 2;
-    setup.placement = asked.clone();
+    setup.placement = placement.clone();
     let mut store = setup.start_as_leader()?;
     // Let the region be measured while it is empty.
     store.run_ticks(10)?;
@@ -542,37 +573,38 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
         store.run_until_idle()?;
     }
     store.run_ticks(10)?;
-    let questions = || call(|| asked.0.lock().map(|asked| asked.clone()).unwrap_or_default());
+    let split_requests =
+        || call(|| placement.0.lock().map(|placement| placement.clone()).unwrap_or_default());
     ensure!(
-        AGAIN,
-        questions().starts_with(&[(REGION, 1), (REGION, 1)]),
+        SPLITS_AGAIN,
+        split_requests().starts_with(&[(REGION, 1), (REGION, 1)]),
         "the region holds 4000 bytes and should request a split repeatedly; its split requests, as (region \
          id, epoch version), were {:?}",
-        questions()
+        split_requests()
     );
-    let large = &split_parts(&region(1), &[("k40", NEW)], false)[0];
-    store.submit(split(&[("k40", NEW)], 1, false));
+    let large = &split_parts(&region(1), &[("k40", NEW_REGION)], false)[0];
+    store.submit(split(&[("k40", NEW_REGION)], 1, false));
     store.run_until_idle()?;
     store.run_ticks(10)?;
     ensure!(
-        AGAIN,
-        questions().contains(&(large.id, large.region_epoch.unwrap_or_default().version)),
+        SPLITS_AGAIN,
+        split_requests().contains(&(large.id, large.region_epoch.unwrap_or_default().version)),
         "the left part still holds 3000 bytes and should request another split; the split requests, \
          as (region id, epoch version), were {:?}",
-        questions()
+        split_requests()
     );
     Ok(())
 }
 
 /// > The empty log of a newly split region starts as if it had been truncated at index 5, term 5.
-const EMPTY: Promise = Promise::new(
+const EMPTY_LOG: Promise = Promise::new(
     "3b-regions.md#split",
     "a new region starts with an empty log that is truncated at index 5, term 5",
     "a peer that is added later could catch up from the log, and would lack the data from before the split",
 );
 
 /// > By convention the split stores that initial apply state
-const STORED: Convention = Convention::new(
+const STORES_APPLY_STATE: Convention = Convention::new(
     "3b-regions.md#split",
     "a split stores the initial apply state of each new region",
     "kvdb would not show the region's applied index until its first entry",
@@ -582,19 +614,19 @@ const STORED: Convention = Convention::new(
 /// state on a follower, before any entry is applied to it.
 pub fn new_region_begins_with_an_empty_log() -> Check {
     let store = split_follower()?;
-    let state = states::load_apply_state(&store.data(), NEW).ok().flatten();
-    let begins = state.map(|state| (state.applied_index, truncated(&state)));
+    let state = states::load_apply_state(&store.data(), NEW_REGION).ok().flatten();
+    let indexes = state.map(|state| (state.applied_index, truncated(&state)));
     ensure!(
-        EMPTY,
-        begins.is_none_or(|begins| begins == (5, (5, 5))),
-        "the new region {NEW} should start with applied index 5 and a log truncated at index 5, term 5, but \
-         has {begins:?}"
+        EMPTY_LOG,
+        indexes.is_none_or(|indexes| indexes == (5, (5, 5))),
+        "the new region {NEW_REGION} should start with applied index 5 and a log truncated at index 5, term \
+         5, but has {indexes:?}"
     );
-    advise!(STORED, begins.is_some(), "kvdb has no apply state of the new region {NEW}");
+    advise!(STORES_APPLY_STATE, indexes.is_some(), "kvdb has no apply state of the new region {NEW_REGION}");
     ensure!(
         RIGHT_DATABASE,
-        matches!(states::load_raft_state(&store.data(), NEW), Ok(None)),
-        "the split wrote a Raft state of the new region {NEW} to kvdb"
+        matches!(states::load_raft_state(&store.data(), NEW_REGION), Ok(None)),
+        "the split wrote a Raft state of the new region {NEW_REGION} to kvdb"
     );
     Ok(())
 }

@@ -30,7 +30,7 @@ fn leader_after_removing_peer() -> Check<Store> {
 ///
 /// > If a stale peer asks for a vote or a pre-vote, reply with a tombstone message, which carries our epoch
 /// > and says that the peer has been removed. Followers do this as well as leaders.
-const TOLD: Promise = Promise::new(
+const GETS_TOMBSTONE: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a removed peer that requests votes gets a tombstone message, which tells it to destroy itself, and its \
      request does not reach Raft",
@@ -47,25 +47,25 @@ pub fn removed_peer_is_told() -> Check {
         story::note(format!("the removed peer {THREE} sends {}", msg::describe(&vote)));
         store.deliver_envelope(store.envelope(vote));
         store.run_until_idle()?;
-        let is_led = store.role() == Some(Role::Leader) && store.term() == term;
+        let still_leads = store.role() == Some(Role::Leader) && store.term() == term;
         ensure!(
-            TOLD,
-            is_led,
+            GETS_TOMBSTONE,
+            still_leads,
             "the peer was leader in term {term}, but is now {:?} in term {}",
             store.role(),
             store.term()
         );
         let sent = store.take_envelopes();
-        let told = sent.iter().find(|sent| sent.is_tombstone);
-        let to = told.and_then(|told| told.to_peer).map(|peer| (peer.id, peer.store_id));
+        let tombstone = sent.iter().find(|sent| sent.is_tombstone);
+        let to = tombstone.and_then(|tombstone| tombstone.to_peer).map(|peer| (peer.id, peer.store_id));
         ensure!(
-            TOLD,
+            GETS_TOMBSTONE,
             to == Some((THREE, 3)),
             "the tombstone message should go to (peer, store) ({THREE}, 3); found {to:?}"
         );
-        let epoch = told.and_then(|told| told.region_epoch).unwrap_or_default();
+        let epoch = tombstone.and_then(|tombstone| tombstone.region_epoch).unwrap_or_default();
         ensure!(
-            TOLD,
+            GETS_TOMBSTONE,
             epoch.conf_ver == 2,
             "the tombstone message should carry conf_ver 2, but carries {}",
             epoch.conf_ver
@@ -88,13 +88,13 @@ fn followers_send_tombstones() -> Check {
     };
     store.deliver_envelope(store.envelope(vote));
     store.run_until_idle()?;
-    let told = store
+    let got_tombstone = store
         .take_envelopes()
         .iter()
         .any(|sent| sent.is_tombstone && sent.to_peer == Some(Peer::voter(THREE, 3)));
     ensure!(
-        TOLD,
-        told,
+        GETS_TOMBSTONE,
+        got_tombstone,
         "the removed peer {THREE} asked a follower for its vote, and got no tombstone message"
     );
     Ok(())
@@ -102,7 +102,7 @@ fn followers_send_tombstones() -> Check {
 
 /// > A sender is a stale peer if its epoch is older than ours and it is not in our list of peers. None of its
 /// > messages may reach Raft.
-const ECHO: Promise = Promise::new(
+const DROPS_STALE: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message from a removed peer does not reach Raft, and gets no response except a tombstone message",
     "a late response would make a leader step down, or would count towards a majority",
@@ -126,10 +126,16 @@ pub fn late_echoes_are_dropped() -> Check {
         store.deliver_envelope(store.envelope(message));
         store.run_until_idle()?;
         let sent = store.take_envelopes().into_iter().filter(|sent| !sent.is_tombstone);
-        let to_three = sent.filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == THREE)).count();
-        ensure!(ECHO, to_three == 0, "the leader sent {to_three} messages to the removed peer");
-        let is_led = store.role() == Some(Role::Leader) && store.term() == term;
-        ensure!(ECHO, is_led, "the leader of term {term} is now {:?} in term {}", store.role(), store.term());
+        let sent_to_103 = sent.filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == THREE)).count();
+        ensure!(DROPS_STALE, sent_to_103 == 0, "the leader sent {sent_to_103} messages to the removed peer");
+        let still_leads = store.role() == Some(Role::Leader) && store.term() == term;
+        ensure!(
+            DROPS_STALE,
+            still_leads,
+            "the leader of term {term} is now {:?} in term {}",
+            store.role(),
+            store.term()
+        );
     }
     Ok(())
 }
@@ -140,7 +146,7 @@ pub fn late_echoes_are_dropped() -> Check {
 /// > It does not matter whether the receiver knows the sender.
 ///
 /// > This peer starts to destroy itself if the message proves that it has been removed or replaced.
-const NEWER: Promise = Promise::new(
+const NEEDS_NEWER_EPOCH: Promise = Promise::new(
     "3b-regions.md#strangers, kv::raftstore::operation::step::Peer::concerns_me",
     "a tombstone message destroys a peer only if the message's conf_ver is higher than the peer's own",
     "a message from before the peer was added would destroy a member that the region relies on",
@@ -149,47 +155,47 @@ const NEWER: Promise = Promise::new(
 /// Tests that a tombstone message, which tells a peer that it was removed, destroys the peer only if the
 /// message's `conf_ver` is higher than the peer's. Covers a lower, an equal and a higher one.
 pub fn old_news_ends_nobody() -> Check {
-    for (conf_ver, ends) in [(0, false), (1, false), (2, true), (9, true)] {
+    for (conf_ver, destroys) in [(0, false), (1, false), (2, true), (9, true)] {
         let mut store = Setup::new(3).follower()?;
         story::note(format!(
             "peer {ME} has conf_ver 1, and receives a tombstone message with conf_ver {conf_ver}"
         ));
-        let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
-        let word = RaftMessage {
+        let message = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
+        let message = RaftMessage {
             is_tombstone: true,
             message: None,
             region_epoch: epoch_with_conf_ver(conf_ver),
-            ..word
+            ..message
         };
-        store.deliver_envelope(word);
+        store.deliver_envelope(message);
         store.run_until_idle()?;
         let state = region_on(&store.data(), REGION).map(|(state, _)| state);
-        let expected = if ends { PeerState::Tombstone } else { PeerState::Normal };
+        let expected = if destroys { PeerState::Tombstone } else { PeerState::Normal };
         ensure!(
-            NEWER,
+            NEEDS_NEWER_EPOCH,
             state == Some(expected),
             "after a tombstone message with conf_ver {conf_ver}, the region is {state:?}, not {expected:?}"
         );
         ensure!(
-            NEWER,
-            store.regions().is_empty() == ends,
+            NEEDS_NEWER_EPOCH,
+            store.regions().is_empty() == destroys,
             "after a tombstone message with conf_ver {conf_ver}, the store has peers of the regions {:?}",
             store.regions()
         );
     }
     let mut store = Setup::new(3).follower()?;
     story::note(format!("peer {ME} receives a tombstone message from a member that it does not know"));
-    let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
+    let message = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
     store.deliver_envelope(RaftMessage {
         from_peer: Some(Peer::voter(104, 4)),
         is_tombstone: true,
         message: None,
         region_epoch: epoch_with_conf_ver(9),
-        ..word
+        ..message
     });
     store.run_until_idle()?;
     ensure!(
-        NEWER,
+        NEEDS_NEWER_EPOCH,
         store.regions().is_empty(),
         "the peer should be destroyed, but the store has peers of the regions {:?}",
         store.regions()
@@ -200,7 +206,7 @@ pub fn old_news_ends_nobody() -> Check {
 /// > A message for a lower id was meant for an earlier peer of the region on this store, and is dropped. A
 /// > message for a higher id proves that this peer has been replaced, so this peer destroys itself to make
 /// > way for the new one.
-const LATER: Promise = Promise::new(
+const PEER_ID_ORDER: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message for a lower peer id than that of the region's peer on this store is dropped; a message for a \
      higher id destroys the current peer",
@@ -212,50 +218,50 @@ const LATER: Promise = Promise::new(
 /// then replaces the uninitialized 201 by 301.
 pub fn later_peer_takes_the_place() -> Check {
     let mut store = Setup::new(3).follower()?;
-    let first_words = |store: &Store, id: u64| {
+    let first_message = |store: &Store, id: u64| {
         let to = Peer::voter(id, 1);
         let heartbeat = msg::heartbeat(TWO, to.id, 8, 0);
         RaftMessage { to_peer: Some(to), region_epoch: epoch_with_conf_ver(3), ..store.envelope(heartbeat) }
     };
     for _ in 0..2 {
         story::note(format!("peer {TWO} sends a message to peer 201 on this store"));
-        store.deliver_envelope(first_words(&store, 201));
+        store.deliver_envelope(first_message(&store, 201));
         store.run_until_idle()?;
     }
     let now = store.status().map(|status| status.peer.id);
-    ensure!(LATER, now == Some(201), "the region's peer on this store is {now:?}, and should be 201");
+    ensure!(PEER_ID_ORDER, now == Some(201), "the region's peer on this store is {now:?}, and should be 201");
     store.take_messages();
     story::note(format!("peer {TWO}, as the leader of term 50, sends a message to the destroyed peer {ME}"));
     store.deliver_envelope(store.envelope(msg::heartbeat(TWO, ME, 50, 0)));
     store.run_until_idle()?;
     let sent = store.take_messages();
     ensure!(
-        LATER,
+        PEER_ID_ORDER,
         store.term() < 50 && sent.is_empty(),
         "peer 201 accepted a message for the old peer: it is in term {}, and sent {}",
         store.term(),
         msg::describe_all(&sent)
     );
     story::note(format!("peer {TWO} sends a tombstone message to peer {ME}"));
-    let word = first_words(&store, 201);
-    let told =
-        RaftMessage { message: None, is_tombstone: true, region_epoch: epoch_with_conf_ver(4), ..word };
-    store.deliver_envelope(RaftMessage { to_peer: Some(Peer::voter(ME, 1)), ..told });
+    let message = first_message(&store, 201);
+    let tombstone =
+        RaftMessage { message: None, is_tombstone: true, region_epoch: epoch_with_conf_ver(4), ..message };
+    store.deliver_envelope(RaftMessage { to_peer: Some(Peer::voter(ME, 1)), ..tombstone });
     store.run_until_idle()?;
     let now = store.status().map(|status| status.peer.id);
     ensure!(
-        LATER,
+        PEER_ID_ORDER,
         now == Some(201),
         "peer 201 accepted a tombstone message for the old peer: the region's peer on this store is {now:?}"
     );
     for _ in 0..2 {
         story::note(format!("peer {TWO} sends a message to peer 301 on this store"));
-        store.deliver_envelope(first_words(&store, 301));
+        store.deliver_envelope(first_message(&store, 301));
         store.run_until_idle()?;
     }
     let now = store.status().map(|status| status.peer.id);
     ensure!(
-        LATER,
+        PEER_ID_ORDER,
         now == Some(301),
         "peer 201 has no data yet; the region's peer on this store is {now:?}, not 301"
     );
@@ -263,17 +269,17 @@ pub fn later_peer_takes_the_place() -> Check {
         "peer {TWO} sends tombstone messages with the same conf_ver to peer 201 and then to peer 301"
     ));
     for id in [201, 301] {
-        let word = first_words(&store, id);
+        let message = first_message(&store, id);
         store.deliver_envelope(RaftMessage {
             message: None,
             is_tombstone: true,
             region_epoch: epoch_with_conf_ver(5),
-            ..word
+            ..message
         });
         store.run_until_idle()?;
     }
     ensure!(
-        NEWER,
+        NEEDS_NEWER_EPOCH,
         store.status().is_none(),
         "peer 301 was not destroyed by its tombstone message; the earlier message for peer 201 must not make \
          it ignore its own"
@@ -287,7 +293,7 @@ pub fn later_peer_takes_the_place() -> Check {
 ///
 /// > An unknown sender whose epoch is not older than ours may have been added by an entry that we have not
 /// > applied yet.
-const UNKNOWN: Promise = Promise::new(
+const ACCEPTS_UNKNOWN: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message from an unknown sender is accepted if its conf_ver is not older, because the sender may \
      have been added recently",
@@ -295,7 +301,7 @@ const UNKNOWN: Promise = Promise::new(
 );
 
 /// > A sender in our list of peers is accepted however old its epoch is, because it is only lagging.
-const LAGGING: Promise = Promise::new(
+const ACCEPTS_LAGGING: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message from a member is accepted, however old its epoch is",
     "a peer would ignore a leader that applies its log more slowly",
@@ -315,10 +321,18 @@ pub fn new_members_are_heard() -> Check {
     });
     store.run_until_idle()?;
     let leader = store.status().map(|status| (status.raft.leader_id, status.raft.term));
-    ensure!(UNKNOWN, leader == Some((104, 9)), "the leader and term should be (104, 9), but are {leader:?}");
-    let answers = store.take_envelopes();
-    let to = answers.iter().find_map(|sent| sent.to_peer);
-    ensure!(UNKNOWN, to == Some(from), "the response should go to peer 104 on store 4, but goes to {to:?}");
+    ensure!(
+        ACCEPTS_UNKNOWN,
+        leader == Some((104, 9)),
+        "the leader and term should be (104, 9), but are {leader:?}"
+    );
+    let responses = store.take_envelopes();
+    let to = responses.iter().find_map(|sent| sent.to_peer);
+    ensure!(
+        ACCEPTS_UNKNOWN,
+        to == Some(from),
+        "the response should go to peer 104 on store 4, but goes to {to:?}"
+    );
     Ok(())
 }
 
@@ -334,7 +348,7 @@ pub fn members_that_are_behind_are_heard() -> Check {
     store.run_until_idle()?;
     let last = store.last_index();
     ensure!(
-        LAGGING,
+        ACCEPTS_LAGGING,
         last == 7,
         "the leader, a member with an older conf_ver, sent entry 7, but the log ends at index {last}"
     );
@@ -344,7 +358,7 @@ pub fn members_that_are_behind_are_heard() -> Check {
 /// > Once a peer is destroyed, its tombstone records its id, so that delayed messages cannot create it again.
 ///
 /// > If the region returns to the same store, the new peer has a higher id.
-const REVIVED: Promise = Promise::new(
+const NOT_RECREATED: Promise = Promise::new(
     "3b-regions.md#strangers, 3b-regions.md#invariants-to-keep-in-mind",
     "a message for a destroyed peer does not create it again, but a message for a later peer of the \
      region creates that peer",
@@ -355,40 +369,40 @@ const REVIVED: Promise = Promise::new(
 /// create nothing, but a heartbeat for a newer peer of the same region must create that peer. The test covers
 /// removal both through the log and by a tombstone message.
 pub fn late_words_revive_nobody() -> Check {
-    for (is_told, since, next) in [(false, 2, 3), (true, 9, 9)] {
+    for (by_tombstone, since, next) in [(false, 2, 3), (true, 9, 9)] {
         let mut store = Setup::new(3).follower()?;
-        if is_told {
-            let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
+        if by_tombstone {
+            let message = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
             store.deliver_envelope(RaftMessage {
                 is_tombstone: true,
                 message: None,
                 region_epoch: epoch_with_conf_ver(since),
-                ..word
+                ..message
             });
         } else {
             let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(ME, 1)));
             store.deliver_append(6, (5, 5), &[removal], 6);
         }
         store.run_until_idle()?;
-        for (id, conf_ver, comes) in [(ME, since - 1, false), (ME, since, false), (201, next, true)] {
+        for (id, conf_ver, is_created) in [(ME, since - 1, false), (ME, since, false), (201, next, true)] {
             story::forget();
             story::note(format!(
                 "peer {TWO} sends a message with conf_ver {conf_ver} to peer {id} on this store"
             ));
             let to = Some(Peer::voter(id, 1));
-            let first_words = store.envelope(msg::heartbeat(TWO, id, 6, 0));
+            let first_message = store.envelope(msg::heartbeat(TWO, id, 6, 0));
             store.deliver_envelope(RaftMessage {
                 to_peer: to,
                 region_epoch: epoch_with_conf_ver(conf_ver),
-                ..first_words
+                ..first_message
             });
             store.run_until_idle()?;
-            let is_there = !store.regions().is_empty();
+            let exists = !store.regions().is_empty();
             ensure!(
-                REVIVED,
-                is_there == comes,
+                NOT_RECREATED,
+                exists == is_created,
                 "peer {ME} was destroyed at conf_ver {since}; whether the message creates peer {id}: \
-                 expected {comes}, but found {is_there}"
+                 expected {is_created}, but found {exists}"
             );
         }
     }

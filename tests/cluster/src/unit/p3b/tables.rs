@@ -35,7 +35,7 @@ fn with_sorted_peers(mut region: Region) -> Region {
 
 /// > The result has the new members and the next `conf_ver`, and is otherwise unchanged. The type of the
 /// > change determines whether the peer is a voter or a learner; the role in `change.peer` is ignored.
-const CHANGED: Promise = Promise::new(
+const UPDATES_MEMBERS: Promise = Promise::new(
     "kv::raftstore::operation::change_peer::changed_region",
     "a membership change updates the region's peers and their roles, increments `conf_ver`, and changes \
      nothing else",
@@ -58,30 +58,33 @@ pub fn members_by_the_table() -> Check {
         ("a voter is removed", RemoveNode, A, vec![B, C]),
         ("a learner is removed", RemoveNode, C, vec![A, B]),
     ];
-    for (what, change_type, peer, after) in table {
+    for (label, change_type, peer, after) in table {
         let before = region(&[A, B, C]);
         story::forget();
-        story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
+        story::note(format!("{label}: {change_type:?} {}@{}", peer.id, peer.store_id));
         let mut expected = region(&after);
         expected.region_epoch = Some(RegionEpoch { conf_ver: 31, version: 7 });
-        let changed = call(|| changed_region(&before, ChangePeer { change_type, peer }))
-            .map_err(|error| CHANGED.broken(format!("{what}, but the change is rejected: {error}")))?;
+        let changed =
+            call(|| changed_region(&before, ChangePeer { change_type, peer })).map_err(|error| {
+                UPDATES_MEMBERS.broken(format!("{label}, but the change is rejected: {error}"))
+            })?;
         let (changed, expected) = (with_sorted_peers(changed), with_sorted_peers(expected));
         ensure!(
-            CHANGED,
+            UPDATES_MEMBERS,
             changed == expected,
-            "{what}: the result is {}, not {}",
+            "{label}: the result is {}, not {}",
             describe_region(&changed),
             describe_region(&expected)
         );
     }
     story::forget();
-    let left = call(|| changed_region(&region(&[A, C]), ChangePeer { change_type: RemoveNode, peer: C }));
+    let remaining =
+        call(|| changed_region(&region(&[A, C]), ChangePeer { change_type: RemoveNode, peer: C }));
     ensure!(
-        CHANGED,
-        left.as_ref().is_ok_and(|left| left.peers == [A]),
+        UPDATES_MEMBERS,
+        remaining.as_ref().is_ok_and(|remaining| remaining.peers == [A]),
         "removing a learner from a region with one voter should leave that voter, but the result is {:?}",
-        left.map(|left| describe_region(&left))
+        remaining.map(|remaining| describe_region(&remaining))
     );
     Ok(())
 }
@@ -97,7 +100,7 @@ pub fn members_by_the_table() -> Check {
 /// > The region has at least one voter.
 ///
 /// > `Invalid` if the change would have no effect or would break one of the rules.
-const IMPOSSIBLE: Promise = Promise::new(
+const REJECTS_CHANGE: Promise = Promise::new(
     "kv::raftstore::operation::change_peer::check_change",
     "a redundant or invalid change is rejected: adding a member in its current role, demoting a voter, \
      adding a second peer on a store, reusing an id from another store, removing a non-member, or removing \
@@ -133,17 +136,21 @@ pub fn impossible_changes_by_the_table() -> Check {
     ];
     let last_voter = ("the last voter is removed", RemoveNode, A);
     let cases = table.map(|case| (vec![A, B, C], case)).into_iter().chain([(vec![A, C], last_voter)]);
-    for (before, (what, change_type, peer)) in cases {
+    for (before, (label, change_type, peer)) in cases {
         story::forget();
-        story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
+        story::note(format!("{label}: {change_type:?} {}@{}", peer.id, peer.store_id));
         match call(|| changed_region(&region(&before), ChangePeer { change_type, peer })) {
             Err(error) if is_final(&error) => {}
             Err(other) => {
-                return Err(IMPOSSIBLE.broken(format!("{what}: expected Error::Invalid, but got: {other}")));
+                return Err(
+                    REJECTS_CHANGE.broken(format!("{label}: expected Error::Invalid, but got: {other}"))
+                );
             }
             Ok(changed) => {
-                let told = describe_region(&changed);
-                return Err(IMPOSSIBLE.broken(format!("{what}, but the change is accepted: {told}")));
+                let description = describe_region(&changed);
+                return Err(
+                    REJECTS_CHANGE.broken(format!("{label}, but the change is accepted: {description}"))
+                );
             }
         }
     }
@@ -176,8 +183,8 @@ fn expected_region(region_id: u64, range: (&str, &str), version: u64) -> Region 
     let peers = if region_id == 9 {
         vec![A, B, C]
     } else {
-        let beside = |(n, peer): (u64, Peer)| Peer { id: region_id * 10 + n, ..peer };
-        (1..).zip([A, B, C]).map(beside).collect()
+        let new_peer = |(n, peer): (u64, Peer)| Peer { id: region_id * 10 + n, ..peer };
+        (1..).zip([A, B, C]).map(new_peer).collect()
     };
     Region {
         id: region_id,
@@ -197,7 +204,7 @@ fn expected_region(region_id: u64, range: (&str, &str), version: u64) -> Region 
 ///
 /// > All resulting regions have the same epoch: `conf_ver` is unchanged, and `version` increases by the
 /// > number of new regions.
-const PARTS: Promise = Promise::new(
+const SPLIT_RESULT: Promise = Promise::new(
     "kv::raftstore::operation::split::split_region, kv::raftstore::command::admin::Split",
     "a split returns the resulting regions in key order. One keeps the old region's id and peers. Each other \
      one gets the ids that came with its split key, and has a peer of the same role on each store of the old \
@@ -242,21 +249,25 @@ pub fn parts_by_the_table() -> Check {
     for (cuts, right_derive, expected) in table {
         let keys: Vec<String> =
             cuts.iter().map(|cut| String::from_utf8_lossy(&cut.key).into_owned()).collect();
-        let what = format!(
+        let label = format!(
             "region 9 (keys b..y) is split at {}, with right_derive = {right_derive}",
             keys.join(" and ")
         );
         story::forget();
-        story::note(what.clone());
+        story::note(label.clone());
         let split = split_request(cuts, right_derive);
         let parts = call(|| split_region(&region(&[A, B, C]), &split))
-            .map_err(|error| PARTS.broken(format!("{what}, but the split is rejected: {error}")))?;
-        ensure!(PARTS, parts.len() == expected.len(), "{what}: the result has {} parts", parts.len());
+            .map_err(|error| SPLIT_RESULT.broken(format!("{label}, but the split is rejected: {error}")))?;
+        ensure!(SPLIT_RESULT, parts.len() == expected.len(), "{label}: the result has {} parts", parts.len());
         for (part, expected) in
             parts.into_iter().map(with_sorted_peers).zip(expected.into_iter().map(with_sorted_peers))
         {
-            let (is, should) = (describe_region(&part), describe_region(&expected));
-            ensure!(PARTS, part == expected, "{what}: one resulting region is {is}, but should be {should}");
+            let (actual_text, expected_text) = (describe_region(&part), describe_region(&expected));
+            ensure!(
+                SPLIT_RESULT,
+                part == expected,
+                "{label}: one resulting region is {actual_text}, but should be {expected_text}"
+            );
         }
     }
     Ok(())
@@ -265,7 +276,7 @@ pub fn parts_by_the_table() -> Check {
 /// > `KeyNotInRegion` if a split key is outside the region or would produce an empty range.
 ///
 /// > `Invalid` if a new region would not have the same number of peers as `region`.
-const NO_SPLIT: Promise = Promise::new(
+const REJECTS_SPLIT: Promise = Promise::new(
     "kv::raftstore::operation::split::check_split",
     "a split is rejected if a key is outside the region or equals its start key, or if the number of new \
      peer ids differs from the number of peers",
@@ -275,42 +286,43 @@ const NO_SPLIT: Promise = Promise::new(
 /// Tests that a split point with an invalid key or the wrong number of peer ids is rejected, both alone and
 /// next to valid split points.
 pub fn impossible_splits_by_the_table() -> Check {
-    let refused = |what: &str, cuts: Vec<Cut>| {
+    let check_rejected = |label: &str, cuts: Vec<Cut>| {
         story::forget();
-        story::note(what.to_owned());
+        story::note(label.to_owned());
         let split = split_request(cuts, false);
         match call(|| split_region(&region(&[A, B, C]), &split)) {
             Err(error) => Ok(error),
-            Ok(parts) => Err(NO_SPLIT
-                .broken(format!("{what}; the split should be rejected, but yields {} parts", parts.len()))),
+            Ok(parts) => Err(REJECTS_SPLIT
+                .broken(format!("{label}; the split should be rejected, but yields {} parts", parts.len()))),
         }
     };
     for key in ["a", "b", "y", "z"] {
-        let what = format!("region 9 (keys b..y) is asked to split at {key}");
+        let label = format!("region 9 (keys b..y) is asked to split at {key}");
         let with_two_others = vec![split_point("c", 80, 3), split_point(key, 60, 3), split_point("m", 70, 3)];
         for cuts in [
             vec![split_point(key, 60, 3)],
             vec![split_point(key, 60, 3), split_point("m", 70, 3)],
             with_two_others,
         ] {
-            let error = refused(&what, cuts)?;
-            ensure!(NO_SPLIT, is_final(&error), "{what}; the error is {error}");
+            let error = check_rejected(&label, cuts)?;
+            ensure!(REJECTS_SPLIT, is_final(&error), "{label}; the error is {error}");
         }
     }
     for ids in [0, 2, 4] {
-        let what = format!("region 9 has 3 peers, but a new region is given {ids} peer ids");
-        let in_the_middle = vec![split_point("d", 70, 3), split_point("m", 60, ids), split_point("p", 80, 3)];
+        let label = format!("region 9 has 3 peers, but a new region is given {ids} peer ids");
+        let bad_middle_cut =
+            vec![split_point("d", 70, 3), split_point("m", 60, ids), split_point("p", 80, 3)];
         for cuts in [
             vec![split_point("m", 60, ids)],
             vec![split_point("d", 70, 3), split_point("m", 60, ids)],
-            in_the_middle,
+            bad_middle_cut,
         ] {
-            let error = refused(&what, cuts)?;
-            ensure!(NO_SPLIT, is_final(&error), "{what}; the error is {error}");
+            let error = check_rejected(&label, cuts)?;
+            ensure!(REJECTS_SPLIT, is_final(&error), "{label}; the error is {error}");
         }
     }
-    let what = "region 9 has 3 peers, but one new region is given 2 peer ids, and another 4";
-    let error = refused(what, vec![split_point("d", 70, 2), split_point("m", 60, 4)])?;
-    ensure!(NO_SPLIT, is_final(&error), "{what}; the error is {error}");
+    let label = "region 9 has 3 peers, but one new region is given 2 peer ids, and another 4";
+    let error = check_rejected(label, vec![split_point("d", 70, 2), split_point("m", 60, 4)])?;
+    ensure!(REJECTS_SPLIT, is_final(&error), "{label}; the error is {error}");
     Ok(())
 }

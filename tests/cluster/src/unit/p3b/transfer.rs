@@ -37,34 +37,35 @@ pub fn transfer_is_no_entry() -> Check {
 
     ensure!(NO_ENTRY, ask.succeeded(), "the client got {}", ask.describe());
     let sent = store.take_messages();
-    let told: Vec<u64> =
+    let recipients: Vec<u64> =
         msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().map(|message| message.to).collect();
     ensure!(
         NO_ENTRY,
-        !told.is_empty() && told.iter().all(|id| *id == TWO),
-        "the transfer target {TWO} is up to date, but MsgTimeoutNow was sent to the peers {told:?}"
+        !recipients.is_empty() && recipients.iter().all(|id| *id == TWO),
+        "the transfer target {TWO} is up to date, but MsgTimeoutNow was sent to the peers {recipients:?}"
     );
     Ok(())
 }
 
 /// Tests that a leader transfer proceeds even if it is requested while an entry is in flight to the target,
 /// as is usual under a write load.
-fn peer_that_lags_may_lead() -> Check {
+fn lagging_peer_can_become_leader() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     store.submit(command(&[put("a", "1")]));
     store.run_until_idle()?;
     let ask = store.submit(transfer_leader(region(3).peers[1]));
-    let mut is_told = false;
+    let mut got_timeout_now = false;
     for _ in 0..5 {
         store.run_until_idle()?;
         let sent = store.take_messages();
-        is_told |= msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().any(|message| message.to == TWO);
-        sent.iter().filter_map(answer_of).for_each(|answer| store.deliver(answer));
+        got_timeout_now |=
+            msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().any(|message| message.to == TWO);
+        sent.iter().filter_map(answer_of).for_each(|response| store.deliver(response));
         store.run_ticks(1)?;
     }
     ensure!(
-        MOVES,
-        is_told,
+        LEADERSHIP_MOVES,
+        got_timeout_now,
         "the transfer to {TWO} was requested while an entry was in flight; the target has now caught up, \
          but got no MsgTimeoutNow; the client got {}",
         ask.describe()
@@ -78,7 +79,7 @@ pub fn only_a_voter_is_asked_to_lead() -> Check {
 }
 
 /// > Normally the transferee becomes the leader shortly afterwards, once it has caught up with the log.
-const MOVES: Promise = Promise::new(
+const LEADERSHIP_MOVES: Promise = Promise::new(
     "3b-regions.md#transfer",
     "leadership moves to the requested peer, and the region keeps serving",
     "a draining or overloaded store would keep its load",
@@ -90,10 +91,11 @@ pub fn leadership_moves() -> Check {
     for n in 0..3 {
         let leader = stores.leader(REGION)?;
         let to = region(3).peers[leader as usize % 3];
-        stores.request_ok(&MOVES, REGION, &transfer_leader(to))?;
-        let what = format!("leadership to move from store {leader} to store {}", to.store_id);
-        stores.tick_until(&MOVES, &what, |stores| stores.leader_of(REGION) == Some(to.store_id))?;
-        stores.request_ok(&MOVES, REGION, &command(&[put("a", &n.to_string())]))?;
+        stores.request_ok(&LEADERSHIP_MOVES, REGION, &transfer_leader(to))?;
+        let goal = format!("leadership to move from store {leader} to store {}", to.store_id);
+        stores
+            .tick_until(&LEADERSHIP_MOVES, &goal, |stores| stores.leader_of(REGION) == Some(to.store_id))?;
+        stores.request_ok(&LEADERSHIP_MOVES, REGION, &command(&[put("a", &n.to_string())]))?;
     }
-    peer_that_lags_may_lead()
+    lagging_peer_can_become_leader()
 }

@@ -21,7 +21,7 @@ use crate::witness::call;
 /// > propose a move.
 ///
 /// > The balancer therefore computes loads as if all moves in progress had finished
-const EVEN: Promise = Promise::new(
+const FULLEST_TO_EMPTIEST: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves from the most loaded store to the least loaded one",
     "the store that is closest to running out of disk space would get relief later than it could",
@@ -31,7 +31,7 @@ const EVEN: Promise = Promise::new(
 /// > propose a move.
 ///
 /// > After the move, the target's load must not exceed the source's load.
-const MOVES: Promise = Promise::new(
+const PROPOSES_MOVE: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "the balancer proposes a move if a legal one goes from a store above the mean load to a store below \
      it, and their loads differ by more than three times the region's size",
@@ -64,10 +64,10 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
             cluster = (0..5).fold(cluster, |cluster, _| cluster.with(&peers, mib / 5));
         }
         let found = cluster.next_move();
-        let right = found.is_some_and(|(_, from, to)| (from, to) == (fullest, emptiest));
+        let is_correct = found.is_some_and(|(_, from, to)| (from, to) == (fullest, emptiest));
         ensure!(
-            if found.is_none() { MOVES } else { EVEN },
-            right,
+            if found.is_none() { PROPOSES_MOVE } else { FULLEST_TO_EMPTIEST },
+            is_correct,
             "store {fullest} is the most loaded and store {emptiest} the least, but the move (region, \
              from, to) is {found:?}"
         );
@@ -82,7 +82,7 @@ fn check_order_of_planned_loads() -> Check {
     let moves = Vec::from_iter(cluster.start_moves().iter().map(move_of));
     let [first, second, ..] = moves[..] else { return Ok(()) };
     ensure!(
-        EVEN,
+        FULLEST_TO_EMPTIEST,
         first.1 != second.1 && first.2 != second.2,
         "stores 1 and 2 are equally loaded, and stores 3 and 4 are empty. With the move (region, from, to) \
          {first:?} in progress, the other two are the most and the least loaded, but the next move is \
@@ -98,7 +98,7 @@ fn check_order_of_planned_loads() -> Check {
 ///
 /// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
 /// > propose a move.
-const BYTES: Promise = Promise::new(
+const LOAD_IS_SIZE: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a store's load is the total size of its regions, not their number",
     "a store with ten large regions and one with ten nearly empty regions would count as equally loaded",
@@ -114,10 +114,10 @@ pub fn data_counts_and_not_regions() -> Check {
         cluster = cluster.with(&[3], 1);
     }
     let found = cluster.next_move();
-    let right = matches!(found, Some((_, 1 | 2, 3)));
+    let is_correct = matches!(found, Some((_, 1 | 2, 3)));
     ensure!(
-        BYTES,
-        right,
+        LOAD_IS_SIZE,
+        is_correct,
         "store 3 holds 12 MiB in twelve regions, the others 200 MiB in eight; the move (region, from, to) is \
          {found:?}"
     );
@@ -126,10 +126,10 @@ pub fn data_counts_and_not_regions() -> Check {
         cluster = cluster.with(&[3, 4], 10);
     }
     let found = cluster.next_move();
-    let right = matches!(found, Some((_, 1 | 2, _)));
+    let is_correct = matches!(found, Some((_, 1 | 2, _)));
     ensure!(
-        BYTES,
-        right,
+        LOAD_IS_SIZE,
+        is_correct,
         "stores 1 and 2 hold 200 MiB in eight regions, stores 3 and 4 hold 100 MiB in ten; the move (region, \
          from, to) is {found:?}"
     );
@@ -139,7 +139,7 @@ pub fn data_counts_and_not_regions() -> Check {
 /// > After the move, the target's load must not exceed the source's load.
 ///
 /// > A region counts as at least 1 MiB, so that empty regions are spread out too.
-const HELPS: Promise = Promise::new(
+const NO_OVERSHOOT: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves only if the target store is no more loaded than the source store after the move",
     "the next balancing pass would move the region back, and so on forever, copying all its data each time",
@@ -148,26 +148,27 @@ const HELPS: Promise = Promise::new(
 /// Tests that the balancer never moves a region if that would leave the target store more loaded than the
 /// source. Near that limit, a balancer is free to move the region or not.
 pub fn nothing_moves_to_and_fro() -> Check {
-    for (own, moves) in [(0, true), (29, true), (61, false), (90, false)] {
+    for (target_mib, moves) in [(0, true), (29, true), (61, false), (90, false)] {
         let mut cluster = four_regions(3, 30);
-        if own > 0 {
-            cluster = cluster.with(&[3], own);
+        if target_mib > 0 {
+            cluster = cluster.with(&[3], target_mib);
         }
         let found = cluster.next_move();
-        let what =
-            format!("stores 1 and 2 each hold 120 MiB in regions of 30 MiB, and store 3 holds {own} MiB");
-        let promise = if moves { MOVES } else { HELPS };
-        ensure!(promise, found.is_some() == moves, "{what}; the move is {found:?}");
+        let scenario = format!(
+            "stores 1 and 2 each hold 120 MiB in regions of 30 MiB, and store 3 holds {target_mib} MiB"
+        );
+        let promise = if moves { PROPOSES_MOVE } else { NO_OVERSHOOT };
+        ensure!(promise, found.is_some() == moves, "{scenario}; the move is {found:?}");
     }
     let found = TestCluster::new(3).with(&[1, 2], 30).next_move();
     ensure!(
-        HELPS,
+        NO_OVERSHOOT,
         found.is_none(),
         "moving the only region (30 MiB) to an empty store gains nothing, but the move is {found:?}"
     );
     let found = TestCluster::new(3).with(&[1, 2], 0).next_move();
     ensure!(
-        HELPS,
+        NO_OVERSHOOT,
         found.is_none(),
         "moving the only region (empty) to an empty store gains nothing, but the move is {found:?}"
     );
@@ -193,8 +194,8 @@ pub fn no_second_peer_on_a_store() -> Check {
     {
         for _ in 0..10 {
             let Some(found) = cluster.next_move() else { break };
-            let is_there = cluster.known(found.0).is_some_and(|info| info.has_peer_on(found.2));
-            ensure!(ONE_PEER, !is_there, "region {} has a peer on store {} already", found.0, found.2);
+            let has_peer = cluster.known(found.0).is_some_and(|info| info.has_peer_on(found.2));
+            ensure!(ONE_PEER, !has_peer, "region {} has a peer on store {} already", found.0, found.2);
             cluster.carry_out(found);
         }
     }
@@ -218,7 +219,7 @@ const NEXT_TARGET: Promise = Promise::new(
 /// > A store receives no regions if it is being decommissioned, has not sent a heartbeat recently, reports
 /// > that it is busy, or is almost out of disk space. The course provides a function that checks these
 /// > conditions, and also rules out a store that is shutting down or has just restarted.
-const ABLE: Promise = Promise::new(
+const TARGET_IS_ELIGIBLE: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "no region moves to a store that is draining, disconnected, busy or nearly full",
     "the region would soon lose that replica, or an overloaded store would get more load",
@@ -227,31 +228,31 @@ const ABLE: Promise = Promise::new(
 /// Tests that no region moves to a draining, disconnected, busy or full store. The test makes the emptiest
 /// store unhealthy, with and without a healthy alternative.
 pub fn stores_in_trouble_get_nothing() -> Check {
-    for trouble in StoreProblem::ALL {
-        let found = four_regions(3, 30).in_trouble(3, trouble).next_move();
+    for problem in StoreProblem::ALL {
+        let found = four_regions(3, 30).in_trouble(3, problem).next_move();
         ensure!(
-            ABLE,
+            TARGET_IS_ELIGIBLE,
             found.is_none(),
-            "store 3 is unhealthy ({trouble:?}), but the move (region, from, to) is {found:?}"
+            "store 3 is unhealthy ({problem:?}), but the move (region, from, to) is {found:?}"
         );
-        let found = four_regions(4, 30).in_trouble(3, trouble).next_move();
-        let right = matches!(found, Some((_, _, 4)));
-        let promise = if found.is_none() { MOVES } else { ABLE };
+        let found = four_regions(4, 30).in_trouble(3, problem).next_move();
+        let is_correct = matches!(found, Some((_, _, 4)));
+        let promise = if found.is_none() { PROPOSES_MOVE } else { TARGET_IS_ELIGIBLE };
         ensure!(
             promise,
-            right,
-            "store 3 is unhealthy ({trouble:?}) and store 4 is healthy, but the move (region, from, to) is \
+            is_correct,
+            "store 3 is unhealthy ({problem:?}) and store 4 is healthy, but the move (region, from, to) is \
              {found:?}"
         );
     }
-    for (mut cluster, what) in [
+    for (mut cluster, scenario) in [
         (TestCluster::new(3), "all stores are empty"),
         (TestCluster::new(1).in_trouble(1, StoreProblem::Leaves), "no store is up"),
     ] {
         story::forget();
-        story::note(what.to_owned());
+        story::note(scenario.to_owned());
         let found = cluster.next_move();
-        ensure!(ABLE, found.is_none(), "{what}, but the move is {found:?}");
+        ensure!(TARGET_IS_ELIGIBLE, found.is_none(), "{scenario}, but the move is {found:?}");
     }
     only_owned(|| check_random_choices(1))
 }
@@ -260,7 +261,7 @@ pub fn stores_in_trouble_get_nothing() -> Check {
 ///
 /// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
 /// > propose a move.
-const NEXT: Promise = Promise::new(
+const NEXT_SOURCE: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "if no region of the fullest store can move, the regions of the next fullest store are tried",
     "a region that cannot move would delay or prevent the balancing of other regions and stores",
@@ -276,10 +277,10 @@ pub fn the_next_store_is_tried() -> Check {
         cluster = cluster.with(&[3, 4], 20);
     }
     let found = cluster.next_move();
-    let right = matches!(found, Some((2.., 3 | 4, 5)));
+    let is_correct = matches!(found, Some((2.., 3 | 4, 5)));
     ensure!(
-        NEXT,
-        right,
+        NEXT_SOURCE,
+        is_correct,
         "stores 1 and 2 hold one 500 MiB region, which is too large to move; stores 3 and 4 hold 20 of 20 \
          MiB; store 5 is empty; the move (region, from, to) is {found:?}"
     );
@@ -288,10 +289,10 @@ pub fn the_next_store_is_tried() -> Check {
         cluster = cluster.with(&[1, 2], mib);
     }
     let found = cluster.next_move();
-    let right = matches!(found, Some((7, 1 | 2, 3)));
+    let is_correct = matches!(found, Some((7, 1 | 2, 3)));
     ensure!(
-        NEXT,
-        right,
+        NEXT_SOURCE,
+        is_correct,
         "stores 1 and 2 hold 120 MiB more than store 3, so only region 7 (20 MiB) can move; the move \
          (region, from, to) is {found:?}"
     );
@@ -338,7 +339,7 @@ fn check_move_below_the_mean() -> Check {
 /// > that already have an operator.
 ///
 /// > A store takes part in at most `moves_max` moves at a time, as source or target.
-const PLANNED: Promise = Promise::new(
+const COUNTS_PLANNED: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "moves in progress count as if they were complete, a region that is being moved is not moved again, \
      and no store takes part in more than moves_max moves",
@@ -360,21 +361,26 @@ pub fn moves_under_way_count() -> Check {
 }
 
 /// Adds `regions` regions of equal size to `cluster`, with the peers of the `n`th on the two stores
-/// `homes(n)`, and runs the balancer once. Checks each move against the moves that were started before it.
-fn check_moves(mut cluster: TestCluster, regions: u64, homes: fn(u64) -> [u64; 2]) -> Check {
+/// `stores_of(n)`, and runs the balancer once. Checks each move against the moves that were started before
+/// it.
+fn check_moves(mut cluster: TestCluster, regions: u64, stores_of: fn(u64) -> [u64; 2]) -> Check {
     let mut planned = BTreeMap::<u64, i64>::new();
     for n in 0..regions {
-        cluster = cluster.with(&homes(n), 10);
-        homes(n).into_iter().for_each(|id| *planned.entry(id).or_default() += 10);
+        cluster = cluster.with(&stores_of(n), 10);
+        stores_of(n).into_iter().for_each(|id| *planned.entry(id).or_default() += 10);
     }
-    let what = format!(
+    let scenario = format!(
         "{regions} regions of 10 MiB have their peers on pairs of stores such as {:?}, and the other stores \
          hold less data",
-        homes(0)
+        stores_of(0)
     );
     let (mut moves, limit) = (BTreeMap::<u64, usize>::new(), cluster.moves_max());
     let operators = cluster.start_moves();
-    ensure!(MOVES, !operators.is_empty() || cluster.next_move().is_some(), "{what}, but no region moves");
+    ensure!(
+        PROPOSES_MOVE,
+        !operators.is_empty() || cluster.next_move().is_some(),
+        "{scenario}, but no region moves"
+    );
     for operator in operators {
         let (region, source, target) = move_of(&operator);
         story::note(format!(
@@ -385,15 +391,16 @@ fn check_moves(mut cluster: TestCluster, regions: u64, homes: fn(u64) -> [u64; 2
             *moves.entry(id).or_default() += 1;
         }
         ensure!(
-            PLANNED,
+            COUNTS_PLANNED,
             moves.values().all(|count| *count <= limit),
-            "{what}; moves_max is {limit}, but the number of moves that each store takes part in is {moves:?}"
+            "{scenario}; moves_max is {limit}, but the number of moves that each store takes part in is \
+             {moves:?}"
         );
         ensure!(
-            PLANNED,
+            COUNTS_PLANNED,
             planned[&target] <= planned[&source],
-            "{what}; together the moves overshoot: they leave {} MiB on the source store {source}, and {} MiB on \
-             the target store {target}",
+            "{scenario}; together the moves overshoot: they leave {} MiB on the source store {source}, and \
+             {} MiB on the target store {target}",
             planned[&source],
             planned[&target]
         );
@@ -402,7 +409,7 @@ fn check_moves(mut cluster: TestCluster, regions: u64, homes: fn(u64) -> [u64; 2
 }
 
 /// > The new peer is added, and receives its data, before the old peer is removed.
-const SAFE: Promise = Promise::new(
+const ADDS_BEFORE_REMOVING: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "the new peer is added and receives its data before the old peer is removed",
     "the region would be one replica short while the data is copied",
@@ -411,7 +418,7 @@ const SAFE: Promise = Promise::new(
 /// > The new peer has an id from `new_id`
 ///
 /// > An operator is a step-by-step plan for changing one region, and starts at `view.now_ms`.
-const FRESH: Promise = Promise::new(
+const USES_NEW_ID: Promise = Promise::new(
     "scheduler::balance::region",
     "the new peer's id comes from `new_id`, and the operator starts at `view.now_ms`",
     "a store would take the new peer for one that it has destroyed, or the scheduler would cancel the \
@@ -424,7 +431,7 @@ const FRESH: Promise = Promise::new(
 pub fn the_new_peer_comes_first() -> Check {
     let mut cluster = four_regions(3, 30);
     let Some(mut operator) = cluster.propose() else {
-        return Err(MOVES
+        return Err(PROPOSES_MOVE
             .broken("stores 1 and 2 hold all regions and store 3 is empty, but nothing moves".to_owned()));
     };
     let info = cluster.known(operator.call(|operator| operator.region_id)).unwrap_or_default();
@@ -435,12 +442,12 @@ pub fn the_new_peer_comes_first() -> Check {
         Progress::Next(Instruction::ChangePeer(ConfChangeType::AddLearnerNode | ConfChangeType::AddNode, peer))
             if peer.store_id == 3 && info.region.peers.iter().all(|known| known.id != peer.id)
     );
-    ensure!(SAFE, adds, "the first step should add a peer on store 3, but is {first:?}");
+    ensure!(ADDS_BEFORE_REMOVING, adds, "the first step should add a peer on store 3, but is {first:?}");
     let has_new_id =
         matches!(first, Progress::Next(Instruction::ChangePeer(_, peer)) if cluster.has_given_id(peer.id));
-    ensure!(FRESH, has_new_id, "the new peer's id was not newly allocated: {first:?}");
+    ensure!(USES_NEW_ID, has_new_id, "the new peer's id was not newly allocated: {first:?}");
     ensure!(
-        FRESH,
+        USES_NEW_ID,
         operator.call(|operator| operator.is_within_timeout(cluster.view())),
         "the operator was just created but has already timed out; its start time is {} ms",
         operator.call(|operator| operator.began_ms)
@@ -449,13 +456,13 @@ pub fn the_new_peer_comes_first() -> Check {
 }
 
 /// > A region must not move if it has no leader, or fewer than the configured number of peers.
-const SICK: Promise = Promise::new(
+const NEEDS_HEALTHY_REGION: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves only if it has a leader and all its replicas",
     "the move could not start, or would keep the scheduler from adding the missing replica",
 );
 /// > By convention it also stays while one of its peers is down
-const DOWN: Convention = Convention::new(
+const NO_DOWN_PEERS: Convention = Convention::new(
     "3c-scheduler.md#balance",
     "a region does not move while one of its peers is down",
     "the scheduler could not replace that peer until the move has ended",
@@ -477,11 +484,19 @@ pub fn regions_in_trouble_stay() -> Check {
         cluster.next_move()
     };
     let found = next_move("no leader", |info| info.leader = None);
-    ensure!(SICK, found.is_none(), "every region has no leader, but the move is {found:?}");
+    ensure!(NEEDS_HEALTHY_REGION, found.is_none(), "every region has no leader, but the move is {found:?}");
     let found = next_move("a missing peer", |info| info.region.peers.truncate(1));
-    ensure!(SICK, found.is_none(), "every region has a missing peer, but the move is {found:?}");
+    ensure!(
+        NEEDS_HEALTHY_REGION,
+        found.is_none(),
+        "every region has a missing peer, but the move is {found:?}"
+    );
     let found = next_move("a peer that is down", |info| info.down = vec![info.region.peers[1].id]);
-    advise!(DOWN, found.is_none(), "every region has a peer that is down, but the move is {found:?}");
+    advise!(
+        NO_DOWN_PEERS,
+        found.is_none(),
+        "every region has a peer that is down, but the move is {found:?}"
+    );
     only_owned(|| check_random_choices(1))
 }
 
@@ -496,7 +511,7 @@ const EVENS_OUT: Promise = Promise::new(
 );
 
 /// > If the data does not change, rebalancing ends after a finite number of moves
-const RESTS: Promise = Promise::new(
+const CONVERGES: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "balancing converges",
     "a cluster that moves data forever has no capacity left for clients",
@@ -538,10 +553,10 @@ pub fn the_balance_comes_to_rest() -> Check {
     for _ in 0..12 {
         let stores = rng.range(3, 6);
         let mut cluster = TestCluster::new(stores);
-        let (mut most, count) = (0, rng.range(10, 40));
+        let (mut largest, count) = (0, rng.range(10, 40));
         for _ in 0..count {
             let mib = rng.range(1, 30);
-            most = most.max(mib);
+            largest = largest.max(mib);
             cluster = cluster.with(&[1, 2], mib);
         }
         let mut moves = 0;
@@ -549,19 +564,19 @@ pub fn the_balance_comes_to_rest() -> Check {
             cluster.carry_out(found);
             moves += 1;
             ensure!(
-                RESTS,
+                CONVERGES,
                 moves <= 40 * count,
                 "balancing {count} regions on {stores} stores has not converged after {moves} moves"
             );
         }
-        let bears = |id: u64| call(|| cluster.view().load(id).weight) / MIB;
-        let all: Vec<u64> = (1..=stores).map(bears).collect();
+        let load_mib = |id: u64| call(|| cluster.view().load(id).weight) / MIB;
+        let all: Vec<u64> = (1..=stores).map(load_mib).collect();
         let (fullest, emptiest) =
             (all.iter().copied().max().unwrap_or(0), all.iter().copied().min().unwrap_or(0));
         ensure!(
             EVENS_OUT,
-            fullest - emptiest <= TOLERANCE * most,
-            "balancing has stopped, but the stores hold {all:?} MiB, in regions of at most {most} MiB"
+            fullest - emptiest <= TOLERANCE * largest,
+            "balancing has stopped, but the stores hold {all:?} MiB, in regions of at most {largest} MiB"
         );
     }
     if searches_all_moves() {

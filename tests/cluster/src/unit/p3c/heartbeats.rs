@@ -26,7 +26,7 @@ fn region_heartbeat(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) 
 ///
 /// > A heartbeat is stale if accepting it would replace newer information, either about the same region or
 /// > about any key in its range.
-const NEW: Promise = Promise::new(
+const ACCEPTS_NEWEST: Promise = Promise::new(
     "3c-scheduler.md#heartbeats, scheduler::regions::Regions::check_newest",
     "a region heartbeat is accepted unless the scheduler knows something newer about its region or its keys",
     "the scheduler would never learn where some keys are",
@@ -34,18 +34,18 @@ const NEW: Promise = Promise::new(
 
 /// Passes the region heartbeat `info` to the scheduler's region table, and fails the test if it is rejected.
 pub(super) fn accept_heartbeat(regions: &mut Tested<Regions>, info: &RegionInfo) {
-    if let Some(why) =
-        regions.call_mut(|regions| regions.update(info.clone()).err().map(|why| why.to_string()))
+    if let Some(reason) =
+        regions.call_mut(|regions| regions.update(info.clone()).err().map(|reason| reason.to_string()))
     {
-        NEW.broken(format!("{} is rejected: {why}", describe_region(&info.region))).raise();
+        ACCEPTS_NEWEST.broken(format!("{} is rejected: {reason}", describe_region(&info.region))).raise();
     }
 }
 
 /// Returns a region table that has accepted these heartbeats in order. Clears the event log first.
-fn table_with(news: &[RegionInfo]) -> Tested<Regions> {
+fn table_with(heartbeats: &[RegionInfo]) -> Tested<Regions> {
     story::forget();
     let mut regions = call(|| Tested::new(Regions::default()));
-    for info in news {
+    for info in heartbeats {
         story::note(format!("the scheduler knows {}, term {}", describe_region(&info.region), info.term));
         accept_heartbeat(&mut regions, info);
     }
@@ -55,7 +55,8 @@ fn table_with(news: &[RegionInfo]) -> Tested<Regions> {
 /// Checks that a scheduler that knows the heartbeats `known` accepts `info` exactly if `is_new` is set.
 fn check_heartbeat(promise: &Promise, known: &[RegionInfo], info: &RegionInfo, is_new: bool) -> Check {
     let is_accepted = table_with(known).call(|regions| regions.check_newest(info).is_ok());
-    let [expected, actual] = [is_new, is_accepted].map(|is| if is { "accepted" } else { "rejected" });
+    let [expected, actual] =
+        [is_new, is_accepted].map(|accepted| if accepted { "accepted" } else { "rejected" });
     ensure!(
         promise,
         is_accepted == is_new,
@@ -69,7 +70,7 @@ fn check_heartbeat(promise: &Promise, known: &[RegionInfo], info: &RegionInfo, i
 /// > A heartbeat is stale if its `version` or its `conf_ver` is lower than the known one.
 ///
 /// > A repeated heartbeat is not stale.
-const SAME: Promise = Promise::new(
+const REJECTS_OLD_EPOCH: Promise = Promise::new(
     "3c-scheduler.md#heartbeats, scheduler::regions::Regions::check_newest",
     "a heartbeat is stale if either its version or its conf_ver is lower than the known one",
     "the scheduler would forget a split or a membership change, and send clients to the wrong store",
@@ -82,7 +83,12 @@ pub fn old_epochs_are_refused() -> Check {
     for (epoch, is_new) in [((5, 5), true), ((6, 5), true), ((5, 6), true), ((4, 5), false), ((5, 4), false)]
     {
         for term in [9, 7] {
-            check_heartbeat(&SAME, &known, &region_heartbeat(1, ("a", "m"), epoch, term), is_new)?;
+            check_heartbeat(
+                &REJECTS_OLD_EPOCH,
+                &known,
+                &region_heartbeat(1, ("a", "m"), epoch, term),
+                is_new,
+            )?;
         }
     }
 
@@ -92,7 +98,7 @@ pub fn old_epochs_are_refused() -> Check {
 /// > With an equal epoch, it is stale if its term is lower than the known term, because a leader with a
 /// > higher term was elected later. A term of 0 means that the heartbeat reports no term, and is not
 /// > compared.
-const TERMS: Promise = Promise::new(
+const REJECTS_OLD_TERM: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
     "a heartbeat from a leader with a lower term than the known leader's is rejected",
     "a partitioned leader that does not know that it was deposed would be reported to all clients as the \
@@ -103,7 +109,7 @@ const TERMS: Promise = Promise::new(
 pub fn deposed_leaders_are_refused() -> Check {
     let known = [region_heartbeat(1, ("a", "m"), (5, 5), 7)];
     for (term, is_new) in [(7, true), (8, true), (6, false), (0, true)] {
-        check_heartbeat(&TERMS, &known, &region_heartbeat(1, ("a", "m"), (5, 5), term), is_new)?;
+        check_heartbeat(&REJECTS_OLD_TERM, &known, &region_heartbeat(1, ("a", "m"), (5, 5), term), is_new)?;
     }
     Ok(())
 }
@@ -112,7 +118,7 @@ pub fn deposed_leaders_are_refused() -> Check {
 ///
 /// > A range includes its start key and excludes its end key, so adjacent regions do not overlap. An empty
 /// > end key means that the range has no upper bound.
-const OTHERS: Promise = Promise::new(
+const REJECTS_OVERLAP: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
     "a heartbeat is stale if its range overlaps another region with a higher version",
     "a key would be assigned to a region that has since split it off",
@@ -130,9 +136,9 @@ fn four_regions() -> [RegionInfo; 4] {
 /// Checks each case against a map of four regions. A case is a heartbeat, whether it is new, and the reason.
 fn check_overlaps(promise: &Promise, cases: &[(RegionInfo, bool, &str)]) -> Check {
     let known = four_regions();
-    cases.iter().try_for_each(|(info, is_new, why)| {
+    cases.iter().try_for_each(|(info, is_new, reason)| {
         check_heartbeat(promise, &known, info, *is_new)
-            .map_err(|fail| Fail { seen: format!("{}: {why}", fail.seen), ..fail })
+            .map_err(|fail| Fail { seen: format!("{}: {reason}", fail.seen), ..fail })
     })
 }
 
@@ -141,7 +147,7 @@ fn check_overlaps(promise: &Promise, cases: &[(RegionInfo, bool, &str)]) -> Chec
 pub fn keys_that_others_hold_are_not_taken() -> Check {
     let unknown = |range, epoch, term| region_heartbeat(9, range, epoch, term);
     check_overlaps(
-        &OTHERS,
+        &REJECTS_OVERLAP,
         &[
             (unknown(("e", "f"), (5, 1), 7), false, "region 2 has version 6, and holds these keys"),
             (unknown(("e", "f"), (7, 1), 7), true, "it is newer than region 2"),
@@ -160,7 +166,7 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
 }
 
 /// > By convention, a heartbeat of a known region is checked for overlaps too.
-const KNOWN_TOO: Convention = Convention::new(
+const CHECKS_GROWN_RANGE: Convention = Convention::new(
     "3c-scheduler.md#heartbeats",
     "the heartbeat of a known region whose range has grown is stale exactly if it overlaps a region with a \
      higher version",
@@ -170,7 +176,7 @@ const KNOWN_TOO: Convention = Convention::new(
 /// Tests the heartbeats of known regions next to newer ones, and with a range that has grown.
 pub(crate) fn known_regions_are_checked_for_overlaps() -> Check {
     check_overlaps(
-        &NEW,
+        &ACCEPTS_NEWEST,
         &[
             (region_heartbeat(2, ("d", "g"), (7, 1), 7), true, "region 2 has split"),
             (region_heartbeat(2, ("d", "m"), (6, 2), 7), true, "region 2 has other members"),
@@ -184,7 +190,7 @@ pub(crate) fn known_regions_are_checked_for_overlaps() -> Check {
     ] {
         let is_accepted = table_with(&four_regions()).call(|regions| regions.check_newest(&info).is_ok());
         advise!(
-            KNOWN_TOO,
+            CHECKS_GROWN_RANGE,
             is_accepted == is_new,
             "the heartbeat for {} overlaps {} region, but is {}",
             describe_region(&info.region),
@@ -209,11 +215,11 @@ const ANY_ORDER: Promise = Promise::new(
 pub fn news_in_any_order_end_in_the_newest() -> Check {
     let mut rng = Rng::new(0x3c, 1);
     for _ in 0..40 {
-        let (news, last) = random_split_history(&mut rng);
+        let (heartbeats, last) = random_split_history(&mut rng);
         let mut regions = table_with(&[]);
         let mut versions = [0; 26];
-        for _ in 0..4 * news.len() {
-            let info = &news[rng.below(news.len() as u64) as usize];
+        for _ in 0..4 * heartbeats.len() {
+            let info = &heartbeats[rng.below(heartbeats.len() as u64) as usize];
             story::note(format!("heartbeat for {}", describe_region(&info.region)));
             regions.call_mut(|regions| _ = regions.update(info.clone()));
             for (version, letter) in versions.iter_mut().zip(b'a'..=b'z') {
@@ -236,11 +242,11 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
                 .call(|regions| regions.get(info.region.id).cloned())
                 .map(|found| describe_region(&found.region));
             let expected = describe_region(&info.region);
-            let is = found.clone().unwrap_or_default();
+            let actual = found.clone().unwrap_or_default();
             ensure!(
                 ANY_ORDER,
                 found == Some(expected.clone()),
-                "the scheduler should end up with {expected}, but has {is:?}"
+                "the scheduler should end up with {expected}, but has {actual:?}"
             );
         }
     }
@@ -252,19 +258,19 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
 /// region that exists at the end.
 fn random_split_history(rng: &mut Rng) -> (Vec<RegionInfo>, Vec<RegionInfo>) {
     let mut now = vec![("a".to_owned(), String::new(), 1, 1)];
-    let tell = |(start, end, id, version): &(String, String, u64, u64)| {
+    let heartbeat_of = |(start, end, id, version): &(String, String, u64, u64)| {
         region_heartbeat(*id, (start, end), (*version, 1), 7)
     };
-    let mut news = vec![tell(&now[0])];
+    let mut heartbeats = vec![heartbeat_of(&now[0])];
     for id in 2..8 {
         let cut = char::from(b'b' + rng.below(24) as u8).to_string();
-        let holds =
+        let holds_cut =
             |(start, end, ..): &(String, String, u64, u64)| *start < cut && (end.is_empty() || cut < *end);
-        let Some(at) = now.iter().position(holds) else { continue };
+        let Some(at) = now.iter().position(holds_cut) else { continue };
         let (start, end, old, version) = now.swap_remove(at);
         now.push((start, cut.clone(), old, version + 1));
         now.push((cut, end, id, version + 1));
-        news.extend(now[now.len() - 2..].iter().map(tell));
+        heartbeats.extend(now[now.len() - 2..].iter().map(heartbeat_of));
     }
-    (news, now.iter().map(tell).collect())
+    (heartbeats, now.iter().map(heartbeat_of).collect())
 }

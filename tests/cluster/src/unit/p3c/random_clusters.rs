@@ -18,7 +18,7 @@ const REPLICAS: usize = 3;
 const REGIONS: u64 = 36;
 /// The size of the largest region, in MiB. The others are much smaller, so that a balancer may also base its
 /// tolerance on the average size.
-const LARGEST: u64 = 12;
+const REGION_MIB_MAX: u64 = 12;
 /// The maximum number of instructions that one move may need.
 const INSTRUCTIONS_MAX: usize = 10;
 
@@ -28,7 +28,7 @@ const INSTRUCTIONS_MAX: usize = 10;
 ///
 /// > The balancer therefore computes loads as if all moves in progress had finished, and it skips regions
 /// > that already have an operator.
-const LEGAL: Scoped = Promise::new(
+const MOVE_IS_LEGAL: Scoped = Promise::new(
     "3c-scheduler.md#balance",
     "a move takes one replica to a store that has no peer of the region, and leaves that store no more \
      loaded than the source",
@@ -55,7 +55,7 @@ const ELIGIBLE: Scoped = Promise::new(
 .owned_by("3c::stores_in_trouble_get_nothing");
 
 /// > A store takes part in at most `moves_max` moves at a time, as source or target.
-const LIMITED: Scoped = Promise::new(
+const MOVES_ARE_LIMITED: Scoped = Promise::new(
     "3c-scheduler.md#balance",
     "no store takes part in more than moves_max moves at a time",
     "copying regions would use up the store's disk and network",
@@ -63,7 +63,7 @@ const LIMITED: Scoped = Promise::new(
 .owned_by("3c::moves_under_way_count");
 /// > The new peer is added, and receives its data, before the old peer is removed. It gets a newly allocated
 /// > id, and ends up as a voter.
-const COMPLETE: Promise = Promise::new(
+const OPERATOR_COMPLETES: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "an operator runs to its end, and replaces one voter by a voter with a new id. The region never has \
      fewer voters than before",
@@ -73,7 +73,7 @@ const COMPLETE: Promise = Promise::new(
 /// > target.
 ///
 /// > A store that is busy or almost out of disk space cannot be a target, but it is a source like any other.
-const PREFERRED: Scoped = Promise::new(
+const PREFERS_BEST_MOVE: Scoped = Promise::new(
     "3c-scheduler.md#balance, scheduler::balance::region",
     "the most loaded source with a movable region is preferred, even if it is busy or full, and for that \
      region the least loaded eligible target",
@@ -83,7 +83,7 @@ const PREFERRED: Scoped = Promise::new(
 /// > If no move is in progress, it must also propose one while a legal move exists between two stores whose
 /// > loads differ by more than three times the size of the largest region, even if both are on the same side
 /// > of the mean.
-const EVEN: Promise = Promise::new(
+const ENDS_BALANCED: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "rebalancing ends, but not while a region can move between two stores whose loads differ by more than \
      three times the size of the largest region",
@@ -116,17 +116,22 @@ impl Model {
         stores.insert(rng.pick(&ids), Some(problem));
         let mut regions = BTreeMap::new();
         for number in 1..=REGIONS {
-            let mut homes = ids[..rng.pick(&[3, 3, 4, ids.len() - 1])].to_vec();
-            shuffle(rng, &mut homes);
-            let mut info =
-                region(number, &homes[..REPLICAS], if number == 1 { LARGEST } else { rng.below(5) });
+            let mut initial_stores = ids[..rng.pick(&[3, 3, 4, ids.len() - 1])].to_vec();
+            shuffle(rng, &mut initial_stores);
+            let mut info = region(
+                number,
+                &initial_stores[..REPLICAS],
+                if number == 1 { REGION_MIB_MAX } else { rng.below(5) },
+            );
             let other = info.region.peers[rng.range(1, 2) as usize].id;
             match rng.below(30) {
                 0 => info.leader = None,
                 1 => info.pending.push(other),
                 2 => info.down.push(other),
                 3 => info.region.peers.retain(|peer| peer.id != other),
-                4 if homes.len() > REPLICAS => info.region = region(number, &homes[..=REPLICAS], 0).region,
+                4 if initial_stores.len() > REPLICAS => {
+                    info.region = region(number, &initial_stores[..=REPLICAS], 0).region
+                }
                 _ => {}
             }
             regions.insert(number, info);
@@ -183,8 +188,8 @@ impl Model {
         let overshoots = loads[&step.source] < loads[&step.target] + 2 * size_mib(info);
         [
             (self.store_problems[&step.target].is_some(), ELIGIBLE, "the target is not eligible"),
-            (info.has_peer_on(step.target), LEGAL, "the target already has a peer of the region"),
-            (overshoots, LEGAL, "the target ends up more loaded than the source"),
+            (info.has_peer_on(step.target), MOVE_IS_LEGAL, "the target already has a peer of the region"),
+            (overshoots, MOVE_IS_LEGAL, "the target ends up more loaded than the source"),
         ]
         .into_iter()
         .filter_map(|(is_broken, promise, rule)| is_broken.then_some((promise, rule)))
@@ -194,9 +199,10 @@ impl Model {
     /// healthy, or whose move would gain little. That also holds if a peer is on a store that is not working,
     /// because the scheduler does not start such a move.
     fn required_moves(&self, loads: &BTreeMap<u64, u64>) -> Vec<Move> {
-        let works = |peer: &Peer| self.store_problems[&peer.store_id].is_none_or(StoreProblem::keeps_working);
+        let is_working =
+            |peer: &Peer| self.store_problems[&peer.store_id].is_none_or(StoreProblem::keeps_working);
         let mut moves = Vec::new();
-        for info in self.regions.values().filter(|info| info.region.peers.iter().all(works)) {
+        for info in self.regions.values().filter(|info| info.region.peers.iter().all(is_working)) {
             for source in info.region.peers.iter().map(|peer| peer.store_id) {
                 moves.extend(self.store_problems.keys().map(|id| Move {
                     region_id: info.region.id,
@@ -223,7 +229,9 @@ impl Model {
         cluster.note_options();
         let (region_id, steps) = operator.call(|operator| (operator.region_id, operator.describe()));
         let Some(before) = self.regions.get(&region_id) else {
-            return Err(LEGAL.broken(format!("the operator is for region {region_id}, which does not exist")));
+            return Err(
+                MOVE_IS_LEGAL.broken(format!("the operator is for region {region_id}, which does not exist"))
+            );
         };
         story::note(format!("the operator for {} is: {steps}", describe_region(&before.region)));
         ensure!(HEALTHY, may_move(before), "expected a healthy region, but found {before:?}");
@@ -249,10 +257,10 @@ impl Model {
             true,
             new.iter().all(|peer| cluster.has_given_id(peer.id)),
         );
-        diff.check(&COMPLETE)?;
+        diff.check(&OPERATOR_COMPLETES)?;
         let step = Move { region_id, source: old[0].store_id, target: new[0].store_id };
         ensure!(
-            LEGAL,
+            MOVE_IS_LEGAL,
             self.store_problems.contains_key(&step.target),
             "store {} does not exist",
             step.target
@@ -288,15 +296,14 @@ fn apply_instruction(info: &mut RegionInfo, instruction: Instruction, voters_min
         Instruction::ChangePeer(kind, peer) => changed(&info.region, kind, peer),
         Instruction::TransferLeader(peer) => {
             info.leader = Some(peer);
-            Some(info.region.clone()).filter(|region| region.peers.iter().any(|known| known.id == peer.id))
+            Some(info.region.clone()).filter(|region| region.peers.iter().any(|member| member.id == peer.id))
         }
     };
     let has_voters = |peers: &[Peer]| peers.iter().filter(|peer| !peer.is_learner()).count() >= voters_min;
     let Some(after) = after.filter(|after| has_voters(&after.peers)) else {
         let region = describe_region(&info.region);
-        return Err(
-            COMPLETE.broken(format!("{instruction:?} is invalid or leaves too few voters in {region}"))
-        );
+        return Err(OPERATOR_COMPLETES
+            .broken(format!("{instruction:?} is invalid or leaves too few voters in {region}")));
     };
     info.region = after;
     Ok(())
@@ -335,13 +342,13 @@ fn balance_one_by_one(mut model: Model) -> Check {
         let loads = model.store_loads_mib();
         let required = model.required_moves(&loads);
         let Some(operator) = cluster.propose() else {
-            let missed =
-                required.iter().find(|step| loads[&step.source] > loads[&step.target] + TOLERANCE * LARGEST);
+            let missed = required
+                .iter()
+                .find(|step| loads[&step.source] > loads[&step.target] + TOLERANCE * REGION_MIB_MAX);
             let Some(missed) = missed else { return Ok(()) };
             let missed = model.describe(*missed);
-            return Err(
-                EVEN.broken(format!("expected a move, such as {missed}, but the balancer returns None"))
-            );
+            return Err(ENDS_BALANCED
+                .broken(format!("expected a move, such as {missed}, but the balancer returns None")));
         };
         let (chosen, info) = model.run_operator(&cluster, operator)?;
         // A move from a fuller source to a fuller target may be put off, so it does not count as better.
@@ -352,17 +359,19 @@ fn balance_one_by_one(mut model: Model) -> Check {
             // A balancer shows with its choice how large a gap it finds worthwhile for a region's size.
             let [gap, chosen_gap] = [**other, chosen].map(|step| loads[&step.source] - loads[&step.target]);
             let [size, chosen_size] = [**other, chosen].map(|step| size_mib(&model.regions[&step.region_id]));
-            let is_as_worthwhile = gap * chosen_size >= chosen_gap * size || gap > TOLERANCE * LARGEST;
+            let is_as_worthwhile = gap * chosen_size >= chosen_gap * size || gap > TOLERANCE * REGION_MIB_MAX;
             (source.is_gt() && target.is_le() && is_as_worthwhile) || (is_same_replica && target.is_lt())
         };
-        if let Some(better) = required.iter().find(is_better).filter(|_| PREFERRED.is_enforced()) {
+        if let Some(better) = required.iter().find(is_better).filter(|_| PREFERS_BEST_MOVE.is_enforced()) {
             let [better, chosen] = [*better, chosen].map(|step| model.describe(step));
-            return Err(PREFERRED.broken(format!("expected a move such as {better}, but found {chosen}")));
+            return Err(
+                PREFERS_BEST_MOVE.broken(format!("expected a move such as {better}, but found {chosen}"))
+            );
         }
         cluster.learns(info.clone());
         model.regions.insert(chosen.region_id, info);
     }
-    Err(EVEN.broken(format!("balancing {REGIONS} regions has not ended after {moves_max} moves")))
+    Err(ENDS_BALANCED.broken(format!("balancing {REGIONS} regions has not ended after {moves_max} moves")))
 }
 
 /// Lets the scheduler start as many moves as it can. Each must be legal for the loads that the earlier ones
@@ -379,7 +388,7 @@ fn start_many_moves(mut model: Model, moves_max: usize) -> Check {
             let count = moves.entry(id).or_default();
             *count += 1;
             ensure!(
-                LIMITED,
+                MOVES_ARE_LIMITED,
                 *count <= moves_max,
                 "expected at most {moves_max} moves of store {id}, but found {count}"
             );

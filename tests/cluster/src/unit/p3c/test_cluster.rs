@@ -142,10 +142,10 @@ impl TestCluster {
     }
 
     /// Makes store `id` unhealthy in the given way.
-    pub fn in_trouble(mut self, id: u64, trouble: StoreProblem) -> TestCluster {
-        story::note(format!("store {id} is unhealthy: {trouble:?}"));
+    pub fn in_trouble(mut self, id: u64, problem: StoreProblem) -> TestCluster {
+        story::note(format!("store {id} is unhealthy: {problem:?}"));
         let stats = self.stats.entry(id).or_default();
-        match trouble {
+        match problem {
             StoreProblem::Leaves => {
                 self.stores.entry(id).or_default().set_state(StoreState::Offline);
             }
@@ -163,12 +163,12 @@ impl TestCluster {
     /// Moves the last heartbeat of store `id` to `silent_ms` milliseconds ago.
     fn set_last_heartbeat_age(&mut self, id: u64, silent_ms: u64) {
         let old = std::mem::take(&mut self.liveness);
-        let silence = |other: u64| if other == id { silent_ms } else { old.silent_ms(other, NOW_MS) };
+        let silent_ms_of = |other: u64| if other == id { silent_ms } else { old.silent_ms(other, NOW_MS) };
         let mut ids: Vec<u64> = self.stores.keys().copied().collect();
         // The latest heartbeats come first, because `Liveness` treats a jump forward in time as a pause.
-        ids.sort_by_key(|other| silence(*other));
+        ids.sort_by_key(|other| silent_ms_of(*other));
         for other in ids {
-            self.liveness.record_heartbeat(other, NOW_MS - silence(other));
+            self.liveness.record_heartbeat(other, NOW_MS - silent_ms_of(other));
             if old.has_restarted(other, NOW_MS, 1) {
                 self.liveness.record_restart(other, NOW_MS);
             }

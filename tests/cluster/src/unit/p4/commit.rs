@@ -12,28 +12,28 @@ fn commit(
     mvcc_rows: &MvccRows,
     keys: &[&'static str],
 ) -> (String, kv::txn::Result<CommitResponse>, MvccRows) {
-    let what = format!("transaction 5 commits the keys {} with commit timestamp 9", keys.join(", "));
+    let action = format!("transaction 5 commits the keys {} with commit timestamp 9", keys.join(", "));
     let request = CommitRequest {
         start_version: 5,
         keys: keys.iter().map(|key| (*key).into()).collect(),
         commit_version: 9,
         ..CommitRequest::default()
     };
-    let (answer, after) = mvcc_rows.run(&what, 5, |txn| commands::commit(txn, &request));
-    (what, answer, after)
+    let (result, after) = mvcc_rows.run(&action, 5, |txn| commands::commit(txn, &request));
+    (action, result, after)
 }
 
 fn check_commit_succeeds(promise: &Promise, before: &[Row], keys: &[&'static str], after: &[Row]) -> Check {
-    let (what, answer, mvcc_rows) = commit(&MvccRows::of(before), keys);
-    let answer = done(promise, &what, answer)?;
-    ensure!(promise, answer.error.is_none(), "{what}; the response is {}", answer.describe());
-    mvcc_rows.check(promise, &what, after)
+    let (action, result, mvcc_rows) = commit(&MvccRows::of(before), keys);
+    let result = done(promise, &action, result)?;
+    ensure!(promise, result.error.is_none(), "{action}; the response is {}", result.describe());
+    mvcc_rows.check(promise, &action, after)
 }
 
 /// > A commit request replaces this transaction's lock on each requested key with a write record at the
 /// > commit timestamp. The record has the same kind as the lock, and takes over its short value. A long value
 /// > stays where it is, in the column family `default`. Keys that the request does not name are not touched.
-const RECORDS: Promise = Promise::new(
+const WRITES_RECORDS: Promise = Promise::new(
     "4b-commit.md#commit",
     "a commit replaces each key's lock with a write record of the same kind and value",
     "a deletion would be committed as a value, or a value would be lost",
@@ -61,12 +61,12 @@ pub fn commit_turns_locks_into_records() -> Check {
         lock("e", 5, Kind::Put, "not named"),
         write("f", 9, 5, Kind::Put, ""),
     ];
-    check_commit_succeeds(&RECORDS, &before, &["a", "b", "c", "d", "f"], &after)
+    check_commit_succeeds(&WRITES_RECORDS, &before, &["a", "b", "c", "d", "f"], &after)
 }
 
 /// > The commit succeeds for such a key only if this transaction has already committed it. In that case the
 /// > request is a retry, and it goes on to commit its other keys.
-const AGAIN: Promise = Promise::new(
+const IDEMPOTENT: Promise = Promise::new(
     "4b-commit.md#commit",
     "a key that this transaction has already committed is not an error, and the other keys are still \
      committed",
@@ -82,14 +82,14 @@ pub fn commit_again_changes_nothing() -> Check {
         write("b", 9, 5, Kind::Delete, ""),
         write("c", 9, 5, Kind::Lock, ""),
     ];
-    check_commit_succeeds(&AGAIN, &rows, &["a", "b", "c"], &rows)?;
+    check_commit_succeeds(&IDEMPOTENT, &rows, &["a", "b", "c"], &rows)?;
     let a = write("a", 9, 5, Kind::Put, "new");
     for since in [lock("a", 12, Kind::Put, "later"), write("a", 15, 12, Kind::Put, "later")] {
         let before =
             [a.clone(), since.clone(), lock("b", 5, Kind::Put, "new"), lock("c", 5, Kind::Put, "new")];
         let after =
             [a.clone(), since, write("b", 9, 5, Kind::Put, "new"), write("c", 9, 5, Kind::Put, "new")];
-        check_commit_succeeds(&AGAIN, &before, &["b", "a", "c"], &after)?;
+        check_commit_succeeds(&IDEMPOTENT, &before, &["b", "a", "c"], &after)?;
     }
     Ok(())
 }
@@ -97,7 +97,7 @@ pub fn commit_again_changes_nothing() -> Check {
 /// > The commit succeeds for such a key only if this transaction has already committed it.
 ///
 /// > If the request fails for one key, none of its keys is committed.
-const NO_LOCK: Promise = Promise::new(
+const NEEDS_LOCK: Promise = Promise::new(
     "4b-commit.md#commit",
     "committing a key that this transaction has neither locked nor committed is an error, and then no key \
      is committed",
@@ -116,9 +116,9 @@ pub fn commit_needs_a_lock() -> Check {
         Some(write("b", 9, 7, Kind::Put, "theirs")),
     ] {
         let rows: Vec<Row> = other.into_iter().chain([lock("a", 5, Kind::Put, "new")]).collect();
-        let (what, answer, mvcc_rows) = commit(&MvccRows::of(&rows), &["a", "b"]);
-        refused(&NO_LOCK, &what, answer)?;
-        mvcc_rows.check(&NO_LOCK, &what, &rows)?;
+        let (action, result, mvcc_rows) = commit(&MvccRows::of(&rows), &["a", "b"]);
+        refused(&NEEDS_LOCK, &action, result)?;
+        mvcc_rows.check(&NEEDS_LOCK, &action, &rows)?;
     }
     Ok(())
 }

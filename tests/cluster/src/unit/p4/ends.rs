@@ -14,14 +14,14 @@ fn roll_back(
     rows: &[Row],
     keys: &[&'static str],
 ) -> (String, kv::txn::Result<BatchRollbackResponse>, MvccRows) {
-    let what = format!("transaction 5 is rolled back on the keys {}", keys.join(", "));
+    let action = format!("transaction 5 is rolled back on the keys {}", keys.join(", "));
     let request = BatchRollbackRequest {
         start_version: 5,
         keys: keys.iter().map(|key| (*key).into()).collect(),
         ..BatchRollbackRequest::default()
     };
-    let (answer, after) = MvccRows::of(rows).run(&what, 5, |txn| commands::batch_rollback(txn, &request));
-    (what, answer, after)
+    let (result, after) = MvccRows::of(rows).run(&action, 5, |txn| commands::batch_rollback(txn, &request));
+    (action, result, after)
 }
 
 fn check_rollback_succeeds(
@@ -30,16 +30,16 @@ fn check_rollback_succeeds(
     keys: &[&'static str],
     expected: &[Row],
 ) -> Check {
-    let (what, answer, after) = roll_back(rows, keys);
-    let answer = done(promise, &what, answer)?;
-    ensure!(promise, answer.error.is_none(), "{what}; the response is {}", answer.describe());
-    after.check(promise, &what, expected)
+    let (action, result, after) = roll_back(rows, keys);
+    let result = done(promise, &action, result)?;
+    ensure!(promise, result.error.is_none(), "{action}; the response is {}", result.describe());
+    after.check(promise, &action, expected)
 }
 
 /// > Rolling back a key removes the transaction's lock and its long value, if it has them. It leaves a
 /// > rollback record at the transaction's start timestamp, even if the transaction never locked the key.
 /// > Locks, values and records of other transactions are not touched. Repeating a rollback changes nothing.
-const RECORD: Promise = Promise::new(
+const LEAVES_RECORD: Promise = Promise::new(
     "4c-recovery.md#rollback",
     "a rollback leaves only a rollback record of the transaction on each key, even on keys that it never \
      locked, and does not touch other transactions' records",
@@ -48,7 +48,7 @@ const RECORD: Promise = Promise::new(
 
 /// > A client can send any start timestamp, including one at which another transaction committed the key.
 /// > That transaction's write record must not be overwritten.
-const OCCUPIED: Promise = Promise::new(
+const KEEPS_OTHER_RECORD: Promise = Promise::new(
     "4c-recovery.md#rollback",
     "a rollback does not overwrite another transaction's write record at its start timestamp",
     "a committed write would disappear",
@@ -64,7 +64,7 @@ pub fn rollback_leaves_a_record() -> Check {
         lock("e", 7, Kind::Put, &long('e')),
         long_value("e", 7, &long('e')),
     ];
-    let own = [
+    let txn_rows = [
         lock("a", 5, Kind::Put, "x"),
         lock("b", 5, Kind::Put, &long('b')),
         long_value("b", 5, &long('b')),
@@ -74,17 +74,17 @@ pub fn rollback_leaves_a_record() -> Check {
     ];
     let keys = ["a", "b", "c", "d", "e", "g"];
     let records = keys.map(|key| rollback(key, 5));
-    let before: Vec<Row> = others.iter().chain(&own).cloned().collect();
-    let after: Vec<Row> = others.iter().chain(&own[5..]).chain(&records).cloned().collect();
-    check_rollback_succeeds(&RECORD, &before, &keys, &after)?;
-    check_rollback_succeeds(&RECORD, &after, &keys, &after)?;
-    let in_its_place = [write("a", 5, 3, Kind::Put, "theirs"), rollback("a", 6)];
-    check_rollback_succeeds(&OCCUPIED, &in_its_place, &["a"], &in_its_place)
+    let before: Vec<Row> = others.iter().chain(&txn_rows).cloned().collect();
+    let after: Vec<Row> = others.iter().chain(&txn_rows[5..]).chain(&records).cloned().collect();
+    check_rollback_succeeds(&LEAVES_RECORD, &before, &keys, &after)?;
+    check_rollback_succeeds(&LEAVES_RECORD, &after, &keys, &after)?;
+    let other_records = [write("a", 5, 3, Kind::Put, "theirs"), rollback("a", 6)];
+    check_rollback_succeeds(&KEEPS_OTHER_RECORD, &other_records, &["a"], &other_records)
 }
 
 /// > If the transaction has committed any of the requested keys, the request fails with `Error::abort` and
 /// > changes nothing.
-const COMMITTED: Promise = Promise::new(
+const KEEPS_COMMITTED: Promise = Promise::new(
     "4c-recovery.md#rollback",
     "a transaction that is committed at one of the keys cannot be rolled back: it is an error, and nothing changes",
     "half of a transaction that other clients have seen would disappear",
@@ -97,9 +97,9 @@ pub fn committed_transactions_stay() -> Check {
     let [put, locked] = [write("b", 9, 5, Kind::Put, "x"), write("b", 9, 5, Kind::Lock, "")];
     for (committed, since) in [(put.clone(), None), (put, Some(rollback("b", 12))), (locked, None)] {
         let rows: Vec<Row> = [lock("a", 5, Kind::Put, "x"), committed].into_iter().chain(since).collect();
-        let (what, answer, after) = roll_back(&rows, &["a", "b", "c"]);
-        refused(&COMMITTED, &what, answer)?;
-        after.check(&COMMITTED, &what, &rows)?;
+        let (action, result, after) = roll_back(&rows, &["a", "b", "c"]);
+        refused(&KEEPS_COMMITTED, &action, result)?;
+        after.check(&KEEPS_COMMITTED, &action, &rows)?;
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ pub fn committed_transactions_stay() -> Check {
 /// > The key has a write record of any kind at or after this transaction's start timestamp.
 ///
 /// > If any mutation fails, the request must write nothing, and the response lists the errors.
-const LATE: Promise = Promise::new(
+const REJECTS_LATE_PREWRITE: Promise = Promise::new(
     "4c-recovery.md#rollback, 4b-commit.md#prewrite",
     "a prewrite that arrives after its transaction was rolled back is rejected, but that of a later \
      transaction is not",
@@ -119,25 +119,25 @@ const LATE: Promise = Promise::new(
 /// Tests that a prewrite that arrives after the rollback of its transaction is rejected.
 pub fn late_prewrites_are_refused() -> Check {
     let rows = [write("a", 4, 3, Kind::Put, "old")];
-    let (what, answer, after) = roll_back(&rows, &["a"]);
-    done(&LATE, &what, answer)?;
-    let (answer, then) = prewrite(&LATE, &after, 5, &[(Op::Put, "a", "late")])?;
+    let (action, result, after) = roll_back(&rows, &["a"]);
+    done(&REJECTS_LATE_PREWRITE, &action, result)?;
+    let (result, after_prewrite) = prewrite(&REJECTS_LATE_PREWRITE, &after, 5, &[(Op::Put, "a", "late")])?;
     ensure!(
-        LATE,
-        answer.errors.len() == 1,
+        REJECTS_LATE_PREWRITE,
+        result.errors.len() == 1,
         "the transaction was rolled back on the key a, so the prewrite should return one error; it returns \
          {}",
-        answer.describe()
+        result.describe()
     );
-    if let Some(difference) = then.difference(&after) {
-        return Err(LATE.broken(format!("the prewrite was rejected, but {difference}")));
+    if let Some(difference) = after_prewrite.difference(&after) {
+        return Err(REJECTS_LATE_PREWRITE.broken(format!("the prewrite was rejected, but {difference}")));
     }
-    let (answer, _) = prewrite(&LATE, &after, 7, &[(Op::Put, "a", "another")])?;
+    let (result, _) = prewrite(&REJECTS_LATE_PREWRITE, &after, 7, &[(Op::Put, "a", "another")])?;
     ensure!(
-        LATE,
-        answer.errors.is_empty(),
+        REJECTS_LATE_PREWRITE,
+        result.errors.is_empty(),
         "a later transaction's prewrite should succeed, but returns {}",
-        answer.describe()
+        result.describe()
     );
     Ok(())
 }
@@ -159,7 +159,7 @@ const RESOLVE: Promise = Promise::new(
 /// These must stay unchanged.
 pub fn locks_go_as_the_primary_has_decided() -> Check {
     let others = [write("b", 4, 3, Kind::Put, "old"), lock("d", 7, Kind::Put, "theirs")];
-    let own = [
+    let txn_rows = [
         lock("a", 5, Kind::Put, "x"),
         lock("b", 5, Kind::Delete, ""),
         lock("c", 5, Kind::Put, &long('c')),
@@ -174,22 +174,22 @@ pub fn locks_go_as_the_primary_has_decided() -> Check {
         write("h", 9, 5, Kind::Lock, ""),
     ];
     let rolled_back = ["a", "b", "c", "h"].map(|key| rollback(key, 5));
-    for (commit_ts, ends) in [(9, &committed[..]), (0, &rolled_back[..])] {
-        let what = format!(
+    for (commit_ts, end_rows) in [(9, &committed[..]), (0, &rolled_back[..])] {
+        let action = format!(
             "the locks of transaction 5 are resolved with commit timestamp {commit_ts} (0 means rollback)"
         );
         let resolved =
             [if commit_ts == 0 { rollback("e", 5) } else { write("e", 9, 5, Kind::Put, "resolved") }];
-        let rows: Vec<Row> = others.iter().chain(&resolved).chain(&own).cloned().collect();
+        let rows: Vec<Row> = others.iter().chain(&resolved).chain(&txn_rows).cloned().collect();
         let keys = ["g", "a", "d", "b", "e", "c", "h"].map(Bytes::from);
-        let (answer, after) =
-            MvccRows::of(&rows).run(&what, 5, |txn| commands::resolve_lock(txn, &keys, commit_ts));
-        done(&RESOLVE, &what, answer)?;
-        let expected: Vec<Row> = others.iter().chain(&resolved).chain(ends).cloned().collect();
+        let (result, after) =
+            MvccRows::of(&rows).run(&action, 5, |txn| commands::resolve_lock(txn, &keys, commit_ts));
+        done(&RESOLVE, &action, result)?;
+        let expected: Vec<Row> = others.iter().chain(&resolved).chain(end_rows).cloned().collect();
         // The keys that the transaction has not locked may get rollback records too.
         let with_records = [&expected[..], &[rollback("d", 5), rollback("g", 5)]].concat();
         if commit_ts != 0 || after.difference(&MvccRows::of(&with_records)).is_some() {
-            after.check(&RESOLVE, &what, &expected)?;
+            after.check(&RESOLVE, &action, &expected)?;
         }
     }
     Ok(())

@@ -22,12 +22,12 @@ pub fn get_sees_its_snapshot() -> Check {
     let mvcc_rows =
         MvccRows::of(&[write("k", 12, 10, Kind::Put, "one"), write("k", 22, 20, Kind::Delete, "")]);
     for (ts, expected) in [(11, None), (12, Some("one")), (21, Some("one")), (22, None)] {
-        let answer = mvcc_rows.read(|reader| commands::get(reader, b"k", ts));
-        let found = done(&SNAPSHOT, &format!("k is read at timestamp {ts}"), answer)?;
-        let right = found.as_deref() == expected.map(str::as_bytes);
+        let result = mvcc_rows.read(|reader| commands::get(reader, b"k", ts));
+        let found = done(&SNAPSHOT, &format!("k is read at timestamp {ts}"), result)?;
+        let is_correct = found.as_deref() == expected.map(str::as_bytes);
         ensure!(
             SNAPSHOT,
-            right,
+            is_correct,
             "k at timestamp {ts} should be {}, but is {}",
             expected.unwrap_or("nothing"),
             found.describe()
@@ -49,7 +49,7 @@ pub fn get_sees_its_snapshot() -> Check {
 /// > timestamp that is not later than the read's.
 ///
 /// > In that case the read fails with an error that describes the lock.
-const WAITS: Promise = Promise::new(
+const BLOCKED_BY_LOCK: Promise = Promise::new(
     "4b-commit.md#get",
     "a read is rejected while the key is locked by a transaction that started before the read's \
      timestamp, and the error describes the lock",
@@ -58,7 +58,7 @@ const WAITS: Promise = Promise::new(
 
 /// > Two kinds of locks do not block a read: the lock of a transaction that started after the read's
 /// > timestamp, and a lock of the kind `Lock`
-const PASSES: Promise = Promise::new(
+const NOT_BLOCKED: Promise = Promise::new(
     "4b-commit.md#get",
     "a read is blocked neither by the lock of a later transaction, nor by a lock of the kind `Lock`",
     "readers would wait for transactions that cannot change what they read",
@@ -71,10 +71,10 @@ pub fn get_waits_for_earlier_locks() -> Check {
     for (kind, value) in [(Kind::Put, "two"), (Kind::Delete, "")] {
         let mvcc_rows = MvccRows::of(&[before.clone(), lock("k", 20, kind, value)]);
         for ts in [21, u64::MAX] {
-            let answer = mvcc_rows.read(|reader| commands::get(reader, b"k", ts));
-            let what =
+            let result = mvcc_rows.read(|reader| commands::get(reader, b"k", ts));
+            let action =
                 format!("the key k is locked by transaction 20, and is read at timestamp {}", show_ts(ts));
-            let told = refused(&WAITS, &what, answer)?.locked;
+            let lock_info = refused(&BLOCKED_BY_LOCK, &action, result)?.locked;
             let expected = LockInfo {
                 primary_lock: "a".into(),
                 lock_version: 20,
@@ -84,35 +84,35 @@ pub fn get_waits_for_earlier_locks() -> Check {
                 lock_type: if kind == Kind::Put { Op::Put } else { Op::Del }.into(),
             };
             ensure!(
-                WAITS,
-                told.as_ref() == Some(&expected),
-                "{what}; the error describes the lock as {}",
-                told.describe()
+                BLOCKED_BY_LOCK,
+                lock_info.as_ref() == Some(&expected),
+                "{action}; the error describes the lock as {}",
+                lock_info.describe()
             );
         }
         let found = done(
-            &PASSES,
+            &NOT_BLOCKED,
             "k is read at timestamp 19",
             mvcc_rows.read(|reader| commands::get(reader, b"k", 19)),
         )?;
         ensure!(
-            PASSES,
+            NOT_BLOCKED,
             found.as_deref() == Some(b"one"),
             "the lock is newer than timestamp 19, so k should be \"one\"; it is {}",
             found.describe()
         );
     }
-    let answer =
+    let result =
         MvccRows::of(&[lock("a", 20, Kind::Put, "x")]).read(|reader| commands::get(reader, b"a", 30));
-    refused(&WAITS, "the key a is locked, and is its transaction's primary key", answer)?;
+    refused(&BLOCKED_BY_LOCK, "the key a is locked, and is its transaction's primary key", result)?;
     let mvcc_rows = MvccRows::of(&[before, lock("k", 20, Kind::Lock, "")]);
     let found = done(
-        &PASSES,
+        &NOT_BLOCKED,
         "k has a lock of kind Lock, which does not block reads",
         mvcc_rows.read(|reader| commands::get(reader, b"k", 30)),
     )?;
     ensure!(
-        PASSES,
+        NOT_BLOCKED,
         found.as_deref() == Some(b"one"),
         "k has a lock of kind Lock and should be \"one\"; it is read as {}",
         found.describe()

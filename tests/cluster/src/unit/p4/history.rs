@@ -18,7 +18,7 @@ use crate::unit::{Check, Promise, ensure, story};
 /// > timestamp is at most `ts`.
 ///
 /// > `Lock` and `Rollback` records do not change the value, so they must not hide an older version.
-const VALUE: Promise = Promise::new(
+const VALUE_AT_TS: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "a key's value at a timestamp is the one written by the newest transaction that committed at or before \
      that timestamp",
@@ -45,12 +45,12 @@ fn sample_history() -> Vec<Row> {
 /// MVCC record.
 pub fn value_by_the_table() -> Check {
     let mvcc_rows = MvccRows::of(&sample_history());
-    let two = long('t');
+    let long_value = long('t');
     let table = [
         (11, None, "nothing was committed yet"),
         (12, Some("one"), "the put was committed at exactly this timestamp"),
         (21, Some("one"), "the next transaction had started but not committed"),
-        (22, Some(two.as_str()), "the value is long, and stored under the start timestamp"),
+        (22, Some(long_value.as_str()), "the value is long, and stored under the start timestamp"),
         (32, None, "the key was deleted"),
         (41, None, "the key is still deleted"),
         (42, Some("four"), "the key was written again"),
@@ -58,13 +58,13 @@ pub fn value_by_the_table() -> Check {
         (62, Some("four"), "a transaction that only locked the key changes nothing"),
         (u64::MAX, Some("four"), "the current lock does not affect the value"),
     ];
-    for (ts, expected, why) in table {
+    for (ts, expected, reason) in table {
         let found = mvcc_rows.read(|reader| reader.get_value(b"k", ts));
-        let right = found.as_ref().is_ok_and(|found| found.as_deref() == expected.map(str::as_bytes));
+        let is_correct = found.as_ref().is_ok_and(|found| found.as_deref() == expected.map(str::as_bytes));
         ensure!(
-            VALUE,
-            right,
-            "k at timestamp {}: {why}; it should be {}, but is {}",
+            VALUE_AT_TS,
+            is_correct,
+            "k at timestamp {}: {reason}; it should be {}, but is {}",
             show_ts(ts),
             expected.map_or("nothing".to_owned(), |value| show(value.as_bytes())),
             found.map_or_else(
@@ -78,16 +78,16 @@ pub fn value_by_the_table() -> Check {
     // A pessimistic transaction may lock a key that was written after the transaction started.
     rows.extend([write("m", 6, 5, Kind::Put, "new"), write("m", 8, 3, Kind::Lock, "")]);
     let mvcc_rows = MvccRows::of(&rows);
-    for (key, expected, why) in [
+    for (key, expected, reason) in [
         ("k", "", "the value is empty"),
         ("l", "old", "290 later writes were rolled back"),
         ("m", "new", "a transaction that started before the write only locked the key afterwards"),
     ] {
         let found = mvcc_rows.read(|reader| reader.get_value(key.as_bytes(), 1000));
         ensure!(
-            VALUE,
+            VALUE_AT_TS,
             found == Ok(Some(expected.into())),
-            "{key}: {why}; it should be {expected:?}, but is read as {}",
+            "{key}: {reason}; it should be {expected:?}, but is read as {}",
             found.describe()
         );
     }
@@ -96,7 +96,7 @@ pub fn value_by_the_table() -> Check {
 
 /// > The records of other keys must never affect the result, even if those keys are adjacent or share a
 /// > prefix.
-const NEIGHBOURS: Promise = Promise::new(
+const IGNORES_OTHER_KEYS: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "records of other keys are ignored, even if they are adjacent",
     "a key that was never written would have its neighbour's value",
@@ -114,7 +114,7 @@ pub fn neighbours_do_not_count() -> Check {
         let key = key.as_bytes();
         let value = mvcc_rows.read(|reader| reader.get_value(key, 20));
         ensure!(
-            NEIGHBOURS,
+            IGNORES_OTHER_KEYS,
             value == Ok(None),
             "{} was never written, but is read as {}",
             show(key),
@@ -122,7 +122,7 @@ pub fn neighbours_do_not_count() -> Check {
         );
         let newest = mvcc_rows.read(|reader| reader.most_recent_write(key));
         ensure!(
-            NEIGHBOURS,
+            IGNORES_OTHER_KEYS,
             newest == Ok(None),
             "{} was never written, but most_recent_write returns {}",
             show(key),
@@ -130,7 +130,7 @@ pub fn neighbours_do_not_count() -> Check {
         );
         let current = mvcc_rows.read(|reader| reader.current_write(key, 10));
         ensure!(
-            NEIGHBOURS,
+            IGNORES_OTHER_KEYS,
             current == Ok(None),
             "{} was never written, but current_write returns {}",
             show(key),
@@ -141,7 +141,7 @@ pub fn neighbours_do_not_count() -> Check {
 }
 
 /// > `most_recent_write` returns the write record with the highest timestamp, whatever its kind.
-const NEWEST: Promise = Promise::new(
+const MOST_RECENT_WRITE: Promise = Promise::new(
     "4a-mvcc.md#records",
     "the most recent write record of a key is the one with the highest timestamp, of any kind",
     "a transaction would overwrite a write committed after it started, or continue after it was rolled back",
@@ -159,12 +159,12 @@ pub fn most_recent_write_is_the_newest() -> Check {
     ] {
         let mvcc_rows = MvccRows::of(&rows);
         let found = mvcc_rows.read(|reader| reader.most_recent_write(b"k"));
-        let right = found
+        let is_correct = found
             .as_ref()
             .is_ok_and(|found| found.as_ref().map(|(ts, write)| (*ts, write.start_ts)) == expected);
         ensure!(
-            NEWEST,
-            right,
+            MOST_RECENT_WRITE,
+            is_correct,
             "most_recent_write should return {}, but returns {}",
             expected
                 .map(|(ts, start_ts)| format!("the record of transaction {start_ts} at timestamp {ts}"))
@@ -179,7 +179,7 @@ pub fn most_recent_write_is_the_newest() -> Check {
 /// > the newest record
 ///
 /// > Do not confuse it with a record whose commit timestamp equals this start timestamp
-const CURRENT: Promise = Promise::new(
+const CURRENT_WRITE: Promise = Promise::new(
     "4a-mvcc.md#records",
     "a transaction's outcome on a key is given by the write record with its start timestamp, however many \
      newer records there are",
@@ -213,11 +213,11 @@ pub fn current_write_by_the_table() -> Check {
         (100, None),
     ] {
         let found = mvcc_rows.read(|reader| reader.current_write(b"k", start_ts));
-        let right =
+        let is_correct =
             found.as_ref().is_ok_and(|found| found.as_ref().map(|(ts, write)| (*ts, write.kind)) == expected);
         ensure!(
-            CURRENT,
-            right,
+            CURRENT_WRITE,
+            is_correct,
             "current_write for transaction {start_ts} should return {}, but returns {}",
             expected.map(|(ts, kind)| format!("a {kind:?} record at timestamp {}", show_ts(ts))).describe(),
             found.describe()
@@ -227,7 +227,7 @@ pub fn current_write_by_the_table() -> Check {
 }
 
 /// > It must seek directly to the newest record that can matter, and read no more records than it needs.
-const LAZY: Promise = Promise::new(
+const READS_LAZILY: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "write records are read starting at the newest one that can matter, and no further than necessary",
     "a key that is written often would be slower to read with every write",
@@ -235,7 +235,7 @@ const LAZY: Promise = Promise::new(
 
 /// > `most_recent_write` and `current_write` must stop scanning a key's write records as soon as the result
 /// > is certain. This also holds if the result is that the key has no matching record.
-const STOPS: Promise = Promise::new(
+const STOPS_EARLY: Promise = Promise::new(
     "4a-mvcc.md#records",
     "`most_recent_write` and `current_write` stop reading as soon as the result is certain, even if there \
      is no matching record",
@@ -249,30 +249,31 @@ pub fn reads_what_it_needs() -> Check {
     const SLACK: usize = 2;
     let rows: Vec<Row> = (1..1000).map(|n| write("k", 10 * n + 5, 10 * n, Kind::Put, "x")).collect();
     let all = MvccRows::of(&rows);
-    let (_, taken) = all.read_in(ReadFault::None, |reader| reader.get_value(b"k", 5000));
+    let (_, pairs_read) = all.read_in(ReadFault::None, |reader| reader.get_value(b"k", 5000));
     ensure!(
-        LAZY,
-        taken <= 1 + SLACK,
-        "to find the version at timestamp 5000, the lookup read {taken} of 999 versions, which is too many"
+        READS_LAZILY,
+        pairs_read <= 1 + SLACK,
+        "to find the version at timestamp 5000, the lookup read {pairs_read} of 999 versions, which is too \
+         many"
     );
-    let (_, taken) = all.read_in(ReadFault::None, |reader| reader.most_recent_write(b"k"));
+    let (_, pairs_read) = all.read_in(ReadFault::None, |reader| reader.most_recent_write(b"k"));
     ensure!(
-        STOPS,
-        taken <= 1 + SLACK,
-        "to find the newest of 999 versions, the lookup read {taken} of them, which is too many"
+        STOPS_EARLY,
+        pairs_read <= 1 + SLACK,
+        "to find the newest of 999 versions, the lookup read {pairs_read} of them, which is too many"
     );
-    let (_, taken) = all.read_in(ReadFault::None, |reader| reader.current_write(b"k", 9980));
+    let (_, pairs_read) = all.read_in(ReadFault::None, |reader| reader.current_write(b"k", 9980));
     ensure!(
-        STOPS,
-        taken <= 2 + SLACK,
-        "to find the second newest of 999 records, the lookup read {taken} of them, which is too many"
+        STOPS_EARLY,
+        pairs_read <= 2 + SLACK,
+        "to find the second newest of 999 records, the lookup read {pairs_read} of them, which is too many"
     );
-    let (found, taken) = all.read_in(ReadFault::None, |reader| reader.current_write(b"k", 9987));
-    let nobody = found == Ok(None);
+    let (found, pairs_read) = all.read_in(ReadFault::None, |reader| reader.current_write(b"k", 9987));
+    let found_none = found == Ok(None);
     ensure!(
-        STOPS,
-        nobody && taken <= 2 + SLACK,
-        "to find out that no transaction started at timestamp 9987, the lookup read {taken} records; \
+        STOPS_EARLY,
+        found_none && pairs_read <= 2 + SLACK,
+        "to find out that no transaction started at timestamp 9987, the lookup read {pairs_read} records; \
          it should read at most {} and find nothing, and returned {}",
         2 + SLACK,
         found.describe()
@@ -284,7 +285,7 @@ pub fn reads_what_it_needs() -> Check {
 /// > timestamp is at most `ts`.
 ///
 /// > `Lock` and `Rollback` records do not change the value, so they must not hide an older version.
-const ANY: Promise = Promise::new(
+const ANY_HISTORY: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "for any history, a read at a timestamp sees exactly what was committed up to it",
     "a transaction would not read a consistent snapshot",
@@ -295,7 +296,7 @@ pub fn any_history_is_read_as_it_was() -> Check {
     let mut rng = Rng::new(0x4a, 1);
     for _ in 0..60 {
         let keys = ["k", "k\u{0}", "ka", "l", "long-key", "long-key-of-more"];
-        let mut was: BTreeMap<(&str, u64), Option<String>> = BTreeMap::new();
+        let mut history: BTreeMap<(&str, u64), Option<String>> = BTreeMap::new();
         let mut rows = Vec::new();
         for start_ts in (10..200).step_by(10) {
             let (key, commit_ts) = (rng.pick(&keys), start_ts + rng.range(1, 9));
@@ -304,7 +305,7 @@ pub fn any_history_is_read_as_it_was() -> Check {
                 1 => rows.push(write(key, commit_ts, start_ts, Kind::Lock, "")),
                 2 => {
                     rows.push(write(key, commit_ts, start_ts, Kind::Delete, ""));
-                    was.insert((key, commit_ts), None);
+                    history.insert((key, commit_ts), None);
                 }
                 _ => {
                     let letter = rng.pick(&['p', 'q', 'r']);
@@ -313,23 +314,24 @@ pub fn any_history_is_read_as_it_was() -> Check {
                     if value.len() > 1 {
                         rows.push(long_value(key, start_ts, &value));
                     }
-                    was.insert((key, commit_ts), Some(value));
+                    history.insert((key, commit_ts), Some(value));
                 }
             }
         }
         let mvcc_rows = MvccRows::of(&rows);
         for (key, ts) in (0..40).map(|_| (rng.pick(&keys), rng.range(1, 220))) {
-            let expected = was.range((key, 0)..=(key, ts)).next_back().and_then(|(_, value)| value.clone());
+            let expected =
+                history.range((key, 0)..=(key, ts)).next_back().and_then(|(_, value)| value.clone());
             let found = mvcc_rows.read(|reader| reader.get_value(key.as_bytes(), ts));
-            let right = found == Ok(expected.clone().map(Bytes::from));
-            if !right {
+            let is_correct = found == Ok(expected.clone().map(Bytes::from));
+            if !is_correct {
                 mvcc_rows.of_key(key).begin_case();
-                let is_right_alone =
+                let is_correct_alone =
                     mvcc_rows.of_key(key).read(|reader| reader.get_value(key.as_bytes(), ts))
                         == Ok(expected.clone().map(Bytes::from));
                 ensure!(
-                    ANY,
-                    !is_right_alone,
+                    ANY_HISTORY,
+                    !is_correct_alone,
                     "{} at timestamp {ts} is read as {}, but correctly once all other keys are removed: does the \
                      scan stop after this key's last record?",
                     show(key.as_bytes()),
@@ -340,8 +342,8 @@ pub fn any_history_is_read_as_it_was() -> Check {
                 );
             }
             ensure!(
-                ANY,
-                right,
+                ANY_HISTORY,
+                is_correct,
                 "{} at timestamp {ts} should be {}, but is read as {}",
                 show(key.as_bytes()),
                 expected.map(|value| show(value.as_bytes())).describe(),

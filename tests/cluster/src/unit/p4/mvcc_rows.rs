@@ -21,7 +21,7 @@ pub const TTL_MS: u64 = 100;
 
 /// The maximum number of stored MVCC records, such as locks and write records, that a test's failure report
 /// lists when it shows the data.
-const ROWS_TOLD: usize = 24;
+const ROWS_SHOWN: usize = 24;
 
 /// One row of a column family.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,10 +128,10 @@ impl MvccRows {
         self.read_in(ReadFault::None, read).0
     }
 
-    /// Runs `read` with an `MvccReader` on this data, and logs it as the request `what`.
-    pub fn read_as<T: Evidence>(&self, what: &str, read: impl FnOnce(MvccReader<'_>) -> T) -> T {
+    /// Runs `read` with an `MvccReader` on this data, and logs it as the request `action`.
+    pub fn read_as<T: Evidence>(&self, action: &str, read: impl FnOnce(MvccReader<'_>) -> T) -> T {
         self.begin_case();
-        story::note(what.to_owned());
+        story::note(action.to_owned());
         let reader = TableReader::silent(self.0.clone(), ReadFault::None);
         call(|| read(MvccReader::new(&reader)))
     }
@@ -145,21 +145,21 @@ impl MvccRows {
         read: impl FnOnce(MvccReader<'_>) -> T,
     ) -> (T, usize) {
         self.begin_case();
-        let shelf = TableReader::silent(self.0.clone(), fault);
-        let answer = call(|| read(MvccReader::new(&shelf)));
-        (answer, shelf.taken())
+        let table = TableReader::silent(self.0.clone(), fault);
+        let result = call(|| read(MvccReader::new(&table)));
+        (result, table.taken())
     }
 
     /// Runs the closure `command` in a transaction (`MvccTxn`) that starts at `start_ts` and reads this
     /// in-memory test database. Returns the closure's result, and a copy of the database with the
-    /// transaction's writes applied. `what` describes the request in the event log.
+    /// transaction's writes applied. `action` describes the request in the event log.
     pub fn after<T: Evidence>(
         &self,
-        what: &str,
+        action: &str,
         start_ts: u64,
         command: impl FnOnce(&mut MvccTxn<'_>) -> T,
     ) -> (T, MvccRows) {
-        let (answer, modifies) = self.read_as(what, |reader| {
+        let (result, modifies) = self.read_as(action, |reader| {
             let mut txn = MvccTxn::new(reader, start_ts);
             (command(&mut txn), txn.into_modifies())
         });
@@ -171,49 +171,49 @@ impl MvccRows {
                 format!("with its writes, the data is: {after}")
             }
         });
-        (answer, after)
+        (result, after)
     }
 
     /// Runs the closure `command` in a transaction that starts at `start_ts` and reads this in-memory test
     /// database. Returns the closure's result and a copy of the database. The copy includes the transaction's
-    /// writes only if the closure returned `Ok`. `what` describes the request in the event log.
+    /// writes only if the closure returned `Ok`. `action` describes the request in the event log.
     pub fn run<T: Evidence>(
         &self,
-        what: &str,
+        action: &str,
         start_ts: u64,
         command: impl FnOnce(&mut MvccTxn<'_>) -> kv::txn::Result<T>,
     ) -> (kv::txn::Result<T>, MvccRows) {
-        let (answer, after) = self.after(what, start_ts, command);
-        let after = if answer.is_ok() { after } else { self.clone() };
-        (answer, after)
+        let (result, after) = self.after(action, start_ts, command);
+        let after = if result.is_ok() { after } else { self.clone() };
+        (result, after)
     }
 
     /// Checks that the data consists of exactly `rows`.
     ///
     /// # Errors
-    /// A violation of the requirement `promise`, if the data differs. Its message starts with `what`.
-    pub fn check(&self, promise: &Promise, what: &str, rows: &[Row]) -> Check {
+    /// A violation of the requirement `promise`, if the data differs. Its message starts with `action`.
+    pub fn check(&self, promise: &Promise, action: &str, rows: &[Row]) -> Check {
         match self.difference(&MvccRows::of(rows)) {
             None => Ok(()),
-            Some(difference) => Err(promise.broken(format!("{what}: {difference}"))),
+            Some(difference) => Err(promise.broken(format!("{action}: {difference}"))),
         }
     }
 
     /// Returns this data with each short value that a lock keeps in `default` moved into that lock.
     fn with_values_in_locks(&self) -> MvccRows {
         let mut rows = self.0.clone();
-        for (place, stored) in self.0.iter().filter(|((cf, _), _)| *cf == Cf::Lock) {
-            let (Some(key), Ok(lock)) = (decode_key(&place.1), Lock::decode(stored.clone().into())) else {
+        for (row_key, stored) in self.0.iter().filter(|((cf, _), _)| *cf == Cf::Lock) {
+            let (Some(key), Ok(lock)) = (decode_key(&row_key.1), Lock::decode(stored.clone().into())) else {
                 continue;
             };
-            let apart = (Cf::Default, encode_version(&key, lock.ts));
-            let refers = lock.kind == Kind::Put && lock.short_value.is_none();
-            if let Some(value) = self.0.get(&apart).filter(|value| refers && value.len() < LONG) {
+            let value_key = (Cf::Default, encode_version(&key, lock.ts));
+            let has_long_value = lock.kind == Kind::Put && lock.short_value.is_none();
+            if let Some(value) = self.0.get(&value_key).filter(|value| has_long_value && value.len() < LONG) {
                 rows.insert(
-                    place.clone(),
+                    row_key.clone(),
                     Lock { short_value: Some(value.clone().into()), ..lock }.encode().into(),
                 );
-                rows.remove(&apart);
+                rows.remove(&value_key);
             }
         }
         MvccRows(rows)
@@ -228,7 +228,7 @@ impl MvccRows {
         }
         let only_in = |one: &MvccRows, other: &MvccRows| {
             let mut rows = one.0.clone();
-            rows.retain(|place, value| other.0.get(place) != Some(value));
+            rows.retain(|row_key, value| other.0.get(row_key) != Some(value));
             MvccRows(rows)
         };
         let (missing, unexpected) = (only_in(expected, self), only_in(self, expected));
@@ -245,19 +245,19 @@ impl std::fmt::Display for MvccRows {
         if self.0.is_empty() {
             return write!(f, "nothing");
         }
-        for (n, ((cf, key), value)) in self.0.iter().take(ROWS_TOLD).enumerate() {
-            let between = if n == 0 { "" } else { "; " };
+        for (n, ((cf, key), value)) in self.0.iter().take(ROWS_SHOWN).enumerate() {
+            let separator = if n == 0 { "" } else { "; " };
             write!(
                 f,
-                "{between}{}",
+                "{separator}{}",
                 describe(*cf, key, value).unwrap_or_else(|| {
                     format!("{}/{}={} (not a valid record)", cf.name(), show(key), show(value))
                 })
             )?;
         }
-        match self.0.len().saturating_sub(ROWS_TOLD) {
+        match self.0.len().saturating_sub(ROWS_SHOWN) {
             0 => Ok(()),
-            more => write!(f, "; and {more} more"),
+            omitted => write!(f, "; and {omitted} more"),
         }
     }
 }
@@ -269,9 +269,13 @@ fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
     if cf == Cf::Lock {
         let key = decode_key(key)?;
         let Ok(lock) = Lock::decode(value) else { return Some(format!("lock {}: malformed", show(&key))) };
-        let what = format!("{:?}{}", lock.kind, text(lock.short_value));
+        let summary = format!("{:?}{}", lock.kind, text(lock.short_value));
         let details = format!("primary {}, TTL {} ms", show(&lock.primary), lock.ttl_ms);
-        return Some(format!("lock {}: {what} of transaction {} ({details})", show(&key), show_ts(lock.ts)));
+        return Some(format!(
+            "lock {}: {summary} of transaction {} ({details})",
+            show(&key),
+            show_ts(lock.ts)
+        ));
     }
     let (key, ts) = split_version(key)?;
     let (key, ts) = (decode_key(key)?, show_ts(ts));
@@ -281,31 +285,32 @@ fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
     let Ok(write) = Write::decode(value) else {
         return Some(format!("write {}@{ts}: malformed", show(&key)));
     };
-    let what = format!("{:?}{}", write.kind, text(write.short_value));
-    Some(format!("write {}@{ts}: {what} of transaction {}", show(&key), show_ts(write.start_ts)))
+    let summary = format!("{:?}{}", write.kind, text(write.short_value));
+    Some(format!("write {}@{ts}: {summary} of transaction {}", show(&key), show_ts(write.start_ts)))
 }
 
-/// Unwraps `answer`, the result of a transaction command that must succeed.
+/// Unwraps `result`, the result of a transaction command that must succeed.
 ///
 /// # Errors
-/// A violation of the requirement `promise`, if the command failed. Its message starts with `what`.
-pub fn done<T>(promise: &Promise, what: &str, answer: kv::txn::Result<T>) -> Check<T> {
-    answer.map_err(|error| {
-        promise.broken(format!("{what}; this should succeed, but fails with: {}", error.describe()))
+/// A violation of the requirement `promise`, if the command failed. Its message starts with `action`.
+pub fn done<T>(promise: &Promise, action: &str, result: kv::txn::Result<T>) -> Check<T> {
+    result.map_err(|error| {
+        promise.broken(format!("{action}; this should succeed, but fails with: {}", error.describe()))
     })
 }
 
-/// Returns the `KeyError` in `answer`, the result of a transaction command that must be rejected.
+/// Returns the `KeyError` in `result`, the result of a transaction command that must be rejected.
 ///
 /// # Errors
 /// A violation of the requirement `promise`, if the command succeeded or failed with another kind of error.
-/// Its message starts with `what`.
-pub fn refused<T: Describe>(promise: &Promise, what: &str, answer: kv::txn::Result<T>) -> Check<KeyError> {
-    match answer {
+/// Its message starts with `action`.
+pub fn refused<T: Describe>(promise: &Promise, action: &str, result: kv::txn::Result<T>) -> Check<KeyError> {
+    match result {
         Err(kv::txn::Error::Key(error)) => Ok(*error),
-        Err(error) => Err(promise.broken(format!("{what}; expected a KeyError, but got: {error}"))),
-        Ok(answer) => {
-            Err(promise.broken(format!("{what}; this should be rejected, but returns {}", answer.describe())))
+        Err(error) => Err(promise.broken(format!("{action}; expected a KeyError, but got: {error}"))),
+        Ok(result) => {
+            Err(promise
+                .broken(format!("{action}; this should be rejected, but returns {}", result.describe())))
         }
     }
 }

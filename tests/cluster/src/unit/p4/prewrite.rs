@@ -32,18 +32,18 @@ pub fn prewrite(
     start_ts: u64,
     mutations: &[(Op, &str, &str)],
 ) -> Check<(PrewriteResponse, MvccRows)> {
-    let named: Vec<String> = mutations.iter().map(|(op, key, _)| format!("{op:?} {key}")).collect();
-    let what = format!("transaction {start_ts} prewrites {}", named.join(", "));
+    let labels: Vec<String> = mutations.iter().map(|(op, key, _)| format!("{op:?} {key}")).collect();
+    let action = format!("transaction {start_ts} prewrites {}", labels.join(", "));
     let request = request(start_ts, mutations);
-    let (answer, after) = mvcc_rows.run(&what, start_ts, |txn| commands::prewrite(txn, &request));
-    Ok((done(promise, &what, answer)?, after))
+    let (response, after) = mvcc_rows.run(&action, start_ts, |txn| commands::prewrite(txn, &request));
+    Ok((done(promise, &action, response)?, after))
 }
 
 /// > When the request succeeds, each key has a lock that records the pending change, the primary key, the
 /// > start timestamp, and the lock's time to live (TTL).
 ///
 /// > A value of more than `SHORT_VALUE_BYTES_MAX` bytes must be stored in `default`.
-const LOCKS: Promise = Promise::new(
+const LOCKS_EVERY_KEY: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a prewrite locks every key and records its mutation. A value is in the lock or in `default`, and a long \
      one is always in `default`",
@@ -53,21 +53,22 @@ const LOCKS: Promise = Promise::new(
 /// Tests that a prewrite locks every key and stores its pending change, for each kind of mutation.
 pub fn prewrite_locks_every_key() -> Check {
     let before = write("b", 4, 3, Kind::Put, "old");
-    let edge = "e".repeat(255);
+    let longest_short = "e".repeat(255);
     let mutations = [
         (Op::Put, "a", "new"),
         (Op::Del, "b", ""),
         (Op::Put, "c", &long('c')),
         (Op::Lock, "d", ""),
-        (Op::Put, "e", &edge),
+        (Op::Put, "e", &longest_short),
         (Op::Put, "f", ""),
     ];
-    let (answer, after) = prewrite(&LOCKS, &MvccRows::of(std::slice::from_ref(&before)), 5, &mutations)?;
+    let (response, after) =
+        prewrite(&LOCKS_EVERY_KEY, &MvccRows::of(std::slice::from_ref(&before)), 5, &mutations)?;
     ensure!(
-        LOCKS,
-        answer.errors.is_empty(),
+        LOCKS_EVERY_KEY,
+        response.errors.is_empty(),
         "there is no conflict, but the response is {}",
-        answer.describe()
+        response.describe()
     );
     let rows = [
         before,
@@ -76,17 +77,17 @@ pub fn prewrite_locks_every_key() -> Check {
         lock("c", 5, Kind::Put, &long('c')),
         long_value("c", 5, &long('c')),
         lock("d", 5, Kind::Lock, ""),
-        lock("e", 5, Kind::Put, &edge),
+        lock("e", 5, Kind::Put, &longest_short),
         lock("f", 5, Kind::Put, ""),
     ];
-    after.check(&LOCKS, "six keys were prewritten", &rows)?;
+    after.check(&LOCKS_EVERY_KEY, "six keys were prewritten", &rows)?;
 
     Ok(())
 }
 
 /// > If this transaction has already locked a key, the request is a retry. That lock stays as it is, and the
 /// > mutation succeeds.
-const AGAIN: Promise = Promise::new(
+const IDEMPOTENT: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a key that this transaction has already locked is left unchanged, and is not an error",
     "a client that retries after a lost response would conflict with its own locks",
@@ -96,15 +97,15 @@ const AGAIN: Promise = Promise::new(
 pub fn prewrite_again_changes_nothing() -> Check {
     let rows = [lock("a", 5, Kind::Put, "new"), lock("b", 5, Kind::Delete, "")];
     let mutations = [(Op::Put, "a", "new"), (Op::Del, "b", ""), (Op::Put, "c", "new")];
-    let (answer, after) = prewrite(&AGAIN, &MvccRows::of(&rows), 5, &mutations)?;
+    let (response, after) = prewrite(&IDEMPOTENT, &MvccRows::of(&rows), 5, &mutations)?;
     ensure!(
-        AGAIN,
-        answer.errors.is_empty(),
+        IDEMPOTENT,
+        response.errors.is_empty(),
         "the prewrite conflicts with its own locks: {}",
-        answer.describe()
+        response.describe()
     );
     let [a, b] = rows;
-    after.check(&AGAIN, "two of three keys were locked already", &[a, b, lock("c", 5, Kind::Put, "new")])
+    after.check(&IDEMPOTENT, "two of three keys were locked already", &[a, b, lock("c", 5, Kind::Put, "new")])
 }
 
 /// All valid prewrite operations.
@@ -113,7 +114,7 @@ const OPERATIONS: [Op; 5] = [Op::Put, Op::Del, Op::Lock, Op::Insert, Op::CheckNo
 /// > The first two apply to every operation.
 ///
 /// > Another transaction's lock is never overwritten, whichever of the two transactions started first.
-const FOREIGN: Promise = Promise::new(
+const RESPECTS_OTHER_LOCKS: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a key that another transaction has locked is not touched, whichever of the two began first",
     "the other transaction would lose its lock, and be committed without this key",
@@ -126,30 +127,31 @@ fn check_prewrite_rejected(
     start_ts: u64,
     mutations: &[(Op, &str, &str)],
 ) -> Check<KeyError> {
-    let (answer, after) = prewrite(promise, &MvccRows::of(rows), start_ts, mutations)?;
-    let count = answer.errors.len();
+    let (response, after) = prewrite(promise, &MvccRows::of(rows), start_ts, mutations)?;
+    let count = response.errors.len();
     ensure!(promise, count > 0, "one key should fail, but the response has no error");
     ensure!(
-        WHOLE,
+        ALL_OR_NOTHING,
         count == 1,
         "one key should fail, but the response has {count} errors: {}",
-        answer.describe()
+        response.describe()
     );
-    after.check(&WHOLE, "the prewrite was rejected", rows)?;
-    Ok(answer.errors.into_iter().next().expect("there is one"))
+    after.check(&ALL_OR_NOTHING, "the prewrite was rejected", rows)?;
+    Ok(response.errors.into_iter().next().expect("there is one"))
 }
 
 /// Tests that a prewrite fails on a key that an earlier or a later transaction has locked.
 pub fn prewrite_respects_foreign_locks() -> Check {
-    for (theirs, op) in [3, 9].into_iter().flat_map(|theirs| OPERATIONS.map(|op| (theirs, op))) {
-        let rows = [lock("a", theirs, Kind::Put, "theirs")];
-        let told = check_prewrite_rejected(&FOREIGN, &rows, 5, &[(op, "a", "ours")])?;
-        let named = told.locked.as_ref().is_some_and(|lock| lock.lock_version == theirs && lock.key == "a");
+    for (other_ts, op) in [3, 9].into_iter().flat_map(|other_ts| OPERATIONS.map(|op| (other_ts, op))) {
+        let rows = [lock("a", other_ts, Kind::Put, "theirs")];
+        let error = check_prewrite_rejected(&RESPECTS_OTHER_LOCKS, &rows, 5, &[(op, "a", "ours")])?;
+        let is_reported =
+            error.locked.as_ref().is_some_and(|lock| lock.lock_version == other_ts && lock.key == "a");
         ensure!(
-            FOREIGN,
-            named,
-            "{op:?}: the key a is locked by transaction {theirs}; the error is {}",
-            told.describe()
+            RESPECTS_OTHER_LOCKS,
+            is_reported,
+            "{op:?}: the key a is locked by transaction {other_ts}; the error is {}",
+            error.describe()
         );
     }
     Ok(())
@@ -169,51 +171,51 @@ const CONFLICT: Promise = Promise::new(
 /// timestamp.
 pub fn prewrite_meets_what_was_written_since() -> Check {
     let put = [(Op::Put, "b", "ours")];
-    for (row, theirs) in [
+    for (row, other_ts) in [
         (write("b", 9, 7, Kind::Put, "theirs"), (7, 9)),
         // The other transaction started earlier and committed later.
         (write("b", 9, 3, Kind::Delete, ""), (3, 9)),
         (write("b", 9, 7, Kind::Lock, ""), (7, 9)),
         (rollback("b", 5), (5, 5)),
     ] {
-        let told = check_prewrite_rejected(&CONFLICT, std::slice::from_ref(&row), 5, &put)?;
-        let named = told.conflict.as_ref().is_some_and(|conflict| {
+        let error = check_prewrite_rejected(&CONFLICT, std::slice::from_ref(&row), 5, &put)?;
+        let is_reported = error.conflict.as_ref().is_some_and(|conflict| {
             conflict.start_ts == 5
-                && (conflict.conflict_ts, conflict.conflict_commit_ts) == theirs
+                && (conflict.conflict_ts, conflict.conflict_commit_ts) == other_ts
                 && (&*conflict.key, &*conflict.primary) == (&b"b"[..], &b"a"[..])
         });
         ensure!(
             CONFLICT,
-            named,
-            "the key b was written by the transaction with (start_ts, commit_ts) {theirs:?}. The error \
+            is_reported,
+            "the key b was written by the transaction with (start_ts, commit_ts) {other_ts:?}. The error \
              should describe that write conflict and name the primary key a, but is {}",
-            told.describe()
+            error.describe()
         );
     }
     for op in OPERATIONS {
         let since = [write("b", 9, 7, Kind::Delete, "")];
-        let told = check_prewrite_rejected(&CONFLICT, &since, 5, &[(op, "b", "ours")])?;
+        let error = check_prewrite_rejected(&CONFLICT, &since, 5, &[(op, "b", "ours")])?;
         ensure!(
             CONFLICT,
-            told.conflict.is_some(),
+            error.conflict.is_some(),
             "{op:?}: the key b was deleted at timestamp 9, so the error should be a write conflict, but is \
              {}",
-            told.describe()
+            error.describe()
         );
     }
     let rows = [write("b", 4, 3, Kind::Put, "old"), rollback("b", 2)];
-    let (answer, _) = prewrite(&CONFLICT, &MvccRows::of(&rows), 5, &put)?;
+    let (response, _) = prewrite(&CONFLICT, &MvccRows::of(&rows), 5, &put)?;
     ensure!(
         CONFLICT,
-        answer.errors.is_empty(),
+        response.errors.is_empty(),
         "the key b was last written before transaction 5 started, but the response is {}",
-        answer.describe()
+        response.describe()
     );
     Ok(())
 }
 
 /// > If any mutation fails, the request must write nothing, and the response lists the errors.
-const WHOLE: Promise = Promise::new(
+const ALL_OR_NOTHING: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "if any key fails, no key is locked, and the response has the error of a failed key",
     "the client restarts with a new timestamp, and the locks left behind would block other transactions",
@@ -224,9 +226,13 @@ pub fn prewrite_locks_all_or_none() -> Check {
     let rows = [lock("b", 3, Kind::Put, "theirs"), write("d", 9, 7, Kind::Put, "theirs")];
     let long = long('c');
     let mutations = [(Op::Put, "a", "1"), (Op::Put, "b", "2"), (Op::Put, "c", &long), (Op::Put, "d", "4")];
-    let (answer, after) = prewrite(&WHOLE, &MvccRows::of(&rows), 5, &mutations)?;
-    after.check(&WHOLE, "two of four keys conflict", &rows)?;
-    ensure!(WHOLE, !answer.errors.is_empty(), "two of four keys conflict, but the response has no error");
+    let (response, after) = prewrite(&ALL_OR_NOTHING, &MvccRows::of(&rows), 5, &mutations)?;
+    after.check(&ALL_OR_NOTHING, "two of four keys conflict", &rows)?;
+    ensure!(
+        ALL_OR_NOTHING,
+        !response.errors.is_empty(),
+        "two of four keys conflict, but the response has no error"
+    );
 
     Ok(())
 }
@@ -240,7 +246,7 @@ const EVERY_ERROR: Convention = Convention::new(
 
 /// > The operations `Rollback` and `PessimisticLock` are not valid in a prewrite, and fail with an `abort`
 /// > error for their key.
-const INVALID: Promise = Promise::new(
+const REJECTS_OPERATION: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "the operations `Rollback` and `PessimisticLock` fail with an `abort` error for their key",
     "the key would get a lock that no commit can turn into a write record, or the client would restart the \
@@ -256,21 +262,25 @@ pub fn prewrite_reports_every_failed_key() -> Check {
         lock("e", 3, Kind::Put, "theirs"),
     ];
     let mutations = ["a", "b", "c", "d", "e"].map(|key| (Op::Insert, key, "ours"));
-    let (answer, _) = prewrite(&WHOLE, &MvccRows::of(&rows), 5, &mutations)?;
-    ensure!(WHOLE, !answer.errors.is_empty(), "four of five keys fail, but the response has no error");
+    let (response, _) = prewrite(&ALL_OR_NOTHING, &MvccRows::of(&rows), 5, &mutations)?;
+    ensure!(
+        ALL_OR_NOTHING,
+        !response.errors.is_empty(),
+        "four of five keys fail, but the response has no error"
+    );
     advise!(
         EVERY_ERROR,
-        answer.errors.len() == 4,
+        response.errors.len() == 4,
         "the keys a and e are locked, b has a write conflict, and c exists; the errors are {}",
-        answer.errors.as_slice().describe()
+        response.errors.as_slice().describe()
     );
     for op in [Op::Rollback, Op::PessimisticLock] {
-        let told = check_prewrite_rejected(&INVALID, &[], 5, &[(op, "b", "")])?;
+        let error = check_prewrite_rejected(&REJECTS_OPERATION, &[], 5, &[(op, "b", "")])?;
         ensure!(
-            INVALID,
-            !told.abort.is_empty(),
+            REJECTS_OPERATION,
+            !error.abort.is_empty(),
             "{op:?} is not a valid prewrite operation, so the error should set `abort`; it is {}",
-            told.describe()
+            error.describe()
         );
     }
     Ok(())
@@ -289,20 +299,24 @@ const INSERT: Promise = Promise::new(
 pub fn insert_needs_an_absent_key() -> Check {
     let rows = [write("a", 3, 2, Kind::Put, "there"), rollback("a", 4), write("b", 4, 3, Kind::Delete, "")];
     for op in [Op::Insert, Op::CheckNotExists] {
-        let told = check_prewrite_rejected(&INSERT, &rows, 5, &[(op, "a", "x")])?;
-        let named = told.already_exist.as_ref().is_some_and(|found| found.key == "a");
-        ensure!(INSERT, named, "{op:?}: the key a has a value, but the error is {}", told.describe());
+        let error = check_prewrite_rejected(&INSERT, &rows, 5, &[(op, "a", "x")])?;
+        let is_reported = error.already_exist.as_ref().is_some_and(|found| found.key == "a");
+        ensure!(INSERT, is_reported, "{op:?}: the key a has a value, but the error is {}", error.describe());
     }
-    let much = long('d');
-    let mutations = [(Op::Insert, "b", "x"), (Op::CheckNotExists, "c", ""), (Op::Insert, "d", &much)];
-    let (answer, after) = prewrite(&INSERT, &MvccRows::of(&rows), 5, &mutations)?;
+    let large_value = long('d');
+    let mutations = [(Op::Insert, "b", "x"), (Op::CheckNotExists, "c", ""), (Op::Insert, "d", &large_value)];
+    let (response, after) = prewrite(&INSERT, &MvccRows::of(&rows), 5, &mutations)?;
     ensure!(
         INSERT,
-        answer.errors.is_empty(),
+        response.errors.is_empty(),
         "the keys b, c and d have no value, but the response is {}",
-        answer.describe()
+        response.describe()
     );
-    let locks = [lock("b", 5, Kind::Put, "x"), lock("d", 5, Kind::Put, &much), long_value("d", 5, &much)];
+    let locks = [
+        lock("b", 5, Kind::Put, "x"),
+        lock("d", 5, Kind::Put, &large_value),
+        long_value("d", 5, &large_value),
+    ];
     let all: Vec<Row> = rows.into_iter().chain(locks).collect();
     after.check(&INSERT, "the keys b and d are inserted, and c is only checked for not existing", &all)
 }

@@ -10,7 +10,7 @@ use crate::unit::{Check, Promise, ensure};
 /// > It is stored in the column family `lock` under the encoded key, without a timestamp. A key therefore has
 /// > at most one lock, and writing a new lock replaces the old one. Looking up the lock of a key must never
 /// > return the lock of another key.
-const LOCKS: Promise = Promise::new(
+const LOCK_LAYOUT: Promise = Promise::new(
     "4a-mvcc.md#locks",
     "a key has at most one lock, which is stored in the column family `lock` under the encoded key",
     "a second transaction would not see that the key is about to be written",
@@ -25,10 +25,10 @@ pub fn locks_are_found_again() -> Check {
     for key in ["a", "a key that is longer than eight bytes", "\u{0}"] {
         let ((), mvcc_rows) = MvccRows::of(&[])
             .after(&format!("put_lock of {key:?}"), 5, |txn| txn.put_lock(key.as_bytes(), &sample_lock(5)));
-        mvcc_rows.check(&LOCKS, &format!("{key:?} was locked"), &[lock(key, 5, Kind::Put, "x")])?;
+        mvcc_rows.check(&LOCK_LAYOUT, &format!("{key:?} was locked"), &[lock(key, 5, Kind::Put, "x")])?;
         let found = mvcc_rows.read(|reader| reader.get_lock(key.as_bytes()));
         ensure!(
-            LOCKS,
+            LOCK_LAYOUT,
             found == Ok(Some(sample_lock(5))),
             "{key:?} was locked, but the lock is read as {}",
             found.describe()
@@ -36,7 +36,7 @@ pub fn locks_are_found_again() -> Check {
         let other = format!("{key}b");
         let found = mvcc_rows.read(|reader| reader.get_lock(other.as_bytes()));
         ensure!(
-            LOCKS,
+            LOCK_LAYOUT,
             found == Ok(None),
             "{other:?} has no lock, but the lookup returns {}",
             found.describe()
@@ -51,16 +51,16 @@ pub fn a_key_has_one_lock() -> Check {
     let ((), after) =
         mvcc_rows.after("put_lock of a for transaction 7", 7, |txn| txn.put_lock(b"a", &sample_lock(7)));
     let rows = [lock("a", 7, Kind::Put, "x"), lock("b", 5, Kind::Put, "x")];
-    after.check(&LOCKS, "the key a was locked again", &rows)?;
+    after.check(&LOCK_LAYOUT, "the key a was locked again", &rows)?;
     let ((), after) = mvcc_rows.after("delete_lock of a", 5, |txn| txn.delete_lock(b"a"));
-    after.check(&LOCKS, "the lock on the key a was removed", &[lock("b", 5, Kind::Put, "x")])
+    after.check(&LOCK_LAYOUT, "the lock on the key a was removed", &[lock("b", 5, Kind::Put, "x")])
 }
 
 /// > A value is stored in the column family `default`, under the encoded key and the start timestamp of its
 /// > transaction.
 ///
 /// > Deleting a value removes only the version that this transaction wrote.
-const VALUES: Promise = Promise::new(
+const VALUE_LAYOUT: Promise = Promise::new(
     "4a-mvcc.md#values",
     "a value is stored in the column family `default`, under the encoded key and its transaction's start \
      timestamp",
@@ -76,17 +76,17 @@ pub fn values_stand_at_the_start() -> Check {
         .after("put_value of a for transaction 5", 5, |txn| txn.put_value(b"a", long('z').into()));
     let [x, y] = others.clone();
     after.check(
-        &VALUES,
+        &VALUE_LAYOUT,
         "transaction 5 has put a value for the key a",
         &[x, y, long_value("a", 5, &long('z'))],
     )?;
     let ((), after) = after.after("delete_value of a for transaction 5", 5, |txn| txn.delete_value(b"a"));
-    after.check(&VALUES, "transaction 5 has deleted its value again", &others)
+    after.check(&VALUE_LAYOUT, "transaction 5 has deleted its value again", &others)
 }
 
 /// > A write record is stored in the column family `write`, under the encoded key and a timestamp that the
 /// > caller chooses.
-const WRITES: Promise = Promise::new(
+const WRITE_LAYOUT: Promise = Promise::new(
     "4a-mvcc.md#writes",
     "a write record is stored in the column family `write`, under the encoded key and the given timestamp",
     "readers look a write record up by its commit timestamp; under any other timestamp, they would see the \
@@ -101,14 +101,14 @@ pub fn writes_stand_at_their_timestamp() -> Check {
         .after("put_write of a at timestamp 9", 5, |txn| txn.put_write(b"a", 9, &record));
     let [x] = before;
     after.check(
-        &WRITES,
+        &WRITE_LAYOUT,
         "transaction 5 has deleted the key a, with commit timestamp 9",
         &[x, write("a", 9, 5, Kind::Delete, "")],
     )
 }
 
 /// > Throughout part 4, pass every error of the underlying storage on to the caller.
-const ERRORS: Promise = Promise::new(
+const RETURNS_ERRORS: Promise = Promise::new(
     "4a-mvcc.md#locks",
     "an error from the reader is returned to the caller",
     "a key that is in another region, or on a damaged disk, would look like one that was never written",
@@ -138,31 +138,31 @@ pub fn errors_are_passed_on() -> Check {
             reader.current_write(b"a", 3).err(),
         ]
     });
-    let passed_on = found.iter().all(|error| *error == Some(elsewhere()));
+    let are_returned = found.iter().all(|error| *error == Some(elsewhere()));
     ensure!(
-        ERRORS,
-        passed_on,
+        RETURNS_ERRORS,
+        are_returned,
         "the reader returns a region error, but the results of get_lock, get_value, most_recent_write and \
          current_write are: {}",
         found.iter().map(|error| describe_error(error.as_ref())).collect::<Vec<_>>().join("; ")
     );
     let (found, _) = mvcc_rows.read_in(ReadFault::Corrupt(0), |reader| reader.get_value(b"a", 5));
     ensure!(
-        ERRORS,
+        RETURNS_ERRORS,
         found.is_err(),
         "a write record is corrupt, but the value is read as {}",
         found.describe()
     );
     let (found, _) = mvcc_rows.read_in(ReadFault::Corrupt(0), |reader| reader.most_recent_write(b"a"));
     ensure!(
-        ERRORS,
+        RETURNS_ERRORS,
         found.is_err(),
         "a write record is corrupt, but most_recent_write returns {}",
         found.describe()
     );
     let (found, _) = mvcc_rows.read_in(ReadFault::Corrupt(0), |reader| reader.current_write(b"a", 3));
     ensure!(
-        ERRORS,
+        RETURNS_ERRORS,
         found.is_err(),
         "a write record is corrupt, but current_write for transaction 3 returns {}",
         found.describe()

@@ -11,10 +11,10 @@ use crate::unit::p1::table_reader::ReadFault;
 use crate::unit::{Check, Promise, ensure};
 
 /// The result of a scan: each key with its value, or with the start timestamp of the lock that blocks it.
-type Found = Vec<(String, std::result::Result<String, u64>)>;
+type ScanItems = Vec<(String, std::result::Result<String, u64>)>;
 
 /// Formats the result of a scan, as in `[a=1, b locked by transaction 20]`.
-fn describe_found(found: &Found) -> String {
+fn describe_found(found: &ScanItems) -> String {
     let pairs = found.iter().map(|(key, value)| match value {
         Ok(value) => format!("{key}={value}"),
         Err(start_ts) => format!("{key} locked by transaction {start_ts}"),
@@ -28,24 +28,24 @@ fn scan(
     (start, end): (&str, &str),
     direction: Direction,
     ts: u64,
-) -> Check<Found> {
-    let what = format!("scan {direction:?} {start:?}..{end:?} at timestamp {ts}");
-    let failed = |error: Error| promise.broken(format!("{what} fails: {}", error.describe()));
-    let pairs = mvcc_rows.read_as(&what, |reader| {
+) -> Check<ScanItems> {
+    let action = format!("scan {direction:?} {start:?}..{end:?} at timestamp {ts}");
+    let failed = |error: Error| promise.broken(format!("{action} fails: {}", error.describe()));
+    let pairs = mvcc_rows.read_as(&action, |reader| {
         let scanner = Scanner::new(reader, (start.as_bytes(), end.as_bytes()), direction, ts);
         scanner.map(pairs_of)
     });
-    let mut found = Found::new();
+    let mut found = ScanItems::new();
     for pair in pairs.map_err(failed)? {
         found.push(match pair {
             Ok((key, value)) => (show(&key), Ok(show(&value))),
             Err(Error::Key(error)) => {
                 let lock = error.locked.unwrap_or_default();
-                let told = (&*lock.primary_lock, lock.lock_ttl);
+                let lock_fields = (&*lock.primary_lock, lock.lock_ttl);
                 ensure!(
-                    LOCKED,
-                    told == (b"a", TTL_MS),
-                    "{what} reports a lock with the wrong primary key or TTL: {}",
+                    REPORTS_LOCKS,
+                    lock_fields == (b"a", TTL_MS),
+                    "{action} reports a lock with the wrong primary key or TTL: {}",
                     lock.describe()
                 );
                 (show(&lock.key), Err(lock.lock_version))
@@ -77,7 +77,7 @@ fn check_scan(
     ts: u64,
     expected: &[(&str, &str)],
 ) -> Check {
-    let mut expected: Found =
+    let mut expected: ScanItems =
         expected.iter().map(|(key, value)| ((*key).to_owned(), Ok(show(value.as_bytes())))).collect();
     for direction in [Direction::Forward, Direction::Backward] {
         let found = scan(promise, mvcc_rows, range, direction, ts)?;
@@ -160,7 +160,7 @@ fn check_long_history() -> Check {
 /// > a row.
 ///
 /// > `Lock` and `Rollback` records do not change the value, so they must not hide an older version.
-const NOTHING: Promise = Promise::new(
+const SKIPS_ABSENT: Promise = Promise::new(
     "4c-recovery.md#scan, 4a-mvcc.md#reading",
     "a scan skips keys that have no value at its timestamp, because they were deleted or not yet written",
     "a client would see keys that do not exist, or stop before the end of its range",
@@ -182,18 +182,18 @@ pub fn scan_leaves_out_what_has_no_value() -> Check {
         write("g", 12, 10, Kind::Put, ""),
     ];
     let mvcc_rows = MvccRows::of(&rows);
-    check_scan(&NOTHING, &mvcc_rows, ("", ""), 30, &[("b", "b1"), ("e", "e1"), ("g", "")])?;
-    check_scan(&NOTHING, &mvcc_rows, ("", ""), 21, &[("b", "b1"), ("c", "c1"), ("e", "e1"), ("g", "")])?;
+    check_scan(&SKIPS_ABSENT, &mvcc_rows, ("", ""), 30, &[("b", "b1"), ("e", "e1"), ("g", "")])?;
+    check_scan(&SKIPS_ABSENT, &mvcc_rows, ("", ""), 21, &[("b", "b1"), ("c", "c1"), ("e", "e1"), ("g", "")])?;
     // Scan across 50,000 deleted keys.
     let removed = (0..50_000).map(|n| write(&format!("k{n}"), 12, 10, Kind::Delete, ""));
     let rows: Vec<Row> = removed.chain([write("l", 12, 10, Kind::Put, "x")]).collect();
-    check_scan(&NOTHING, &MvccRows::of(&rows), ("", ""), 30, &[("l", "x")])
+    check_scan(&SKIPS_ABSENT, &MvccRows::of(&rows), ("", ""), 30, &[("l", "x")])
 }
 
 /// > A lock blocks a scan under the same conditions as a read of one key, even if the key has no write record
 /// > yet. For a blocked key, the scan yields an error that describes the lock, instead of a value. It then
 /// > continues with the next key.
-const LOCKED: Promise = Promise::new(
+const REPORTS_LOCKS: Promise = Promise::new(
     "4c-recovery.md#scan",
     "a locked key appears in its position as an error that describes the lock, and the scan continues \
      after it",
@@ -216,15 +216,21 @@ pub fn scan_tells_of_locks() -> Check {
         lock("f", 20, Kind::Put, "f2"),
     ];
     let mvcc_rows = MvccRows::of(&rows);
-    let good = |key: &str, value: &str| (key.to_owned(), Ok(value.to_owned()));
+    let ok_pair = |key: &str, value: &str| (key.to_owned(), Ok(value.to_owned()));
     let locked = |key: &str| (key.to_owned(), Err(20));
-    let mut expected: Found =
-        vec![good("a", "a1"), locked("b"), locked("c"), good("d", "d1"), good("e", "e1"), locked("f")];
+    let mut expected: ScanItems = vec![
+        ok_pair("a", "a1"),
+        locked("b"),
+        locked("c"),
+        ok_pair("d", "d1"),
+        ok_pair("e", "e1"),
+        locked("f"),
+    ];
     for direction in [Direction::Forward, Direction::Backward] {
         for ts in [21, 30] {
-            let found = scan(&LOCKED, &mvcc_rows, ("", ""), direction, ts)?;
+            let found = scan(&REPORTS_LOCKS, &mvcc_rows, ("", ""), direction, ts)?;
             ensure!(
-                LOCKED,
+                REPORTS_LOCKS,
                 found == expected,
                 "a scan ({direction:?}) at timestamp {ts} should return {}, but returns {}",
                 describe_found(&expected),
@@ -233,11 +239,17 @@ pub fn scan_tells_of_locks() -> Check {
         }
         expected.reverse();
     }
-    check_scan(&LOCKED, &mvcc_rows, ("", ""), 19, &[("a", "a1"), ("b", "b1"), ("d", "d1"), ("e", "e1")])
+    check_scan(
+        &REPORTS_LOCKS,
+        &mvcc_rows,
+        ("", ""),
+        19,
+        &[("a", "a1"), ("b", "b1"), ("d", "d1"), ("e", "e1")],
+    )
 }
 
 /// > A scan is lazy: it reads only as far as its caller asks.
-const LAZY: Promise = Promise::new(
+const READS_LAZILY: Promise = Promise::new(
     "4c-recovery.md#scan",
     "a scan reads only as far as the caller consumes it",
     "a page of ten keys would cost as much as the whole database",
@@ -245,7 +257,7 @@ const LAZY: Promise = Promise::new(
 
 /// > If it meets a storage error or a malformed key, it returns that error, and the caller stops. It must not
 /// > treat the error as the end of the range.
-const FAILS: Promise = Promise::new(
+const RETURNS_ERRORS: Promise = Promise::new(
     "4c-recovery.md#scan",
     "a scan returns an error if it meets a storage error or a malformed key",
     "corrupt data would look like the end of the range",
@@ -261,31 +273,31 @@ pub fn scan_reads_what_it_needs() -> Check {
     let names: Vec<String> = (0..300).map(|n| format!("k{n:03}")).collect();
     let mvcc_rows =
         MvccRows::of(&names.iter().map(|key| write(key, 12, 10, Kind::Put, "x")).collect::<Vec<Row>>());
-    let take = |fault: ReadFault, count: usize| {
+    let scan_first = |fault: ReadFault, count: usize| {
         mvcc_rows.read_in(fault, |reader| {
             let scanner = Scanner::new(reader, (b"", b""), Direction::Forward, 20);
             scanner.map(|scanner| scanner.take(count).collect::<Vec<kv::txn::Result<(Bytes, Bytes)>>>())
         })
     };
-    let (found, taken) = take(ReadFault::None, 3);
+    let (found, pairs_read) = scan_first(ReadFault::None, 3);
     let count = found.map_or(0, |found| found.len());
     ensure!(
-        LAZY,
-        count == 3 && taken <= 3 + SLACK,
-        "to return three of 300 keys, the scan read {taken} records, and returned {count} pairs"
+        READS_LAZILY,
+        count == 3 && pairs_read <= 3 + SLACK,
+        "to return three of 300 keys, the scan read {pairs_read} records, and returned {count} pairs"
     );
-    let (found, _) = take(ReadFault::Corrupt(5), 20);
-    let told = found.as_ref().map_or(true, |found| found.iter().any(Result::is_err));
+    let (found, _) = scan_first(ReadFault::Corrupt(5), 20);
+    let is_reported = found.as_ref().map_or(true, |found| found.iter().any(Result::is_err));
     ensure!(
-        FAILS,
-        told,
+        RETURNS_ERRORS,
+        is_reported,
         "the sixth record is corrupt, so the scan should report an error, but it returns {} keys",
         found.map_or(0, |found| found.len())
     );
     let first = MvccRows::of(&[no_version("a", 4)])
         .read(|reader| Scanner::new(reader, (b"", b""), Direction::Forward, 20)?.next().transpose());
     ensure!(
-        FAILS,
+        RETURNS_ERRORS,
         first.is_err(),
         "a key among the write records is not a valid MVCC key, but the scan returns {}",
         first.describe()

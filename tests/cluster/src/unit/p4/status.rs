@@ -34,15 +34,15 @@ fn check_txn_status_at(
     lock_ts: u64,
     current_ts: u64,
 ) -> Check<(CheckTxnStatusResponse, MvccRows)> {
-    let what = format!(
+    let scenario = format!(
         "a client checks the status of transaction {} at timestamp {}",
         show_ts(lock_ts),
         show_ts(current_ts)
     );
     let request = request(lock_ts, current_ts);
-    let (answer, after) =
-        MvccRows::of(rows).run(&what, lock_ts, |txn| commands::check_txn_status(txn, &request));
-    Ok((done(promise, &what, answer)?, after))
+    let (response, after) =
+        MvccRows::of(rows).run(&scenario, lock_ts, |txn| commands::check_txn_status(txn, &request));
+    Ok((done(promise, &scenario, response)?, after))
 }
 
 fn request(lock_ts: u64, current_ts: u64) -> CheckTxnStatusRequest {
@@ -62,7 +62,7 @@ fn request(lock_ts: u64, current_ts: u64) -> CheckTxnStatusRequest {
 /// > Locks and records of other transactions on the same key say nothing about it, and are left alone.
 ///
 /// > The response sets only the fields that apply
-const ENDED: Promise = Promise::new(
+const REPORTS_OUTCOME: Promise = Promise::new(
     "4c-recovery.md#status, kv::txn::commands::check_txn_status::check_txn_status",
     "the status of a committed transaction is its commit timestamp; that of a rolled-back one has neither \
      a commit timestamp nor a lock",
@@ -78,25 +78,25 @@ pub fn ended_transactions_are_told() -> Check {
         write("a", start_ts + 30, start_ts + 20, Kind::Put, "later"),
         lock("a", start_ts + 40, Kind::Put, "even later"),
     ];
-    for (ended, commit_ts) in [
+    for (record, commit_ts) in [
         (write("a", start_ts + 9, start_ts, Kind::Put, "x"), start_ts + 9),
         (write("a", start_ts + 9, start_ts, Kind::Lock, ""), start_ts + 9),
         (rollback("a", start_ts), 0),
     ] {
-        for rows in [vec![ended.clone()], since.iter().cloned().chain([ended]).collect()] {
+        for rows in [vec![record.clone()], since.iter().cloned().chain([record]).collect()] {
             // A delayed request can carry a `current_ts` from before the commit.
             for current_ts in [at_ms(BEGAN_MS + 10 * TTL_MS), start_ts + 1] {
-                let (answer, after) = check_txn_status_at(&ENDED, &rows, start_ts, current_ts)?;
+                let (response, after) = check_txn_status_at(&REPORTS_OUTCOME, &rows, start_ts, current_ts)?;
                 let expected =
                     CheckTxnStatusResponse { commit_version: commit_ts, ..CheckTxnStatusResponse::default() };
                 ensure!(
-                    ENDED,
-                    answer == expected,
+                    REPORTS_OUTCOME,
+                    response == expected,
                     "the response should be {}, but is {}",
                     expected.describe(),
-                    answer.describe()
+                    response.describe()
                 );
-                after.check(&ENDED, "the transaction has already ended", &rows)?;
+                after.check(&REPORTS_OUTCOME, "the transaction has already ended", &rows)?;
             }
         }
     }
@@ -110,7 +110,7 @@ pub fn ended_transactions_are_told() -> Check {
 /// > physical parts
 ///
 /// > Beware of overflow: `current_ts` may be older than the lock, and a TTL may be as large as `u64::MAX`.
-const ALIVE: Promise = Promise::new(
+const ALIVE_WITHIN_TTL: Promise = Promise::new(
     "4c-recovery.md#status",
     "a transaction is alive while its lock is younger than its TTL, measured by the physical parts of the \
      timestamps; the response describes the lock, and nothing changes",
@@ -122,7 +122,7 @@ const ALIVE: Promise = Promise::new(
 /// > `LockNotExistRollback`. Otherwise nothing is written, and the command fails with `Error::not_found`.
 ///
 /// > Locks and records of other transactions on the same key say nothing about it, and are left alone.
-const NO_TRACE: Promise = Promise::new(
+const MISSING_TXN: Promise = Promise::new(
     "4c-recovery.md#status",
     "if the primary key has no trace of the transaction, `rollback_if_not_exist` decides between a \
      rollback and `Error::not_found`",
@@ -136,31 +136,35 @@ pub fn living_transactions_are_left_alone() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
     let rows = [lock("a", start_ts, Kind::Put, "x")];
     for later_ms in [0, 1, TTL_MS - 1] {
-        let (answer, after) = check_txn_status_of(&ALIVE, &rows, later_ms)?;
-        let told =
-            answer.lock_info.as_ref().is_some_and(|lock| lock.lock_version == start_ts && lock.key == "a");
-        let right = answer.lock_ttl == TTL_MS && answer.commit_version == 0 && told;
+        let (response, after) = check_txn_status_of(&ALIVE_WITHIN_TTL, &rows, later_ms)?;
+        let has_lock_info =
+            response.lock_info.as_ref().is_some_and(|lock| lock.lock_version == start_ts && lock.key == "a");
+        let is_correct = response.lock_ttl == TTL_MS && response.commit_version == 0 && has_lock_info;
         ensure!(
-            ALIVE,
-            right && answer.action() == Action::NoAction,
+            ALIVE_WITHIN_TTL,
+            is_correct && response.action() == Action::NoAction,
             "the lock is {later_ms} ms old and its TTL is {TTL_MS} ms, but the response is {}",
-            answer.describe()
+            response.describe()
         );
-        after.check(&ALIVE, &format!("the lock is {later_ms} ms old, and its TTL is {TTL_MS} ms"), &rows)?;
+        after.check(
+            &ALIVE_WITHIN_TTL,
+            &format!("the lock is {later_ms} ms old, and its TTL is {TTL_MS} ms"),
+            &rows,
+        )?;
     }
     // The caller's timestamp is older than the lock, or the TTL never expires.
     let endless = [endless_lock("a", start_ts)];
     for (rows, current_ts, ttl_ms) in
         [(&rows, at_ms(BEGAN_MS - 500), TTL_MS), (&endless, at_ms(1 << 40), u64::MAX)]
     {
-        let (answer, after) = check_txn_status_at(&ALIVE, rows, start_ts, current_ts)?;
+        let (response, after) = check_txn_status_at(&ALIVE_WITHIN_TTL, rows, start_ts, current_ts)?;
         ensure!(
-            ALIVE,
-            answer.lock_ttl == ttl_ms,
+            ALIVE_WITHIN_TTL,
+            response.lock_ttl == ttl_ms,
             "the lock is alive with a TTL of {ttl_ms} ms, but the response is {}",
-            answer.describe()
+            response.describe()
         );
-        after.check(&ALIVE, "the transaction is alive", rows)?;
+        after.check(&ALIVE_WITHIN_TTL, "the transaction is alive", rows)?;
     }
     missing_txn_is_not_rolled_back()
 }
@@ -169,22 +173,22 @@ pub fn living_transactions_are_left_alone() -> Check {
 /// yet, if `rollback_if_not_exist` is not set. The check must fail with `TxnNotFound` instead.
 fn missing_txn_is_not_rolled_back() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
-    let what = "the transaction has no lock or record, and rollback_if_not_exist is not set";
+    let scenario = "the transaction has no lock or record, and rollback_if_not_exist is not set";
     let old = write("a", 7, 5, Kind::Put, "old");
     for rows in [vec![old.clone()], vec![old, lock("a", start_ts + 50, Kind::Put, "theirs")]] {
         let request =
             CheckTxnStatusRequest { rollback_if_not_exist: false, ..request(start_ts, at_ms(BEGAN_MS) + 9) };
-        let (answer, after) =
-            MvccRows::of(&rows).run(what, start_ts, |txn| commands::check_txn_status(txn, &request));
-        let told = refused(&NO_TRACE, what, answer)?;
-        let is_named = |told: &TxnNotFound| told.start_ts == start_ts && told.primary_key == "a";
+        let (response, after) =
+            MvccRows::of(&rows).run(scenario, start_ts, |txn| commands::check_txn_status(txn, &request));
+        let error = refused(&MISSING_TXN, scenario, response)?;
+        let names_txn = |error: &TxnNotFound| error.start_ts == start_ts && error.primary_key == "a";
         ensure!(
-            NO_TRACE,
-            told.txn_not_found.as_ref().is_some_and(is_named),
-            "{what}; the error is {}",
-            told.describe()
+            MISSING_TXN,
+            error.txn_not_found.as_ref().is_some_and(names_txn),
+            "{scenario}; the error is {}",
+            error.describe()
         );
-        after.check(&NO_TRACE, what, &rows)?;
+        after.check(&MISSING_TXN, scenario, &rows)?;
     }
     Ok(())
 }
@@ -197,7 +201,7 @@ fn missing_txn_is_not_rolled_back() -> Check {
 ///
 /// > Rolling back a key removes the transaction's lock and its long value, if it has them. It leaves a
 /// > rollback record
-const DEAD: Promise = Promise::new(
+const ROLLS_BACK_EXPIRED: Promise = Promise::new(
     "4c-recovery.md#status, 4c-recovery.md#rollback",
     "a transaction whose primary lock has outlived its TTL is rolled back there: the lock and its value are \
      removed, and a rollback record is written",
@@ -212,37 +216,40 @@ pub fn dead_transactions_are_rolled_back() -> Check {
     let others = write("a", 7, 5, Kind::Put, "old");
     let locked =
         [others.clone(), lock("a", start_ts, Kind::Put, &long('x')), long_value("a", start_ts, &long('x'))];
-    let after_all = [others.clone(), rollback("a", start_ts)];
-    let check = |(answer, after): (CheckTxnStatusResponse, MvccRows), action: Action| {
-        let promise = if action == Action::TtlExpireRollback { DEAD } else { NO_TRACE };
+    let rolled_back = [others.clone(), rollback("a", start_ts)];
+    let check = |(response, after): (CheckTxnStatusResponse, MvccRows), action: Action| {
+        let promise = if action == Action::TtlExpireRollback { ROLLS_BACK_EXPIRED } else { MISSING_TXN };
         let expected = CheckTxnStatusResponse { action: action.into(), ..CheckTxnStatusResponse::default() };
         ensure!(
             promise,
-            answer == expected,
+            response == expected,
             "the response should be {}, but is {}",
             expected.describe(),
-            answer.describe()
+            response.describe()
         );
-        after.check(&promise, "the transaction must be rolled back", &after_all)
+        after.check(&promise, "the transaction must be rolled back", &rolled_back)
     };
     for later_ms in [TTL_MS + 2, 10 * TTL_MS] {
-        check(check_txn_status_of(&DEAD, &locked, later_ms)?, Action::TtlExpireRollback)?;
+        check(check_txn_status_of(&ROLLS_BACK_EXPIRED, &locked, later_ms)?, Action::TtlExpireRollback)?;
     }
-    check(check_txn_status_at(&DEAD, &locked, start_ts, u64::MAX)?, Action::TtlExpireRollback)?;
-    check(check_txn_status_of(&NO_TRACE, std::slice::from_ref(&others), 0)?, Action::LockNotExistRollback)?;
+    check(check_txn_status_at(&ROLLS_BACK_EXPIRED, &locked, start_ts, u64::MAX)?, Action::TtlExpireRollback)?;
+    check(
+        check_txn_status_of(&MISSING_TXN, std::slice::from_ref(&others), 0)?,
+        Action::LockNotExistRollback,
+    )?;
     // Another transaction's lock does not count as this transaction's.
-    let theirs = lock("a", start_ts + 50, Kind::Put, "theirs");
-    let (answer, after) = check_txn_status_of(&NO_TRACE, &[others.clone(), theirs.clone()], 0)?;
-    let action = answer.action();
+    let other_lock = lock("a", start_ts + 50, Kind::Put, "theirs");
+    let (response, after) = check_txn_status_of(&MISSING_TXN, &[others.clone(), other_lock.clone()], 0)?;
+    let action = response.action();
     ensure!(
-        NO_TRACE,
+        MISSING_TXN,
         action == Action::LockNotExistRollback,
         "another transaction has locked the primary key a; the response is {}",
-        answer.describe()
+        response.describe()
     );
     after.check(
-        &NO_TRACE,
+        &MISSING_TXN,
         "another transaction has locked the primary key a",
-        &[others, theirs, rollback("a", start_ts)],
+        &[others, other_lock, rollback("a", start_ts)],
     )
 }

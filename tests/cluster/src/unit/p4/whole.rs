@@ -33,7 +33,7 @@ const COMMITS: Promise = Promise::new(
 );
 
 /// The number of concurrent transactions.
-const AT_ONCE: usize = 4;
+const OPEN_TXNS_MAX: usize = 4;
 
 /// A transaction in progress.
 struct OpenTxn {
@@ -58,17 +58,17 @@ pub fn transactions_are_isolated() -> Check {
         story::forget();
         let bench = Bench::new();
         let service = KvService::new(bench.storage.clone());
-        let (mut ts, mut under_way, mut history) = (1, Vec::new(), Vec::new());
+        let (mut ts, mut open_txns, mut history) = (1, Vec::new(), Vec::new());
         for _ in 0..250 {
             ts += 1;
-            if under_way.len() < AT_ONCE {
-                under_way.push(begin(&mut rng, ts));
+            if open_txns.len() < OPEN_TXNS_MAX {
+                open_txns.push(begin(&mut rng, ts));
                 continue;
             }
-            let at = rng.below(AT_ONCE as u64) as usize;
-            let open: &mut OpenTxn = &mut under_way[at];
+            let at = rng.below(OPEN_TXNS_MAX as u64) as usize;
+            let open: &mut OpenTxn = &mut open_txns[at];
             if !take_step(&service, open, ts)? {
-                history.push(under_way.swap_remove(at).observed);
+                history.push(open_txns.swap_remove(at).observed);
             }
         }
         if let Err(Anomaly::WrongRead(seen) | Anomaly::LostUpdate(seen) | Anomaly::NotAtomic(seen)) =
@@ -76,7 +76,7 @@ pub fn transactions_are_isolated() -> Check {
         {
             return Err(ISOLATED.broken(seen));
         }
-        let committed = history.iter().filter(|seen| seen.commit_ts > 0).count();
+        let committed = history.iter().filter(|txn| txn.commit_ts > 0).count();
         ensure!(COMMITS, committed > 0, "none of the {} transactions could commit", history.len());
     }
     Ok(())
@@ -102,16 +102,16 @@ fn take_step(service: &KvService, open: &mut OpenTxn, ts: u64) -> Check<bool> {
         None => Ok(false),
         Some(Step::Read(key)) => {
             let request = GetRequest { key: key.into(), version: start_ts, ..GetRequest::default() };
-            let answer = once(|answer| service.kv_get(request, answer))?;
-            let Ok(answer) = answer else {
-                return Err(ISOLATED.broken(format!("reading {key} fails: {}", answer.describe())));
+            let response = once(|callback| service.kv_get(request, callback))?;
+            let Ok(response) = response else {
+                return Err(ISOLATED.broken(format!("reading {key} fails: {}", response.describe())));
             };
             story::note(format!(
                 "transaction {start_ts} reads {key}: {}",
-                describe_result(answer.error.as_ref(), &answer.value)
+                describe_result(response.error.as_ref(), &response.value)
             ));
-            if answer.error.is_none() {
-                open.observed.reads.push((key.into(), (!answer.not_found).then_some(answer.value)));
+            if response.error.is_none() {
+                open.observed.reads.push((key.into(), (!response.not_found).then_some(response.value)));
             }
             Ok(true)
         }
@@ -123,10 +123,10 @@ fn take_step(service: &KvService, open: &mut OpenTxn, ts: u64) -> Check<bool> {
             };
             let mutations = open.observed.writes.iter().map(mutation).collect();
             let request = PrewriteRequest { mutations, ..request(start_ts, &[]) };
-            let answer = once(|answer| service.kv_prewrite(request, answer))?;
-            story::note(format!("transaction {start_ts} prewrites: {}", answer.describe()));
+            let response = once(|callback| service.kv_prewrite(request, callback))?;
+            story::note(format!("transaction {start_ts} prewrites: {}", response.describe()));
             // A client whose prewrite is rejected gives up. It holds no locks.
-            Ok(answer.is_ok_and(|answer| answer.errors.is_empty()))
+            Ok(response.is_ok_and(|response| response.errors.is_empty()))
         }
         Some(Step::Commit) => {
             let keys = open.observed.writes.keys().cloned().collect();
@@ -136,14 +136,14 @@ fn take_step(service: &KvService, open: &mut OpenTxn, ts: u64) -> Check<bool> {
                 commit_version: ts,
                 ..CommitRequest::default()
             };
-            let answer = once(|answer| service.kv_commit(request, answer))?;
-            story::note(format!("transaction {start_ts} commits at timestamp {ts}: {}", answer.describe()));
-            let fine = answer.as_ref().is_ok_and(|answer| answer.error.is_none());
+            let response = once(|callback| service.kv_commit(request, callback))?;
+            story::note(format!("transaction {start_ts} commits at timestamp {ts}: {}", response.describe()));
+            let is_ok = response.as_ref().is_ok_and(|response| response.error.is_none());
             ensure!(
                 COMMITS,
-                fine,
+                is_ok,
                 "all keys of transaction {start_ts} are locked; its commit returns {}",
-                answer.describe()
+                response.describe()
             );
             open.observed.commit_ts = ts;
             Ok(false)

@@ -26,7 +26,7 @@ use crate::unit::{Check, Promise, ensure};
 /// > A write record refers to a value in `default` that does not exist.
 ///
 /// > Any read can fail: a get, the opening of a scan, and each step of a scan.
-const ERRORS: Promise = Promise::new(
+const RETURNS_ERRORS: Promise = Promise::new(
     "4a-mvcc.md#locks",
     "every error of the storage is passed on to the caller, and malformed data is an error too",
     "a damaged disk or a key of another region would look like missing data, so that a read would return an \
@@ -39,7 +39,7 @@ const ERRORS: Promise = Promise::new(
 /// > key is not here.
 ///
 /// > A caller that is not sure that a key is in this region should read its lock first
-const ELSEWHERE: Promise = Promise::new(
+const REGION_ERROR: Promise = Promise::new(
     "4a-mvcc.md#locks, kv::txn::mvcc::reader::MvccReader",
     "a command returns the region error if one of its keys is in another region",
     "the key would look like one that was never written, and the client would not look for its region",
@@ -111,16 +111,16 @@ fn check_faults(keys: &[KeyState], commands: &[Command]) -> Check {
     let damaged: Vec<Region> = damaged_copies(&region.data).map(|data| Region::around(keys, data)).collect();
     let injected = Reply::Failed(read_error().into());
     for command in commands.iter().filter(|command| command.can_be_sent(keys)) {
-        let normal = region.run(command, keys, None);
-        let check = |fault: &str, actual: Execution, is_the_error: &dyn Fn(&Reply) -> bool| {
-            match describe_wrong_result(&region, &normal, &actual, is_the_error) {
+        let baseline = region.run(command, keys, None);
+        let check = |fault: &str, actual: Execution, is_expected: &dyn Fn(&Reply) -> bool| {
+            match describe_wrong_result(&region, &baseline, &actual, is_expected) {
                 None => Ok(()),
                 Some(deviation) => {
-                    Err(ERRORS.broken(format!("{}, {fault}: {deviation}", command.describe(keys))))
+                    Err(RETURNS_ERRORS.broken(format!("{}, {fault}: {deviation}", command.describe(keys))))
                 }
             }
         };
-        for failing in normal.reads.iter().copied().enumerate() {
+        for failing in baseline.reads.iter().copied().enumerate() {
             let actual = region.run(command, keys, Some(failing));
             check("with a read that fails", actual, &|reply| injected.accepts(reply))?;
         }
@@ -138,44 +138,44 @@ fn check_faults(keys: &[KeyState], commands: &[Command]) -> Check {
 /// missing. The value of the transaction under test stays, because a rollback may look at it to decide what
 /// to delete.
 fn damaged_copies(data: &MvccRows) -> impl Iterator<Item = MvccRows> {
-    data.0.keys().filter_map(|place| {
+    data.0.keys().filter_map(|stored_key| {
         let mut copy = data.clone();
-        match place {
+        match stored_key {
             (Cf::Default, key) if split_version(key)?.1 == START => return None,
-            (Cf::Default, _) => copy.0.remove(place),
-            _ => copy.0.insert(place.clone(), b"?".to_vec()),
+            (Cf::Default, _) => copy.0.remove(stored_key),
+            _ => copy.0.insert(stored_key.clone(), b"?".to_vec()),
         };
         Some(copy)
     })
 }
 
 /// Describes what is wrong with `actual`, the result of a command under a fault. Returns `None` if the
-/// command returned the error, or if it has the same response and effect as `normal`, its result without the
-/// fault.
+/// command returned the error, or if it has the same response and effect as `baseline`, its result without
+/// the fault.
 fn describe_wrong_result(
     region: &Region,
-    normal: &Execution,
+    baseline: &Execution,
     actual: &Execution,
-    is_the_error: &dyn Fn(&Reply) -> bool,
+    is_expected: &dyn Fn(&Reply) -> bool,
 ) -> Option<String> {
     // A scan may yield correct items before the error.
     if let Some((last, before)) = actual.replies.split_last()
-        && is_the_error(last)
-        && normal.replies.starts_with(before)
+        && is_expected(last)
+        && baseline.replies.starts_with(before)
     {
         return None;
     }
-    if !is_same_response(&normal.replies, &actual.replies) {
+    if !is_same_response(&baseline.replies, &actual.replies) {
         return Some(format!(
             "expected the storage error, or the same response as without the fault ({}), but got {}",
-            describe_response(&normal.replies),
+            describe_response(&baseline.replies),
             describe_response(&actual.replies)
         ));
     }
-    if normal.writes == actual.writes {
+    if baseline.writes == actual.writes {
         return None;
     }
-    let difference = region.after(&actual.writes).difference(&region.after(&normal.writes))?;
+    let difference = region.after(&actual.writes).difference(&region.after(&baseline.writes))?;
     Some(format!("expected the storage error, or the same writes as without the fault, but {difference}"))
 }
 
@@ -199,7 +199,7 @@ fn check_outside_region(keys: &[KeyState], commands: &[Command]) -> Check {
     for command in commands {
         let actual = region.run(command, keys, None).replies;
         ensure!(
-            ELSEWHERE,
+            REGION_ERROR,
             matches!(&actual[..], [reply] if expected.accepts(reply)),
             "{}, where {KEY} is in another region: expected {}, but got {}",
             command.describe(keys),

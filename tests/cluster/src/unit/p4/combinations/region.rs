@@ -88,12 +88,12 @@ impl Region {
         description.iter().cloned().for_each(story::note);
         story::note(format!("the request is: {}", command.describe(keys)));
         if let Some((position, read)) = failing {
-            let (what, cf) = match read {
+            let (label, cf) = match read {
                 Read::Get(cf) => ("get_cf", cf),
                 Read::Seek(cf) => ("scan_cf", cf),
                 Read::Step(cf) => ("a step of a scan", cf),
             };
-            story::note(format!("read number {} fails: {what} in `{}`", position + 1, cf.name()));
+            story::note(format!("read number {} fails: {label} in `{}`", position + 1, cf.name()));
         }
         let ((replies, writes), reads) = call(|| {
             let reader = FallibleReader {

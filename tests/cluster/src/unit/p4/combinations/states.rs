@@ -262,12 +262,12 @@ pub fn key_triples(states: &[KeyState]) -> Vec<RequestKeys> {
     let triple = |n: usize| {
         let chosen = [n / count / count, n / count % count, n % count];
         let (primary, names) = LAYOUTS[chosen.iter().sum::<usize>() % LAYOUTS.len()];
-        let place = |(index, key): (usize, &'static str)| {
+        let state_on_key = |(index, key): (usize, &'static str)| {
             let mut state = KeyState { key, ..states[index].clone() };
             state.lock = state.lock_of(START).map(|lock| KeyLock { primary, ..lock }).or(state.lock);
             state
         };
-        RequestKeys { primary, keys: chosen.into_iter().zip(names).map(place).collect() }
+        RequestKeys { primary, keys: chosen.into_iter().zip(names).map(state_on_key).collect() }
     };
     let has_one_outcome = |request: &RequestKeys| {
         let records = request.keys.iter().filter_map(|state| state.record_of(START));
