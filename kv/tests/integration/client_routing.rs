@@ -35,7 +35,7 @@ fn request_failures_update_the_region_cache() {
 }
 
 #[test]
-fn cache_policies_differ_on_missing_leaders_and_old_epochs() {
+fn cache_policy_decides_whether_a_region_without_a_leader_is_routed() {
     for (policy, peer_without_leader, peer_after_old_epoch) in
         [(CachePolicy::AskScheduler, None, 11), (CachePolicy::ProbePeers, Some(22), 22)]
     {

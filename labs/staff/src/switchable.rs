@@ -253,7 +253,7 @@ impl SwitchableBuild {
 
     /// Returns the command that runs the tests of `part` with the functions of `first` and of all later parts
     /// unimplemented.
-    pub(crate) fn open_from(&self, first: &Part, part: &Part) -> Program {
+    pub(crate) fn unimplemented_from(&self, first: &Part, part: &Part) -> Program {
         let holes = self.of(Kind::Hole).skip_while(|hole| hole.part != first.id);
         self.without(self.reference(part), &Vec::from_iter(holes.map(|hole| hole.id.as_str())))
     }

@@ -168,7 +168,7 @@ fn each_object(value: &mut Value, visit: &mut dyn FnMut(&mut Map<String, Value>)
 }
 
 #[test]
-fn a_plan_is_read_from_a_json_result_as_from_a_saved_run() {
+fn a_failing_run_is_loaded_from_a_json_result_or_its_own_file() {
     let (mut graded, options) = graded("exit");
     graded.add(self::graded("rare").0.tests);
     let plan =

@@ -106,7 +106,8 @@ pub trait Backend: Sized {
         self.record(text);
     }
 
-    /// Runs the simulation until `poll` returns a value. `what` names that value in the report of a timeout.
+    /// Runs the simulation until `poll` returns a value. `description` names that value in the report of a
+    /// timeout.
     #[track_caller]
     fn wait_for<T>(&mut self, description: &str, mut poll: impl FnMut(&mut Self) -> Option<T>) -> T {
         let deadline_us = self.now_us() + TIMEOUT_MS * 1_000;
@@ -122,7 +123,7 @@ pub trait Backend: Sized {
         );
     }
 
-    /// Logs the step `what`, and sends a `request` to the current `leader` until it `is_done`.
+    /// Logs the step `description`, and sends a `request` to the current `leader` until it `is_done`.
     #[track_caller]
     fn request_until<L>(
         &mut self,

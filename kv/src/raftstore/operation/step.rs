@@ -127,8 +127,8 @@ impl Peer {
     /// Returns whether this peer should believe a notice that it has been removed from its region.
     ///
     /// The notice says that the peer is not a member at the epoch `removal_epoch`. An old notice could date
-    /// from before the peer was added. So its membership version, `since.conf_ver`, must be higher than both
-    /// of these:
+    /// from before the peer was added. So its membership version, `removal_epoch.conf_ver`, must be higher
+    /// than both of these:
     /// - The `conf_ver` of this peer's region.
     /// - The highest `conf_ver` in the messages that this peer received while it was uninitialized. An
     ///   uninitialized peer has no epoch of its own, and these messages show when it was a member.

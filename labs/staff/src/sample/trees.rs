@@ -89,7 +89,7 @@ pub(super) fn grade_checkpoints(root: &Path) -> Result<usize> {
         stamper.stamp(&Open::From(first.id.clone()), &out, true)?;
         let tree =
             Examined { root, stamper: &stamper, out: &out, name: &format!("from {}", first.id), seeds: None };
-        let program = |part: &Part| switchable.open_from(first, part);
+        let program = |part: &Part| switchable.unimplemented_from(first, part);
         problems +=
             examine_with(&tree, program, &[], options_with_seeds(1), |part| Some(part.order < first.order))?;
     }

@@ -47,20 +47,20 @@ thread_local! {
     static RELAYS: RefCell<BTreeMap<usize, ReplayFn>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Runs `ask` and returns its result. `ask` must have no side effects.
+/// Runs `invoke` and returns its result. `invoke` must have no side effects.
 ///
 /// The grader runs each test twice. In the first run, this function also records the result. In the second
-/// run, which lacks the student's code, it skips `ask` and returns the recorded result.
+/// run, which lacks the student's code, it skips `invoke` and returns the recorded result.
 pub fn answer<T: Evidence>(invoke: impl FnOnce() -> T) -> T {
     evidence::record_or_replay(invoke, T::write, T::read)
 }
 
-/// Runs `ask`, a call into student code, and returns its result. The grader runs each test twice, and this
+/// Runs `invoke`, a call into student code, and returns its result. The grader runs each test twice, and this
 /// function behaves differently in each run:
 ///
-/// 1. The first run executes `ask`. It records the result and the side effects, such as disk writes.
-/// 2. The second run lacks the student's code and skips `ask`. It passes each recorded side effect to
-///    `repeat`, even if `ask` later panicked. It then returns the recorded result.
+/// 1. The first run executes `invoke`. It records the result and the side effects, such as disk writes.
+/// 2. The second run lacks the student's code and skips `invoke`. It passes each recorded side effect to
+///    `repeat`, even if `invoke` later panicked. It then returns the recorded result.
 pub fn watch<T: Evidence, D: Evidence>(invoke: impl FnOnce() -> T, repeat: &dyn Fn(D)) -> T {
     if evidence::mode() == Mode::Read {
         std::iter::from_fn(|| answer(|| None)).for_each(repeat);
@@ -99,10 +99,10 @@ impl Drop for RecordingGuard {
     }
 }
 
-/// Runs `ask`, a unit test's call into student code, and returns its result.
+/// Runs `invoke`, a unit test's call into student code, and returns its result.
 ///
 /// During grading, the result and side effects such as disk writes are recorded, so that the grader can
-/// repeat the test without the student's code. If `ask` itself uses this function, the inner result is not
+/// repeat the test without the student's code. If `invoke` itself uses this function, the inner result is not
 /// recorded separately.
 pub fn call<T: Evidence>(invoke: impl FnOnce() -> T) -> T {
     let repeat = |(id, side_effect): (usize, Bytes)| RELAYS.with_borrow(|relays| relays[&id](&side_effect));
@@ -177,13 +177,13 @@ impl<T> Tested<T> {
         Tested(Some(object))
     }
 
-    /// Runs `ask` on the object under test. It goes through [`call`], which records the result so that the
+    /// Runs `invoke` on the object under test. It goes through [`call`], which records the result so that the
     /// grader can replay the test without the student's code.
     pub fn call<A: Evidence>(&self, invoke: impl FnOnce(&T) -> A) -> A {
         call(|| invoke(self.inner()))
     }
 
-    /// Runs the closure `ask` with mutable access to the student-implemented object in this wrapper, and
+    /// Runs the closure `invoke` with mutable access to the student-implemented object in this wrapper, and
     /// returns the closure's result. During grading, the result is also recorded, so that the grader can
     /// repeat the test without the student's code.
     pub fn call_mut<A: Evidence>(&mut self, invoke: impl FnOnce(&mut T) -> A) -> A {

@@ -16,9 +16,9 @@ pub(crate) struct RuleSettings {
 }
 
 impl RuleSettings {
-    /// Returns a violation of `rule` by peer `node` if `holds` is false, unless the rule is only a
-    /// recommendation or the run has disabled checks of this kind. `seen` builds the description of what went
-    /// wrong.
+    /// Returns a violation of `rule` by peer `node` if `condition` is false, unless the rule is only a
+    /// recommendation or the run has disabled checks of this kind. `describe` builds the description of what
+    /// went wrong.
     pub(crate) fn ensure(
         &self,
         condition: bool,

@@ -129,7 +129,7 @@ impl PerPeer {
         }
     }
 
-    /// Returns the peers in `among` whose value is at least `value`.
+    /// Returns the peers in `candidates` whose value is at least `value`.
     pub fn peers_with_at_least(&self, value: u64, candidates: PeerSet) -> PeerSet {
         candidates.iter().filter(|&id| self.get(id) >= value).fold(PeerSet::default(), PeerSet::with)
     }

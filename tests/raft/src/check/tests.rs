@@ -41,7 +41,8 @@ impl Fixture {
         Fixture { core, checker }
     }
 
-    /// Delivers the message `seen` to the Raft peer, but tells the checker that `told` was delivered.
+    /// Delivers the message `for_core` to the Raft peer, but tells the checker that `for_checker` was
+    /// delivered.
     fn step(&mut self, for_core: &Message, for_checker: &Message) -> Result<(), Violation> {
         let result = self.core.step(for_core.clone());
         self.checker.after_call(PEER_ID, Input::Step(for_checker), &result, &self.core)

@@ -12,11 +12,11 @@ use raft::{
 /// `Answer`, it lets this package implement that trait for types of other crates.
 pub enum OfCore {}
 
-/// Returns the result of `ask`, a call to the Raft implementation under test. If this thread records return
+/// Returns the result of `call`, a call to the Raft implementation under test. If this thread records return
 /// values, the result is also recorded. If it replays them, the recorded result is returned without calling
-/// `ask`.
-pub fn record_or_replay<T: Answer<OfCore>>(ask: impl FnOnce() -> T) -> T {
-    evidence::record_or_replay(ask, T::write, T::read)
+/// `call`.
+pub fn record_or_replay<T: Answer<OfCore>>(call: impl FnOnce() -> T) -> T {
+    evidence::record_or_replay(call, T::write, T::read)
 }
 
 answers! { OfCore, messages: ConfState Entry HardState Message Snapshot }

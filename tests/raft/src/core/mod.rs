@@ -92,7 +92,7 @@ macro_rules! ask {
 }
 
 impl Core {
-    /// Starts a peer from `disk`. `face` selects whether it is driven through `Raft` directly or through
+    /// Starts a peer from `disk`. `api` selects whether it is driven through `Raft` directly or through
     /// `RawNode`.
     ///
     /// # Errors

@@ -52,7 +52,7 @@ pub type Goal = fn(&World) -> bool;
 
 /// Explores orders of events breadth first from the state `start`, until a state satisfies `goal`, a step
 /// fails or `budget` is used up. Takes only actions that `allow` accepts, and adds the number of transitions
-/// to `tried`.
+/// to `transition_count`.
 pub fn search(
     start: &World,
     scope: &Scope,

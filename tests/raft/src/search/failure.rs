@@ -25,7 +25,7 @@ pub enum Wrong {
 }
 
 impl Wrong {
-    /// Converts `taken`, the result of executing `step` at peer `node`, into a failure: a rule violation or a
+    /// Converts `result`, the result of executing `step` at peer `node`, into a failure: a rule violation or a
     /// panic. Returns `None` if the step succeeded.
     pub fn of(result: Result<Result<(), Violation>, Panic>, step: Step, node: u64) -> Option<Wrong> {
         match result {

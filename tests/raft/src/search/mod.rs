@@ -248,7 +248,7 @@ fn replay(test: &SearchTest, run: &FailingRun, steps: &[Step], layers: Layers) -
 }
 
 /// Shrinks the failing sequence of events `run` by removing steps, as long as it still ends with the same
-/// failure as `wrong`.
+/// failure as `failure`.
 fn shrink(test: &SearchTest, run: &mut FailingRun, failure: &Wrong, layers: Layers) {
     let name = failure.name();
     let reproduce =

@@ -142,7 +142,7 @@ fn describe_status_change(before: &raft::Status, after: &raft::Status) -> String
     if parts.is_empty() { String::new() } else { format!(" ⇒ peer {}: {}", after.id, parts.join(", ")) }
 }
 
-/// Returns the report entries for the failure `wrong` and for the violated recommendations `advice`, with the
+/// Returns the report entries for the failure `failure` and for the violated recommendations `advice`, with the
 /// root cause first. Also returns the kind of failure.
 pub fn findings(failure: &Wrong, advice: Vec<Violation>) -> (Vec<Finding>, FailureKind) {
     let (first, kind) = match failure {
@@ -172,7 +172,7 @@ fn panic_finding(message: &str, location: &str, node: u64) -> Finding {
 }
 
 /// Builds the report that the Raft implementation is not deterministic: a sequence of steps first caused the
-/// failure `wrong`, but did not fail when it was replayed.
+/// failure `failure`, but did not fail when it was replayed.
 pub fn not_deterministic(failure: &Wrong, seed: Option<u64>, cost: &Cost) -> Failure {
     let (mut findings, _) = findings(failure, Vec::new());
     findings.insert(

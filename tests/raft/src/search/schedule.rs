@@ -14,7 +14,7 @@ use super::{FailingRun, Wrong, act};
 use crate::sim::SimTest;
 use crate::sim::schedule::deliver;
 
-/// Converts `run`, a failing order of Raft events, into a plan that the simulator can replay. `wrong` is the
+/// Converts `run`, a failing order of Raft events, into a plan that the simulator can replay. `failure` is the
 /// failure that `run` caused, and the plan must cause it too. `layers` selects which groups of checks are
 /// enabled.
 ///

@@ -279,8 +279,8 @@ impl World {
         Ok(())
     }
 
-    /// Removes the in-flight message whose hash is `key` from the network, and returns it. If `again` is set,
-    /// a duplicate stays in the network.
+    /// Removes the in-flight message whose hash is `key` from the network, and returns it. If `keep_copy` is
+    /// set, a duplicate stays in the network.
     fn take_message(&mut self, key: u64, keep_copy: bool) -> Option<Arc<Message>> {
         let at = self.net.iter().position(|in_flight| in_flight.key == key)?;
         if keep_copy {
@@ -293,8 +293,8 @@ impl World {
         Some(self.net.remove(at).message)
     }
 
-    /// Handles the `Ready`s of peer `id` until it has none left or its disk stalls. `fuse`, if given, is the
-    /// point at which the peer crashes while it handles a `Ready`.
+    /// Handles the `Ready`s of peer `id` until it has none left or its disk stalls. `crash_point`, if given,
+    /// is the point at which the peer crashes while it handles a `Ready`.
     fn handle_readys(&mut self, id: u64, crash_point: Option<Fuse>) -> Result<(), Violation> {
         for _ in 0..ROUNDS_MAX {
             let World { nodes, checker, .. } = self;
@@ -324,8 +324,8 @@ impl World {
     }
 
     /// Finishes a `Ready` whose writes peer `id` has issued: syncs the disk, sends the messages, applies the
-    /// committed entries and calls `advance`. `fuse`, if given, is a point at which the peer crashes instead.
-    /// Returns whether it crashed.
+    /// committed entries and calls `advance`. `crash_point`, if given, is a point at which the peer crashes
+    /// instead. Returns whether it crashed.
     fn finish_ready(
         &mut self,
         id: u64,
@@ -411,7 +411,7 @@ impl World {
 
     /// Returns a digest of all state that affects later steps, so that a search can skip states that it has
     /// already visited. It must be called after each step, with the id of the peer that took the step as
-    /// `touched`.
+    /// `changed_node`.
     pub fn digest(&mut self, changed_node: u64) -> u64 {
         if changed_node != NONE {
             let node = &self.nodes[changed_node as usize - 1];

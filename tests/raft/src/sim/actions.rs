@@ -50,7 +50,7 @@ impl World<'_> {
         self.handle_input(i, Input::Tick, LoggedEvent::Tick)
     }
 
-    /// Passes `input` to the running peer `i`, records it as the event `what`, and handles the peer's
+    /// Passes `input` to the running peer `i`, records it as the event `event`, and handles the peer's
     /// `Ready`s.
     fn handle_input(&mut self, i: usize, input: Input<'_>, event: LoggedEvent<'_>) -> Result<(), Stop> {
         self.run_at_peer(i, |world| {
@@ -215,7 +215,7 @@ impl World<'_> {
         }
     }
 
-    /// Ends the fault `what`: restarts a crashed peer, resumes a paused one, or restores cut links.
+    /// Ends the fault `fault_end`: restarts a crashed peer, resumes a paused one, or restores cut links.
     pub fn on_fault_end(&mut self, fault_end: FaultEnd) -> Result<(), Stop> {
         match fault_end {
             FaultEnd::Crash { node, incarnation } if self.nodes[node].incarnation == incarnation => {

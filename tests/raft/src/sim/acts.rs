@@ -229,7 +229,7 @@ impl World<'_> {
 
     /// Moves the simulation run on to its next check after the faults have ended.
     ///
-    /// `calm` selects one of three checks: that reads are confirmed, that an idle group sends few messages,
+    /// `check` selects one of three checks: that reads are confirmed, that an idle group sends few messages,
     /// or that a leader transfer succeeds. `None` selects the run's final check, which crashes the leader.
     pub fn begin_next_check(&mut self, check: Option<FaultFreeCheck>) -> Result<(), Stop> {
         if let Some(check) = check {

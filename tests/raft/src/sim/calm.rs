@@ -56,7 +56,7 @@ impl World<'_> {
         self.begin_next_check(Some(FaultFreeCheck::Quiet { until, sent: self.net.sent_count }))
     }
 
-    /// Evaluates the check that is currently running on the fault-free group, which is passed as `calm`. If
+    /// Evaluates the check that is currently running on the fault-free group, which is passed as `check`. If
     /// the check has passed, the next one starts. If it has missed its deadline, the run fails.
     ///
     /// There are three such checks: reads are confirmed, idle traffic is measured, and a leader

@@ -324,7 +324,7 @@ impl World<'_> {
         }
     }
 
-    /// Schedules an event that tells the sender of the message `in_flight` its outcome, `what`. Does nothing
+    /// Schedules an event that tells the sender of the message `in_flight` its outcome, `report`. Does nothing
     /// in tests that drive `Raft` directly, because only `RawNode` has methods to receive such a report.
     pub fn schedule_report(&mut self, in_flight: &InFlight, report: Report) {
         if self.test.face == CoreApi::Bare {

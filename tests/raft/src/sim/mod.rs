@@ -248,7 +248,7 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Runs the closure `act`, which makes calls to peer `i`. If `act` stops early because the peer has
+    /// Runs the closure `action`, which makes calls to peer `i`. If `action` stops early because the peer has
     /// reached an injected crash point, this crashes the peer.
     fn run_at_peer(
         &mut self,

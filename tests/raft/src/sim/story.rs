@@ -69,13 +69,13 @@ impl World<'_> {
         self.recorder.as_ref().and_then(|_| self.nodes[i].status())
     }
 
-    /// Adds the event `what` at peer `i` to the event log, if the run is being recorded. Pass `usize::MAX` as
+    /// Adds the event `logged` at peer `i` to the event log, if the run is being recorded. Pass `usize::MAX` as
     /// `i` for an event that belongs to no peer, such as the end of all faults.
     pub fn log_event(&mut self, i: usize, logged: LoggedEvent<'_>) {
         self.log_input(i, logged, None);
     }
 
-    /// Adds `what`, an input to peer `i`, to the event log if the run is being recorded. `before` is the
+    /// Adds `logged`, an input to peer `i`, to the event log if the run is being recorded. `before` is the
     /// peer's status before the input, so that the log can show what changed.
     pub fn log_input(&mut self, i: usize, logged: LoggedEvent<'_>, before: Option<Status>) {
         let Some(mut recorder) = self.recorder.take() else { return };

@@ -258,8 +258,8 @@ fn draw_stale_read_scenarios(
     operations.sort_by_key(|timed| timed.at_us);
 }
 
-/// Adds a client operation, built by `make`, about every `gap_ms` milliseconds for as long as the run injects
-/// faults.
+/// Adds a client operation, built by `draw_operation`, about every `gap_ms` milliseconds for as long as the
+/// run injects faults.
 fn draw_stream(
     operations: &mut Vec<Timed<Operation>>,
     knobs: &Knobs,

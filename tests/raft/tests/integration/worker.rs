@@ -92,7 +92,7 @@ fn worker_reports_a_passing_unit_test() {
 }
 
 /// Runs a graded test twice, each time in a new child process, as the grader does to verify a result. The
-/// first process records the values that the code under test returns. `spoil` may then tamper with that
+/// first process records the values that the code under test returns. `tamper` may then tamper with that
 /// recording. The second process uses the recording in place of the code. Returns the result messages of both
 /// processes.
 fn run_and_verify(run: &Run, tamper: impl FnOnce(&mut Vec<u8>)) -> (Vec<Record>, Vec<Record>) {

@@ -69,7 +69,7 @@ async fn backup_of_a_full_disk_reads_past_abandoned_locks_even_after_a_resume() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_fails_if_an_omitted_transaction_commits_into_its_snapshot() {
+async fn a_resumed_backup_fails_if_a_skipped_lock_has_committed() {
     let mut source = Cluster::start(1, "").await;
     let value = Bytes::from("new");
     // The backup reads "a" first, and then waits for the rate limit.

@@ -26,7 +26,7 @@ pub struct Cluster {
     /// The scheduler's placement options. By default, it moves no regions.
     pub placement: scheduler::placement::Options,
     /// The cluster's stores. An entry is `None` while its store is stopped. Methods take an index into this
-    /// list as their parameter `place`.
+    /// list as their parameter `index`.
     pub stores: Vec<Option<Running>>,
 }
 

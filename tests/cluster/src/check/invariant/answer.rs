@@ -339,8 +339,8 @@ fn check_snapshot_term(
 }
 
 /// The range of log indexes that a correct read may reflect. The read must return the data as it was at some
-/// index in this range. `fresh` is the lowest index that is not stale, and `applied` is the highest allowed
-/// index.
+/// index in this range. `min_index` is the lowest index that is not stale, and `applied_index` the highest
+/// allowed.
 struct ReadWindow {
     store: StoreId,
     description: String,
@@ -348,7 +348,7 @@ struct ReadWindow {
     /// Whether the store may have served the read under a lease.
     is_leased: bool,
     /// Text for the failure report about a stale read. It explains why the read had to reflect the log at
-    /// least up to `fresh`, the lowest allowed index.
+    /// least up to `min_index`.
     stale_reason: String,
     applied_index: Index,
 }

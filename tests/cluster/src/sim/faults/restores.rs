@@ -77,7 +77,7 @@ impl World<'_> {
         }
     }
 
-    /// Crashes a store briefly, and runs `act` on its disks while it is down.
+    /// Crashes a store briefly, and runs `action` on its disks while it is down.
     fn with_stopped_store(&mut self, node: u64, action: impl FnOnce(&mut Restores, usize, &mut Disks)) {
         let Some(i) = (node as usize).checked_sub(1).filter(|i| *i < self.stores.len()) else { return };
         self.crash_store(i, false, 20);

@@ -85,8 +85,8 @@ impl World<'_> {
     }
 }
 
-/// Describes what the message filter of the peer `own`, which knows `region`, must do with `message`. Returns
-/// `None` if the recipient is right and the sender's membership raises no question.
+/// Describes what the message filter of the peer `local_peer_id`, which knows `region`, must do with
+/// `message`. Returns `None` if the recipient is right and the sender's membership raises no question.
 fn describe_filter(message: &RaftMessage, local_peer_id: u64, region: &Region) -> Option<String> {
     let [from, to] = [message.from_peer, message.to_peer].map(|peer| peer.unwrap_or_default().id);
     if to != local_peer_id {

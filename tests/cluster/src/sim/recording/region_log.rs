@@ -25,8 +25,8 @@ pub struct Failure<'a> {
     pub concerns_clients: bool,
 }
 
-/// Returns the lines of the event log. `past` holds the positions of the events that led to the failure, and
-/// `admin` those of the admin events, each with its regions.
+/// Returns the lines of the event log. `earlier_events` holds the positions of the events that led to the
+/// failure, and `admin` those of the admin events, each with its regions.
 pub fn select(
     events: &[Event],
     earlier_events: &[usize],
@@ -86,7 +86,7 @@ pub fn select(
     lines
 }
 
-/// Formats the last `most` of the events at the positions `selected`, below the heading `title`.
+/// Formats the last `lines_max` of the events at the positions `selected`, below the heading `title`.
 fn format_section(events: &[Event], title: &str, selected: &[usize], lines_max: usize) -> Vec<String> {
     let omitted = selected.len().saturating_sub(lines_max);
     let heading = match omitted {

@@ -66,8 +66,8 @@ impl Mentioned<'_> {
     }
 }
 
-/// Returns the lines of the event log for the violation that `seen` describes. `steps` lists the events to
-/// choose from. `primaries` maps the start timestamp of every transaction to its primary key.
+/// Returns the lines of the event log for the violation that `violation_text` describes. `steps` lists the
+/// events to choose from. `primaries` maps the start timestamp of every transaction to its primary key.
 pub fn select(
     events: &[Event],
     steps: &BTreeMap<usize, Step>,
@@ -165,8 +165,8 @@ fn describe<'a>(
 mod tests {
     use super::*;
 
-    /// Returns the event log for `seen`. Each request is given as its transaction, its key, and the key's
-    /// records before and after it. Its position in `requests` is its log index.
+    /// Returns the event log for `violation_text`. Each request is given as its transaction, its key, and the
+    /// key's records before and after it. Its position in `requests` is its log index.
     fn log(violation_text: &str, requests: &[(&str, &str, &str, &str)]) -> Vec<String> {
         let (mut events, mut steps, mut primaries) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         for (at, &(transaction, key, before, after)) in requests.iter().enumerate() {

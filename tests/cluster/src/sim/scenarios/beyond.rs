@@ -94,12 +94,12 @@ fn draw_slow_span(knobs: &Knobs, rng: &mut Rng) -> Timed<Fault> {
     Timed { at_us: rng.range(300, knobs.chaos_ms) * 1_000, what: Fault::Store(fault) }
 }
 
-/// Schedules the fault `what` for `at_ms` milliseconds into the run.
+/// Schedules the fault `fault` for `at_ms` milliseconds into the run.
 pub fn add_fault_at(at_ms: u64, fault: Fault) -> Timed<Fault> {
     Timed { at_us: at_ms * 1_000, what: fault }
 }
 
-/// Adds the liveness requirement `what` to `plan`, to be checked `at_ms` milliseconds into the run.
+/// Adds the liveness requirement `demand` to `plan`, to be checked `at_ms` milliseconds into the run.
 pub fn add_liveness_demand(plan: &mut Plan, at_ms: u64, demand: Demand) {
     plan.knobs.store.beyond.demands.push(Timed { at_us: at_ms * 1_000, what: demand });
 }

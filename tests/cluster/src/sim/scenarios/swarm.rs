@@ -203,7 +203,7 @@ struct RequestMix {
     deletes: u64,
     swaps: u64,
     scans: u64,
-    /// One in `odd` requests is deliberately misaddressed, for example with a stale epoch or to the wrong
+    /// One in this many requests is deliberately misaddressed, for example with a stale epoch or to the wrong
     /// store.
     misaddress_one_in: u64,
 }

@@ -166,9 +166,9 @@ impl Clients {
         self.attempts[attempt].store
     }
 
-    /// Describes what the client at index `at` is waiting for. Returns the client's id, its current request,
-    /// and the index of the store that it believes to be the leader. Returns `None` if the client has no
-    /// request in progress.
+    /// Describes what the client at index `client_index` is waiting for. Returns the client's id, its current
+    /// request, and the index of the store that it believes to be the leader. Returns `None` if the client
+    /// has no request in progress.
     pub fn describe_pending_request(&self, client_index: usize) -> Option<(u64, &Call, usize)> {
         let client = &self.all[client_index];
         client
@@ -185,7 +185,7 @@ impl Clients {
 }
 
 impl World<'_> {
-    /// Starts the next request of the client at position `at`, or retries its current one.
+    /// Starts the next request of the client at position `client_index`, or retries its current one.
     pub fn on_client_ready(&mut self, client_index: usize) -> Result<(), Wrong> {
         let client = &mut self.clients.all[client_index];
         if client.current_request.is_none() {
@@ -201,7 +201,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Appends `request` to the planned requests of the client at position `at`.
+    /// Appends `request` to the planned requests of the client at position `client_index`.
     pub fn add_request(&mut self, client_index: usize, request: Request) {
         let client = &mut self.clients.all[client_index];
         let request = ClientRequest { client: client_index as u64 + 1, request, oddity: Oddity::None };
@@ -437,8 +437,9 @@ impl World<'_> {
         Err(Violation { rule: &laws::REFUSES, node, seen }.into())
     }
 
-    /// Completes the current request of the client at index `at` with the successful response `answer`. If
-    /// the request is a scan that extends into the next region, the client goes on to scan that region.
+    /// Completes the current request of the client at index `client_index` with the successful response
+    /// `answer`. If the request is a scan that extends into the next region, the client goes on to scan that
+    /// region.
     fn complete_request(&mut self, client_index: usize, answer: Answer) {
         let client = &self.clients.all[client_index];
         let remaining = client

@@ -34,7 +34,7 @@ pub struct SafePoint {
 }
 
 /// Acts as the client that drives garbage collection. It resolves the locks of transactions that started more
-/// than `act.ttl_ms` milliseconds ago. Then it advances the GC safe point to a timestamp before which all
+/// than `txn_plan.ttl_ms` milliseconds ago. Then it advances the GC safe point to a timestamp before which all
 /// transactions have ended.
 pub async fn run(mut link: SimLink, txn_plan: TxnAct) {
     let Ok(now) = link.timestamp().await else { return };

@@ -35,8 +35,8 @@ pub fn unique_value(client: u64, number: u64, bytes: u64) -> Bytes {
 }
 
 /// Converts a generated `request`, which names its keys by number, into a call with real keys and values.
-/// `value` is the value to write. `seen` maps each key number to the last value that the client saw, which a
-/// compare-and-swap uses as its expected value.
+/// `value` is the value to write. `last_seen_values` maps each key number to the last value that the client
+/// saw, which a compare-and-swap uses as its expected value.
 pub fn build_call(request: &Request, last_seen_values: &BTreeMap<u64, Option<Bytes>>, value: Bytes) -> Call {
     match *request {
         Request::Get { key } => Call::Get { key: data_key(key) },

@@ -43,7 +43,7 @@ impl World<'_> {
         })
     }
 
-    /// Sends the region change `act`, such as a split or a membership change, to the region's leader, if the
+    /// Sends the region change `action`, such as a split or a membership change, to the region's leader, if the
     /// scheduler knows one. The leader may reject it, because the scheduler's information can be stale.
     pub fn change_region(&mut self, action: RegionAct) -> Result<(), Wrong> {
         // A shrunk plan may name a store that it no longer has. A voter there could never respond.

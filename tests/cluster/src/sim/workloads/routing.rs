@@ -34,7 +34,7 @@ pub struct Routing {
 }
 
 impl Routing {
-    /// Returns an empty region cache and the retry policy for the client at index `at`.
+    /// Returns an empty region cache and the retry policy for the client at index `client_index`.
     pub fn new(plan: &Plan, client_index: u64) -> Routing {
         let uses_real_policy = plan.test.starts_with("soak::shipped_");
         let cache =

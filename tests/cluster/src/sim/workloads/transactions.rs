@@ -74,8 +74,8 @@ pub struct TxnRecord {
 /// crash at any point.
 pub type SharedTxnRecord = Arc<Mutex<TxnRecord>>;
 
-/// Runs one simulated transaction with the real client code. `act` describes what the transaction does, and
-/// `link` is its connection to the simulated cluster. Its reads, writes and outcome are recorded in
+/// Runs one simulated transaction with the real client code. `txn_plan` describes what the transaction does,
+/// and `link` is its connection to the simulated cluster. Its reads, writes and outcome are recorded in
 /// `record`, so that they can be checked later.
 pub async fn run(mut link: SimLink, txn_plan: TxnAct, record: SharedTxnRecord) {
     link.lock().skew_percent = txn_plan.skew_percent;
@@ -174,9 +174,9 @@ async fn read_keys(
     Ok(())
 }
 
-/// Takes a pessimistic lock on each key in `act.locks`, and returns the value read from each key. Half of the
-/// clients lock their keys in reverse order, to provoke deadlocks. The simulation has no deadlock detector,
-/// so a deadlock ends when one of its locks expires.
+/// Takes a pessimistic lock on each key in `txn_plan.locks`, and returns the value read from each key. Half
+/// of the clients lock their keys in reverse order, to provoke deadlocks. The simulation has no deadlock
+/// detector, so a deadlock ends when one of its locks expires.
 async fn lock_keys(
     txn: &mut Transaction<'_, SimLink>,
     txn_plan: TxnAct,

@@ -152,8 +152,8 @@ impl World<'_> {
         self.queue.push(self.now + after_us, Event::TxnClient { txn_client, what: event });
     }
 
-    /// Handles the event `what`, such as a response or a timeout, for one simulated transaction client. `at`
-    /// is the client's index in the list of transaction clients.
+    /// Handles the event `event`, such as a response or a timeout, for one simulated transaction client.
+    /// `client_index` is the client's index in the list of transaction clients.
     pub fn on_txn_client_event(&mut self, client_index: usize, event: TxnClientEvent) -> Result<(), Wrong> {
         match event {
             TxnClientEvent::Next => self.begin_transaction(client_index),
@@ -179,8 +179,8 @@ impl World<'_> {
         }
     }
 
-    /// Delivers a store's response to the transaction client with index `at`. `slot` is the request's index
-    /// in the table of requests in flight.
+    /// Delivers a store's response to the transaction client with index `client_index`. `slot` is the
+    /// request's index in the table of requests in flight.
     fn on_response(&mut self, client_index: usize, slot: usize) -> Result<(), Wrong> {
         let TxnMessage { request_seq, round_index, route, response, .. } =
             self.txn_clients.in_flight.take(slot);
@@ -206,8 +206,8 @@ impl World<'_> {
         self.resume_transaction(client_index, request_seq, results)
     }
 
-    /// Tells the transaction client with index `at` that one of its requests has failed. `request_seq` is the
-    /// sequence number of that request.
+    /// Tells the transaction client with index `client_index` that one of its requests has failed.
+    /// `request_seq` is the sequence number of that request.
     fn fail_request(&mut self, client_index: usize, request_seq: u64, failure: Failure) -> Result<(), Wrong> {
         self.resume_transaction(client_index, request_seq, LinkResponse::Failed(failure.into()))
     }
@@ -239,8 +239,8 @@ impl World<'_> {
         self.poll_transaction(client_index)
     }
 
-    /// Resumes the transaction client at position `at` with the response `response`, unless it no longer
-    /// waits for request number `request_seq`.
+    /// Resumes the transaction client at position `client_index` with the response `response`, unless it no
+    /// longer waits for request number `request_seq`.
     fn resume_transaction(
         &mut self,
         client_index: usize,
@@ -290,9 +290,9 @@ impl World<'_> {
         }
     }
 
-    /// Starts to serve `request`, a request from the transaction client with index `at`. For example, the
-    /// client may want to get a timestamp, send an RPC, or sleep before a retry. Returns the response if it
-    /// is available at once, and `None` if a later event will deliver it.
+    /// Starts to serve `request`, a request from the transaction client with index `client_index`. For
+    /// example, the client may want to get a timestamp, send an RPC, or sleep before a retry. Returns the
+    /// response if it is available at once, and `None` if a later event will deliver it.
     fn start_link_request(&mut self, client_index: usize, request: LinkRequest) -> Option<LinkResponse> {
         let request_seq = self.txn_clients.all[client_index].request_seq;
         if let LinkRequest::Backoff(attempts) = request {
@@ -330,9 +330,9 @@ impl World<'_> {
         None
     }
 
-    /// Sends the RPC that `handler` executes from the client at index `at` to the region that holds `key`. If
-    /// the client has not cached that region, it first asks the scheduler. `request_seq` is the client's
-    /// sequence number for the request.
+    /// Sends the RPC that `handler` executes from the client at index `client_index` to the region that holds
+    /// `key`. If the client has not cached that region, it first asks the scheduler. `request_seq` is the
+    /// client's sequence number for the request.
     fn send_txn_rpc(&mut self, client_index: usize, request_seq: u64, key: Bytes, handler: RpcHandler) {
         let delay_us = 1 + self.txn_client_random_below(client_index, DELAY_US_MAX);
         let txn_client = &mut self.txn_clients.all[client_index];
@@ -348,7 +348,8 @@ impl World<'_> {
         self.send_on_route(client_index, None, route, handler, delay_us);
     }
 
-    /// Sends `rpcs` at once from the client at index `at`. Returns their results if none could be sent.
+    /// Sends `rpcs` at once from the client at index `client_index`. Returns their results if none could be
+    /// sent.
     fn send_round(&mut self, client_index: usize, rpcs: Vec<RoundRpc>) -> Option<LinkResponse> {
         for (round_index, RoundRpc { key, handler, recorded_request }) in rpcs.into_iter().enumerate() {
             let delay_us = 1 + self.txn_client_random_below(client_index, DELAY_US_MAX);
@@ -366,7 +367,8 @@ impl World<'_> {
         txn_client.round_results.iter().all(Result::is_ok).then(|| txn_client.end_round())
     }
 
-    /// Puts an RPC of the client at index `at` on the network. It arrives after `delay_us` microseconds.
+    /// Puts an RPC of the client at index `client_index` on the network. It arrives after `delay_us`
+    /// microseconds.
     fn send_on_route(
         &mut self,
         client_index: usize,
@@ -398,15 +400,15 @@ impl World<'_> {
         self.schedule_txn_event(client_index, delay_us, TxnClientEvent::Arrive { slot });
     }
 
-    /// Delivers the scheduler's timestamp `ts` to the transaction client with index `at`. `request_seq` is
-    /// the sequence number of the request in which the client asked for it.
+    /// Delivers the scheduler's timestamp `ts` to the transaction client with index `client_index`.
+    /// `request_seq` is the sequence number of the request in which the client asked for it.
     pub fn on_timestamp(&mut self, client_index: usize, request_seq: u64, ts: u64) -> Result<(), Wrong> {
         self.resume_transaction(client_index, request_seq, LinkResponse::Timestamp(ts))
     }
 
     /// Delivers `info`, the scheduler's response to a region lookup, to the transaction client with index
-    /// `at`. The client caches the region, and resumes the request that needed the lookup. `request_seq` is
-    /// the sequence number of that request.
+    /// `client_index`. The client caches the region, and resumes the request that needed the lookup.
+    /// `request_seq` is the sequence number of that request.
     pub fn on_txn_region_located(
         &mut self,
         client_index: usize,
@@ -477,7 +479,7 @@ impl World<'_> {
         self.schedule_txn_event(client_index, stall_us + delay_us, TxnClientEvent::Answer { slot });
     }
 
-    /// Returns a random number less than `below`, from the random stream that belongs to this transaction
+    /// Returns a random number less than `bound`, from the random stream that belongs to this transaction
     /// client.
     pub fn txn_client_random_below(&mut self, client_index: usize, bound: u64) -> u64 {
         let txn_client = &mut self.txn_clients.all[client_index];

@@ -49,11 +49,11 @@ impl Machine {
         Ok(Machine { raft, kv, io_hooks, process })
     }
 
-    /// Runs `act` on this simulated store, and returns its result.
+    /// Runs `action` on this simulated store, and returns its result.
     ///
     /// During grading, the result is recorded, along with the store's disk writes, messages and other output.
     /// The grader then repeats the run in a second process that lacks the student's code, and uses the
-    /// recording in place of `act`.
+    /// recording in place of `action`.
     pub fn call<T: Evidence>(&mut self, action: impl FnOnce(&mut StoreProcess) -> T) -> T {
         let Machine { raft, kv, io_hooks, process } = self;
         let action = || action(process.as_mut().expect("the verifier must not run the code under test"));

@@ -41,13 +41,13 @@ pub struct Net {
     /// Messages sent so far.
     pub sent_count: u64,
     /// The total size of the messages in flight from each store, in bytes, by store index. The sizes stay at
-    /// 0 unless byte counting is switched on with the flag `weighs`.
+    /// 0 unless byte counting is switched on with the flag `tracks_bytes`.
     bytes_in_flight: Vec<u64>,
     tracks_bytes: bool,
 }
 
 impl Net {
-    /// Returns a network with the given link conditions. `weighs` enables counting the bytes in flight.
+    /// Returns a network with the given link conditions. `tracks_bytes` enables counting the bytes in flight.
     pub fn new(noise: Noise, conditions: LinkConditions, tracks_bytes: bool) -> Net {
         let links = Links::new(noise, conditions);
         Net {

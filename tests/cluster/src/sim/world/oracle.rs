@@ -20,7 +20,7 @@ pub struct SimOracle {
 }
 
 impl SimOracle {
-    /// Creates the timestamp oracle of one store. It sends its requests through `seam`, that store's
+    /// Creates the timestamp oracle of one store. It sends its requests through `io_hooks`, that store's
     /// connection to the simulation.
     pub fn new(io_hooks: IoHooks) -> SimOracle {
         SimOracle { io_hooks, request_count: AtomicU64::new(0), callbacks: Mutex::default() }

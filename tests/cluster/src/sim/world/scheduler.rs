@@ -50,10 +50,10 @@ impl Scheduler {
         }
     }
 
-    /// Runs `act` on the scheduler's logic, which includes student code, and returns the result.
+    /// Runs `action` on the scheduler's logic, which includes student code, and returns the result.
     ///
     /// During grading, the result is also recorded. The grader then repeats the run in a second process that
-    /// lacks the student's code. There, this method skips `act` and returns the recorded result.
+    /// lacks the student's code. There, this method skips `action` and returns the recorded result.
     pub fn call<T: Evidence>(&mut self, action: impl FnOnce(&mut Core) -> T) -> T {
         self.core.call_mut(action)
     }

@@ -179,7 +179,7 @@ impl Shared {
         }
     }
 
-    /// Resets the fault injection state of `store` when it starts. `life` is its new incarnation (start
+    /// Resets the fault injection state of `store` when it starts. `incarnation` is its new incarnation (start
     /// count).
     pub fn begin_incarnation(&mut self, store: usize, incarnation: u64) {
         let StoreFaults { sync_count: syncs, free_disk_bytes: free_bytes, .. } = self.stores[store];
@@ -205,8 +205,8 @@ impl Shared {
             || faults.has_crashed_mid_call
     }
 
-    /// Returns whether the I/O of incarnation `life` of `store` still takes effect: the store is running, and
-    /// has not crashed or restarted since.
+    /// Returns whether the I/O of this `incarnation` of `store` still takes effect: the store is
+    /// running, and has not crashed or restarted since.
     fn is_live_incarnation(&self, store: usize, incarnation: u64) -> bool {
         let faults = &self.stores[store];
         faults.incarnation == incarnation && faults.is_up && !faults.has_crashed_mid_call
@@ -255,8 +255,8 @@ impl Shared {
 
     /// Subtracts `bytes()` from the free disk space of `store`, or returns `false` if too little is free.
     ///
-    /// `life` is how often the store had been started when the calling code began to run. If the store has
-    /// crashed since then, this function does nothing and returns `true`.
+    /// `incarnation` is how often the store had been started when the calling code began to run. If the store
+    /// has crashed since then, this function does nothing and returns `true`.
     fn reserve_disk_space(&mut self, store: usize, incarnation: u64, bytes: impl FnOnce() -> u64) -> bool {
         if !self.is_live_incarnation(store, incarnation) {
             return true;
@@ -298,8 +298,8 @@ impl Shared {
 
 impl IoHooks {
     /// Creates the object that intercepts the disk and network operations of the store with index `store`.
-    /// `life` is how often that store has been started. The object ignores all operations once the store has
-    /// crashed or stopped.
+    /// `incarnation` is how often that store has been started. The object ignores all operations once the
+    /// store has crashed or stopped.
     pub fn new(shared: Arc<Mutex<Shared>>, store: usize, incarnation: u64) -> IoHooks {
         IoHooks { shared, store, incarnation }
     }

@@ -157,8 +157,8 @@ impl World<'_> {
         }
     }
 
-    /// Adds a line about the client at index `at` to the event log: the `outcome` of its current request, or
-    /// that it sends the request if `outcome` is `None`.
+    /// Adds a line about the client at index `client_index` to the event log: the `outcome` of its current
+    /// request, or that it sends the request if `outcome` is `None`.
     pub fn log_client_event(&mut self, client_index: usize, outcome: Option<&Outcome>) {
         if self.recorder.is_none() {
             return;
@@ -186,8 +186,8 @@ impl World<'_> {
     }
 
     /// Records an event, if the run is being recorded. `place` is the index of the store and the id of the
-    /// region, or 0 for no region. `weighty` says whether the event may appear in the event log of a failure
-    /// report. Returns the event's position in the recording.
+    /// region, or 0 for no region. `is_important` says whether the event may appear in the event log of a
+    /// failure report. Returns the event's position in the recording.
     pub fn record_event(
         &mut self,
         place: (usize, u64),

@@ -80,7 +80,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Runs `act` on store `i`, and processes its side effects. `call` describes the action for the event
+    /// Runs `action` on store `i`, and processes its side effects. `call` describes the action for the event
     /// log.
     pub fn run_at_store(
         &mut self,
@@ -91,7 +91,7 @@ impl World<'_> {
         self.call_store(i, call, action).map(drop)
     }
 
-    /// Runs `act` on store `i`, processes its side effects, and returns its result. Returns `None` if the
+    /// Runs `action` on store `i`, processes its side effects, and returns its result. Returns `None` if the
     /// store is down or crashes meanwhile.
     pub fn call_store<T: Evidence>(
         &mut self,
@@ -249,8 +249,8 @@ impl World<'_> {
     /// Runs one iteration of a poller, or one task of a background worker, on store `i`. `duty` selects the
     /// poller or worker.
     ///
-    /// `life` is how often the store had been started when this work was scheduled. If the store has crashed
-    /// since, nothing happens.
+    /// `incarnation` is how often the store had been started when this work was scheduled. If the store has
+    /// crashed since, nothing happens.
     pub fn on_work(&mut self, i: usize, incarnation: u64, duty: Duty) -> Result<(), Wrong> {
         if self.stores[i].incarnation != incarnation || !self.stores[i].is_up() {
             return Ok(());
@@ -309,7 +309,7 @@ impl World<'_> {
     /// Finishes `round`, a poller iteration on store `i` that the simulation had paused before its disk
     /// writes.
     ///
-    /// `life` is how often the store had been started when the iteration began. If the store has crashed
+    /// `incarnation` is how often the store had been started when the iteration began. If the store has crashed
     /// since, nothing happens.
     pub fn finish_paused_round(&mut self, i: usize, incarnation: u64, round: OpenRound) -> Result<(), Wrong> {
         if self.stores[i].incarnation != incarnation || !self.stores[i].is_up() {
@@ -414,10 +414,10 @@ impl World<'_> {
         );
     }
 
-    /// Tells store `i` what happened to a message that it sent to `peer` of `region`. For example, `what` may
+    /// Tells store `i` what happened to a message that it sent to `peer` of `region`. For example, `report` may
     /// say that the peer was unreachable.
     ///
-    /// `life` is how often the store had been started when it sent the message. If the store has crashed
+    /// `incarnation` is how often the store had been started when it sent the message. If the store has crashed
     /// since, nothing happens.
     pub fn on_transport_report(
         &mut self,
@@ -437,7 +437,7 @@ impl World<'_> {
         })
     }
 
-    /// Crashes store `i`, with a power loss if `power` is set, and schedules its restart `down_ms`
+    /// Crashes store `i`, with a power loss if `loses_power` is set, and schedules its restart `down_ms`
     /// milliseconds later.
     pub fn crash_store(&mut self, i: usize, loses_power: bool, down_ms: u64) {
         let Some(machine) = self.stores[i].machine.take() else { return };

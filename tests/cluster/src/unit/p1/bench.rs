@@ -264,11 +264,11 @@ impl Default for Bench {
 }
 
 /// Calls a callback-based function, checks that it invokes the callback exactly once, and returns the result.
-pub fn once<T: Evidence + Send + 'static>(ask: impl FnOnce(Box<dyn FnOnce(T) + Send>)) -> Check<T> {
+pub fn once<T: Evidence + Send + 'static>(start: impl FnOnce(Box<dyn FnOnce(T) + Send>)) -> Check<T> {
     let results = Arc::new(Mutex::new(Vec::new()));
     let collected = results.clone();
     let mut results: Vec<T> = call(|| {
-        ask(Box::new(move |result| lock(&collected).push(result)));
+        start(Box::new(move |result| lock(&collected).push(result)));
         std::mem::take(&mut *lock(&results))
     });
     ensure!(

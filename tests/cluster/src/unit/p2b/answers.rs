@@ -133,12 +133,12 @@ pub fn answers_match_their_entries() -> Check {
     for batch_size in [14, 3, 1] {
         let mut fsm = Applying::of(bounded_region())?;
         let cases = cases();
-        let asks: Vec<Ask> =
+        let replies: Vec<Ask> =
             (6..).zip(&cases).map(|(index, case)| fsm.add_pending_command(index, case.term)).collect();
         let entries: Vec<Entry> = (6..).zip(&cases).map(|(index, case)| entry_of(index, case)).collect();
         entries.chunks(batch_size).for_each(|batch| fsm.apply_entries(CURRENT_TERM, batch));
-        for ((index, case), ask) in (6..).zip(&cases).zip(&asks) {
-            check_response(index, case, ask)?;
+        for ((index, case), reply) in (6..).zip(&cases).zip(&replies) {
+            check_response(index, case, reply)?;
         }
         let (image, last) = (fsm.data(), 5 + cases.len() as u64);
         let (found, applied) = (data(&image, Cf::Default), apply_state(&image).applied_index);
@@ -209,16 +209,16 @@ pub(super) fn any_entry_reveals_stale_commands() -> Check {
     ];
     for (name, replacement) in replacements {
         let mut fsm = Applying::of(bounded_region())?;
-        let ask = fsm.add_pending_command(6, 6);
+        let reply = fsm.add_pending_command(6, 6);
         fsm.apply_entries(CURRENT_TERM, &[replacement]);
         ensure!(
             OVERWRITTEN,
-            is_retried(&ask),
+            is_retried(&reply),
             "{name} has replaced entry 6@6, whose client got {}",
-            ask.describe()
+            reply.describe()
         );
         let reported =
-            ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
+            reply.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
         advise!(
             TERM,
             reported == CURRENT_TERM,
@@ -239,10 +239,12 @@ const REJECTION_IS_ISOLATED: Promise = Promise::new(
     "one client's mistake would lose other clients' acknowledged writes",
 );
 
-fn check_response(index: u64, case: &Case, ask: &Ask) -> Check {
+fn check_response(index: u64, case: &Case, reply: &Ask) -> Check {
     let entry_id = format!("{index}@{}", case.term);
-    let Some(Answer::Said(result, _)) = ask.answer() else {
-        return Err(CORRECT_RESULT.broken(format!("the command of entry {entry_id} got {}", ask.describe())));
+    let Some(Answer::Said(result, _)) = reply.answer() else {
+        return Err(
+            CORRECT_RESULT.broken(format!("the command of entry {entry_id} got {}", reply.describe()))
+        );
     };
     let response = &result.response;
     let reported_term = response.header.as_ref().map_or(0, |header| header.current_term);
@@ -255,17 +257,17 @@ fn check_response(index: u64, case: &Case, ask: &Ask) -> Check {
     if matches!(case.outcome, Outcome::OtherEpoch | Outcome::Outside) {
         ensure!(
             REJECTED,
-            is_retried(ask),
+            is_retried(reply),
             "entry {entry_id} should be rejected; the client got {}",
-            ask.describe()
+            reply.describe()
         );
         return Ok(());
     }
     ensure!(
         CORRECT_RESULT,
-        ask.succeeded(),
+        reply.succeeded(),
         "entry {entry_id} should succeed; the client got {}",
-        ask.describe()
+        reply.describe()
     );
     let expected_kinds: Vec<CmdType> = case.requests.iter().map(Request::cmd_type).collect();
     // `all_requests_are_carried_out` checks the responses to writes.

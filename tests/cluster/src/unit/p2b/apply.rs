@@ -266,23 +266,23 @@ pub fn overwritten_commands_are_stale() -> Check {
     for new_entries in 1..=4 {
         let mut store = Setup::new(3).start_as_leader()?;
         let (term, base) = (store.term(), store.last_index());
-        let asks = [1, 2, 3].map(|n| store.submit(command(&[put("mine", &n.to_string())])));
+        let replies = [1, 2, 3].map(|n| store.submit(command(&[put("mine", &n.to_string())])));
         store.run_until_idle()?;
         let new: Vec<Entry> =
             (0..new_entries).map(|n| put_entry(base + 1 + n, term + 1, "theirs", &n.to_string())).collect();
         store.deliver_append(term + 1, (base, term), &new, base + new_entries);
         store.run_until_idle()?;
-        for (n, ask) in (1..=3).zip(&asks) {
+        for (n, reply) in (1..=3).zip(&replies) {
             // `pending_commands_by_the_table` checks that a command fails before its own index is applied.
             ensure!(
                 OVERWRITTEN,
-                is_retried(ask) || (n > new_entries && ask.answer().is_none()),
+                is_retried(reply) || (n > new_entries && reply.answer().is_none()),
                 "commands 1 to 3 of term {term} were overwritten by {} of term {}, which {} applied; command \
                  {n} should fail with StaleCommand, but got {}",
                 ids(&new),
                 term + 1,
                 if new_entries == 1 { "is" } else { "are" },
-                ask.describe()
+                reply.describe()
             );
         }
         let last = (new_entries - 1).to_string();
@@ -307,7 +307,7 @@ const SURVIVES_LEADER_CHANGE: Promise = Promise::new(
 pub fn command_survives_its_leader() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let (term, base) = (store.term(), store.last_index());
-    let ask = store.submit(command(&[put("a", "1")]));
+    let reply = store.submit(command(&[put("a", "1")]));
     let overwritten = store.submit(command(&[put("a", "2")]));
     store.run_until_idle()?;
     let new = [Entry { index: base + 2, term: term + 1, ..Entry::default() }];
@@ -315,9 +315,9 @@ pub fn command_survives_its_leader() -> Check {
     store.run_until_idle()?;
     ensure!(
         SURVIVES_LEADER_CHANGE,
-        ask.succeeded(),
+        reply.succeeded(),
         "the first command's entry was committed by the next leader; the client got {}",
-        ask.describe()
+        reply.describe()
     );
     ensure!(
         OVERWRITTEN,
@@ -428,11 +428,11 @@ const RESPONDS_AFTER_WRITE: Promise = Promise::new(
 /// Tests that a command's changes are already in kvdb at the moment when its response is sent.
 pub fn answers_come_after_the_write() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
-    let asks = [1, 2, 3].map(|n| (n, store.submit(command(&[put(&format!("k{n}"), "v")]))));
+    let replies = [1, 2, 3].map(|n| (n, store.submit(command(&[put(&format!("k{n}"), "v")]))));
     store.replicate()?;
-    for (n, ask) in asks {
-        let Some(Answer::Said(_, image)) = ask.answer() else {
-            return Err(RESPONDS_AFTER_WRITE.broken(format!("the put of k{n} got {}", ask.describe())));
+    for (n, reply) in replies {
+        let Some(Answer::Said(_, image)) = reply.answer() else {
+            return Err(RESPONDS_AFTER_WRITE.broken(format!("the put of k{n} got {}", reply.describe())));
         };
         let is_written = data(&image, Cf::Default).contains_key(&format!("k{n}"));
         ensure!(
@@ -544,7 +544,7 @@ pub fn epoch_is_checked_again() -> Check {
                 and 0, that of c has another conf_ver, and that of d the current epoch";
     let region = Region { end_key: text("m"), ..region(3) };
     let (mut leader, mut follower) = (Applying::of(region.clone())?, Applying::of(region)?);
-    let asks: Vec<Ask> = log.iter().map(|entry| leader.add_pending_command(entry.index, 6)).collect();
+    let replies: Vec<Ask> = log.iter().map(|entry| leader.add_pending_command(entry.index, 6)).collect();
     leader.apply_entries(6, &log);
     follower.apply_entries(6, &log);
     let [found, replica] = [&leader, &follower].map(|fsm| data(&fsm.data(), Cf::Default));
@@ -558,12 +558,12 @@ pub fn epoch_is_checked_again() -> Check {
         found == replica,
         "{scenario}; the data is {found:?} with waiting clients, but {replica:?} without"
     );
-    for ((key, ..), ask) in puts.iter().zip(&asks) {
+    for ((key, ..), reply) in puts.iter().zip(&replies) {
         ensure!(
             EPOCH_RECHECKED,
-            if found.contains_key(*key) { ask.succeeded() } else { is_retried(ask) },
+            if found.contains_key(*key) { reply.succeeded() } else { is_retried(reply) },
             "{scenario}; the data is {found:?}, but the put of {key} got {}",
-            ask.describe()
+            reply.describe()
         );
     }
     advise!(

@@ -133,9 +133,9 @@ const LEASE_READS: Promise = Promise::new(
 /// Sends a read to the store's local reader, which serves it on the calling thread if the leader holds a
 /// lease. The store's pollers are not run, so a read that needs them stays pending.
 fn try_local_read(store: &Store, request: Request) -> Ask {
-    let ask = Ask::default();
+    let reply = Ask::default();
     let command = Command::parse(command(&[request])).expect("tests send only well-formed commands");
-    let callback = ask.callback(store.disks.clone());
+    let callback = reply.callback(store.disks.clone());
     store.call(|store| {
         store.local_reader().send_command(RaftCommand {
             command,
@@ -143,7 +143,7 @@ fn try_local_read(store: &Store, request: Request) -> Ask {
             callback: callback.into_inner(),
         })
     });
-    ask
+    reply
 }
 
 fn leader_with_leases() -> Check<Store> {

@@ -15,26 +15,26 @@ pub(super) const ERROR_KIND: Convention = Convention::new(
     "the client would retry in the same way, but its error message would name another cause",
 );
 
-/// Returns whether `ask` has failed with an error after which a client retries a read or a write.
-pub(in crate::unit) fn is_retried(ask: &Ask) -> bool {
-    ask.error().is_some_and(|error| !matches!(Failure::of_region_error(error, 1), Failure::Rejected(_)))
+/// Returns whether `reply` has failed with an error after which a client retries a read or a write.
+pub(in crate::unit) fn is_retried(reply: &Ask) -> bool {
+    reply.error().is_some_and(|error| !matches!(Failure::of_region_error(error, 1), Failure::Rejected(_)))
 }
 
 /// Submits a command, and runs the store without responses from other peers. Returns the command's handle,
 /// and whether the command was appended to the log.
 pub(in crate::unit) fn submit(store: &mut Store, request: RaftCmdRequest) -> Check<(Ask, bool)> {
-    let (last, ask) = (store.last_index(), store.submit(request));
+    let (last, reply) = (store.last_index(), store.submit(request));
     store.run_until_idle()?;
-    Ok((ask, store.last_index() > last))
+    Ok((reply, store.last_index() > last))
 }
 
 /// Works like [`submit`], but also commits and applies the command's entry, if it gets one.
 pub(in crate::unit) fn submit_and_commit(store: &mut Store, request: RaftCmdRequest) -> Check<(Ask, bool)> {
-    let (ask, is_proposed) = submit(store, request)?;
+    let (reply, is_proposed) = submit(store, request)?;
     if is_proposed {
         store.replicate()?;
     }
-    Ok((ask, is_proposed))
+    Ok((reply, is_proposed))
 }
 
 /// Submits a command, and checks that the store rejects it immediately, without appending it to the Raft log.
@@ -43,13 +43,13 @@ pub(in crate::unit) fn check_rejected_at_once(
     promise: &Promise,
     request: RaftCmdRequest,
 ) -> Check<Ask> {
-    let (ask, is_proposed) = submit(store, request)?;
+    let (reply, is_proposed) = submit(store, request)?;
     ensure!(promise, !is_proposed, "the command should be rejected without being proposed, but the log grew");
     ensure!(
         promise,
-        ask.error().is_some(),
+        reply.error().is_some(),
         "the command should be rejected immediately; the client got {}",
-        ask.describe()
+        reply.describe()
     );
-    Ok(ask)
+    Ok(reply)
 }

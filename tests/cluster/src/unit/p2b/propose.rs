@@ -28,26 +28,26 @@ pub fn follower_names_the_leader() -> Check {
         setup.config.raft_entry_bytes_max = 100;
         setup
     };
-    let leader_hint = |ask: &Ask| ask.error()?.not_leader?.leader.map(|peer| (peer.id, peer.store_id));
+    let leader_hint = |reply: &Ask| reply.error()?.not_leader?.leader.map(|peer| (peer.id, peer.store_id));
     let mut follower = setup().follower()?;
-    let ask = check_rejected_at_once(&mut follower, &NOT_LEADER, command(&[put("a", "1")]))?;
+    let reply = check_rejected_at_once(&mut follower, &NOT_LEADER, command(&[put("a", "1")]))?;
     ensure!(
         NOT_LEADER,
-        leader_hint(&ask) == Some((TWO, 2)),
+        leader_hint(&reply) == Some((TWO, 2)),
         "peer {TWO} on store 2 is the leader; the client got {}, which names {:?}",
-        ask.describe(),
-        leader_hint(&ask)
+        reply.describe(),
+        leader_hint(&reply)
     );
     advise_not_leader(&mut follower, "a follower")?;
 
     let mut store = setup().start()?;
-    let ask = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[get("a")]))?;
+    let reply = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[get("a")]))?;
     ensure!(
         NOT_LEADER,
-        is_retried(&ask) && leader_hint(&ask).is_none_or(|(id, _)| id == 0),
+        is_retried(&reply) && leader_hint(&reply).is_none_or(|(id, _)| id == 0),
         "there is no leader yet; the client got {}, which names {:?}",
-        ask.describe(),
-        leader_hint(&ask)
+        reply.describe(),
+        leader_hint(&reply)
     );
     store.run_ticks(20)?;
     advise_not_leader(&mut store, "a peer that campaigns")
@@ -55,12 +55,12 @@ pub fn follower_names_the_leader() -> Check {
 
 /// Checks that `NotLeader` takes precedence over the command's size. `role` describes the store's peer.
 fn advise_not_leader(store: &mut Store, role: &str) -> Check {
-    let ask = check_rejected_at_once(store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
+    let reply = check_rejected_at_once(store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
     advise!(
         ERROR_KIND,
-        ask.error().is_some_and(|error| error.not_leader.is_some()),
+        reply.error().is_some_and(|error| error.not_leader.is_some()),
         "{role} received a put that is too long, and responded with {} instead of NotLeader",
-        ask.describe()
+        reply.describe()
     );
     Ok(())
 }
@@ -93,12 +93,12 @@ pub fn old_term_is_stale() -> Check {
     {
         let mut request = command(&[request]);
         request.header.get_or_insert_default().term = header_term;
-        let (ask, is_proposed) = submit_and_commit(&mut store, request)?;
+        let (reply, is_proposed) = submit_and_commit(&mut store, request)?;
         let seen = format!(
             "the leader is in term {term}, and the command's header has term {header_term}; the client got {}",
-            ask.describe()
+            reply.describe()
         );
-        ensure!(CURRENT_TERM, ask.succeeded() || (!is_valid && is_retried(&ask)), "{seen}");
+        ensure!(CURRENT_TERM, reply.succeeded() || (!is_valid && is_retried(&reply)), "{seen}");
         advise!(STALE_TERM, is_valid || !is_proposed, "{seen}");
     }
     Ok(())
@@ -128,23 +128,23 @@ pub fn impossible_keys_are_refused() -> Check {
         let mut store = setup.start_as_leader()?;
         let scenario = format!("the region covers b..m, and the command has the key {key}");
         for requests in [vec![put(key, "1")], vec![put("c", "1"), put(key, "1")]] {
-            let (ask, is_proposed) = submit_and_commit(&mut store, command(&requests))?;
+            let (reply, is_proposed) = submit_and_commit(&mut store, command(&requests))?;
             let found = data(&store.data(), Cf::Default);
             ensure!(
                 KEY_OUTSIDE_REGION,
-                is_retried(&ask) && found.is_empty(),
+                is_retried(&reply) && found.is_empty(),
                 "{scenario}; the client got {}, and the data is {found:?}",
-                ask.describe()
+                reply.describe()
             );
             advise!(REJECTS_KEY, !is_proposed, "{scenario}, but it was appended to the log");
         }
         // The get is not committed, because executing it belongs to a later task.
-        let (ask, is_proposed) = submit(&mut store, command(&[get(key)]))?;
+        let (reply, is_proposed) = submit(&mut store, command(&[get(key)]))?;
         ensure!(
             KEY_OUTSIDE_REGION,
-            is_proposed || is_retried(&ask),
+            is_proposed || is_retried(&reply),
             "{scenario}; the client got {}",
-            ask.describe()
+            reply.describe()
         );
         advise!(REJECTS_KEY, !is_proposed, "{scenario}, but the get was appended to the log");
     }
@@ -173,22 +173,22 @@ pub fn too_large_is_refused() -> Check {
         let request = command(&[put("a", &value)]);
         let bytes = request.encoded_len();
         if fits {
-            let ask = store.submit(request);
+            let reply = store.submit(request);
             store.replicate()?;
             ensure!(
                 TOO_LARGE,
-                ask.succeeded(),
+                reply.succeeded(),
                 "the command has {bytes} bytes, and the limit is {limit}; the client got {}",
-                ask.describe()
+                reply.describe()
             );
         } else {
-            let ask = check_rejected_at_once(&mut store, &TOO_LARGE, request)?;
-            let fields = ask.error().and_then(|error| error.raft_entry_too_large);
+            let reply = check_rejected_at_once(&mut store, &TOO_LARGE, request)?;
+            let fields = reply.error().and_then(|error| error.raft_entry_too_large);
             let seen = format!(
                 "the command has {bytes} bytes, and the limit is {limit}; the client got {}, with {fields:?}",
-                ask.describe()
+                reply.describe()
             );
-            ensure!(TOO_LARGE, !is_retried(&ask), "{seen}");
+            ensure!(TOO_LARGE, !is_retried(&reply), "{seen}");
             let fields = fields.map(|fields| (fields.region_id, fields.entry_size));
             advise!(ERROR_KIND, fields == Some((REGION, bytes as u64)), "{seen}");
         }
@@ -245,15 +245,15 @@ pub fn each_command_waits_for_its_entry() -> Check {
     let mut setup = Setup::new(3);
     setup.config.messages_per_round = 1_000;
     let mut store = setup.start_as_leader()?;
-    let ask = store.submit(command(&[put("a", "0")]));
+    let reply = store.submit(command(&[put("a", "0")]));
     store.replicate()?;
     ensure!(
         WAITS_FOR_ITS_ENTRY,
-        ask.succeeded(),
+        reply.succeeded(),
         "a put was replicated to all peers; the client got {}",
-        ask.describe()
+        reply.describe()
     );
-    let asks: Vec<Ask> = (1..=4)
+    let replies: Vec<Ask> = (1..=4)
         .map(|n| {
             let value = n.to_string();
             let requests = if n % 2 == 0 { vec![get("a")] } else { vec![put("a", &value); n] };
@@ -261,14 +261,14 @@ pub fn each_command_waits_for_its_entry() -> Check {
         })
         .collect();
     store.replicate()?;
-    for (n, ask) in (1..=4).zip(asks) {
-        let responses = ask.response().unwrap_or_default().responses;
+    for (n, reply) in (1..=4).zip(replies) {
+        let responses = reply.response().unwrap_or_default().responses;
         let values = Vec::from_iter(responses.into_iter().filter_map(|item| Some(item.get?.value)));
         ensure!(
             WAITS_FOR_ITS_ENTRY,
-            ask.succeeded(),
+            reply.succeeded(),
             "four commands were proposed together; the client of command {n} got {}",
-            ask.describe()
+            reply.describe()
         );
         let gets = usize::from(n % 2 == 0);
         ensure!(
@@ -279,7 +279,7 @@ pub fn each_command_waits_for_its_entry() -> Check {
     }
     let puts: Vec<Ask> = (0..500).map(|_| store.submit(command(&[put("a", "1")]))).collect();
     store.replicate()?;
-    let failed = puts.iter().find(|ask| !ask.succeeded()).map(Ask::describe);
+    let failed = puts.iter().find(|reply| !reply.succeeded()).map(Ask::describe);
     ensure!(
         WAITS_FOR_ITS_ENTRY,
         failed.is_none(),
@@ -303,13 +303,13 @@ pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
     let write = store.submit(command(&[put("a", "1")]));
     let read = store.submit(command(&[get("a")]));
     store.run_until_idle()?;
-    for (name, ask) in [("put", &write), ("get", &read)] {
-        let is_pending = ask.answer().is_none();
+    for (name, reply) in [("put", &write), ("get", &read)] {
+        let is_pending = reply.answer().is_none();
         ensure!(
             WAITS_FOR_MAJORITY,
             is_pending,
             "no follower has responded to the leader; the client's {name} got {}",
-            ask.describe()
+            reply.describe()
         );
     }
     store.replicate()?;

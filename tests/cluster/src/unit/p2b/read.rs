@@ -10,8 +10,8 @@ use crate::unit::fixture::words::{INIT, command, get, get_cf, put, put_cf, put_e
 use crate::unit::{Check, Promise, ensure};
 
 /// Returns the values that a command's gets found.
-fn get_results(ask: &Ask) -> Vec<String> {
-    let responses = ask.response().map_or_else(Vec::new, |response| response.responses);
+fn get_results(reply: &Ask) -> Vec<String> {
+    let responses = reply.response().map_or_else(Vec::new, |response| response.responses);
     let value = |item: &proto::raft_cmdpb::Response| {
         item.get
             .as_ref()
@@ -20,12 +20,12 @@ fn get_results(ask: &Ask) -> Vec<String> {
     responses.iter().map(value).collect()
 }
 
-fn expect_snapshot(ask: &Ask, promise: &Promise) -> Check<RegionSnapshot> {
-    match ask.answer() {
+fn expect_snapshot(reply: &Ask, promise: &Promise) -> Check<RegionSnapshot> {
+    match reply.answer() {
         Some(Answer::Said(result, _)) if result.snapshot.is_some() => {
             result.snapshot.ok_or_else(|| promise.broken("no snapshot".to_owned()))
         }
-        _ => Err(promise.broken(format!("a Snap request got {}, without a snapshot", ask.describe()))),
+        _ => Err(promise.broken(format!("a Snap request got {}, without a snapshot", reply.describe()))),
     }
 }
 
@@ -112,14 +112,14 @@ pub fn get_reads_its_family() -> Check {
         get_cf("write", "w"),
         get_cf("default", "w"),
     ];
-    let ask = store.submit(command(&gets));
+    let reply = store.submit(command(&gets));
     store.run_until_idle()?;
-    let seen = get_results(&ask);
+    let seen = get_results(&reply);
     ensure!(
         READS_NAMED_CF,
         seen == ["d", "l", "", "w", ""],
         "gets of default/k, lock/k, write/k, write/w and default/w return {seen:?}; the client got {}",
-        ask.describe()
+        reply.describe()
     );
     Ok(())
 }
@@ -141,12 +141,12 @@ const SNAPSHOT_READ: Promise = Promise::new(
 pub fn snap_stands_still() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
     store.submit(command(&[put("a", "1")]));
-    let ask = store.submit(command(&[snap()]));
+    let reply = store.submit(command(&[snap()]));
     store.run_until_idle()?;
     let read_index = store.last_index();
     store.submit(command(&[put("a", "2"), put("b", "2")]));
     store.run_until_idle()?;
-    let view = expect_snapshot(&ask, &SNAPSHOT_READ)?;
+    let view = expect_snapshot(&reply, &SNAPSHOT_READ)?;
     let seen = (value_in_snapshot(&view, "a"), value_in_snapshot(&view, "b"));
     ensure!(
         SNAPSHOT_READ,

@@ -416,13 +416,13 @@ const POLLED_AGAIN: Promise = Promise::new(
 pub fn lone_peer_goes_on_by_itself() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
     for n in 1..=3 {
-        let ask = store.submit(command(&[put("a", &n.to_string())]));
+        let reply = store.submit(command(&[put("a", &n.to_string())]));
         store.run_until_idle()?;
         ensure!(
             POLLED_AGAIN,
-            ask.succeeded(),
+            reply.succeeded(),
             "a leader that is the only peer received a put, and no tick passed; the client got {}",
-            ask.describe()
+            reply.describe()
         );
     }
     Ok(())

@@ -147,13 +147,13 @@ pub fn other_epoch_is_refused() -> Check {
     for conf_ver in [0, 9] {
         let mut request = command(&[put("a", "1")]);
         request.header.get_or_insert_default().region_epoch.get_or_insert_default().conf_ver = conf_ver;
-        let ask = store.submit(request);
+        let reply = store.submit(request);
         store.replicate()?;
         ensure!(
             IGNORES_CONF_VER,
-            ask.succeeded(),
+            reply.succeeded(),
             "a put with conf_ver {conf_ver} should succeed; the client got {}",
-            ask.describe()
+            reply.describe()
         );
     }
     Ok(())
@@ -170,12 +170,12 @@ pub fn every_fault_is_refused() -> Check {
             for second in &COMMAND_FAULTS[n..] {
                 let mut faults = vec![*first, *second];
                 faults.dedup();
-                let (ask, _) = submit(&mut leader, invalid_command(&faults, (valid, outside)))?;
-                advise_error(&ask, &faults, key);
+                let (reply, _) = submit(&mut leader, invalid_command(&faults, (valid, outside)))?;
+                advise_error(&reply, &faults, key);
                 faults.push(Fault::NoLeader);
-                let ask =
+                let reply =
                     check_rejection(&mut follower, NOT_LEADER, invalid_command(&faults, (valid, outside)))?;
-                advise_error(&ask, &faults, key);
+                advise_error(&reply, &faults, key);
             }
         }
         check_rejection(&mut follower, NOT_LEADER, command(std::slice::from_ref(valid)))?;
@@ -202,15 +202,15 @@ fn check_single_faults() -> Check {
         for version in [0, 2] {
             let mut request = command(std::slice::from_ref(valid));
             request.header.get_or_insert_default().region_epoch.get_or_insert_default().version = version;
-            let ask = check_rejection(&mut leader, REJECTS_EPOCH, request)?;
+            let reply = check_rejection(&mut leader, REJECTS_EPOCH, request)?;
             let regions =
-                ask.error().and_then(|error| error.epoch_not_match).unwrap_or_default().current_regions;
+                reply.error().and_then(|error| error.epoch_not_match).unwrap_or_default().current_regions;
             ensure!(
                 REJECTS_EPOCH,
                 regions == [bounded_region_setup().region],
                 "the region has version 1, and the command {version}; the client got {}, with the regions \
                  {regions:?}",
-                ask.describe()
+                reply.describe()
             );
         }
     }
@@ -220,26 +220,26 @@ fn check_single_faults() -> Check {
 fn check_rejection(store: &mut Store, promise: Scoped, request: RaftCmdRequest) -> Check<Ask> {
     story::forget();
     story::note(format!("store 1 holds peer {ME} of {}", describe_region(&bounded_region_setup().region)));
-    let (ask, is_proposed) = submit(store, request)?;
+    let (reply, is_proposed) = submit(store, request)?;
     ensure!(promise, !is_proposed, "the command should be rejected without being proposed, but the log grew");
     ensure!(
         promise,
-        is_retried(&ask),
+        is_retried(&reply),
         "the client should get an error and retry, but got {}",
-        ask.describe()
+        reply.describe()
     );
-    Ok(ask)
+    Ok(reply)
 }
 
-/// Compares the error of `ask`, if it has one, with that of the first of its `faults`.
-fn advise_error(ask: &Ask, faults: &[Fault], key: &str) {
-    let Some((error, first)) = ask.error().zip(faults.iter().min()) else { return };
+/// Compares the error of `reply`, if it has one, with that of the first of its `faults`.
+fn advise_error(reply: &Ask, faults: &[Fault], key: &str) {
+    let Some((error, first)) = reply.error().zip(faults.iter().min()) else { return };
     let expected = expected_error(*first, &bounded_region_setup().region, key);
     advise!(
         ERROR_KIND,
         errorpb::Error { message: String::new(), ..error } == expected,
         "the command's defects are {faults:?}; the client got {}",
-        ask.describe()
+        reply.describe()
     );
 }
 
@@ -252,17 +252,17 @@ const DROPPED_PROPOSAL: Promise = Promise::new(
     "the command's callback would wait for an entry that was never proposed, and the client would time out",
 );
 
-/// Checks that the command `ask` was not silently dropped: either the log has grown beyond the index
+/// Checks that the command `reply` was not silently dropped: either the log has grown beyond the index
 /// `last_before`, or the client got an error. Returns whether the client got an error. `when` starts the
 /// failure message.
-fn check_not_dropped(store: &Store, last_before: u64, ask: &Ask, when: &str) -> Check<bool> {
+fn check_not_dropped(store: &Store, last_before: u64, reply: &Ask, when: &str) -> Check<bool> {
     let proposed = store.last_index() > last_before;
-    let is_rejected = is_retried(ask);
+    let is_rejected = is_retried(reply);
     ensure!(
         DROPPED_PROPOSAL,
         proposed || is_rejected,
         "{when}; the log has not grown, and the client got {}",
-        ask.describe()
+        reply.describe()
     );
     Ok(is_rejected)
 }
@@ -312,15 +312,15 @@ fn check_rejected_during_transfer() -> Check {
     story::note(format!("a leader transfer to {TWO} is in progress"));
     for key in ["a", "b"] {
         let last = store.last_index();
-        let ask = store.submit(command(&[put(key, "1")]));
+        let reply = store.submit(command(&[put(key, "1")]));
         store.run_until_idle()?;
-        if check_not_dropped(&store, last, &ask, "a command arrives during a leader transfer")? {
+        if check_not_dropped(&store, last, &reply, "a command arrives during a leader transfer")? {
             advise!(
                 ERROR_KIND,
-                ask.error().and_then(|error| error.not_leader)
+                reply.error().and_then(|error| error.not_leader)
                     == Some(errorpb::NotLeader { region_id: REGION, leader: None }),
                 "during a leader transfer, the client got {} instead of NotLeader without a leader",
-                ask.describe()
+                reply.describe()
             );
         }
     }
@@ -354,21 +354,21 @@ pub fn refused_commands_leave_the_others_alone() -> Check {
     store.replicate()?;
     let scenario = "valid and invalid commands were sent together";
     // Other tests check that each invalid command is rejected.
-    for (n, ask) in invalid.iter().enumerate() {
+    for (n, reply) in invalid.iter().enumerate() {
         ensure!(
             REJECTION_IS_ISOLATED,
-            ask.response().is_some(),
+            reply.response().is_some(),
             "{scenario}; invalid command {n} got {}",
-            ask.describe()
+            reply.describe()
         );
     }
     let found = data(&store.data(), Cf::Default);
-    for (n, ask) in valid.iter().enumerate() {
+    for (n, reply) in valid.iter().enumerate() {
         ensure!(
             REJECTION_IS_ISOLATED,
-            ask.succeeded(),
+            reply.succeeded(),
             "{scenario}; valid command {n} got {}",
-            ask.describe()
+            reply.describe()
         );
         ensure!(
             REJECTION_IS_ISOLATED,

@@ -28,13 +28,13 @@ pub fn store_goes_on_after_a_restart() -> Check {
     for round in 1..=3 {
         for n in 1..=3 {
             let (key, value) = (format!("k{n}"), format!("{round}.{n}"));
-            let ask = store.submit(command(&[put(&key, &value), delete_cf("", "gone"), put("gone", "1")]));
+            let reply = store.submit(command(&[put(&key, &value), delete_cf("", "gone"), put("gone", "1")]));
             store.run_until_idle()?;
             ensure!(
                 RESUMES_SERVING,
-                ask.succeeded(),
+                reply.succeeded(),
                 "in run {round} of the store, a put got {}",
-                ask.describe()
+                reply.describe()
             );
             expected.insert(key, value);
             expected.insert("gone".to_owned(), "1".to_owned());
@@ -62,12 +62,12 @@ const WRITES_SURVIVE: Promise = Promise::new(
 
 /// Sends four commands to a single-peer leader, running the store after each.
 fn submit_four_commands(store: &mut Store) -> Check<Vec<Ask>> {
-    let mut asks = Vec::new();
+    let mut replies = Vec::new();
     for n in 1..=4 {
-        asks.push(store.submit(command(&[put("k", &n.to_string()), put(&format!("k{n}"), "v")])));
+        replies.push(store.submit(command(&[put("k", &n.to_string()), put(&format!("k{n}"), "v")])));
         store.run_until_idle()?;
     }
-    Ok(asks)
+    Ok(replies)
 }
 
 /// Tests that acknowledged writes survive a power loss. The test sends four write commands, and cuts the
@@ -83,9 +83,9 @@ pub fn acknowledged_writes_survive_power_cuts() -> Check {
         store.disks.power.forget();
         store.disks.power.cut_after(cut);
         story::note(format!("power fails after {cut} writes and syncs"));
-        let asks = submit_four_commands(&mut store)?;
+        let replies = submit_four_commands(&mut store)?;
         // Responses sent after the power loss never reach a client, so they do not count.
-        let acknowledged = count_responses_before_crash(&asks);
+        let acknowledged = count_responses_before_crash(&replies);
         for raft in Tail::ALL {
             for kv in Tail::ALL {
                 let mut restarted = store.copy_after_power_loss(raft, kv)?;
@@ -106,8 +106,8 @@ pub fn acknowledged_writes_survive_power_cuts() -> Check {
     Ok(())
 }
 
-fn count_responses_before_crash(asks: &[Ask]) -> usize {
-    asks.iter().filter(|ask| ask.succeeded() && !ask.was_late()).count()
+fn count_responses_before_crash(replies: &[Ask]) -> usize {
+    replies.iter().filter(|reply| reply.succeeded() && !reply.was_late()).count()
 }
 
 /// > If the applied index is behind the commit index, Raft returns the entries in between, and they are
@@ -158,10 +158,10 @@ pub fn failing_disk_silences_the_store() -> Check {
             let mut store = Setup::new(1).start_as_leader()?;
             store.disks.power.fail_after(db, after);
             story::note(format!("{db:?}'s disk fails after {after} more writes and syncs"));
-            let mut asks = Vec::new();
+            let mut replies = Vec::new();
             for n in 1..=6 {
-                asks.push(store.submit(command(&[put("k", &n.to_string())])));
-                asks.push(store.submit(command(&[get("k")])));
+                replies.push(store.submit(command(&[put("k", &n.to_string())])));
+                replies.push(store.submit(command(&[get("k")])));
                 store.run_until_idle()?;
             }
             ensure!(
@@ -170,7 +170,7 @@ pub fn failing_disk_silences_the_store() -> Check {
                 "6 puts arrived, but the database {db:?} was written fewer than {after} times, so the \
                  injected disk failure never occurred"
             );
-            let late = asks.iter().find(|ask| ask.was_late());
+            let late = replies.iter().find(|reply| reply.was_late());
             if let Some(late) = late {
                 return Err(
                     FAIL_STOP.broken(format!("{db:?}'s disk failed; then a client got {}", late.describe()))

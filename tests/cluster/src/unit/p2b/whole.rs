@@ -252,19 +252,24 @@ pub fn regions_share_a_store() -> Check {
         ];
         valid.push(store.submit(command_to(&neighbour, &[put("x", &value), put(&format!("x{n}"), "v")])));
         store.run_until_idle()?;
-        for (label, ask) in [("m", &invalid[0]), ("beside", &invalid[1])] {
-            let is_rejected = ask.response().is_some() && !ask.succeeded();
+        for (label, reply) in [("m", &invalid[0]), ("beside", &invalid[1])] {
+            let is_rejected = reply.response().is_some() && !reply.succeeded();
             ensure!(
                 REGIONS_ISOLATED,
                 is_rejected,
                 "a command put a key that belongs to the store's other region (case {label}), so it should \
                  be rejected; the client got {}",
-                ask.describe()
+                reply.describe()
             );
         }
     }
-    for ask in &valid {
-        ensure!(REGIONS_ISOLATED, ask.succeeded(), "a put to the key's own region got {}", ask.describe());
+    for reply in &valid {
+        ensure!(
+            REGIONS_ISOLATED,
+            reply.succeeded(),
+            "a put to the key's own region got {}",
+            reply.describe()
+        );
     }
     let expected: BTreeMap<String, String> = (1..=4)
         .flat_map(|n| [(format!("a{n}"), "v".to_owned()), (format!("x{n}"), "v".to_owned())])
@@ -302,13 +307,13 @@ pub fn majority_serves_while_a_follower_is_away() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     for n in 1..=300 {
         let request = if n % 10 == 0 { get("k") } else { put("k", &n.to_string()) };
-        let ask = store.submit(command(&[request]));
+        let reply = store.submit(command(&[request]));
         store.replicate_to(&[TWO])?;
         ensure!(
             MAJORITY_SERVES,
-            ask.succeeded(),
+            reply.succeeded(),
             "two of three peers are healthy, and the third lacks {n} entries; the client got {}",
-            ask.describe()
+            reply.describe()
         );
     }
     Ok(())
@@ -332,19 +337,19 @@ pub fn a_burst_is_applied_at_once() -> Check {
     setup.config.raft_unapplied_bytes_max = 2 << 20;
     let mut store = setup.start_as_leader()?;
     let value = "v".repeat(400 << 10);
-    let asks: Vec<Ask> = (0..12).map(|n| store.submit(command(&[put(&n.to_string(), &value)]))).collect();
+    let replies: Vec<Ask> = (0..12).map(|n| store.submit(command(&[put(&n.to_string(), &value)]))).collect();
     store.run_until_idle()?;
-    for (n, ask) in (1..).zip(&asks) {
+    for (n, reply) in (1..).zip(&replies) {
         ensure!(
             NEEDS_NO_TICK,
-            ask.succeeded(),
+            reply.succeeded(),
             "12 puts of 400 KiB arrived at once, with a limit of 2 MiB of unapplied entries; put {n} got {}",
-            ask.describe()
+            reply.describe()
         );
     }
-    let asks: Vec<Ask> = (0..1_500).map(|n| store.submit(command(&[put(&n.to_string(), "1")]))).collect();
+    let replies: Vec<Ask> = (0..1_500).map(|n| store.submit(command(&[put(&n.to_string(), "1")]))).collect();
     store.run_until_idle()?;
-    let failed = asks.iter().find(|ask| !ask.succeeded());
+    let failed = replies.iter().find(|reply| !reply.succeeded());
     ensure!(
         NEEDS_NO_TICK,
         failed.is_none(),

@@ -23,10 +23,10 @@ const RESPONSE_TYPES: Scoped = Promise::new(
 /// and that each response has the same type as its request. `promise` is the course requirement that the
 /// failure report cites if a check fails.
 fn execute_and_check(store: &mut Store, promise: &Promise, requests: &[Request]) -> Check {
-    let ask = store.submit(command(requests));
+    let reply = store.submit(command(requests));
     store.run_until_idle()?;
-    let Some(response) = ask.response() else {
-        return Err(promise.broken(format!("the client got {}", ask.describe())));
+    let Some(response) = reply.response() else {
+        return Err(promise.broken(format!("the client got {}", reply.describe())));
     };
     ensure!(promise, error_of(&response).is_none(), "the client got {}", describe(&response));
     let expected: Vec<CmdType> = requests.iter().map(Request::cmd_type).collect();
@@ -161,13 +161,13 @@ pub fn delete_range_deletes_the_range() -> Check {
         &[put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1")],
     )?;
     execute_and_check(&mut store, &DELETES_RANGE, &[put_cf("lock", "b", "1")])?;
-    let ask = store.submit(command(&[put("bb", "1")]));
+    let reply = store.submit(command(&[put("bb", "1")]));
     execute_and_check(
         &mut store,
         &DELETES_RANGE,
         &[put("bbb", "1"), delete_range_cf("", "b", "d"), put("cc", "1")],
     )?;
-    ensure!(DELETES_RANGE, ask.succeeded(), "the put of bb got {}", ask.describe());
+    ensure!(DELETES_RANGE, reply.succeeded(), "the put of bb got {}", reply.describe());
     let after = "a, b, bb, bbb, c and d were put, then b..d deleted, then cc put";
     check_data(&store, &DELETES_RANGE, Cf::Default, &[("a", "1"), ("cc", "1"), ("d", "1")], after)?;
     check_data(&store, &DELETES_RANGE, Cf::Lock, &[("b", "1")], "b..d was deleted in default")?;

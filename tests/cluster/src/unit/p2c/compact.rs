@@ -267,13 +267,13 @@ pub fn truncated_index_never_moves_back() -> Check {
         truncated(&state)
     );
     let mut leader = Setup::new(1).start_as_leader()?;
-    let ask = leader.submit(compact_log(leader.last_index() + 10, leader.term()));
+    let reply = leader.submit(compact_log(leader.last_index() + 10, leader.term()));
     leader.run_until_idle()?;
     ensure!(
         ONLY_ADVANCES,
-        ask.error().is_some(),
+        reply.error().is_some(),
         "a CompactLog command for entries that are not applied yet should be rejected, but got {}",
-        ask.describe()
+        reply.describe()
     );
     Ok(())
 }

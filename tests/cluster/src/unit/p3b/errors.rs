@@ -6,9 +6,9 @@ use proto::errorpb;
 
 use crate::unit::fixture::ask::Ask;
 
-/// Returns whether `ask` has failed with an error after which `tinykv-ctl` retries.
-pub(super) fn must_wait(ask: &Ask) -> bool {
-    ask.error().as_ref().is_some_and(is_transient)
+/// Returns whether `reply` has failed with an error after which `tinykv-ctl` retries.
+pub(super) fn must_wait(reply: &Ask) -> bool {
+    reply.error().as_ref().is_some_and(is_transient)
 }
 
 /// Returns whether `error` makes `tinykv-ctl` give up, and leaves the store running.

@@ -123,15 +123,15 @@ pub(super) fn check_invalid_changes_on_a_store() -> Check {
             let (step, is_redundant) = (Step::Change(kind, peer), is_redundant(&region, kind, peer));
             let mut leader = Mode::Leader.setup(&region).start_as_leader()?;
             story::note(format!("the store leads {}, and is asked for {step}", describe_region(&region)));
-            let (ask, is_proposed) = submit_and_commit(&mut leader, change_peer(kind, peer))?;
+            let (reply, is_proposed) = submit_and_commit(&mut leader, change_peer(kind, peer))?;
             let members = leader.status().map(|status| status.region.peers.clone()).unwrap_or_default();
             ensure!(
                 NO_EFFECT,
-                (ask.error().is_some() || (is_redundant && ask.succeeded()))
+                (reply.error().is_some() || (is_redundant && reply.succeeded()))
                     && members.len() == region.peers.len()
                     && members.iter().all(|peer| region.peers.contains(peer)),
                 "{step} is invalid; the client got {}, and the members are {members:?}",
-                ask.describe()
+                reply.describe()
             );
             advise!(CHECKED_EARLY, !is_proposed, "{step} is invalid, but was appended to the log");
             if !is_redundant {
@@ -197,14 +197,18 @@ fn check_transfer(replica: &mut Replica, target: Peer, is_transferring: bool) ->
     story::note(format!("{} is asked for a transfer to {}", describe_region(&region), describe_peer(target)));
 
     replica.sent.clear();
-    let ask = replica.store.submit(addressed(transfer_leader(target), &region, 1));
+    let reply = replica.store.submit(addressed(transfer_leader(target), &region, 1));
     replica.exchange()?;
     let voter = region.peers.iter().find(|peer| peer.id == target.id && !peer.is_learner());
     // A voter's id with the wrong store may be either accepted or rejected.
-    let starts = voter.is_some_and(|voter| voter.store_id == target.store_id || ask.succeeded());
-    let seen = format!("the transfer to {} got {}", describe_peer(target), ask.describe());
-    ensure!(TRANSFERS_TO_VOTER, if starts { ask.succeeded() } else { ask.response().is_some() }, "{seen}");
-    advise!(REJECTS_NON_VOTER, starts || !ask.succeeded(), "{seen}");
+    let starts = voter.is_some_and(|voter| voter.store_id == target.store_id || reply.succeeded());
+    let seen = format!("the transfer to {} got {}", describe_peer(target), reply.describe());
+    ensure!(
+        TRANSFERS_TO_VOTER,
+        if starts { reply.succeeded() } else { reply.response().is_some() },
+        "{seen}"
+    );
+    advise!(REJECTS_NON_VOTER, starts || !reply.succeeded(), "{seen}");
     let expected = BTreeSet::from_iter(Some(target.id).filter(|id| starts && *id != ME));
     let recipients = replica.recipients(&[MsgTimeoutNow]);
     // Raft may ignore a request while an earlier transfer is in progress.

@@ -55,7 +55,7 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
     ] {
         let mut store = Setup::new(3).start_as_leader()?;
         let request = change_peer(kind, peer);
-        let ask = store.submit(request.clone());
+        let reply = store.submit(request.clone());
         store.run_until_idle()?;
         let log = log(&store.disks.raft.image());
         let Some(last) = log.last() else {
@@ -84,12 +84,12 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
             embedded == Ok(request),
             "the context of the ConfChange is {embedded:?}, not the command"
         );
-        let premature = ask.answer();
+        let premature = reply.answer();
         ensure!(
             ONE_RESPONSE,
             premature.is_none(),
             "no follower has the entry yet, but the client got {}",
-            ask.describe()
+            reply.describe()
         );
     }
     check_proposal_after_pending_entry(&ONE_RESPONSE, &change_peer(AddNode, PEER_104))
@@ -179,23 +179,23 @@ fn removal_needs_caught_up_quorum() -> Check {
     );
     store.deliver(msg::append_ok(THREE, ME, store.term(), INIT));
     store.run_until_idle()?;
-    let ask = store.submit(removal);
+    let reply = store.submit(removal);
     store.replicate()?;
     ensure!(
         NEEDS_LIVE_QUORUM,
-        ask.succeeded(),
+        reply.succeeded(),
         "removing peer {TWO} should succeed, because peer {THREE} can catch up from the log; the client got \
          {}",
-        ask.describe()
+        reply.describe()
     );
     let mut store = Setup::new(1).start_as_leader()?;
-    let ask = store.submit(change_peer(AddNode, Peer::voter(TWO, 2)));
+    let reply = store.submit(change_peer(AddNode, Peer::voter(TWO, 2)));
     store.run_until_idle()?;
     ensure!(
         NEEDS_LIVE_QUORUM,
-        ask.succeeded(),
+        reply.succeeded(),
         "the only peer {ME} should be able to add peer {TWO}; the client got {}",
-        ask.describe()
+        reply.describe()
     );
     Ok(())
 }
@@ -233,12 +233,18 @@ fn learners_catch_up_before_they_vote() -> Check {
     };
     for (kind, peer) in [(RemoveNode, learner), (AddNode, Peer::voter(105, 5))] {
         let mut store = lagging_setup()?;
-        let ask = store.submit(change_peer(kind, peer));
+        let reply = store.submit(change_peer(kind, peer));
         store.replicate_to(&[TWO, THREE])?;
-        ensure!(NOT_BLOCKED, ask.succeeded(), "{kind:?} of {}; the client got {}", peer.id, ask.describe());
+        ensure!(
+            NOT_BLOCKED,
+            reply.succeeded(),
+            "{kind:?} of {}; the client got {}",
+            peer.id,
+            reply.describe()
+        );
     }
     let mut store = lagging_setup()?;
-    let (ask, is_proposed) = submit(&mut store, change_peer(AddNode, PEER_104))?;
+    let (reply, is_proposed) = submit(&mut store, change_peer(AddNode, PEER_104))?;
     if !advise!(
         PROMOTION_WAITS,
         !is_proposed,
@@ -246,16 +252,16 @@ fn learners_catch_up_before_they_vote() -> Check {
     ) {
         return Ok(());
     }
-    ensure!(NOT_BLOCKED, must_wait(&ask), "the promotion only has to wait, but got {}", ask.describe());
+    ensure!(NOT_BLOCKED, must_wait(&reply), "the promotion only has to wait, but got {}", reply.describe());
     store.deliver(msg::append_ok(PEER_104.id, ME, store.term(), store.last_index()));
     store.run_until_idle()?;
-    let ask = store.submit(change_peer(AddNode, PEER_104));
+    let reply = store.submit(change_peer(AddNode, PEER_104));
     store.replicate()?;
     ensure!(
         NOT_BLOCKED,
-        ask.succeeded(),
+        reply.succeeded(),
         "learner 104 has caught up and should be promoted; the client got {}",
-        ask.describe()
+        reply.describe()
     );
     Ok(())
 }
@@ -279,9 +285,9 @@ const REGION_UPDATED: Promise = Promise::new(
 /// disk after a power loss, in the store's metadata, and in the error for a stale client.
 pub fn everybody_knows_the_new_region() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
-    let ask = store.submit(change_peer(AddNode, PEER_104));
+    let reply = store.submit(change_peer(AddNode, PEER_104));
     store.replicate()?;
-    let admin = ask.response().and_then(|response| response.admin_response);
+    let admin = reply.response().and_then(|response| response.admin_response);
 
     let reported = admin.and_then(|admin| admin.change_peer).and_then(|change| change.region);
     check_has_peer_104("the response holds", reported)?;
@@ -413,8 +419,8 @@ pub fn nobody_is_sent_to_a_removed_peer() -> Check {
     let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(TWO, 2)));
     store.deliver_append(6, (5, 5), &[removal], 6);
     store.run_until_idle()?;
-    let ask = check_rejected_at_once(&mut store, &NO_STALE_REDIRECT, command(&[put("a", "1")]))?;
-    let leader = ask.error().and_then(|error| error.not_leader).and_then(|hint| hint.leader);
+    let reply = check_rejected_at_once(&mut store, &NO_STALE_REDIRECT, command(&[put("a", "1")]))?;
+    let leader = reply.error().and_then(|error| error.not_leader).and_then(|hint| hint.leader);
     ensure!(
         NO_STALE_REDIRECT,
         leader.is_none_or(|leader| leader.id != TWO),

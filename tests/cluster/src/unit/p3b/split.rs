@@ -49,9 +49,9 @@ fn split_halves(right_derive: bool) -> [Region; 2] {
 }
 
 fn submit_and_run(store: &mut Store, region: &Region, request: RaftCmdRequest) -> Check<Ask> {
-    let ask = store.submit(addressed(request, region, 1));
+    let reply = store.submit(addressed(request, region, 1));
     store.run_until_idle()?;
-    Ok(ask)
+    Ok(reply)
 }
 
 /// > After a split, each region serves its own keys, including the data written before the split.
@@ -75,10 +75,10 @@ const LISTS_REGIONS: Promise = Promise::new(
 pub fn both_halves_serve() -> Check {
     for right_derive in [false, true] {
         let mut store = single_peer_store()?;
-        let ask = store.submit(split(&[("m", NEW_REGION)], 1, right_derive));
+        let reply = store.submit(split(&[("m", NEW_REGION)], 1, right_derive));
         store.run_until_idle()?;
         let expected = split_halves(right_derive);
-        let admin = ask.response().and_then(|response| response.admin_response);
+        let admin = reply.response().and_then(|response| response.admin_response);
 
         let reported = admin.and_then(|admin| admin.splits).map(|splits| splits.regions).unwrap_or_default();
         let reported: Vec<String> = reported.iter().map(describe_region).collect();
@@ -87,7 +87,7 @@ pub fn both_halves_serve() -> Check {
             LISTS_REGIONS,
             reported == parts,
             "the response should list the regions {parts:?}; the client got {}: {reported:?}",
-            ask.describe()
+            reply.describe()
         );
         for (half, old, new, other) in [(&expected[0], "a", "b", "q"), (&expected[1], "p", "q", "b")] {
             let on_disk = region_on(&store.data(), half.id);
@@ -182,12 +182,12 @@ pub fn refused_splits_are_answered() -> Check {
         story::note(format!(
             "region {REGION} (keys b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
         ));
-        let (ask, is_proposed) = submit_and_commit(&mut store, split(&[(key, NEW_REGION)], peers, false))?;
+        let (reply, is_proposed) = submit_and_commit(&mut store, split(&[(key, NEW_REGION)], peers, false))?;
         ensure!(
             REJECTS_INVALID,
-            ask.error().is_some(),
+            reply.error().is_some(),
             "the split is invalid, but the client got {}",
-            ask.describe()
+            reply.describe()
         );
         advise!(
             CHECKED_EARLY,
@@ -278,8 +278,8 @@ pub fn old_maps_are_corrected() -> Check {
         let mut store = single_peer_store()?;
         store.submit(split(&[("m", NEW_REGION)], 1, right_derive));
         store.run_until_idle()?;
-        let (ask, is_proposed) = submit_and_commit(&mut store, command(&[put("a", "2")]))?;
-        let reported = ask.error().and_then(|error| error.epoch_not_match).unwrap_or_default();
+        let (reply, is_proposed) = submit_and_commit(&mut store, command(&[put("a", "2")]))?;
+        let reported = reply.error().and_then(|error| error.epoch_not_match).unwrap_or_default();
         if is_proposed || reported.current_regions.is_empty() {
             // `2b::other_epoch_is_refused` fails for that.
             continue;
@@ -460,9 +460,9 @@ fn check_power_loss_at_each_step(cuts: &[(&str, u64)], right_derive: bool) -> Ch
         let failure =
             format!("a split into {parts} regions loses power after {cut} of {calls} writes and syncs");
         story::note(failure.clone());
-        let ask = store.submit(request.clone());
+        let reply = store.submit(request.clone());
         store.run_until_idle()?;
-        let was_acked = ask.succeeded() && !ask.was_late();
+        let was_acked = reply.succeeded() && !reply.was_late();
         for (raft, kv) in Tail::ALL.into_iter().flat_map(|raft| Tail::ALL.map(|kv| (raft, kv))) {
             let when = format!(
                 "power loss after {cut} of {calls} writes and syncs; unsynced writes: raftdb {raft:?}, kvdb \
@@ -505,13 +505,13 @@ fn check_regions_serve(store: &mut Store, when: &str, parts: Option<usize>) -> C
     );
     for region in &regions {
         let key = format!("{}b", String::from_utf8_lossy(&region.start_key));
-        let ask = submit_and_run(store, region, command(&[put(&key, "2")]))?;
+        let reply = submit_and_run(store, region, command(&[put(&key, "2")]))?;
         ensure!(
             SURVIVES_POWER_LOSS,
-            ask.succeeded(),
+            reply.succeeded(),
             "{when}: a put to region {}: {}",
             region.id,
-            ask.describe()
+            reply.describe()
         );
     }
     let stored = data(&store.data(), Cf::Default);

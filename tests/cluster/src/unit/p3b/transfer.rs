@@ -26,7 +26,7 @@ pub fn transfer_is_no_entry() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     store.take_messages();
     let last = store.last_index();
-    let ask = store.submit(transfer_leader(region(3).peers[1]));
+    let reply = store.submit(transfer_leader(region(3).peers[1]));
     store.run_until_idle()?;
     ensure!(
         NO_ENTRY,
@@ -35,7 +35,7 @@ pub fn transfer_is_no_entry() -> Check {
         store.last_index()
     );
 
-    ensure!(NO_ENTRY, ask.succeeded(), "the client got {}", ask.describe());
+    ensure!(NO_ENTRY, reply.succeeded(), "the client got {}", reply.describe());
     let sent = store.take_messages();
     let recipients: Vec<u64> =
         msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().map(|message| message.to).collect();
@@ -53,7 +53,7 @@ fn lagging_peer_can_become_leader() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     store.submit(command(&[put("a", "1")]));
     store.run_until_idle()?;
-    let ask = store.submit(transfer_leader(region(3).peers[1]));
+    let reply = store.submit(transfer_leader(region(3).peers[1]));
     let mut got_timeout_now = false;
     for _ in 0..5 {
         store.run_until_idle()?;
@@ -68,7 +68,7 @@ fn lagging_peer_can_become_leader() -> Check {
         got_timeout_now,
         "the transfer to {TWO} was requested while an entry was in flight; the target has now caught up, \
          but got no MsgTimeoutNow; the client got {}",
-        ask.describe()
+        reply.describe()
     );
     Ok(())
 }

@@ -93,13 +93,13 @@ pub fn leaders_can_be_removed() -> Check {
 /// Checks that the leader of two voters can remove the other one.
 fn leader_of_two_removes_its_follower() -> Check {
     let mut store = Setup::new(2).start_as_leader()?;
-    let ask = store.submit(change_peer(RemoveNode, Peer::voter(TWO, 2)));
+    let reply = store.submit(change_peer(RemoveNode, Peer::voter(TWO, 2)));
     store.replicate()?;
     ensure!(
         MEMBERS_REMOVABLE,
-        ask.succeeded(),
+        reply.succeeded(),
         "the leader of two voters may remove the other one; the client got {}",
-        ask.describe()
+        reply.describe()
     );
     Ok(())
 }

@@ -59,7 +59,7 @@ impl<'a> Transition<'a> {
         self.message().map_or(0, |message| message.term)
     }
 
-    /// Builds a failure message from the description `what`, the input that the peer was handling, and the
+    /// Builds a failure message from the description `problem`, the input that the peer was handling, and the
     /// peer's status before and after that input.
     pub fn describe_failure(&self, problem: &str) -> String {
         let call = match self.input {

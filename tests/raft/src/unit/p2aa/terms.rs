@@ -184,7 +184,7 @@ const CURRENT_TERM: Promise = Promise::new(
     "the old leader would not learn that it is deposed, and might count the response in its own term",
 );
 
-/// Returns what peer 1 sends when it receives `message` in term 3, as the leader if `leads` is set.
+/// Returns what peer 1 sends when it receives `message` in term 3, as the leader if `is_leader` is set.
 fn responses_in_term_3(setup: Setup, is_leader: bool, message: Message) -> Check<Vec<Message>> {
     let mut peer = setup.hard(2, NONE, 0).start()?;
     if is_leader {

@@ -33,7 +33,7 @@ struct LeaderAndFollower {
 
 impl LeaderAndFollower {
     /// Returns a leader and its follower with many unacknowledged appends in flight. Brings the follower up
-    /// to date, and then makes `PROPOSALS` proposals, `together` per message. A failure is reported as a
+    /// to date, and then makes `PROPOSALS` proposals, `batch_size` per message. A failure is reported as a
     /// violation of the requirement `promise`.
     fn with_appends_in_flight(promise: Promise, batch_size: usize) -> Check<LeaderAndFollower> {
         let mut leader = Setup::bare(1, 3).start()?;
@@ -81,7 +81,7 @@ impl LeaderAndFollower {
     }
 
     /// Checks that the follower has the leader's whole log, and was sent at most `COPIES_MAX` times as many
-    /// entries as were proposed. A failure is reported as a violation of the requirement `promise`. `when`
+    /// entries as were proposed. A failure is reported as a violation of the requirement `promise`. `context`
     /// describes the test's situation, and begins the failure message.
     fn ensure_few_copies_sent(&self, promise: Promise, context: &str) -> Check {
         let LeaderAndFollower { leader, model, entries_sent: sent, .. } = self;

@@ -8,7 +8,7 @@ use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure, msg, situations, story};
 
 /// Checks that all peers hold the same log and have committed all of it. A failure is reported as a violation
-/// of the requirement `promise`. `when` describes the test's situation, and begins the failure message.
+/// of the requirement `promise`. `context` describes the test's situation, and begins the failure message.
 fn ensure_equal_logs(promise: Promise, net: &Net, context: &str) -> Check {
     let first = net.peers.values().next().map(|peer| peer.disk_entries()).unwrap_or_default();
     for peer in net.peers.values() {

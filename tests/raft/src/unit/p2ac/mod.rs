@@ -11,7 +11,8 @@ use super::{Check, Promise, ensure};
 use raft::Ready;
 
 /// Returns the peer's next `Ready` without persisting or advancing it. If there is none, fails with a
-/// violation of the requirement `promise`. `what` describes the event that should have produced the `Ready`.
+/// violation of the requirement `promise`. `description` describes the event that should have produced the
+/// `Ready`.
 fn expect_ready(promise: Promise, peer: &mut Peer, description: &str) -> Check<Ready> {
     ensure!(promise, peer.core.has_ready(), "{description}, but has_ready() is false");
     Ok(peer.call().ready())

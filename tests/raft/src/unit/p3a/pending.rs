@@ -27,7 +27,7 @@ fn unapplied_changes(peer: &Peer, applied: Index) -> Vec<Index> {
 
 /// Proposes a second membership change to the leader `peer`, and checks that its log gains no such change.
 /// The leader may return an error, or append an entry without effect instead. `applied` is its applied index,
-/// and `when` starts the failure text.
+/// and `context` starts the failure text.
 fn ensure_second_change_rejected(peer: &mut Peer, applied: Index, context: &str) -> Check {
     let before = unapplied_changes(peer, applied).len();
     peer.answer = peer.call().propose_conf_change(&msg::add(7));

@@ -184,7 +184,7 @@ impl Driver {
         std::mem::take(&mut self.sent)
     }
 
-    /// Makes one call, and logs it as "peer 1 `what`". Handles no `Ready`.
+    /// Makes one call, and logs it as "peer 1 `description`". Handles no `Ready`.
     pub fn call(&mut self, description: &str, input: Input<'_>) -> Check<CallResult> {
         story::note_at(ID, 0, format!("peer {ID} {description}"));
         self.call_unlogged(input)

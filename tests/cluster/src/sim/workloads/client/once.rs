@@ -24,7 +24,7 @@ impl World<'_> {
         Some(id)
     }
 
-    /// Ends the request of the client at position `at` if it is waiting for a retry.
+    /// Ends the request of the client at position `client_index` if it is waiting for a retry.
     pub fn cancel_retry(&mut self, client_index: usize) {
         let current = self.clients.all[client_index].current_request.as_ref();
         if let Some(current) = current.filter(|current| current.attempt.is_none()) {
