@@ -267,10 +267,10 @@ const NEXT_SOURCE: Promise = Promise::new(
     "a region that cannot move would delay or prevent the balancing of other regions and stores",
 );
 
-/// Tests that the balancer keeps searching when a region is too large to move. In the first case, the fullest
-/// stores hold only such a region, so a region must move from a less loaded store. In the second, the
-/// balancer must find the one region among many that is small enough. In the third, the emptiest store
-/// already has a peer of each movable region.
+/// Tests that the balancer keeps searching when a region cannot move. In the first case, the fullest stores
+/// hold only a region that is too large, so a region must move from a less loaded store. In the next two, the
+/// balancer must find the one region among many that is small enough, or that has a target. In the last, the
+/// emptiest store already has a peer of each movable region.
 pub fn the_next_store_is_tried() -> Check {
     let mut cluster = TestCluster::new(5).without_retries().with(&[1, 2], 500);
     for _ in 0..20 {
@@ -296,6 +296,7 @@ pub fn the_next_store_is_tried() -> Check {
         "stores 1 and 2 hold 120 MiB more than store 3, so only region 7 (20 MiB) can move; the move \
          (region, from, to) is {found:?}"
     );
+    check_regions_without_a_target()?;
 
     let found = movable_regions_on_the_emptiest_store().without_retries().next_move();
     ensure!(
@@ -303,6 +304,21 @@ pub fn the_next_store_is_tried() -> Check {
         matches!(found, Some((2, 1, 4) | (3, 2, 4))),
         "only regions 2 and 3 can move, and store 3 has a peer of both; expected a move to store 4, but the \
          move (region, from, to) is {found:?}"
+    );
+    Ok(())
+}
+
+/// Checks that the balancer searches past the regions that have a peer on every store that accepts regions.
+fn check_regions_without_a_target() -> Check {
+    let with_unmovable =
+        |cluster| (0..5).fold(cluster, |cluster: TestCluster, _| cluster.with(&[1, 3], 1).with(&[2, 3], 1));
+    let cluster = with_unmovable(with_unmovable(TestCluster::new(3).without_retries()).with(&[1, 2], 1));
+    let found = cluster.with(&[1, 2], 500).in_trouble(2, StoreProblem::Full).next_move();
+    ensure!(
+        NEXT_SOURCE,
+        matches!(found, Some((11, 1 | 2, 3))),
+        "store 3 has a peer of each small region except region 11, which is on the much fuller stores 1 and \
+         2; the move (region, from, to) is {found:?}"
     );
     Ok(())
 }
