@@ -99,6 +99,11 @@ fn at_low_priority(name: &str, command: &str) -> Step {
     Step::new(name, format!("nice {command}"))
 }
 
+/// Returns a step that runs the ignored integration tests whose names contain `filter`.
+fn ignored_tests(name: &str, filter: &str) -> Step {
+    Step::new(name, format!("cargo test {OTHER_PACKAGES} --test integration {filter} -- --ignored"))
+}
+
 /// Returns the step that lints and grades the adapter for raft-rs, which is outside the workspace.
 fn raft_rs() -> Step {
     let adapter = "--manifest-path tests/raft-rs/Cargo.toml";
@@ -130,14 +135,8 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
         staff("feedback", "feedback"),
-        Step::new(
-            "scenarios",
-            format!("cargo test {OTHER_PACKAGES} --test integration planted:: -- --ignored"),
-        ),
-        Step::new(
-            "git-histories",
-            format!("cargo test {OTHER_PACKAGES} --test integration classes:: -- --ignored"),
-        ),
+        ignored_tests("scenarios", "planted::"),
+        ignored_tests("git-histories", "classes::"),
         Step::new("check-off", "cargo test --profile quick -p staff --test check_off -- --ignored"),
         staff("checkpoints", "sample checkpoints"),
         raft_rs(),
