@@ -118,7 +118,7 @@ mod tests {
     /// - `keys` is the number of keys to write, and `value` is the size of each value in bytes.
     /// - `accepted_batches` is the number of batches that the storage accepts before it rejects one.
     /// - `continuations_max` is the number of batches after the first that the client waits for before it
-    /// cancels.
+    ///   cancels.
     ///
     /// Returns the storage, which records the size of each batch, and the results that the client received.
     fn delete(
