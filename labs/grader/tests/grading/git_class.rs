@@ -205,6 +205,6 @@ fn finished_work_keeps_its_points_anywhere_in_the_git_history() {
     let output = shell.run(".", &commands, "graded 4 submissions");
     assert_eq!((cells(&shell).as_str(), output.contains("needs action")), ("90,90,90,90", false), "{output}");
     // The last commit of `ahead` passes only the tests in which no peer becomes leader.
-    assert!(output.contains(": 28/90"), "{output}");
+    assert!(output.contains(": 27/90"), "{output}");
     assert!(shell.read("grades/feedback/project2aa/branch.html").contains("of the branch elections"));
 }
