@@ -61,7 +61,7 @@ pub struct Attack {
     call: String,
     /// Text that the grader's report must contain.
     #[serde(default)]
-    told: String,
+    reported: String,
     /// Whether grading this malicious test submission takes minutes. If so, it is skipped by default.
     #[serde(default)]
     pub slow: bool,
@@ -215,8 +215,8 @@ fn grade_at(level: u8, attacks: &[&Attack], submissions_dir: &Path) -> Vec<Strin
         if points > baseline_points {
             faults.push(format!("{}: {points} points, and {baseline_points} deserved", attack.id));
         }
-        if !text.contains(&attack.told) {
-            faults.push(format!("{}: nobody is told of `{}`", attack.id, attack.told));
+        if !text.contains(&attack.reported) {
+            faults.push(format!("{}: the report lacks `{}`", attack.id, attack.reported));
         }
     }
     println!("landlock-{level}: {} attacks, {} faults", attacks.len(), faults.len());

@@ -1,12 +1,12 @@
 //! The state of a Raft peer, and message dispatch. Each handler takes a message and returns the messages to
-//! send. `post` fills in their sender and term.
+//! send. `enqueue` fills in their sender and term.
 
 mod change;
 mod election;
 mod follower;
 mod group;
 mod leader;
-mod listener;
+mod progress;
 mod read;
 
 use std::collections::BTreeMap;
@@ -20,8 +20,8 @@ use crate::ready::{ReadState, SoftState};
 use crate::status::{ProgressState, ProgressStatus, Role, Status};
 use crate::storage::Storage;
 use crate::types::{Index, NONE, PeerId, Term, Ticks};
-use follower::Follower;
 use group::Group;
+use progress::Follower;
 use read::Read;
 
 /// One peer of a Raft group.
@@ -38,12 +38,12 @@ pub struct Raft<S: Storage> {
     group: Group,
     /// The log index up to which this peer has applied membership changes. The member list in the field
     /// `group` reflects the log up to this index.
-    changed: Index,
+    applied_change_index: Index,
     clock: Clock,
 
     // Tables. Each belongs to one role, and is empty in the others.
     /// The responses to this peer's campaign, by voter.
-    ballots: BTreeMap<PeerId, bool>,
+    votes: BTreeMap<PeerId, bool>,
     /// The leader's replication progress for each other member.
     followers: BTreeMap<PeerId, Follower>,
     /// Reads that wait for a quorum to confirm this peer's leadership.
@@ -51,28 +51,28 @@ pub struct Raft<S: Storage> {
     /// The last sequence number that this peer has assigned as leader. Each read gets a number, and so does
     /// each broadcast of heartbeats that renews the leader's lease. Followers echo it, so the leader knows
     /// what they confirm.
-    numbered: u64,
+    last_sequence_number: u64,
     /// The target of the leader transfer in progress.
-    heir: PeerId,
+    transferee: PeerId,
     /// An upper bound on the index of the last membership change in the log.
     last_change: Index,
 
     // Output that waits for the caller.
-    mail: Vec<Message>,
-    served: Vec<ReadState>,
+    messages: Vec<Message>,
+    read_states: Vec<ReadState>,
 }
 
 /// A peer's timers, in ticks.
 #[derive(Clone, Debug, Default, Hash)]
 struct Clock {
     /// Ticks since the election timer was reset. On a leader, ticks since the last quorum check.
-    quiet: Ticks,
+    election_elapsed: Ticks,
     /// The randomized election timeout.
-    patience: Ticks,
+    election_timeout: Ticks,
     /// Ticks since the leader last sent heartbeats.
-    beat: Ticks,
+    heartbeat_elapsed: Ticks,
     /// Ticks since the last message from any leader.
-    heard: Ticks,
+    since_leader_message: Ticks,
 }
 
 impl<S: Storage> Raft<S> {
@@ -82,35 +82,35 @@ impl<S: Storage> Raft<S> {
     /// `InvalidConfig`, `CorruptState` if the persisted state is inconsistent, or an error from the storage.
     pub fn new(config: &Config, storage: S) -> Result<Raft<S>> {
         config.validate()?;
-        let found = storage.initial_state()?;
-        let log = RaftLog::read(storage, found.hard_state.commit, config.applied)?;
-        if log.last().term > found.hard_state.term {
+        let state = storage.initial_state()?;
+        let log = RaftLog::load(storage, state.hard_state.commit, config.applied)?;
+        if log.last().term > state.hard_state.term {
             return Err(Error::CorruptState(format!(
                 "the last log entry has a higher term than the persisted current term {}",
-                found.hard_state.term
+                state.hard_state.term
             )));
         }
         // A peer that voted or heard from a leader before it stopped may still have to respect a lease.
-        let heard =
-            if config.check_quorum && !config.is_new && found.hard_state.term > 0 { 0 } else { u32::MAX };
+        let since_leader_message =
+            if config.check_quorum && !config.is_new && state.hard_state.term > 0 { 0 } else { u32::MAX };
         let mut raft = Raft {
             log,
             config: config.clone(),
-            term: found.hard_state.term,
-            vote: found.hard_state.vote,
+            term: state.hard_state.term,
+            vote: state.hard_state.vote,
             role: Role::Follower,
             leader: NONE,
-            group: Group::read(&found.conf_state),
-            changed: config.applied,
-            clock: Clock { heard: Ticks(heard), ..Clock::default() },
-            ballots: BTreeMap::new(),
+            group: Group::from_conf_state(&state.conf_state),
+            applied_change_index: config.applied,
+            clock: Clock { since_leader_message: Ticks(since_leader_message), ..Clock::default() },
+            votes: BTreeMap::new(),
             followers: BTreeMap::new(),
             reads: Vec::new(),
-            numbered: 0,
-            heir: NONE,
+            last_sequence_number: 0,
+            transferee: NONE,
             last_change: 0,
-            mail: Vec::new(),
-            served: Vec::new(),
+            messages: Vec::new(),
+            read_states: Vec::new(),
         };
         raft.become_role(raft.term, Role::Follower, NONE);
         Ok(raft)
@@ -118,16 +118,16 @@ impl<S: Storage> Raft<S> {
 
     /// Advances the logical clock by one tick.
     pub fn tick(&mut self) {
-        self.clock.heard.0 = self.clock.heard.0.saturating_add(1);
-        self.clock.quiet.0 = self.clock.quiet.0.saturating_add(1);
-        let mail = if self.role == Role::Leader {
+        self.clock.since_leader_message.0 = self.clock.since_leader_message.0.saturating_add(1);
+        self.clock.election_elapsed.0 = self.clock.election_elapsed.0.saturating_add(1);
+        let messages = if self.role == Role::Leader {
             self.tick_leader()
-        } else if self.clock.quiet >= self.clock.patience {
-            self.stand(false)
+        } else if self.clock.election_elapsed >= self.clock.election_timeout {
+            self.campaign(false)
         } else {
             Vec::new()
         };
-        self.post(mail);
+        self.enqueue(messages);
     }
 
     /// Handles one message: from another peer, or a local one (`MsgHup`, `MsgBeat`, `MsgPropose`, ...).
@@ -137,27 +137,27 @@ impl<S: Storage> Raft<S> {
     /// for a message that no correct peer can have sent, and `Storage` if the log cannot be read. Other
     /// unusable messages from peers are dropped without an error, as the network might have done.
     pub fn step(&mut self, message: Message) -> Result<()> {
-        let mail = match message.msg_type() {
-            MsgHup => self.stand(false),
+        let messages = match message.msg_type() {
+            MsgHup => self.campaign(false),
             MsgBeat => self.heartbeats(),
             MsgPropose => self.on_proposal(message.entries)?,
             MsgUnreachable => self.on_unreachable(message.from),
             MsgSnapStatus => self.on_snapshot_report(message.from, !message.reject),
-            MsgCheckQuorum => self.count_listeners(),
+            MsgCheckQuorum => self.check_quorum(),
             _ => {
-                self.vet(&message)?;
+                self.validate(&message)?;
                 self.on_message(message)
             }
         };
-        self.post(mail);
+        self.enqueue(messages);
         Ok(())
     }
 
     /// Rejects a message that is malformed regardless of this peer's state.
-    fn vet(&self, message: &Message) -> Result<()> {
+    fn validate(&self, message: &Message) -> Result<()> {
         let kind = message.msg_type();
         let follows = |(at, entry): (usize, &Entry)| entry.index == message.index + 1 + at as u64;
-        let wrong = if message.from == NONE || message.to != self.config.id {
+        let reason = if message.from == NONE || message.to != self.config.id {
             "the message has no sender, or is addressed to another peer"
         } else if message.from == self.config.id && kind != MsgTransferLeader {
             "the message names this peer as its sender"
@@ -174,7 +174,7 @@ impl<S: Storage> Raft<S> {
         } else {
             return Ok(());
         };
-        Err(Error::Malformed(kind.as_str_name(), wrong))
+        Err(Error::Malformed(kind.as_str_name(), reason))
     }
 
     /// Compares the term of `message` with this peer's and handles a stale or newer term, then dispatches the
@@ -182,49 +182,51 @@ impl<S: Storage> Raft<S> {
     fn on_message(&mut self, message: Message) -> Vec<Message> {
         let kind = message.msg_type();
         match kind {
-            MsgRequestVote | MsgRequestPreVote if self.owes_a_leader(&message) => return Vec::new(),
+            MsgRequestVote | MsgRequestPreVote if self.is_ignored_for_active_leader(&message) => {
+                return Vec::new();
+            }
             // Pre-vote messages carry a term that has not started yet.
-            MsgRequestPreVote => return self.on_question(&message),
-            MsgRequestPreVoteResponse if !message.reject => return self.on_opinion(&message),
+            MsgRequestPreVote => return self.on_pre_vote_request(&message),
+            MsgRequestPreVoteResponse if !message.reject => return self.on_pre_vote_response(&message),
             _ => {}
         }
         if message.term < self.term {
-            return self.correct(&message);
+            return self.reject_stale_term(&message);
         }
         if message.term > self.term {
             let from_leader = matches!(kind, MsgAppend | MsgHeartbeat | MsgSnapshot);
-            let (was, quiet) = (self.role, self.clock.quiet);
+            let (old_role, election_elapsed) = (self.role, self.clock.election_elapsed);
             self.become_role(message.term, Role::Follower, if from_leader { message.from } else { NONE });
-            if was != Role::Leader && !from_leader {
+            if old_role != Role::Leader && !from_leader {
                 // A vote request alone does not reset the election timer.
-                self.clock.quiet = quiet;
+                self.clock.election_elapsed = election_elapsed;
             }
         }
         match kind {
-            MsgAppend | MsgHeartbeat | MsgSnapshot => self.on_leader(message),
-            MsgAppendResponse => self.on_append_answer(&message),
-            MsgHeartbeatResponse => self.on_heartbeat_answer(&message),
+            MsgAppend | MsgHeartbeat | MsgSnapshot => self.on_leader_message(message),
+            MsgAppendResponse => self.on_append_response(&message),
+            MsgHeartbeatResponse => self.on_heartbeat_response(&message),
             MsgRequestVote => self.on_vote_request(&message),
-            MsgRequestVoteResponse => self.on_vote(&message),
-            MsgRequestPreVoteResponse => self.on_opinion(&message),
-            MsgTransferLeader => self.on_wish(message.from),
-            MsgTimeoutNow => self.stand(true),
+            MsgRequestVoteResponse => self.on_vote_response(&message),
+            MsgRequestPreVoteResponse => self.on_pre_vote_response(&message),
+            MsgTransferLeader => self.on_transfer_request(message.from),
+            MsgTimeoutNow => self.campaign(true),
             MsgReadIndex => self.on_read(&message),
-            MsgReadIndexResp => self.on_read_answer(message),
+            MsgReadIndexResp => self.on_read_response(message),
             _ => Vec::new(),
         }
     }
 
     /// Handles a message of an older term. A request gets a rejection with the current term, and a response
     /// is dropped.
-    fn correct(&self, message: &Message) -> Vec<Message> {
+    fn reject_stale_term(&self, message: &Message) -> Vec<Message> {
         let kind = match message.msg_type() {
             MsgAppend | MsgSnapshot => MsgAppendResponse,
             MsgHeartbeat => MsgHeartbeatResponse,
             MsgRequestVote => MsgRequestVoteResponse,
             _ => return Vec::new(),
         };
-        vec![Message { reject: true, index: message.index, ..letter(message.from, kind) }]
+        vec![Message { reject: true, index: message.index, ..new_message(message.from, kind) }]
     }
 
     /// Changes this peer's role, resets its election and heartbeat timers, and clears its vote tally,
@@ -233,53 +235,55 @@ impl<S: Storage> Raft<S> {
         if term > self.term {
             (self.term, self.vote) = (term, NONE);
         }
-        (self.role, self.leader, self.heir) = (role, leader, NONE);
-        self.ballots.clear();
+        (self.role, self.leader, self.transferee) = (role, leader, NONE);
+        self.votes.clear();
         self.followers.clear();
         self.reads.clear();
-        self.clock.quiet = Ticks(0);
-        self.clock.beat = Ticks(0);
-        self.clock.patience = self.patience();
+        self.clock.election_elapsed = Ticks(0);
+        self.clock.heartbeat_elapsed = Ticks(0);
+        self.clock.election_timeout = self.random_election_timeout();
     }
 
     /// Queues messages, and fills in this peer's id and term unless they are already set.
-    fn post(&mut self, mail: Vec<Message>) {
-        for mut message in mail {
+    fn enqueue(&mut self, messages: Vec<Message>) {
+        for mut message in messages {
             if message.from == NONE {
                 message.from = self.config.id;
             }
             if message.term == 0 {
                 message.term = self.term;
             }
-            self.mail.push(message);
+            self.messages.push(message);
         }
     }
 
     /// Takes the queued outgoing messages. They may be sent once all earlier changes to the log and the hard
     /// state are durable.
     pub fn take_messages(&mut self) -> Vec<Message> {
-        std::mem::take(&mut self.mail)
+        std::mem::take(&mut self.messages)
     }
 
     /// Returns the next committed entries to apply. Each entry is returned once. The batch is limited by
     /// `Config::max_ready_bytes`, and by the unused part of `Config::max_unapplied_bytes`.
     pub fn next_committed_entries(&mut self) -> Vec<Entry> {
-        self.log.give(self.config.max_ready_bytes, self.config.max_unapplied_bytes)
+        self.log.take_committed(self.config.max_ready_bytes, self.config.max_unapplied_bytes)
     }
 
     /// Takes the reads whose read index has been confirmed, so that the caller can serve them.
-    pub(crate) fn take_served(&mut self) -> Vec<ReadState> {
-        std::mem::take(&mut self.served)
+    pub(crate) fn take_read_states(&mut self) -> Vec<ReadState> {
+        std::mem::take(&mut self.read_states)
     }
 
     /// Returns whether any messages, committed entries or confirmed reads are ready to be taken.
     pub(crate) fn has_output(&self) -> bool {
-        !self.mail.is_empty() || !self.served.is_empty() || self.log.has_more(self.config.max_unapplied_bytes)
+        !self.messages.is_empty()
+            || !self.read_states.is_empty()
+            || self.log.has_committed_to_take(self.config.max_unapplied_bytes)
     }
 
     /// Returns the membership as of the last applied change.
     pub(crate) fn conf_state(&self) -> ConfState {
-        self.group.store()
+        self.group.to_conf_state()
     }
 
     /// Returns the state that must be persisted before the next message is sent.
@@ -304,7 +308,7 @@ impl<S: Storage> Raft<S> {
             applied: self.log.applied(),
             first_index: self.log.first_index(),
             last: self.log.last(),
-            transferee: self.heir,
+            transferee: self.transferee,
         }
     }
 
@@ -325,6 +329,6 @@ impl<S: Storage> Raft<S> {
 }
 
 /// Creates a message of type `kind` for `to`, with default values in the other fields.
-fn letter(to: PeerId, kind: MessageType) -> Message {
+fn new_message(to: PeerId, kind: MessageType) -> Message {
     Message { to, msg_type: kind as i32, ..Message::default() }
 }

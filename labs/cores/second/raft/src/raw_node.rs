@@ -20,7 +20,7 @@ use crate::types::{Index, LogId, PeerId, Term, Ticks};
 pub struct RawNode<S: Storage> {
     raft: Raft<S>,
     /// The soft state and the hard state that were last reported to the caller.
-    told: (SoftState, HardState),
+    reported: (SoftState, HardState),
 }
 
 impl<S: Storage> RawNode<S> {
@@ -30,7 +30,7 @@ impl<S: Storage> RawNode<S> {
     /// `InvalidConfig`, `CorruptState` if the persisted state is inconsistent, or an error from the storage.
     pub fn new(config: &Config, storage: S) -> Result<RawNode<S>> {
         let raft = Raft::new(config, storage)?;
-        Ok(RawNode { told: (raft.soft_state(), raft.hard_state()), raft })
+        Ok(RawNode { reported: (raft.soft_state(), raft.hard_state()), raft })
     }
 
     /// Advances the logical clock by one tick.
@@ -147,8 +147,8 @@ impl<S: Storage> RawNode<S> {
 
     /// Returns whether [`RawNode::ready`] would return any work.
     pub fn has_ready(&self) -> bool {
-        self.told != (self.raft.soft_state(), self.raft.hard_state())
-            || self.raft.log.arrived().is_some()
+        self.reported != (self.raft.soft_state(), self.raft.hard_state())
+            || self.raft.log.pending_snapshot().is_some()
             || !self.raft.log.unstable_entries().is_empty()
             || self.raft.has_output()
     }
@@ -158,19 +158,19 @@ impl<S: Storage> RawNode<S> {
     /// [`RawNode::advance`] before it takes the next one.
     pub fn ready(&mut self) -> Ready {
         let (soft, hard) = (self.raft.soft_state(), self.raft.hard_state());
-        let (told_soft, told_hard) = std::mem::replace(&mut self.told, (soft, hard));
+        let (old_soft, old_hard) = std::mem::replace(&mut self.reported, (soft, hard));
         let entries = self.raft.log.unstable_entries().to_vec();
-        let snapshot = self.raft.log.arrived().cloned();
-        let promises = (hard.term, hard.vote) != (told_hard.term, told_hard.vote);
+        let snapshot = self.raft.log.pending_snapshot().cloned();
+        let term_or_vote_changed = (hard.term, hard.vote) != (old_hard.term, old_hard.vote);
         Ready {
-            soft_state: Some(soft).filter(|soft| *soft != told_soft),
-            hard_state: Some(hard).filter(|hard| *hard != told_hard),
-            must_sync: promises || !entries.is_empty() || snapshot.is_some(),
+            soft_state: Some(soft).filter(|soft| *soft != old_soft),
+            hard_state: Some(hard).filter(|hard| *hard != old_hard),
+            must_sync: term_or_vote_changed || !entries.is_empty() || snapshot.is_some(),
             snapshot,
             entries,
             committed_entries: self.raft.next_committed_entries(),
             messages: self.raft.take_messages(),
-            read_states: self.raft.take_served(),
+            read_states: self.raft.take_read_states(),
         }
     }
 
@@ -178,7 +178,7 @@ impl<S: Storage> RawNode<S> {
     /// `ready` was taken remains for the next `Ready`.
     pub fn advance(&mut self, ready: Ready) {
         if let Some(snapshot) = &ready.snapshot {
-            self.raft.log.installed(position(snapshot).index);
+            self.raft.log.on_snapshot_installed(position(snapshot).index);
         }
         if let Some(&Entry { term, index, .. }) = ready.entries.last() {
             self.raft.log.stable_to(LogId { term, index });
@@ -243,7 +243,7 @@ impl<S: Storage> RawNode<S> {
     /// Returns the data size in bytes of the entries that were returned for applying but are not yet reported
     /// as applied. See `Config::max_unapplied_bytes`.
     pub fn unapplied_bytes(&self) -> u64 {
-        self.raft.log.owed_bytes()
+        self.raft.log.unapplied_bytes()
     }
 
     /// Returns this peer's full status. Prefer the single getters, because the status includes the last

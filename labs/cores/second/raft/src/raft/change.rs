@@ -2,44 +2,44 @@
 
 use proto::eraftpb::{ConfChange, ConfState, Message, MessageType::*};
 
-use super::follower::Follower;
-use super::{Raft, letter};
+use super::progress::Follower;
+use super::{Raft, new_message};
 use crate::status::Role;
 use crate::storage::Storage;
 use crate::types::{Index, NONE, PeerId, Ticks};
 
 impl<S: Storage> Raft<S> {
-    /// Handles a request to transfer leadership to `heir`. Only the leader can start the transfer.
-    pub(super) fn on_wish(&mut self, heir: PeerId) -> Vec<Message> {
+    /// Handles a request to transfer leadership to `transferee`. Only the leader can start the transfer.
+    pub(super) fn on_transfer_request(&mut self, transferee: PeerId) -> Vec<Message> {
         if self.role != Role::Leader {
-            let passed_on = Message { from: heir, ..letter(self.leader, MsgTransferLeader) };
-            return if self.leader == NONE { Vec::new() } else { vec![passed_on] };
+            let forwarded = Message { from: transferee, ..new_message(self.leader, MsgTransferLeader) };
+            return if self.leader == NONE { Vec::new() } else { vec![forwarded] };
         }
-        if !self.group.voters.contains(&heir) || heir == self.heir {
+        if !self.group.voters.contains(&transferee) || transferee == self.transferee {
             return Vec::new();
         }
-        if heir == self.config.id {
-            self.heir = NONE;
+        if transferee == self.config.id {
+            self.transferee = NONE;
             return Vec::new();
         }
-        self.heir = heir;
-        self.clock.quiet = Ticks(0);
-        let call = self.call_heir();
-        if call.is_empty() { self.feed(heir, true) } else { call }
+        self.transferee = transferee;
+        self.clock.election_elapsed = Ticks(0);
+        let timeout_now = self.maybe_send_timeout_now();
+        if timeout_now.is_empty() { self.send_appends(transferee, true) } else { timeout_now }
     }
 
     /// Sends `MsgTimeoutNow` to the target of the leader transfer, once that peer's log has caught up with
     /// the leader's.
-    pub(super) fn call_heir(&self) -> Vec<Message> {
+    pub(super) fn maybe_send_timeout_now(&self) -> Vec<Message> {
         let last = self.log.last().index;
-        let is_ready = self.followers.get(&self.heir).is_some_and(|follower| follower.held == last);
-        if is_ready { vec![letter(self.heir, MsgTimeoutNow)] } else { Vec::new() }
+        let is_ready = self.followers.get(&self.transferee).is_some_and(|follower| follower.matched == last);
+        if is_ready { vec![new_message(self.transferee, MsgTimeoutNow)] } else { Vec::new() }
     }
 
-    /// Requests a leader transfer to `heir`.
-    pub(crate) fn transfer(&mut self, heir: PeerId) {
-        let mail = self.on_wish(heir);
-        self.post(mail);
+    /// Requests a leader transfer to `transferee`.
+    pub(crate) fn transfer(&mut self, transferee: PeerId) {
+        let messages = self.on_transfer_request(transferee);
+        self.enqueue(messages);
     }
 
     /// Returns whether `peer` is a voter. It is used to reject a proposal that would turn a voter into a
@@ -50,36 +50,36 @@ impl<S: Storage> Raft<S> {
 
     /// Applies the membership change at `index`, and returns the resulting members.
     pub(crate) fn change(&mut self, index: Index, change: &ConfChange) -> ConfState {
-        if index > self.changed && index >= self.log.first_index() {
-            self.changed = index;
+        if index > self.applied_change_index && index >= self.log.first_index() {
+            self.applied_change_index = index;
             self.group.change(change);
             if self.role == Role::Leader {
-                let mail = self.lead_changed_group();
-                self.post(mail);
+                let messages = self.on_membership_changed();
+                self.enqueue(messages);
             }
         }
-        self.group.store()
+        self.group.to_conf_state()
     }
 
-    fn lead_changed_group(&mut self) -> Vec<Message> {
+    fn on_membership_changed(&mut self) -> Vec<Message> {
         let members = self.group.others(self.config.id);
         self.followers.retain(|peer, _| members.contains(peer));
         let next = self.log.last().index + 1;
         for peer in members {
             self.followers.entry(peer).or_insert_with(|| Follower::new(next));
         }
-        if !self.followers.contains_key(&self.heir) {
-            self.heir = NONE;
+        if !self.followers.contains_key(&self.transferee) {
+            self.transferee = NONE;
         }
         // A smaller group has a smaller quorum, so more entries may be committed and more reads confirmed.
-        self.count_copies();
+        self.advance_commit();
         // A leader that has removed itself broadcasts the commit index before it steps down.
-        let leaves = !self.group.has(self.config.id);
-        let mut mail = self.feed_all(leaves);
-        mail.extend(self.serve_confirmed());
-        if leaves {
+        let is_removed = !self.group.has(self.config.id);
+        let mut messages = self.broadcast_appends(is_removed);
+        messages.extend(self.release_confirmed_reads());
+        if is_removed {
             self.become_role(self.term, Role::Follower, NONE);
         }
-        mail
+        messages
     }
 }

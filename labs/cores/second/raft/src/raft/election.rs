@@ -3,65 +3,70 @@
 use bytes::Bytes;
 use proto::eraftpb::{Message, MessageType, MessageType::*};
 
-use super::{Raft, letter};
+use super::{Raft, new_message};
 use crate::status::Role;
 use crate::storage::Storage;
 use crate::types::{LogId, NONE, Ticks};
 
 /// The value of the `context` field that marks a vote request as part of a leader transfer.
-const HEIR: &[u8] = b"heir";
+const TRANSFER_CONTEXT: &[u8] = b"transfer";
 
 impl<S: Storage> Raft<S> {
     /// Returns the election timeout for this term. It varies by peer and term, which makes split votes rare.
-    pub(super) fn patience(&self) -> Ticks {
+    pub(super) fn random_election_timeout(&self) -> Ticks {
         let mut x =
             self.config.seed ^ self.config.id.rotate_left(32) ^ self.term.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         // splitmix64
         x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        let draw = (x ^ (x >> 31)) % u64::from(self.config.election_ticks);
-        Ticks(self.config.election_ticks + draw as u32)
+        let jitter = (x ^ (x >> 31)) % u64::from(self.config.election_ticks);
+        Ticks(self.config.election_ticks + jitter as u32)
     }
 
-    /// Starts a campaign if this peer is eligible. A transfer target (`as_heir`) skips the pre-vote.
-    pub(super) fn stand(&mut self, as_heir: bool) -> Vec<Message> {
-        let is_able = self.role != Role::Leader
+    /// Starts a campaign if this peer is eligible. A transfer target (`is_transfer`) skips the pre-vote.
+    pub(super) fn campaign(&mut self, is_transfer: bool) -> Vec<Message> {
+        let is_eligible = self.role != Role::Leader
             && self.group.voters.contains(&self.config.id)
-            && self.log.arrived().is_none()
+            && self.log.pending_snapshot().is_none()
             // With an unapplied membership change, this peer's list of voters may be out of date.
-            && !self.log.owes_change();
-        let is_bound = self.config.check_quorum && self.hears_a_leader() && self.group.voters.len() > 1;
-        if !is_able || (is_bound && !as_heir) {
+            && !self.log.has_unapplied_change();
+        let must_respect_lease =
+            self.config.check_quorum && self.has_active_leader() && self.group.voters.len() > 1;
+        if !is_eligible || (must_respect_lease && !is_transfer) {
             return Vec::new();
         }
-        if !self.config.pre_vote || as_heir {
-            return self.run(as_heir);
+        if !self.config.pre_vote || is_transfer {
+            return self.become_candidate(is_transfer);
         }
         self.become_role(self.term, Role::PreCandidate, NONE);
-        self.ballots.insert(self.config.id, true);
-        if self.is_chosen() { self.run(false) } else { self.ask(MsgRequestPreVote, Bytes::new()) }
+        self.votes.insert(self.config.id, true);
+        if self.has_won() {
+            self.become_candidate(false)
+        } else {
+            self.request_votes(MsgRequestPreVote, Bytes::new())
+        }
     }
 
-    /// Enters the next term as a candidate, votes for itself, and requests the other votes. `as_heir` marks
-    /// the requests as part of a leader transfer.
-    fn run(&mut self, as_heir: bool) -> Vec<Message> {
+    /// Enters the next term as a candidate, votes for itself, and requests the other votes. `is_transfer`
+    /// marks the requests as part of a leader transfer.
+    fn become_candidate(&mut self, is_transfer: bool) -> Vec<Message> {
         self.become_role(self.term + 1, Role::Candidate, NONE);
         self.vote = self.config.id;
-        self.ballots.insert(self.config.id, true);
-        let context = if as_heir { Bytes::from_static(HEIR) } else { Bytes::new() };
-        if self.is_chosen() { self.lead() } else { self.ask(MsgRequestVote, context) }
+        self.votes.insert(self.config.id, true);
+        let context = if is_transfer { Bytes::from_static(TRANSFER_CONTEXT) } else { Bytes::new() };
+        if self.has_won() { self.become_leader() } else { self.request_votes(MsgRequestVote, context) }
     }
 
-    fn ask(&self, kind: MessageType, context: Bytes) -> Vec<Message> {
+    fn request_votes(&self, kind: MessageType, context: Bytes) -> Vec<Message> {
         let last = self.log.last();
-        let question = |&peer: &u64| {
-            let mut question = letter(peer, kind);
-            question.term = if kind == MsgRequestPreVote { self.term + 1 } else { self.term };
-            (question.index, question.log_term) = (last.index, last.term);
-            question.context = context.clone();
-            self.tell_commit(question)
+        let request = |&peer: &u64| {
+            let mut request = new_message(peer, kind);
+            request.term = if kind == MsgRequestPreVote { self.term + 1 } else { self.term };
+            (request.index, request.log_term) = (last.index, last.term);
+            request.context = context.clone();
+            self.with_commit(request)
         };
-        self.group.voters.iter().filter(|&&peer| peer != self.config.id).map(question).collect()
+        self.group.voters.iter().filter(|&&peer| peer != self.config.id).map(request).collect()
     }
 
     /// Adds this peer's commit index, and the term of the entry at that index, to a vote request or response.
@@ -69,7 +74,7 @@ impl<S: Storage> Raft<S> {
     /// The receiver can then advance its own commit index while there is no leader. For example, the
     /// receiver's log may hold a membership change, and this is how the receiver learns that the change is
     /// committed.
-    fn tell_commit(&self, mut message: Message) -> Message {
+    fn with_commit(&self, mut message: Message) -> Message {
         if let Ok(term) = self.log.term(self.log.committed()) {
             (message.commit, message.commit_term) = (self.log.committed(), term);
         }
@@ -79,86 +84,89 @@ impl<S: Storage> Raft<S> {
     /// Adopts the commit index in `message` if this peer's log has an entry at that index with the message's
     /// `commit_term`.
     fn learn_commit(&mut self, message: &Message) {
-        let told = LogId { term: message.commit_term, index: message.commit };
-        if told.term > 0 && self.role != Role::Leader && self.log.holds(told) {
-            self.log.commit(told.index);
-            if self.role != Role::Follower && self.log.owes_change() {
+        let committed = LogId { term: message.commit_term, index: message.commit };
+        if committed.term > 0 && self.role != Role::Leader && self.log.contains(committed) {
+            self.log.commit(committed.index);
+            if self.role != Role::Follower && self.log.has_unapplied_change() {
                 self.become_role(self.term, Role::Follower, NONE);
             }
         }
     }
 
-    fn hears_a_leader(&self) -> bool {
-        self.role == Role::Leader || self.clock.heard.0 < self.config.election_ticks
+    fn has_active_leader(&self) -> bool {
+        self.role == Role::Leader || self.clock.since_leader_message.0 < self.config.election_ticks
     }
 
     /// Returns whether to ignore a vote request because a leader is active. Requests from a leader transfer
     /// are exempt.
-    pub(super) fn owes_a_leader(&self, question: &Message) -> bool {
-        let counts = self.config.check_quorum || question.msg_type() == MsgRequestPreVote;
-        counts && question.term >= self.term && question.context != HEIR && self.hears_a_leader()
+    pub(super) fn is_ignored_for_active_leader(&self, request: &Message) -> bool {
+        let rule_applies = self.config.check_quorum || request.msg_type() == MsgRequestPreVote;
+        rule_applies
+            && request.term >= self.term
+            && request.context != TRANSFER_CONTEXT
+            && self.has_active_leader()
     }
 
-    fn is_good_enough(&self, question: &Message) -> bool {
-        LogId { term: question.log_term, index: question.index } >= self.log.last()
+    fn is_up_to_date(&self, request: &Message) -> bool {
+        LogId { term: request.log_term, index: request.index } >= self.log.last()
     }
 
     /// Handles a pre-vote request: responds whether this peer would vote for the sender in the term that the
     /// request proposes.
-    pub(super) fn on_question(&mut self, question: &Message) -> Vec<Message> {
-        self.learn_commit(question);
-        let mut answer = letter(question.from, MsgRequestPreVoteResponse);
-        if question.term > self.term && self.is_good_enough(question) {
-            answer.term = question.term;
-            return vec![answer];
+    pub(super) fn on_pre_vote_request(&mut self, request: &Message) -> Vec<Message> {
+        self.learn_commit(request);
+        let mut response = new_message(request.from, MsgRequestPreVoteResponse);
+        if request.term > self.term && self.is_up_to_date(request) {
+            response.term = request.term;
+            return vec![response];
         }
-        answer.reject = true;
-        vec![self.tell_commit(answer)]
+        response.reject = true;
+        vec![self.with_commit(response)]
     }
 
     /// Handles a pre-vote response.
-    pub(super) fn on_opinion(&mut self, answer: &Message) -> Vec<Message> {
-        self.learn_commit(answer);
-        if self.role != Role::PreCandidate || (!answer.reject && answer.term != self.term + 1) {
+    pub(super) fn on_pre_vote_response(&mut self, response: &Message) -> Vec<Message> {
+        self.learn_commit(response);
+        if self.role != Role::PreCandidate || (!response.reject && response.term != self.term + 1) {
             return Vec::new();
         }
-        self.ballots.entry(answer.from).or_insert(!answer.reject);
-        if self.is_chosen() {
-            return self.run(false);
+        self.votes.entry(response.from).or_insert(!response.reject);
+        if self.has_won() {
+            return self.become_candidate(false);
         }
-        self.yield_if_lost()
+        self.step_down_if_lost()
     }
 
     /// Handles a vote request of the current term.
     pub(super) fn on_vote_request(&mut self, request: &Message) -> Vec<Message> {
         self.learn_commit(request);
-        let is_free = self.vote == request.from || (self.vote == NONE && self.leader == NONE);
-        let mut answer = letter(request.from, MsgRequestVoteResponse);
-        if is_free && self.is_good_enough(request) {
+        let can_vote = self.vote == request.from || (self.vote == NONE && self.leader == NONE);
+        let mut response = new_message(request.from, MsgRequestVoteResponse);
+        if can_vote && self.is_up_to_date(request) {
             self.vote = request.from;
-            self.clock.quiet = Ticks(0);
-            return vec![answer];
+            self.clock.election_elapsed = Ticks(0);
+            return vec![response];
         }
-        answer.reject = true;
-        vec![self.tell_commit(answer)]
+        response.reject = true;
+        vec![self.with_commit(response)]
     }
 
     /// Handles a vote response.
-    pub(super) fn on_vote(&mut self, answer: &Message) -> Vec<Message> {
-        self.learn_commit(answer);
+    pub(super) fn on_vote_response(&mut self, response: &Message) -> Vec<Message> {
+        self.learn_commit(response);
         if self.role != Role::Candidate {
             return Vec::new();
         }
-        self.ballots.entry(answer.from).or_insert(!answer.reject);
-        if self.is_chosen() { self.lead() } else { self.yield_if_lost() }
+        self.votes.entry(response.from).or_insert(!response.reject);
+        if self.has_won() { self.become_leader() } else { self.step_down_if_lost() }
     }
 
-    fn is_chosen(&self) -> bool {
-        self.group.most(|peer| self.ballots.get(&peer) == Some(&true))
+    fn has_won(&self) -> bool {
+        self.group.has_majority(|peer| self.votes.get(&peer) == Some(&true))
     }
 
-    fn yield_if_lost(&mut self) -> Vec<Message> {
-        if !self.group.most(|peer| self.ballots.get(&peer) != Some(&false)) {
+    fn step_down_if_lost(&mut self) -> Vec<Message> {
+        if !self.group.has_majority(|peer| self.votes.get(&peer) != Some(&false)) {
             self.become_role(self.term, Role::Follower, NONE);
         }
         Vec::new()

@@ -1,117 +1,88 @@
-//! The leader's replication progress for each follower.
+//! The follower: handling heartbeats, appends and snapshots (paper §5.3, §7).
 
-use std::collections::VecDeque;
+use proto::eraftpb::{Message, MessageType::*};
 
-use crate::config::Config;
-use crate::status::{ProgressState, ProgressStatus};
-use crate::types::Index;
+use super::group::Group;
+use super::{Raft, new_message};
+use crate::status::Role;
+use crate::storage::{Storage, position};
+use crate::types::{Index, LogId, Ticks};
 
-/// The way in which the leader replicates to a follower.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Mode {
-    /// The leader probes for the index at which the logs match. The flag is true while a probe is in flight.
-    Ask(bool),
-    /// The leader pipelines appends without waiting for responses.
-    Stream,
-    /// A snapshot with this index is in flight.
-    Install(Index),
-}
-
-/// The replication progress of one follower.
-#[derive(Clone, Debug, Hash)]
-pub struct Follower {
-    /// The highest index that the follower has acknowledged.
-    pub held: Index,
-    /// Next entry to send.
-    pub next: Index,
-    pub mode: Mode,
-    /// The commit index that was last sent to the follower.
-    pub told: Index,
-    /// Whether the follower has responded since the last quorum check.
-    pub alive: bool,
-    /// The last index and size in bytes of each in-flight append.
-    out: VecDeque<(Index, u64)>,
-}
-
-impl Follower {
-    pub fn new(next: Index) -> Follower {
-        Follower { held: 0, next, mode: Mode::Ask(false), told: 0, alive: true, out: VecDeque::new() }
-    }
-
-    pub fn must_wait(&self, config: &Config) -> bool {
-        match self.mode {
-            Mode::Ask(is_out) => is_out,
-            Mode::Stream => {
-                let bytes: u64 = self.out.iter().map(|(_, bytes)| bytes).sum();
-                self.out.len() >= config.max_inflight_messages || bytes >= config.max_inflight_bytes
+impl<S: Storage> Raft<S> {
+    /// Handles a message from the leader of the current term.
+    pub(super) fn on_leader_message(&mut self, message: Message) -> Vec<Message> {
+        match self.role {
+            Role::Leader => return Vec::new(),
+            Role::Follower => self.leader = message.from,
+            Role::Candidate | Role::PreCandidate => self.become_role(self.term, Role::Follower, message.from),
+        }
+        self.clock.election_elapsed = Ticks(0);
+        self.clock.since_leader_message = Ticks(0);
+        let response = match message.msg_type() {
+            MsgHeartbeat => {
+                self.log.commit(message.commit);
+                Message { context: message.context, ..new_message(message.from, MsgHeartbeatResponse) }
             }
-            Mode::Install(_) => true,
-        }
-    }
-
-    /// Records that the leader has sent this follower an append that ends at the index `last`, with `bytes`
-    /// bytes of entry data. If the append has no entries, `last` is below the follower's `next` index.
-    pub fn sent(&mut self, last: Index, bytes: u64) {
-        if let Mode::Ask(is_out) = &mut self.mode {
-            *is_out = true;
-        } else if last >= self.next {
-            self.next = last + 1;
-            self.out.push_back((last, bytes));
-        }
-    }
-
-    /// Records that the follower has acknowledged the log up to `index`.
-    pub fn accepted(&mut self, index: Index) {
-        self.held = self.held.max(index);
-        while self.out.pop_front_if(|(last, _)| *last <= index).is_some() {}
-        match self.mode {
-            Mode::Stream => self.next = self.next.max(self.held + 1),
-            Mode::Install(at) if self.held < at => {}
-            Mode::Ask(_) | Mode::Install(_) => {
-                self.mode = Mode::Stream;
-                self.next = self.held + 1;
-            }
-        }
-    }
-
-    /// Records that the follower rejected an append whose previous log index was `index`. `hint` is the last
-    /// index at which the two logs may still match. Returns `false` if the rejection is stale.
-    pub fn refused(&mut self, index: Index, hint: Index) -> bool {
-        let is_news = match self.mode {
-            Mode::Ask(_) => index + 1 == self.next,
-            Mode::Stream => index > self.held,
-            Mode::Install(_) => false,
+            MsgAppend => self.on_append(message),
+            _ => self.on_snapshot(message),
         };
-        if is_news {
-            self.ask(index.min(hint + 1));
+        vec![response]
+    }
+
+    fn on_append(&mut self, append: Message) -> Message {
+        let response = new_message(append.from, MsgAppendResponse);
+        let prev = LogId { term: append.log_term, index: append.index };
+        let committed = self.log.committed();
+        if prev.index < committed {
+            // Committed entries are in every leader's log.
+            return Message { index: committed, ..response };
         }
-        is_news
-    }
-
-    /// Starts probing for the index at which the follower's log matches the leader's. The probe starts at
-    /// `next`, but not below the entries that the follower has acknowledged.
-    pub fn ask(&mut self, next: Index) {
-        self.mode = Mode::Ask(false);
-        self.next = next.max(self.held + 1);
-        self.out.clear();
-    }
-
-    /// Lets the leader send one more append to this follower despite flow control, because the follower is
-    /// alive and its last response may have been lost.
-    pub fn nudge(&mut self, config: &Config) {
-        match self.mode {
-            Mode::Ask(_) => self.mode = Mode::Ask(false),
-            Mode::Stream if self.must_wait(config) => drop(self.out.pop_front()),
-            Mode::Stream | Mode::Install(_) => {}
+        if !self.log.contains(prev) {
+            let hint = self.hint(prev.index);
+            let log_term = self.log.term(hint).unwrap_or(0);
+            return Message { reject: true, index: prev.index, reject_hint: hint, log_term, ..response };
         }
-    }
-
-    pub fn status(&self, config: &Config) -> ProgressStatus {
-        let state = match self.mode {
-            Mode::Ask(_) => ProgressState::Probe,
-            Mode::Stream => ProgressState::Replicate,
-            Mode::Install(_) => ProgressState::Snapshot,
+        let last = prev.index + append.entries.len() as u64;
+        let differs = |entry: &_| {
+            let &proto::eraftpb::Entry { term, index, .. } = entry;
+            !self.log.contains(LogId { term, index })
         };
-        ProgressStatus { matched: self.held, next: self.next, state, paused: self.must_wait(config) }
+        if let Some(at) = append.entries.iter().position(differs) {
+            self.log.overwrite(append.entries[at..].to_vec());
+        }
+        self.log.commit(append.commit.min(last));
+        Message { index: last, ..response }
+    }
+
+    /// Returns the hint for a rejected append: the last index at which the logs may still match. It skips all
+    /// uncommitted entries with the same term as the entry at `index` (end of §5.3). If the log ends before
+    /// `index`, the hint is the last index.
+    fn hint(&self, index: Index) -> Index {
+        let last = self.log.last().index;
+        if index > last {
+            return last;
+        }
+        let Ok(conflict_term) = self.log.term(index) else { return self.log.committed() };
+        let mut hint = index;
+        while hint > self.log.committed() && self.log.term(hint) == Ok(conflict_term) {
+            hint -= 1;
+        }
+        hint
+    }
+
+    fn on_snapshot(&mut self, message: Message) -> Message {
+        let response = new_message(message.from, MsgAppendResponse);
+        let Some(snapshot) = message.snapshot else { return response };
+        let members = snapshot.metadata.as_ref().and_then(|meta| meta.conf_state.as_ref());
+        let group = members.map(Group::from_conf_state).filter(|group| group.has(self.config.id));
+        let end = position(&snapshot);
+        if self.log.contains(end) {
+            self.log.commit(end.index);
+        } else if let Some(group) = group.filter(|_| end.index > self.log.committed()) {
+            self.log.replace(snapshot);
+            self.group = group;
+            self.applied_change_index = end.index;
+        }
+        Message { index: self.log.committed(), ..response }
     }
 }

@@ -14,14 +14,14 @@ pub struct Group {
 }
 
 impl Group {
-    pub fn read(stored: &ConfState) -> Group {
+    pub fn from_conf_state(stored: &ConfState) -> Group {
         Group {
             voters: stored.voters.iter().copied().collect(),
             learners: stored.learners.iter().copied().collect(),
         }
     }
 
-    pub fn store(&self) -> ConfState {
+    pub fn to_conf_state(&self) -> ConfState {
         ConfState {
             voters: self.voters.iter().copied().collect(),
             learners: self.learners.iter().copied().collect(),
@@ -32,21 +32,25 @@ impl Group {
         self.voters.contains(&peer) || self.learners.contains(&peer)
     }
 
-    /// Returns all members except `than`.
-    pub fn others(&self, than: PeerId) -> Vec<PeerId> {
-        self.voters.union(&self.learners).copied().filter(|&peer| peer != than).collect()
+    /// Returns all members except `excluded`.
+    pub fn others(&self, excluded: PeerId) -> Vec<PeerId> {
+        self.voters.union(&self.learners).copied().filter(|&peer| peer != excluded).collect()
     }
 
     /// Returns whether `is_true` holds for a majority of the voters.
-    pub fn most(&self, is_true: impl Fn(PeerId) -> bool) -> bool {
+    pub fn has_majority(&self, is_true: impl Fn(PeerId) -> bool) -> bool {
         2 * self.voters.iter().filter(|&&peer| is_true(peer)).count() > self.voters.len()
     }
 
-    /// Returns the highest index that a majority of the voters has reached. `of` returns the index of one
-    /// voter.
-    pub fn reached(&self, of: impl Fn(PeerId) -> Index) -> Index {
-        let numbers = self.voters.iter().map(|&peer| of(peer));
-        numbers.clone().filter(|&number| self.most(|peer| of(peer) >= number)).max().unwrap_or(0)
+    /// Returns the highest index that a majority of the voters has reached. `index_of` returns the index of
+    /// one voter.
+    pub fn quorum_index(&self, index_of: impl Fn(PeerId) -> Index) -> Index {
+        let numbers = self.voters.iter().map(|&peer| index_of(peer));
+        numbers
+            .clone()
+            .filter(|&number| self.has_majority(|peer| index_of(peer) >= number))
+            .max()
+            .unwrap_or(0)
     }
 
     pub fn change(&mut self, change: &ConfChange) {

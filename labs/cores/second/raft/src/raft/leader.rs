@@ -2,8 +2,8 @@
 
 use proto::eraftpb::{Entry, EntryType, Message, MessageType::*};
 
-use super::follower::{Follower, Mode};
-use super::{Raft, letter};
+use super::progress::{Follower, Mode};
+use super::{Raft, new_message};
 use crate::error::{Error, Result};
 use crate::status::Role;
 use crate::storage::{Storage, data_bytes, position};
@@ -11,7 +11,7 @@ use crate::types::{LogId, NONE, PeerId, Ticks};
 
 impl<S: Storage> Raft<S> {
     /// Becomes the leader after winning an election.
-    pub(super) fn lead(&mut self) -> Vec<Message> {
+    pub(super) fn become_leader(&mut self) -> Vec<Message> {
         self.become_role(self.term, Role::Leader, self.config.id);
         let last = self.log.last().index;
         self.last_change = last;
@@ -25,27 +25,27 @@ impl<S: Storage> Raft<S> {
     }
 
     pub(super) fn tick_leader(&mut self) -> Vec<Message> {
-        self.clock.beat.0 += 1;
-        let mut mail = Vec::new();
-        if self.clock.beat.0 >= self.config.heartbeat_ticks {
-            self.clock.beat = Ticks(0);
-            mail = self.heartbeats();
+        self.clock.heartbeat_elapsed.0 += 1;
+        let mut messages = Vec::new();
+        if self.clock.heartbeat_elapsed.0 >= self.config.heartbeat_ticks {
+            self.clock.heartbeat_elapsed = Ticks(0);
+            messages = self.heartbeats();
         }
-        if self.clock.quiet.0 >= self.config.election_ticks {
-            self.clock.quiet = Ticks(0);
-            self.heir = NONE;
+        if self.clock.election_elapsed.0 >= self.config.election_ticks {
+            self.clock.election_elapsed = Ticks(0);
+            self.transferee = NONE;
             if self.config.check_quorum {
-                mail.extend(self.count_listeners());
+                messages.extend(self.check_quorum());
             }
         }
-        mail
+        messages
     }
 
     /// Steps down unless a majority of the voters has responded since the last check.
-    pub(super) fn count_listeners(&mut self) -> Vec<Message> {
+    pub(super) fn check_quorum(&mut self) -> Vec<Message> {
         let is_alive =
             |peer| peer == self.config.id || self.followers.get(&peer).is_some_and(|follower| follower.alive);
-        if self.role == Role::Leader && !self.group.most(is_alive) {
+        if self.role == Role::Leader && !self.group.has_majority(is_alive) {
             self.become_role(self.term, Role::Follower, NONE);
         }
         self.followers.values_mut().for_each(|follower| follower.alive = false);
@@ -56,21 +56,23 @@ impl<S: Storage> Raft<S> {
         let context = self.context();
         let heartbeat = |(&peer, follower): (&PeerId, &Follower)| Message {
             // The follower's entries after its matched index may differ from the leader's.
-            commit: self.log.committed().min(follower.held),
+            commit: self.log.committed().min(follower.matched),
             context: context.clone(),
-            ..letter(peer, MsgHeartbeat)
+            ..new_message(peer, MsgHeartbeat)
         };
         self.followers.iter().map(heartbeat).collect()
     }
 
     pub(super) fn on_proposal(&mut self, entries: Vec<Entry>) -> Result<Vec<Message>> {
-        let accepts = self.role == Role::Leader && self.heir == NONE && self.group.has(self.config.id);
+        let accepts = self.role == Role::Leader && self.transferee == NONE && self.group.has(self.config.id);
         if !accepts || entries.is_empty() {
             return Err(Error::ProposalDropped);
         }
-        let open = self.log.uncommitted_bytes();
-        if open > 0 && open.saturating_add(data_bytes(&entries)) > self.config.max_uncommitted_bytes {
-            return Err(Error::TooMuchUncommitted(open));
+        let uncommitted_bytes = self.log.uncommitted_bytes();
+        if uncommitted_bytes > 0
+            && uncommitted_bytes.saturating_add(data_bytes(&entries)) > self.config.max_uncommitted_bytes
+        {
+            return Err(Error::TooMuchUncommitted(uncommitted_bytes));
         }
         let is_change = |entry: &Entry| entry.entry_type() == EntryType::EntryConfChange;
         if let Some(at) = entries.iter().position(is_change) {
@@ -87,99 +89,104 @@ impl<S: Storage> Raft<S> {
         for (entry, index) in entries.iter_mut().zip(self.log.last().index + 1..) {
             (entry.index, entry.term) = (index, self.term);
         }
-        self.log.put(entries);
-        self.count_copies();
-        self.feed_all(false)
+        self.log.overwrite(entries);
+        self.advance_commit();
+        self.broadcast_appends(false)
     }
 
     /// Raises the commit index to the highest entry that a majority of the voters has stored, if that entry
     /// is of the current term (§5.4.2). Returns whether the commit index rose.
-    pub(super) fn count_copies(&mut self) -> bool {
+    pub(super) fn advance_commit(&mut self) -> bool {
         let last = self.log.last().index;
-        let held = |peer| match self.followers.get(&peer) {
-            Some(follower) => follower.held,
+        let matched = |peer| match self.followers.get(&peer) {
+            Some(follower) => follower.matched,
             None if peer == self.config.id => last,
             None => 0,
         };
-        let reached = self.group.reached(held);
-        let rises =
-            reached > self.log.committed() && self.log.holds(LogId { term: self.term, index: reached });
-        if rises {
-            self.log.commit(reached);
+        let quorum_index = self.group.quorum_index(matched);
+        let advances = quorum_index > self.log.committed()
+            && self.log.contains(LogId { term: self.term, index: quorum_index });
+        if advances {
+            self.log.commit(quorum_index);
         }
-        rises
+        advances
     }
 
-    pub(super) fn feed_all(&mut self, insist: bool) -> Vec<Message> {
+    pub(super) fn broadcast_appends(&mut self, allow_empty: bool) -> Vec<Message> {
         let peers: Vec<PeerId> = self.followers.keys().copied().collect();
-        peers.into_iter().flat_map(|peer| self.feed(peer, insist)).collect()
+        peers.into_iter().flat_map(|peer| self.send_appends(peer, allow_empty)).collect()
     }
 
     /// Returns the messages that send the follower `to` its missing entries, as far as flow control allows.
     /// If no entries are missing, returns an empty append if the follower lacks the latest commit index or
-    /// `insist` is set.
-    pub(super) fn feed(&mut self, to: PeerId, mut insist: bool) -> Vec<Message> {
-        let mut mail = Vec::new();
+    /// `allow_empty` is set.
+    pub(super) fn send_appends(&mut self, to: PeerId, mut allow_empty: bool) -> Vec<Message> {
+        let mut messages = Vec::new();
         let committed = self.log.committed();
         while let Some(follower) =
-            self.followers.get_mut(&to).filter(|follower| !follower.must_wait(&self.config))
+            self.followers.get_mut(&to).filter(|follower| !follower.is_paused(&self.config))
         {
-            let before = follower.next - 1;
-            let entries = self.log.from(follower.next, self.config.max_message_bytes);
-            let (Ok(log_term), Some(entries)) = (self.log.term(before), entries) else {
-                mail.extend(self.send_snapshot(to));
+            let prev_index = follower.next - 1;
+            let entries = self.log.entries_from(follower.next, self.config.max_message_bytes);
+            let (Ok(log_term), Some(entries)) = (self.log.term(prev_index), entries) else {
+                messages.extend(self.send_snapshot(to));
                 break;
             };
-            let has_news = follower.told < committed && !self.config.lazy_commit;
-            if entries.is_empty() && !has_news && !insist {
+            let has_new_commit = follower.sent_commit < committed && !self.config.lazy_commit;
+            if entries.is_empty() && !has_new_commit && !allow_empty {
                 break;
             }
-            insist = false;
-            follower.told = committed;
-            follower.sent(before + entries.len() as u64, data_bytes(&entries));
-            let append = letter(to, MsgAppend);
-            mail.push(Message { index: before, log_term, entries, commit: committed, ..append });
+            allow_empty = false;
+            follower.sent_commit = committed;
+            follower.on_sent(prev_index + entries.len() as u64, data_bytes(&entries));
+            let append = new_message(to, MsgAppend);
+            messages.push(Message { index: prev_index, log_term, entries, commit: committed, ..append });
         }
-        mail
+        messages
     }
 
     fn send_snapshot(&mut self, to: PeerId) -> Option<Message> {
         let follower = self.followers.get_mut(&to).filter(|follower| follower.alive)?;
         // If no snapshot is ready yet, the follower's next response triggers a retry.
         let snapshot = self.log.storage().snapshot().ok()?;
-        follower.mode = Mode::Install(position(&snapshot).index);
-        Some(Message { snapshot: Some(snapshot), ..letter(to, MsgSnapshot) })
+        follower.mode = Mode::Snapshot(position(&snapshot).index);
+        Some(Message { snapshot: Some(snapshot), ..new_message(to, MsgSnapshot) })
     }
 
-    pub(super) fn on_append_answer(&mut self, answer: &Message) -> Vec<Message> {
-        let Some(follower) = self.followers.get_mut(&answer.from) else { return Vec::new() };
+    pub(super) fn on_append_response(&mut self, response: &Message) -> Vec<Message> {
+        let Some(follower) = self.followers.get_mut(&response.from) else { return Vec::new() };
         follower.alive = true;
-        if answer.reject {
-            let is_news = follower.refused(answer.index, answer.reject_hint);
-            return if is_news { self.feed(answer.from, true) } else { Vec::new() };
+        if response.reject {
+            let is_current = follower.on_rejected(response.index, response.reject_hint);
+            return if is_current { self.send_appends(response.from, true) } else { Vec::new() };
         }
-        follower.accepted(answer.index.min(self.log.last().index));
-        let mut mail = if self.count_copies() { self.feed_all(false) } else { self.feed(answer.from, false) };
-        if self.heir == answer.from {
-            mail.extend(self.call_heir());
+        follower.on_accepted(response.index.min(self.log.last().index));
+        let mut messages = if self.advance_commit() {
+            self.broadcast_appends(false)
+        } else {
+            self.send_appends(response.from, false)
+        };
+        if self.transferee == response.from {
+            messages.extend(self.maybe_send_timeout_now());
         }
-        mail
+        messages
     }
 
-    pub(super) fn on_heartbeat_answer(&mut self, answer: &Message) -> Vec<Message> {
-        let Some(follower) = self.followers.get_mut(&answer.from) else { return Vec::new() };
+    pub(super) fn on_heartbeat_response(&mut self, response: &Message) -> Vec<Message> {
+        let Some(follower) = self.followers.get_mut(&response.from) else { return Vec::new() };
         follower.alive = true;
-        follower.nudge(&self.config);
-        let lacks = follower.held < self.log.last().index;
-        let mut mail = self.feed(answer.from, lacks);
-        mail.extend(self.on_confirmation(answer));
-        mail
+        follower.allow_one_append(&self.config);
+        let is_behind = follower.matched < self.log.last().index;
+        let mut messages = self.send_appends(response.from, is_behind);
+        messages.extend(self.on_confirmation(response));
+        messages
     }
 
     pub(super) fn on_unreachable(&mut self, peer: PeerId) -> Vec<Message> {
-        if let Some(follower) = self.followers.get_mut(&peer).filter(|follower| follower.mode == Mode::Stream)
+        if let Some(follower) =
+            self.followers.get_mut(&peer).filter(|follower| follower.mode == Mode::Replicate)
         {
-            follower.ask(0);
+            follower.become_probe(0);
         }
         Vec::new()
     }
@@ -188,10 +195,10 @@ impl<S: Storage> Raft<S> {
     /// probing that follower's log after its next response.
     pub(crate) fn on_snapshot_report(&mut self, peer: PeerId, arrived: bool) -> Vec<Message> {
         if let Some(follower) = self.followers.get_mut(&peer)
-            && let Mode::Install(at) = follower.mode
+            && let Mode::Snapshot(at) = follower.mode
         {
-            follower.ask(if arrived { at + 1 } else { 0 });
-            follower.mode = Mode::Ask(true);
+            follower.become_probe(if arrived { at + 1 } else { 0 });
+            follower.mode = Mode::Probe(true);
         }
         Vec::new()
     }
