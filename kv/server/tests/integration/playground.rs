@@ -100,6 +100,11 @@ fn is_running(pid: &Value) -> bool {
     exists.is_ok() && !stat.is_ok_and(|stat| stat.contains(") Z "))
 }
 
+/// Returns whether child processes ignore SIGHUP, as they do when the tests run under `nohup`.
+fn children_ignore_hangup() -> bool {
+    Command::new("sh").args(["-c", "kill -HUP $$"]).status().unwrap().success()
+}
+
 fn assert_rejected(command: Command, expected: &[&str]) {
     let mut playground = Playground::spawn(command);
     assert_eq!(playground.exit_code(), Some(2), "{}", playground.stderr());
@@ -187,7 +192,7 @@ fn an_installed_ctl_finds_the_servers_on_the_path_and_prints_commands_that_work(
     assert_eq!(shell(&commands.join("\n")).stdout, b"world\n", "{summary}");
     let too_large = shell(&commands[0].replace("world", &"x".repeat(5000)));
     assert_eq!(too_large.status.code(), Some(2), "the configuration file limits the size of a write");
-    playground.stop(Signal::HUP);
+    playground.stop(if children_ignore_hangup() { Signal::TERM } else { Signal::HUP });
 }
 
 #[test]
