@@ -17,7 +17,7 @@ use origin::Origin;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const COMPLETIONS: &str = "completions";
 
-/// Returns the version with its commit, such as `0.7.0 (1a2b3c4)`.
+/// Returns the version with its commit, such as `0.8.0 (1a2b3c4)`.
 ///
 /// A development build does not record its commit. It reports the present commit of its source tree instead,
 /// for which it may run git.
