@@ -326,15 +326,11 @@ compat:
 		echo 'SKIPPED: JuiceFS, because juicefs is not on the PATH and cannot be installed here.'; [ -z "$$CI" ]; \
 	fi
 
-.PHONY: upgrades api bugs-shard
+.PHONY: upgrades bugs-shard
 
 # A rolling upgrade under load from each release. The programs of the releases are kept in target/releases.
 upgrades:
 	@bash tests/releases/upgrades.sh
-
-# Rust programs that were written for earlier releases still compile.
-api:
-	@bash tests/releases/api.sh
 
 # The name of this target in the first release.
 bugs-shard: bugs-caught

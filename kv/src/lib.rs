@@ -20,7 +20,6 @@ pub mod batch;
 pub mod client;
 pub mod clock;
 pub mod codec;
-mod compat;
 pub mod config;
 pub mod engine;
 pub mod limits;

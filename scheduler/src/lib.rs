@@ -38,7 +38,6 @@ pub mod balance;
 pub mod change;
 pub mod clock;
 pub mod cluster;
-mod compat;
 pub mod error;
 pub mod health;
 pub mod ids;

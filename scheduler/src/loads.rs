@@ -5,9 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::metapb::{Peer, Region};
 
-#[doc(hidden)]
-pub use crate::compat::{are_same, weight};
-
 /// The size in bytes that the balancer assumes for any smaller region. It makes the balancer spread small
 /// regions by their number.
 const REGION_BYTES_MIN: u64 = 1 << 20;

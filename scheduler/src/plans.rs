@@ -6,8 +6,6 @@
 
 use std::collections::BTreeMap;
 
-#[doc(hidden)]
-pub use self::PendingLoads as Plans;
 use crate::loads::weight_of_size;
 use crate::operator::{Kind, Operator};
 use crate::regions::RegionInfo;

@@ -2,8 +2,6 @@
 
 use proto::metapb::Peer;
 
-#[doc(hidden)]
-pub use self::has_lost_peer as has_lost;
 use crate::operator::{Step, replace};
 use crate::plans::PendingLoads;
 use crate::regions::RegionInfo;

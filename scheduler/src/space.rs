@@ -13,8 +13,6 @@ use std::collections::BTreeMap;
 use proto::metapb::Peer;
 use proto::pdpb::StoreStats;
 
-#[doc(hidden)]
-pub use self::fits_with_margin as fits_easily;
 use crate::plans::PendingLoads;
 use crate::regions::RegionInfo;
 use crate::view::{View, is_below_reserve};

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Writes fixtures/COMMIT with the programs of a released commit: write-fixtures.sh COMMIT [STEP...]
 #
-# The steps are `data`, `snapshot`, `plan`, `grades` and `names`; the default is all of them, in this order.
+# The steps are `data`, `snapshot`, `plan` and `grades`; the default is all of them, in this order.
 # Needs curl with HTTP/2, and jq.
 set -euo pipefail
 . "$(dirname "$0")/releases.sh"
@@ -140,67 +140,6 @@ step_grades() {
   [ ! -e "$work/grades/class.toml" ] || sed "s|$cache||" "$work/grades/class.toml" >"$out/grades/class.toml"
 }
 
-# command_names PROGRAM [SUBCOMMAND...]: prints the flags, variables and subcommands that the help lists.
-command_names() {
-  local help word
-  help=$("$@" --help)
-  echo "command $*"
-  sed -nE "s/^ {2,6}(-., )?(--[a-z-]+).*/flag $* \2/p" <<<"$help" | grep -v -e ' --help$' || true
-  grep -oE '\[env: *[A-Z_]+' <<<"$help" | sed "s/.*[ :]/environment $1 /" || true
-  for word in $(sed -nE '/^Commands:/,/^$/s/^  ([a-z][a-z-]*).*/\1/p' <<<"$help"); do
-    [ "$word" = help ] || command_names "$@" "$word"
-  done
-}
-
-make_names() {
-  cd "$source"
-  { make -pq help 2>/dev/null || true; } | sed -n 's/^\.PHONY: //p' | tr ' ' '\n' | sed 's/^/make-target /'
-  # The variables that the help or a recipe mentions, and that the makefiles do not define themselves.
-  comm -23 <({ make -s help | grep -oE '\b[A-Z]{3,}='; grep -ohE '\$[({$]+[A-Z_]{3,}\b' Makefile labs/*.mk; } |
-    tr -d '$({=' | sort -u) \
-    <({ sed -nE 's/^([A-Z_]+) *:?=.*/\1/p' Makefile labs/*.mk; printf '%s\n' CURDIR HOME MAKE NAME PATH; } | sort -u) |
-    sed 's/^/make-variable /'
-}
-
-rpc_names() {
-  for file in "$source"/proto/proto/*.proto; do
-    [[ $file != *etcd* ]] || continue
-    awk '/^package /{ sub(";", ""); package = $2 } /^service /{ service = $2 }
-      /^ *rpc /{ sub(/\(.*/, ""); print "rpc " package "." service "/" $2 }' "$file"
-  done
-}
-
-# server_names KIND ADDRESS FOLDER: prints the HTTP routes in a source folder, and the metrics with their labels.
-server_names() {
-  grep -rhoE '\.route\("[^"]+' "$source/$3" | sed "s/.*\"/route $1 /" || true
-  { curl -sf --noproxy '*' "http://$2/metrics" || true; } |
-    sed -E "/^#/d; /^$/d; s/=\"[^\"]*\"//g; s/ .*//; s/^/metric $1 /"
-}
-
-json_names() {
-  has_command --json || return 0
-  for command in 'get a' scan stores 'region list' config; do
-    # shellcheck disable=SC2086
-    tinykv-ctl --json $command | jq -r --arg command "$command" \
-      'paths | map(strings) | "json \($command) \(join("."))"'
-  done
-}
-
-# names.txt lists the names that programs and scripts may depend on.
-step_names() {
-  start_cluster 1
-  {
-    for program in "${programs[@]}"; do command_names "$program"; done
-    (make_names)
-    rpc_names
-    json_names
-    server_names store "$(address store1.log 'status page')" kv/server/src
-    server_names scheduler "$TINYKV_SCHEDULER" scheduler/server/src
-    jq -r '(keys[], "tests." + (.tests[] | keys[])) | "result \(.)"' "$out/result.json"
-  } | sort -u >"$out/names.txt"
-  stop_servers
-}
-
 rm -rf "$work"
 export_tree "$commit" "$source"
 # The grader builds below the `target` of the course, which is kept for the next release.
@@ -212,5 +151,5 @@ build_programs "$commit" "${programs[@]}"
 mkdir -p "$out"
 trap stop_servers EXIT
 shift
-[ $# -gt 0 ] || set -- data snapshot plan grades names
+[ $# -gt 0 ] || set -- data snapshot plan grades
 for step; do "step_$step"; done

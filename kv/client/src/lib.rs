@@ -43,7 +43,6 @@
 
 mod cause;
 mod client;
-mod compat;
 mod keepalive;
 pub mod pd;
 mod per_runtime;

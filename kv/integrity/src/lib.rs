@@ -74,11 +74,6 @@ pub fn has_lost_all_batches(db: &Path) -> io::Result<bool> {
     Ok(exists(&first)? && Journal::read(0, &first)?.intact_bytes == 0 && sync_mark::read(db)? > Some(0))
 }
 
-#[doc(hidden)]
-pub fn is_emptied(db: &Path) -> bool {
-    has_lost_all_batches(db).unwrap_or(false)
-}
-
 /// Returns whether the database in `db` has a journal that was written to. A half-created database has none.
 ///
 /// # Errors

@@ -1,6 +1,5 @@
 //! Starts and observes processes on this machine, for local clusters, tests and benchmarks.
 
-mod compat;
 mod etcd;
 mod ports;
 mod process;

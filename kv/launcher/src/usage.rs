@@ -110,12 +110,6 @@ fn read_proc_file(pid: u32, file: &str) -> Result<String> {
     fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))
 }
 
-#[doc(hidden)]
-pub use self::{
-    MemoryGrowth as Growth, cpu_time as cpu, open_descriptors as descriptors, peak_memory_bytes as peak,
-    reset_peak_memory as forget_peak, resident_bytes as resident,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;

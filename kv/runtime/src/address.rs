@@ -75,9 +75,6 @@ fn is_wildcard(host: &str) -> bool {
     ip.is_ok_and(|ip| ip.is_unspecified())
 }
 
-#[doc(hidden)]
-pub use self::{advertised as told, check_connect as check_call};
-
 #[cfg(test)]
 mod tests {
     use super::*;

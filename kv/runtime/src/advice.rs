@@ -70,9 +70,6 @@ impl RecommendedRange {
     }
 }
 
-#[doc(hidden)]
-pub use self::{RecommendedRange as Sensible, closest_name as closest};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -332,6 +332,3 @@ impl AsyncWrite for Connection {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-#[doc(hidden)]
-pub use self::{ConnectionLimit as Seats, ConnectionSlot as Seat, RequestGuard as Busy};

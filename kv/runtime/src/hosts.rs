@@ -56,9 +56,6 @@ fn normalize_host(host: &str) -> String {
     name.unwrap_or_default().trim_end_matches('.').to_ascii_lowercase()
 }
 
-#[doc(hidden)]
-pub use self::ALLOWED_HOSTS_VARIABLE as VARIABLE;
-
 #[cfg(test)]
 mod tests {
     use super::*;

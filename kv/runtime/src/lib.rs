@@ -18,7 +18,6 @@
 
 pub mod address;
 pub mod advice;
-mod compat;
 pub mod connections;
 pub mod deadlocks;
 pub mod descriptors;

@@ -155,9 +155,6 @@ pub fn group_digits(number: u64) -> String {
     text
 }
 
-#[doc(hidden)]
-pub use self::{Severity as Tone, group_digits as grouped, omitted_regions_row as more_regions};
-
 #[cfg(test)]
 mod tests {
     use super::*;

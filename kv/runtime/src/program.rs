@@ -174,9 +174,6 @@ fn format_error_chain(error: &anyhow::Error) -> String {
     reason
 }
 
-#[doc(hidden)]
-pub use self::{exit_with as end, print_line as say};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,7 @@ use kv::engine::Cf;
 use kv::storage::{self, Callback, Error, KeyRange, Modify, Reader, StandaloneStorage, Storage};
 use proto::kvrpcpb;
 use proto::metapb::Store;
-use runtime::disk::SNAP_DIR;
+use runtime::disk::{KV_DIR, SNAP_DIR};
 use runtime::program::permanent;
 use runtime::tls::Security;
 
@@ -28,10 +28,6 @@ use crate::service::{Admission, RaftStreams};
 use crate::space::Guarded;
 use crate::status::{Board, Identity};
 use crate::stopping::Stopping;
-
-// Release 03cb27d had this here.
-#[doc(hidden)]
-pub use runtime::disk::KV_DIR;
 
 /// The storage backend of a store, either standalone or replicated.
 pub struct Backend {

@@ -362,6 +362,3 @@ fn unavailable(error: pd::Error) -> Status {
         _ => Status::unavailable(error.to_string()),
     }
 }
-
-#[doc(hidden)]
-pub use self::PlacementClient as Asking;

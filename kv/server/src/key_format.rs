@@ -17,8 +17,6 @@ mod conflicts;
 mod survey;
 
 pub(crate) use conflicts::{conflicts_with_transactions, is_transactional_key};
-#[doc(hidden)]
-pub use tools::key_format::{Choice, show_or_set};
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};

@@ -29,7 +29,6 @@
 pub mod backend;
 pub mod clock;
 mod compaction;
-mod compat;
 mod conditions;
 pub mod config;
 pub mod control;
@@ -55,15 +54,3 @@ mod stall;
 pub mod status;
 pub mod stopping;
 pub mod transport;
-
-// Modules that earlier releases had here.
-#[doc(hidden)]
-pub use {
-    ::client::{self, pd},
-    runtime::disk,
-    tools::{backup, bank, inspect, local, prompt, regions, show},
-};
-#[doc(hidden)]
-pub mod trouble {
-    pub use runtime::throttled_log::ThrottledLog as Trouble;
-}

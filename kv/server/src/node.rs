@@ -35,7 +35,7 @@ use proto::metapb::{Region, RegionEpoch, Store};
 use proto::raft_serverpb::StoreIdent;
 use proto::recoverypb::ReportRequest;
 use raft::SnapshotStatus;
-use runtime::disk::KV_DIR;
+use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
 use runtime::program::permanent;
 use runtime::tls::Security;
 
@@ -55,10 +55,6 @@ use crate::service::RaftStreams;
 use crate::status::{Board, Identity};
 use crate::stopping::{self, Stopping};
 use crate::transport::{FirstReleaseGate, LeaseGate, RaftInbox, ServerTransport, close_after_upgrade};
-
-// Release 03cb27d had these here.
-#[doc(hidden)]
-pub use runtime::disk::{RAFT_DIR, SNAP_DIR};
 
 /// The retry interval while the scheduler is unavailable or has no region yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

@@ -12,9 +12,6 @@ use tonic::{Request, Response, Status};
 use crate::reporter::Reporter;
 use crate::status::Board;
 
-#[doc(hidden)]
-pub use tools::recovery::{Args, run};
-
 /// The gRPC service through which `tinykv-ctl recover` lists and repairs the replicas on this store, after
 /// regions have permanently lost a majority of their replicas (forced recovery).
 pub struct RecoveryService {

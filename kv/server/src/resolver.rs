@@ -85,13 +85,6 @@ impl Resolver {
         }
     }
 
-    /// Marks the cached address of a store as suspect, so that the next lookup queries the scheduler. This is
-    /// an alias of [`Resolver::mark_stale`], kept for code that uses the old name.
-    #[doc(hidden)]
-    pub fn forget(&self, store_id: u64) {
-        self.mark_stale(store_id);
-    }
-
     fn cache(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, CachedAddress>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }

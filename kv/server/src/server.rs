@@ -40,7 +40,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::backend::Backend;
-use crate::config::{Config, ConfigFile, SecurityConfig};
+use crate::config::{Addresses, Config, ConfigFile, SecurityConfig};
 use crate::descriptors::Shares;
 use crate::directory;
 use crate::failure::{classify_start_error, fatal_error};
@@ -54,10 +54,6 @@ use crate::service::{
 use crate::stall::Stall;
 use crate::status::{self, Board, Disk, SERVING, Status};
 use crate::stopping::{self, Stop, Stopping};
-
-// Release 03cb27d had this here.
-#[doc(hidden)]
-pub use crate::config::Addresses;
 
 /// The HTTP/2 flow-control window of one stream, such as Raft messages or a snapshot, in bytes.
 const STREAM_WINDOW: u32 = 2 << 20;

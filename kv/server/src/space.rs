@@ -15,14 +15,11 @@ use std::time::Duration;
 use kv::storage::{Callback, Error, KeyRange, Modify, Reader, Result, Storage};
 use proto::errorpb;
 use proto::kvrpcpb::Context;
+use runtime::disk::capacity;
 
 use crate::config::ServerConfig;
 use crate::status::Board;
 use crate::stopping::Stopping;
-
-// Release 03cb27d had this here.
-#[doc(hidden)]
-pub use runtime::disk::capacity;
 
 /// The interval between checks of free disk space.
 const INTERVAL: Duration = Duration::from_secs(1);

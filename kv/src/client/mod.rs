@@ -31,6 +31,3 @@ pub use locks::{resolve_all, resolve_lock, resolve_locks, scan_locks};
 pub use region_cache::{CachePolicy, RegionCache, Route};
 pub use retry::{Retry, backoff};
 pub use transaction::{Committed, Transaction};
-
-#[doc(hidden)]
-pub use self::RpcError as Lost;

@@ -220,10 +220,6 @@ impl Apply {
         self.is_urgent = true;
     }
 
-    /// Does nothing. Solutions of earlier releases call it for each write, which the apply FSM now counts.
-    #[doc(hidden)]
-    pub fn count_written(&mut self, _bytes: u64) {}
-
     /// Attributes the user data that `ctx` has received since the last call to this region.
     pub(super) fn count_user_bytes(&mut self, ctx: &mut ApplyContext) {
         ctx.count_new_ops();

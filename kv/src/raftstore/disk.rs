@@ -159,9 +159,6 @@ impl Disk {
     }
 }
 
-#[doc(hidden)]
-pub use self::PeerDiskUsages as MateDisks;
-
 /// The disk usage that the other peers of a region have reported in their messages. Not persisted.
 #[derive(Debug, Default)]
 pub struct PeerDiskUsages(BTreeMap<u64, UsageReport>);

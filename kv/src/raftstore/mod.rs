@@ -58,6 +58,7 @@
 //! | `context.rs`, `router.rs` | the store's dependencies (engines, network, clock, workers), and message routing |
 //! | `operation/` | the behavior of peers, one operation per file |
 //! | `peer.rs`, `peer/` | the state of a peer, with one file for each of its parts |
+//! | `work.rs`, `reads.rs` | the `Ready` that a peer is processing, and its pending `ReadIndex` reads |
 //! | `apply.rs` | the state of an apply FSM |
 //! | `cache_budget.rs` | the memory limit that all entry caches share |
 //! | `disk.rs` | free disk space on this store and on the other stores |
@@ -104,22 +105,17 @@ pub mod peer_message;
 pub mod peer_msg_handler;
 pub mod peer_storage;
 pub mod proposals;
+pub mod reads;
 pub mod restore_guard;
 pub mod router;
 pub mod runner;
 pub mod system;
 pub mod task;
 pub mod ticker;
+pub mod work;
 
 pub use context::StoreContext;
 pub use error::{Error, Result};
-
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use peer::{
-    apply_progress as handed_log, catching_up, checksums, down_peers as silences, hibernation, lease,
-    lifecycle as life, quorum_probe, reads, ready_state as work, region_size, transfer_targets as heirs,
-};
 
 /// The id of a region. 0 means no region.
 pub type RegionId = u64;

@@ -5,9 +5,9 @@
 //! | module | what it tracks |
 //! |---|---|
 //! | [`lifecycle`] | the stages from creation to destruction, and the last contact with the leader |
-//! | [`ready_state`] | the `Ready` that is being processed |
+//! | [`super::work`] | the `Ready` that is being processed |
 //! | [`apply_progress`] | the entries that were sent to the apply FSM |
-//! | [`reads`], [`lease`] | reads that wait for a quorum or for the apply FSM, and the leader's lease |
+//! | [`super::reads`], [`lease`] | reads that wait for a quorum or for the apply FSM, and the leader's lease |
 //! | [`catching_up`] | followers that need the log entries after a snapshot |
 //! | [`down_peers`] | followers that have stopped responding |
 //! | [`transfer_targets`] | followers that were asked to take over the leadership |
@@ -23,8 +23,6 @@ pub mod hibernation;
 pub mod lease;
 pub mod lifecycle;
 pub mod quorum_probe;
-pub mod reads;
-pub mod ready_state;
 pub mod region_size;
 mod tick_rate;
 pub mod transfer_targets;
@@ -44,8 +42,6 @@ use self::hibernation::Hibernation;
 use self::lease::Lease;
 use self::lifecycle::{LeaderContact, Lifecycle};
 use self::quorum_probe::QuorumProbes;
-use self::reads::PendingReads;
-use self::ready_state::ReadyState;
 use self::region_size::RegionSize;
 use self::tick_rate::TickRate;
 use self::transfer_targets::TransferTargets;
@@ -57,14 +53,12 @@ use super::meta::states;
 use super::meta::store_meta::RangeClaim;
 use super::msg::Proposal;
 use super::peer_storage::PeerStorage;
+use super::reads::PendingReads;
 use super::ticker::{PeerTick, Ticker};
+use super::work::ReadyState;
 use super::{RegionId, StoreId};
 use crate::config::{RaftStoreConfig, ReadMode};
 use crate::snap::{Backoff, SnapPin};
-
-// Release 03cb27d had these here.
-#[doc(hidden)]
-pub use self::ready_state::{Held, Writing};
 
 /// Maximum backoff between two attempts to send a snapshot of a region, in election timeouts.
 const SNAP_WAIT_MAX: u32 = 16;

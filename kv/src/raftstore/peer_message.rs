@@ -69,9 +69,6 @@ pub enum PeerContent {
     },
 }
 
-#[doc(hidden)]
-pub use self::InvalidPeerMessage as NoPeerMessage;
-
 /// The reason why a store rejects an incoming `RaftMessage`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPeerMessage {

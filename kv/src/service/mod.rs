@@ -50,13 +50,6 @@ pub use lock_hints::LockHints;
 pub use message::{Request, Response, TxnResponse, into_response};
 pub use one_phase::TimestampOracle;
 
-#[doc(hidden)]
-pub use self::{
-    CancelGuard as Caller, LatchGuard as Held, LatchSet as Wanted, LatchTableFull as Full,
-    MemoryBudget as Budget, Projection as Kept, Reservation as Charge, ResponseLimits as AnswerLimits,
-    ResponseMeter as Meter, into_response as settle,
-};
-
 use std::sync::Arc;
 
 use proto::kvrpcpb::{
@@ -100,10 +93,6 @@ pub struct KvService {
     request_state: Option<Arc<RequestState>>,
     lock_hints: Option<Arc<LockHints>>,
 }
-
-/// An alias for [`KvService`], which had this name in the first release.
-#[doc(hidden)]
-pub type RawService = KvService;
 
 impl KvService {
     /// Creates a service on top of `storage`, with the default limits.

@@ -26,7 +26,6 @@ macro_rules! eprintln {
 
 pub mod backup;
 pub mod bank;
-mod compat;
 pub mod ctl;
 pub mod demo;
 pub mod inspect;

@@ -13,8 +13,6 @@ use anyhow::{Context, Result};
 use launcher::{Process, free_addresses};
 use runtime::program::SERVING;
 
-#[doc(hidden)]
-pub use launcher::Etcd;
 pub use programs::{Programs, Scheduler};
 use schedulers::Schedulers;
 pub use store::{LocalStore, http_get};

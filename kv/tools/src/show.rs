@@ -230,9 +230,6 @@ pub(crate) fn faults_json(region: &RegionHealth) -> Value {
         .collect()
 }
 
-#[doc(hidden)]
-pub use self::RegionCounts as Share;
-
 /// Returns whether `error` says that the reader of the output has closed the pipe.
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)

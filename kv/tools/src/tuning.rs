@@ -112,6 +112,3 @@ pub fn recommended_range(name: &str) -> Option<RecommendedRange> {
     let (default, range) = ((tunable.get)(&Options::default()), tunable.sensible_range()?);
     Some(RecommendedRange { unit: Unit::of_option(name), default, range, allows_zero: false })
 }
-
-#[doc(hidden)]
-pub use self::recommended_range as sensible;

@@ -23,14 +23,8 @@
 mod codec;
 pub mod conditions;
 pub mod fields;
-mod released;
 pub mod streams;
 pub mod unsupported;
-
-#[doc(hidden)]
-pub use released::{numbers, page};
-#[doc(hidden)]
-pub use runtime::{address, connections, descriptors, hosts, program, text};
 
 /// The metadata key that marks a `GetRegionResponse` whose `leader` is only the peer to try first, because the
 /// scheduler knows no leader.

@@ -8,11 +8,6 @@ use scheduler::Cluster;
 use scheduler::operator::{Instruction, Kind, Operator};
 use scheduler::placement::Outcome;
 
-#[doc(hidden)]
-pub use self::list_operators as tell_all;
-#[doc(hidden)]
-pub use crate::compat::heard;
-
 /// The maximum number of running operators (planned changes to a region) that one response lists. The same
 /// limit applies separately to ended operators.
 const OPERATORS_LISTED_MAX: usize = 100;

@@ -25,8 +25,6 @@ use std::time::{Duration, Instant};
 use scheduler::{Change, Cluster};
 use tokio::sync::watch;
 
-#[doc(hidden)]
-pub use self::DependsOn as RestsOn;
 use crate::durable::Durable;
 use crate::storage_health::{PROBE_INTERVAL, STALL_TIMEOUT, STALLED, StorageHealth};
 

@@ -23,7 +23,6 @@
 //! store can join, no transaction gets a timestamp, and clients that need to look up a region wait.
 
 mod clock;
-mod compat;
 mod conditions;
 pub mod control;
 pub mod disk;

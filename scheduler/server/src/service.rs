@@ -24,8 +24,6 @@ use tonic::{Request, Response, Status};
 
 pub use self::streams::mark_connection_busy;
 use crate::clock::now_ms;
-#[doc(hidden)]
-pub use crate::compat::take_seat;
 use crate::conditions::Reports;
 use crate::durable::Durable;
 use crate::etcd::{self, Members};

@@ -16,7 +16,6 @@ pub mod added;
 #[cfg(feature = "simulations")]
 pub mod check;
 #[cfg(feature = "simulations")]
-mod compat;
 #[cfg(feature = "simulations")]
 mod config;
 pub mod disk;

@@ -40,7 +40,6 @@
 #[cfg(feature = "scripted")]
 pub mod added;
 pub mod check;
-mod compat;
 pub mod core;
 pub mod disk;
 pub mod host;

@@ -4,16 +4,10 @@
 /// The files that one of the repository's `tidy` checks must not complain about. Each tuple holds the name of
 /// the check, the path of the file, and the reason.
 pub const ALL: &[(&str, &str, &str)] = &[
-    ("aliases", "kv/src/raftstore/operation/propose.rs", STUDENT_IMPORTS),
-    ("aliases", "kv/src/raftstore/operation/read.rs", STUDENT_IMPORTS),
-    ("aliases", "kv/src/raftstore/operation/ready.rs", STUDENT_IMPORTS),
     ("cycles", "raft/tests/integration/env/safety.rs", "it takes only the `Result` alias from its parent"),
     ("leftovers", "labs/grader/tests/grading/debugging.rs", "it tests how students' debug output is shown"),
     ("leftovers", "labs/grader/tests/grading/ordinary.toml", "it tests that debug output costs no points"),
 ];
-
-const STUDENT_IMPORTS: &str =
-    "in `make update`, a changed import conflicts with a student's import next to it";
 
 /// Returns whether `path` is exempt from the check named `check`.
 pub fn is_excepted(check: &str, path: &str) -> bool {

@@ -2,7 +2,6 @@
 //! package layers, links and unused files. Each test lists all violations, and passes if there are none.
 //! [`exceptions`] lists the deliberate exemptions with their reasons.
 
-mod aliases;
 mod cycles;
 mod docs;
 mod exceptions;

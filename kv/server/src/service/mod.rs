@@ -56,13 +56,6 @@ pub use request_memory::RequestMemoryLayer;
 pub use response_memory::ResponseMemoryLayer;
 pub use streams::RaftStreams;
 
-// The names of these types in earlier releases.
-#[doc(hidden)]
-pub use self::{
-    gate::InFlightRequests as Work, gate::TimeoutLayer as Gate, read_pools::ReadPools as Ways,
-    request_memory::RequestMemoryLayer as Coming, response_memory::ResponseMemoryLayer as Held,
-};
-
 pub(crate) use admission::Admission;
 pub(crate) use oracle::SchedulerOracle;
 pub(crate) use views::View;

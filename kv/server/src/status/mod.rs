@@ -29,10 +29,8 @@ use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
-use runtime::connections::{Connection, ConnectionLimit};
 use runtime::hosts::AllowedHosts;
 use runtime::tls::Accepted;
-use tokio::net::TcpListener;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -58,29 +56,6 @@ impl axum::serve::Listener for Listener {
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.addr)
-    }
-}
-
-/// A TCP listener with a connection limit and without TLS. Earlier releases served the status page with this
-/// type, and it is kept so that code which uses it still compiles.
-#[doc(hidden)]
-pub struct Seated {
-    /// The listening socket.
-    pub listener: TcpListener,
-    /// The limit on how many connections to the HTTP status server may be open at once.
-    pub seats: Arc<ConnectionLimit>,
-}
-
-impl axum::serve::Listener for Seated {
-    type Io = Connection;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Connection, SocketAddr) {
-        self.seats.accept(&self.listener).await
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
     }
 }
 

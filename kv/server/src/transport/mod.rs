@@ -31,8 +31,6 @@ pub use first_release::FirstReleaseGate;
 pub(crate) use first_release::close_after_upgrade;
 pub use inbox::{RaftInbox, refusal};
 pub(crate) use lease_gate::{LeaseGate, withhold_lease};
-#[doc(hidden)]
-pub use rpc::streams::stream_of;
 pub use shared::TransportConfig;
 pub use snapshot::receive as receive_snapshot;
 pub(crate) use snapshot::receive_if as receive_snapshot_if;
@@ -177,13 +175,4 @@ impl Transport for ServerTransport {
 
 fn is_snapshot(message: &RaftMessage) -> bool {
     message.message.as_ref().is_some_and(|message| message.msg_type() == MessageType::MsgSnapshot)
-}
-
-/// Checks that a message is complete and meant for `store_id`. This wrapper is kept only for backward
-/// compatibility. Prefer [`kv::raftstore::peer_message::PeerMessage::parse`], which makes the same check.
-#[doc(hidden)]
-pub fn check_message(message: &RaftMessage, store_id: u64) -> Result<(), tonic::Status> {
-    kv::raftstore::peer_message::PeerMessage::parse(message.clone(), store_id)
-        .map(drop)
-        .map_err(|error| refusal(&error))
 }

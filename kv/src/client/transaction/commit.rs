@@ -45,7 +45,6 @@ impl<L: Link> Transaction<'_, L> {
 
     /// Does the work of [`Transaction::commit`]. It only borrows the transaction, so that a caller who drops the
     /// future can still call [`Transaction::settle_cancelled_commit`]. No other call may follow.
-    #[doc(hidden)]
     pub async fn run_commit(&mut self) -> Result<Committed> {
         let start_ts = self.start_ts;
         let mut keys = self.keys_from_primary();
@@ -82,7 +81,6 @@ impl<L: Link> Transaction<'_, L> {
 
     /// Releases the locks of a commit that was cancelled at any point, best effort. Its requests may still be in
     /// flight, so the primary key decides the outcome first, and rollback records stop late prewrites.
-    #[doc(hidden)]
     pub async fn settle_cancelled_commit(mut self) {
         let keys = self.keys_from_primary();
         let Some(primary) = keys.first() else { return };

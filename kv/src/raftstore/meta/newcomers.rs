@@ -5,9 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::raftstore::RegionId;
 use crate::raftstore::peer_message::PeerMessage;
 
-#[doc(hidden)]
-pub use self::UninitializedPeers as Newcomers;
-
 /// The uninitialized peers of a store, and buffered vote requests for peers that do not exist yet.
 ///
 /// A peer is uninitialized if a Raft message created it, so that it has no key range or data. It normally

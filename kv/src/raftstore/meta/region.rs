@@ -137,9 +137,6 @@ pub fn tombstone(
     RegionLocalState { state, region: Some(region), applied, ..RegionLocalState::default() }
 }
 
-#[doc(hidden)]
-pub use self::take_destroyed_peer as take_ended;
-
 /// Extracts the destroyed peer from `region`, which was read from a tombstone on the store `store_id`.
 ///
 /// A tombstone records the destroyed peer as an extra item in the region's peer list. This function removes

@@ -235,8 +235,3 @@ impl Peer {
         self.on_start(ctx);
     }
 }
-
-#[doc(hidden)]
-pub use self::{
-    is_from_removed_peer as is_stranger, send_tombstone as tell_gone, start_split_peers as bring_to_life,
-};

@@ -168,9 +168,6 @@ impl ApplyProgress {
     }
 }
 
-#[doc(hidden)]
-pub use self::ApplyProgress as HandedLog;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -34,6 +34,3 @@ impl DownPeers {
         self.ticks_until_down.iter().filter(|(_, ticks_left)| **ticks_left == 0).map(|(id, _)| *id)
     }
 }
-
-#[doc(hidden)]
-pub use self::DownPeers as Silences;

@@ -179,12 +179,6 @@ impl LeaderContact {
     }
 }
 
-#[doc(hidden)]
-pub use self::Lifecycle as Life;
-
-#[doc(hidden)]
-pub use self::LeaderContact as Contact;
-
 #[cfg(test)]
 mod tests {
     use super::Stage::{Alive, Destroyed, Ended, Ending, Fading, Halted, Leaving};

@@ -32,9 +32,6 @@ impl TransferTargets {
     }
 }
 
-#[doc(hidden)]
-pub use self::TransferTargets as Heirs;
-
 #[cfg(test)]
 mod tests {
     use super::*;

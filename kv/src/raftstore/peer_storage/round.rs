@@ -7,9 +7,6 @@ use proto::metapb::Region;
 use proto::raft_serverpb::{RaftApplyState, RaftLocalState};
 
 use super::PeerStorage;
-#[doc(hidden)]
-#[allow(unused_imports, reason = "solutions of earlier releases import this path")]
-pub(super) use super::snap_state::{Attempt, SnapState};
 use crate::engine::{Cf, WriteBatch};
 use crate::raftstore::RegionId;
 use crate::raftstore::meta::keys;

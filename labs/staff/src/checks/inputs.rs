@@ -16,10 +16,9 @@ struct Area {
 
 /// The steps that build the servers.
 const SERVERS: &[&str] =
-    &["api", "upgrades", "compat", "faults", "sweep", "install-check", "guided", "sealed", "open", "guide"];
-/// The steps that run the grader, and `api`.
+    &["upgrades", "compat", "faults", "sweep", "install-check", "guided", "sealed", "open", "guide"];
+/// The steps that run the grader.
 const GRADER: &[&str] = &[
-    "api",
     "check-macos",
     "grader-tests",
     "git-histories",
@@ -80,7 +79,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["labs/mutants"], dependent_steps: &["mutants"] },
     Area { paths: &["labs/cores"], dependent_steps: &["open"] },
     Area { paths: &["labs/packaging"], dependent_steps: &["install-check"] },
-    Area { paths: &["tests/releases"], dependent_steps: &["api", "upgrades", "sweep"] },
+    Area { paths: &["tests/releases"], dependent_steps: &["upgrades", "sweep"] },
     Area { paths: &["tests/compat"], dependent_steps: &["compat"] },
     Area { paths: &["tests/raft-rs"], dependent_steps: &["raft-rs"] },
 ];

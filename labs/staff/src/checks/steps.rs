@@ -78,7 +78,7 @@ pub(super) fn ci_course_checks() -> Vec<Step> {
     // With an example, the libraries have the same features as for clippy, and are checked only once. `--bins` would
     // also select the programs that have `doc = false`.
     let doc = "env RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps --lib \
-               --example hostile --bin 'tiny*' --bin api-checks --bin book --bin limits";
+               --example hostile --bin 'tiny*' --bin book --bin limits";
     vec![
         at_low_priority("sick-stores", &format!("{test_core} --test integration sick_stores::")),
         at_low_priority("doc-tests", &format!("{test_core} --doc")),
@@ -131,7 +131,7 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
         staff(&format!("{check}-{part}"), &format!("{command} {part}"))
     };
 
-    let mut steps = Vec::from(["course", "api", "check-macos"].map(|target| make(target, "")));
+    let mut steps = Vec::from(["course", "check-macos"].map(|target| make(target, "")));
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
         staff("feedback", "feedback"),

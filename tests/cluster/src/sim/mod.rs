@@ -25,13 +25,6 @@ pub mod scripted;
 mod workloads;
 pub mod world;
 
-#[doc(hidden)]
-pub use self::{
-    faults::bootstrap,
-    scenarios::{many, profile, script},
-    world::{event, laws},
-};
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -90,9 +90,6 @@ pub fn sample(kind: MessageType, from: PeerId, to: PeerId, term: Term) -> Messag
     }
 }
 
-#[doc(hidden)]
-pub use self::network_types as travelling;
-
 /// Returns the local message types except `MsgPropose`, which a follower may forward to its leader.
 pub fn never_sent() -> impl Iterator<Item = MessageType> {
     local().filter(|&kind| kind != MessageType::MsgPropose)

@@ -1,11 +1,9 @@
-//! Tests backward compatibility: stored data and public names from earlier releases must still work today.
-//! The test data is checked in. The script `write-fixtures.sh` produced it by running the programs of each
-//! release.
+//! Tests that the stored data of earlier releases still opens. The test data is checked in. The script
+//! `write-fixtures.sh` produced it by running the programs of each release.
 
 #![allow(clippy::unwrap_used)]
 
 mod grading;
-mod names;
 mod newer;
 #[allow(dead_code)]
 #[path = "../../../../kv/server/tests/integration/support/preload.rs"]

@@ -34,7 +34,7 @@ pub fn read(file: &Path) -> String {
 /// Returns the path of the binary `name` as built from the current source tree. `cargo test --workspace`
 /// builds all binaries.
 pub fn program(name: &str) -> PathBuf {
-    let program = Path::new(env!("CARGO_BIN_EXE_api-checks")).with_file_name(name);
+    let program = std::env::current_exe().unwrap().parent().unwrap().with_file_name(name);
     assert!(program.exists(), "{name} is not built: run `cargo build --workspace --bins`");
     program
 }

@@ -11,7 +11,7 @@
 //! - a child's use of its parent's items, if the child has an `impl` block for a type of the parent, because
 //!   both files then implement one type;
 //! - a method call, because it names no module;
-//! - `#[cfg(test)]` code, links in doc comments, and `#[doc(hidden)]` re-exports and aliases.
+//! - `#[cfg(test)]` code, and links in doc comments.
 //!
 //! Otherwise a parent may use a child's items, or the child may use the parent's, but not both. To break a
 //! cycle, move the shared items into the lower file or into a third one, or join the files.
@@ -21,8 +21,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub use modules::Crate;
-
+use self::modules::Crate;
 use crate::exceptions::is_excepted;
 use crate::tree::{Tree, assert_no_problems};
 
@@ -50,7 +49,7 @@ fn no_crate_has_an_import_cycle() {
 }
 
 /// Returns the root files of all libraries, programs, tests, examples and benchmarks.
-pub fn crate_roots(tree: &Tree) -> BTreeSet<String> {
+fn crate_roots(tree: &Tree) -> BTreeSet<String> {
     let mut roots = BTreeSet::new();
     for manifest in &tree.files {
         let Some(package) = manifest.path.strip_suffix("/Cargo.toml") else { continue };

@@ -36,8 +36,6 @@ struct Module {
     items: BTreeSet<String>,
     /// The imported names with their paths. The name of a glob import is `*`.
     imports: Vec<(String, Path)>,
-    /// The names of the `#[doc(hidden)]` re-exports and type aliases, which exist for earlier releases.
-    old_names: BTreeSet<String>,
     /// The paths in the code, each with its line and whether it is a re-export.
     paths: Vec<(Path, usize, bool)>,
     /// The names of local variables. They may hide an item of the same name.
@@ -88,23 +86,6 @@ impl Crate {
             }
         }
         uses
-    }
-
-    /// Returns the file, the line and the text of every path that leads through a name of an earlier release.
-    pub fn old_paths(&self) -> Vec<(&str, usize, String)> {
-        let mut found = Vec::new();
-        for (id, module) in self.0.iter().enumerate() {
-            for (path, line, _) in &module.paths {
-                let is_old = |n: usize| match self.resolve(id, &path[..n], true, &mut Lookups::new()) {
-                    Some(Target::Module(owner)) => self.0[owner].old_names.contains(&path[n]),
-                    _ => false,
-                };
-                if (1..path.len()).any(is_old) {
-                    found.push((module.file.as_str(), *line, path.join("::")));
-                }
-            }
-        }
-        found
     }
 
     /// Returns the files from the crate root down to the one that contains the module `id`.
@@ -274,10 +255,7 @@ impl Module {
 
 impl<'ast> Visit<'ast> for Module {
     fn visit_item(&mut self, item: &'ast Item) {
-        let attributes = attributes(item);
-        let is_old_name = matches!(item, Item::Type(_)) && is_hidden(&attributes);
-        self.old_names.extend(defined_name(item).filter(|_| is_old_name).map(Ident::to_string));
-        if !is_test_only(&attributes) && !is_old_name && !matches!(item, Item::Mod(_)) {
+        if !is_test_only(&attributes(item)) && !matches!(item, Item::Mod(_)) {
             visit::visit_item(self, item);
         }
     }
@@ -304,9 +282,7 @@ impl<'ast> Visit<'ast> for Module {
         // A leading `::` names another crate, even if a local module has the same name.
         let prefix = Vec::from_iter(item.leading_colon.map(|_| "::".to_owned()));
         for (name, path, line) in Module::flatten(&prefix, &item.tree) {
-            if is_hidden(&item.attrs) {
-                self.old_names.insert(name.clone());
-            } else if name != "*" {
+            if name != "*" {
                 self.paths.push((path.clone(), line, is_reexport));
             }
             self.imports.push((name, path));
@@ -382,10 +358,6 @@ fn has_attribute(attributes: &[Attribute], text: &str) -> bool {
 
 fn is_test_only(attributes: &[Attribute]) -> bool {
     has_attribute(attributes, "cfg(test)") || has_attribute(attributes, "cfg(all(test,")
-}
-
-fn is_hidden(attributes: &[Attribute]) -> bool {
-    has_attribute(attributes, "doc(hidden)")
 }
 
 /// Returns the file that a `#[path]` attribute in `file` names.

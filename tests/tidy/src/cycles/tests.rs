@@ -10,7 +10,7 @@ fn cycles(files: &[(&str, &str)]) -> Vec<String> {
 /// Builds an example crate with two modules, `a` and `b`, where `a` imports from `b`. Adds `code` to `b`, and
 /// returns whether the check then reports an import cycle.
 fn closes_cycle(code: &str) -> bool {
-    let lib = "mod a; mod b; pub use a::{A as Renamed, make}; #[doc(hidden)] pub use a as old;";
+    let lib = "mod a; mod b; pub use a::{A as Renamed, make}; pub use a as other;";
     let a = "pub struct A(crate::b::B); pub fn make() {}";
     !cycles(&[("lib.rs", lib), ("a.rs", a), ("b.rs", &format!("pub struct B; {code}"))]).is_empty()
 }
@@ -24,7 +24,7 @@ fn a_cycle_is_detected_through_every_form_of_import() {
         "fn f() { self::super::a::make() }",
         "fn f() { use crate::a; a::make() }",
         "use crate::Renamed;",
-        "use crate::old::A;",
+        "use crate::other::A;",
         "use super::*; fn f() { make() }",
         "pub use crate::a::A;",
         "fn f() { assert!(matches!(1, 0..crate::a::MADE_BY_A_MACRO)); }",
@@ -36,15 +36,13 @@ fn a_cycle_is_detected_through_every_form_of_import() {
 }
 
 #[test]
-fn cycle_detection_ignores_tests_comments_and_compatibility_aliases() {
+fn cycle_detection_ignores_tests_and_comments() {
     for code in [
         "#[cfg(test)] mod tests { use crate::a::A; }",
         "#[cfg(test)] mod in_another_file;",
         "use super::*; use ::a::A;",
         "impl B { #[cfg(test)] fn f(_: crate::a::A) {} }",
         "/// See [`crate::a::A`].\nconst TEXT: &str = \"crate::a::A\";",
-        "#[doc(hidden)] pub use crate::a::A;",
-        "#[doc(hidden)] pub type Old = crate::a::A;",
         "use super::*; fn f(a: B) { println!(\"{}\", a.make()); }",
         "use super::*; fn f(make: u8) -> u8 { make }",
         "use super::*; use other_crate::make; fn f() { make() }",

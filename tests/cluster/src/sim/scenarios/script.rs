@@ -6,8 +6,7 @@ use verdict::{Demand, FailPoint, Fault, Oddity, Operation, Plan, StoreFault, Tim
 use super::beyond::{self, add_fault_at};
 use super::many;
 use super::profile::{Profile, Story};
-#[doc(hidden)]
-pub use crate::sim::workloads::steady::steady;
+use crate::sim::workloads::steady::steady;
 
 /// Overwrites the random faults and requests in `plan` with a fixed script, if the test's settings
 /// (`profile`) name one of the scripted scenarios of this module. In scenarios that try many crash points,

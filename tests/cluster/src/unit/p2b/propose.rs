@@ -10,9 +10,6 @@ use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{REGION, TWO, command, data, get, log, put, text};
 use crate::unit::{Check, Convention, Promise, advise, ensure, story};
 
-#[doc(hidden)]
-pub use super::refusals::{other_epoch_is_refused, other_store_is_refused};
-
 /// > `NotLeader` | This peer is not the leader. The error names the leader if it is known.
 ///
 /// > A rejected command gets its error immediately.

@@ -144,9 +144,6 @@ impl ReadyState {
     }
 }
 
-#[doc(hidden)]
-pub use self::ReadyState as Work;
-
 #[cfg(test)]
 mod tests {
     use super::*;
