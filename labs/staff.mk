@@ -328,7 +328,7 @@ compat:
 
 .PHONY: upgrades bugs-shard
 
-# A rolling upgrade under load from each release. The programs of the releases are kept in target/releases.
+# A rolling upgrade under load from the last release, whose programs are kept in target/releases.
 upgrades:
 	@bash tests/releases/upgrades.sh
 

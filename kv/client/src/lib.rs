@@ -6,7 +6,6 @@
 //! | [`Client::begin`], [`Transaction`] | a transaction |
 //! | [`Client::in_transaction`] | a transaction that is retried after a conflict |
 //! | [`Client::get`], [`Client::put`], [`Client::scan`] | raw requests, for a cluster without transactions |
-//! | [`pd`] | requests to the scheduler, from clients and from stores |
 //! | [`Security`] | the certificates for a cluster that uses TLS |
 //!
 //! The transaction protocol is in [`kv::client`], so that the simulator can run it too.
@@ -34,7 +33,7 @@
 //! | a raw write | unknown, and it may still take effect later | |
 //! | [`Transaction::get_for_update`] | the transaction may go on | the key may stay locked until it ends, and for one TTL |
 //! | a [`Transaction`] | rolled back | released in the background |
-//! | [`Transaction::commit`], [`Client::in_transaction`] | unknown: all writes take effect or none | expire after one TTL |
+//! | [`Transaction::commit`], [`Client::in_transaction`] | unknown: all writes take effect or none | released in the background |
 //! | the runtime, or the process | as for each of its futures | expire after one TTL |
 //!
 //! A client may move between threads and runtimes, and outlive the runtime that created it. A task sends the

@@ -203,20 +203,6 @@ impl Pd {
         Ok(response.ids)
     }
 
-    /// Returns whether the scheduler runs TinyKV's first release. That is the only release without the RPC
-    /// `BatchScanRegions`, so this method calls the RPC to find out.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn is_first_release(&mut self) -> Result<bool> {
-        let request = BatchScanRegionsRequest { header: Some(self.header), ..Default::default() };
-        match self.client().await.batch_scan_regions(request).await {
-            Ok(_) => Ok(false),
-            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(true),
-            Err(status) => Err(self.unavailable(&status)),
-        }
-    }
-
     /// Returns the region `region_id`, with its leader.
     ///
     /// # Errors

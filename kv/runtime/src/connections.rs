@@ -235,17 +235,10 @@ impl Connection {
 
 /// Returns a stream of the connections to `listener` whose clients have sent the HTTP/2 preface or other
 /// data. Accepts connections until the stream is dropped.
-pub fn incoming(
-    listener: TcpListener,
-    limit: Arc<ConnectionLimit>,
-) -> ReceiverStream<io::Result<Connection>> {
-    incoming_with(listener, limit, |connection, _| std::future::ready(Some(connection)))
-}
-
-/// Accepts connections like [`incoming`], but first prepares each one with `open`, for example by a TLS
-/// handshake. `open` runs on a task of its own, and gets the connection and its remote address. The stream
-/// yields its result, or skips the connection if that is `None`.
-pub(crate) fn incoming_with<T, F>(
+///
+/// `open` prepares each connection, for example by a TLS handshake. It runs on a task of its own, and gets the
+/// connection and its remote address. The stream yields its result, or skips the connection if that is `None`.
+pub(crate) fn incoming<T, F>(
     listener: TcpListener,
     limit: Arc<ConnectionLimit>,
     open: impl Fn(Connection, SocketAddr) -> F + Clone + Send + 'static,

@@ -49,18 +49,7 @@ impl Backend {
     ///
     /// # Errors
     /// The directory is unusable or belongs to another store or cluster, or the scheduler rejects the store.
-    pub async fn open(
-        config: &Config,
-        addresses: &Addresses,
-        board: Arc<Board>,
-        metrics: Arc<Metrics>,
-        stopping: Stopping,
-    ) -> Result<Backend> {
-        Backend::open_with(config, Security::default(), addresses, board, metrics, stopping).await
-    }
-
-    /// Like [`Backend::open`], but uses `security` for the connections to the scheduler and to other stores.
-    pub(crate) async fn open_with(
+    pub(crate) async fn open(
         config: &Config,
         security: Security,
         addresses: &Addresses,
@@ -86,16 +75,9 @@ impl Backend {
             let storage: Arc<dyn Storage> = Arc::new(Guarded::new(storage, &config.server, board, stopping));
             (storage, Kind::Standalone(database))
         } else {
-            let node = Node::start_with(
-                config,
-                security,
-                addresses,
-                files,
-                board.clone(),
-                metrics,
-                stopping.clone(),
-            )
-            .await?;
+            let node =
+                Node::start(config, security, addresses, files, board.clone(), metrics, stopping.clone())
+                    .await?;
             snapshots_watch = Some(watch_directory(&config.server.path.join(SNAP_DIR), board.clone())?);
             let storage = Guarded::new(node.storage(), &config.server, board, stopping).replicated();
             (Arc::new(storage) as Arc<dyn Storage>, Kind::Node(Box::new(node)))

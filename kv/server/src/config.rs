@@ -1,9 +1,8 @@
 //! The options of a store, and the checks that reject combinations that cannot work.
 //!
 //! `docs/src/configuration.md` describes the file, and takes each option's description from its doc comment.
-//! A new option goes into [`ExtraServerConfig`], as `docs/src/HACKING.md` describes.
+//! A new option goes into [`ServerConfig`], as `docs/src/HACKING.md` describes.
 
-mod extra;
 mod file;
 mod keys;
 mod ranges;
@@ -17,11 +16,9 @@ use kv::service::{LatchLimits, ResponseLimits, ServiceLimits};
 use runtime::address;
 use serde::{Deserialize, Serialize};
 
-pub use extra::ExtraServerConfig;
-pub use file::ConfigFile;
 pub use security::SecurityConfig;
 
-/// The options of a store's process, except for its [certificates](SecurityConfig).
+/// The options of a store: all sections of its configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -29,6 +26,8 @@ pub struct Config {
     pub server: ServerConfig,
     /// The section `[raftstore]`: options of Raft and of regions.
     pub raftstore: RaftStoreConfig,
+    /// The section `[security]`: the paths of the certificates.
+    pub security: SecurityConfig,
 }
 
 /// The addresses that a store advertises once it is listening.

@@ -8,8 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Parser;
 use runtime::program::{self, Signals};
-use runtime::tls::Security;
-use server::config::ConfigFile;
+use server::config::Config;
 
 /// The global allocator. Requests are allocated on one thread and freed on another, which the system
 /// allocator does slowly. Transparent huge pages are off (`no_thp`), since the kernel would zero 2 MiB for
@@ -66,11 +65,9 @@ struct Flags {
 
 impl Flags {
     /// Reads the configuration file, applies the flags to it, starts the log, and checks the result.
-    fn config(self) -> Result<(ConfigFile, Security)> {
-        let file = self.config.as_deref().map_or_else(|| Ok(ConfigFile::default()), ConfigFile::read)?;
-        let extra = file.extra().clone();
-        let (mut config, mut tls) = file.into_parts();
-        let server = &mut config.server;
+    fn config(self) -> Result<Config> {
+        let mut config = self.config.as_deref().map_or_else(|| Ok(Config::default()), Config::read)?;
+        let (server, tls) = (&mut config.server, &mut config.security);
         server.advertise_addr = self.advertise_addr.or(server.advertise_addr.take());
         server.standalone |= self.standalone;
         for (flag, option) in [
@@ -95,12 +92,12 @@ impl Flags {
         }
         // Warnings come first, because they often explain an error: a forgotten unit makes a limit too small.
         program::init_log(config.server.loglevel.parse().unwrap_or(log::LevelFilter::Info));
-        let file = ConfigFile::new(config.clone(), tls.clone()).with_extra(extra);
         if let Some(path) = &self.config {
-            file.warnings().iter().for_each(|warning| log::warn!("{}: {warning}", path.display()));
+            config.warnings().iter().for_each(|warning| log::warn!("{}: {warning}", path.display()));
         }
         config.validate()?;
-        Ok((file, tls.load()?))
+        config.security.load()?;
+        Ok(config)
     }
 }
 
@@ -109,18 +106,17 @@ fn main() -> ExitCode {
     let print_config = flags.print_config;
     let outcome = match flags.config() {
         Err(error) => Err(program::permanent(error)),
-        Ok((file, _)) if print_config => print(&file),
-        Ok((file, security)) => serve(file, security),
+        Ok(config) if print_config => print(&config),
+        Ok(config) => serve(config),
     };
     program::exit_server(NAME, outcome)
 }
 
-fn print(config: &ConfigFile) -> Result<()> {
+fn print(config: &Config) -> Result<()> {
     Ok(write!(std::io::stdout(), "{}", toml::to_string(config)?)?)
 }
 
-fn serve(file: ConfigFile, security: Security) -> Result<()> {
-    let (config, _) = file.clone().into_parts();
+fn serve(config: Config) -> Result<()> {
     let (version, path) = (env!("CARGO_PKG_VERSION"), config.server.path.display());
     log::info!(
         "starting {NAME} version {version} as process {}, with data directory {path}",
@@ -130,26 +126,24 @@ fn serve(file: ConfigFile, security: Security) -> Result<()> {
     runtime::disk::create_files_privately();
     program::stop_on_stdin_eof();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let result =
-        runtime.block_on(run(file, security, Duration::from_millis(config.server.shutdown_grace_ms)));
+    let result = runtime.block_on(run(config));
     // Tasks that are still blocked on the disk or the scheduler must not delay the exit.
     runtime.shutdown_background();
     result
 }
 
-async fn run(file: ConfigFile, security: Security, grace: Duration) -> Result<()> {
-    let scheme = security.scheme();
+async fn run(config: Config) -> Result<()> {
     let mut signals = Signals::new()?;
-    program::limit_shutdown(grace)?;
+    program::limit_shutdown(Duration::from_millis(config.server.shutdown_grace_ms))?;
     // Handle signals during start-up too, which waits for the other stores of a new cluster.
     let mut running = tokio::select! {
-        started = server::server::start_from(file, security) => started?,
+        started = server::server::start(config) => started?,
         () = signals.recv() => return Ok(()),
     };
     stop_on_panic();
     program::print_line(&format!("store listens on {}", running.addr));
     if let Some(addr) = running.status_addr {
-        program::print_line(&format!("status page at {scheme}://{addr}/"));
+        program::print_line(&format!("status page at {}://{addr}/", running.board.security.scheme()));
     }
     tokio::select! {
         () = signals.recv() => signals.wait_for_shutdown(running.stop()).await,

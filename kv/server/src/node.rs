@@ -53,8 +53,8 @@ use crate::reporter::Reporter;
 use crate::resolver::Resolver;
 use crate::service::RaftStreams;
 use crate::status::{Board, Identity};
-use crate::stopping::{self, Stopping};
-use crate::transport::{FirstReleaseGate, LeaseGate, RaftInbox, ServerTransport, close_after_upgrade};
+use crate::stopping::Stopping;
+use crate::transport::{LeaseGate, RaftInbox, ServerTransport};
 
 /// The retry interval while the scheduler is unavailable or has no region yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -82,19 +82,7 @@ impl Node {
     ///
     /// # Errors
     /// The directory is unusable or belongs to another store or cluster, or the scheduler rejects the store.
-    pub async fn start(
-        config: &Config,
-        addresses: &Addresses,
-        open_files: usize,
-        board: Arc<Board>,
-        metrics: Arc<Metrics>,
-        stopping: Stopping,
-    ) -> Result<Node> {
-        Node::start_with(config, Security::default(), addresses, open_files, board, metrics, stopping).await
-    }
-
-    /// Like [`Node::start`], but uses `security` for the connections to the scheduler and to other stores.
-    pub(crate) async fn start_with(
+    pub(crate) async fn start(
         config: &Config,
         security: Security,
         addresses: &Addresses,
@@ -120,11 +108,11 @@ impl Node {
         let (cluster_id, resolver) = (pd.cluster_id(), Resolver::new(pd.clone()));
         let transport = ServerTransport::new(cluster_id, (&config.server).into(), resolver, metrics.clone())?;
         let ident = StoreIdent { cluster_id, store_id };
-        let first_release = first_release_gate(ident, &pd, &board, &stopping).await?;
         let transport = Arc::new(transport.with_vote_delay(config.raftstore.vote_delay_ms()));
         let control = Arc::new(Control::new(pd.clone(), board.clone()));
         control.set_reporter(reporter.clone());
-        let raftstore = raftstore_config(config, first_release.is_some());
+        let raftstore =
+            RaftStoreConfig { disk_reserve_bytes: config.server.reserve_bytes, ..config.raftstore.clone() };
         let builder = StoreBuilder {
             config: raftstore.clone(),
             store: store.clone(),
@@ -142,7 +130,7 @@ impl Node {
         let inbox: Arc<dyn RaftInbox> = Arc::new(Inbox(router.clone(), reporter.clone()));
         transport.attach(inbox.clone(), snapshots.clone());
         let streams = RaftStreams::new(ident, inbox, snapshots, metrics, stopping.clone());
-        let streams = streams.with_first_release(first_release).with_lease_gate(LeaseGate::new(&raftstore));
+        let streams = streams.with_lease_gate(LeaseGate::new(&raftstore));
         let (stats, kvdb) = (store.stats().clone(), Arc::downgrade(&engines.kv));
         tokio::spawn(
             Monitor { board: board.clone(), control: control.clone(), stats, kvdb }.run(stopping.clone()),
@@ -241,22 +229,6 @@ impl Node {
     }
 }
 
-/// Returns the options with which the raftstore runs. `has_first_release` means that some stores of the
-/// cluster may still run TinyKV's first release. Hibernation is then turned off, because such a store closes
-/// a Raft stream on which it receives a hibernate request.
-fn raftstore_config(config: &Config, has_first_release: bool) -> RaftStoreConfig {
-    let mut raftstore =
-        RaftStoreConfig { disk_reserve_bytes: config.server.reserve_bytes, ..config.raftstore.clone() };
-    if has_first_release && raftstore.hibernate_ticks > 0 {
-        log::info!(
-            "idle regions will not hibernate, because stores that still run TinyKV's first release do not \
-             support it: restart this store once all stores and the scheduler are upgraded"
-        );
-        raftstore.hibernate_ticks = 0;
-    }
-    raftstore
-}
-
 /// Opens raftdb and kvdb. Records the current format version in the directory before any data is written in
 /// that format.
 async fn open_databases(
@@ -281,25 +253,6 @@ async fn open_databases(
     raft.start_compaction(true, config, board)?;
     kv.start_compaction(false, config, board)?;
     Ok((raft, kv))
-}
-
-/// Returns a `FirstReleaseGate`, which checks that an incoming Raft stream without a cluster id comes from a
-/// store of this cluster. Only stores that still run the oldest TinyKV release send such streams.
-///
-/// Returns `None` if the scheduler runs a newer release. The scheduler is upgraded last, so no such stores
-/// remain.
-async fn first_release_gate(
-    ident: StoreIdent,
-    pd: &Pd,
-    board: &Board,
-    stopping: &Stopping,
-) -> Result<Option<FirstReleaseGate>> {
-    if !retry_until_available(board, || async { pd.clone().is_first_release().await }).await? {
-        return Ok(None);
-    }
-    let (close, closed) = stopping::channel();
-    tokio::spawn(close_after_upgrade(pd.clone(), close, stopping.clone()));
-    Ok(Some(FirstReleaseGate::new(ident, Resolver::new(pd.clone()), closed)))
 }
 
 fn directory_error_context(config: &Config) -> String {

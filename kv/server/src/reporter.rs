@@ -111,10 +111,9 @@ impl Reporter {
         for with_decisions in [false, true] {
             let report =
                 self.with_restore_guard(|guard| Ok(guard.report(&store, is_starting, with_decisions)));
-            match pd.report(report.ok_or_else(stopped_error)?).await? {
-                Some(response) if response.needs_decisions => {}
-                Some(response) => return self.on_response(&response, peers.count > 0),
-                None => return Ok(()),
+            let response = pd.report(report.ok_or_else(stopped_error)?).await?;
+            if !response.needs_decisions {
+                return self.on_response(&response, peers.count > 0);
             }
         }
         Err(pd::Error::NotYet(

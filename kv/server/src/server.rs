@@ -40,7 +40,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::backend::Backend;
-use crate::config::{Addresses, Config, ConfigFile, SecurityConfig};
+use crate::config::{Addresses, Config};
 use crate::descriptors::Shares;
 use crate::directory;
 use crate::failure::{classify_start_error, fatal_error};
@@ -93,32 +93,16 @@ pub struct Running {
 /// it.
 ///
 /// # Errors
-/// The configuration, an address or the directory is unusable, or a database fails during start-up.
-pub async fn start(config: Config) -> Result<Running> {
-    start_with(config, Security::default()).await
-}
-
-/// Like [`start`], but uses `security` for all connections that the store accepts or opens.
-///
-/// # Errors
-/// As for [`start`]. The certificate must also be valid for the store's advertised address.
-pub fn start_with(config: Config, security: Security) -> impl Future<Output = Result<Running>> {
-    start_from(ConfigFile::new(config, SecurityConfig::default()), security)
-}
-
-/// Like [`start_with`], but also takes the [extra options](ConfigFile::extra) of `file`. The certificates are
-/// those of `security`, whichever the file names.
-///
-/// # Errors
-/// As for [`start_with`].
-pub fn start_from(file: ConfigFile, security: Security) -> impl Future<Output = Result<Running>> {
+/// The configuration, an address or the directory is unusable, or a database fails during start-up. The
+/// certificate must be valid for the store's advertised address.
+pub fn start(config: Config) -> impl Future<Output = Result<Running>> {
     // Without the box, each crate that awaits this future would compile the whole server again.
-    Box::pin(launch(file, security)) as Pin<Box<dyn Future<Output = _> + Send>>
+    Box::pin(launch(config)) as Pin<Box<dyn Future<Output = _> + Send>>
 }
 
-async fn launch(file: ConfigFile, security: Security) -> Result<Running> {
-    let (config, _) = file.into_parts();
+async fn launch(config: Config) -> Result<Running> {
     config.validate()?;
+    let security = config.security.load().map_err(permanent)?;
     let listener = bind(&config.server.addr, "addr", &security).await?;
     let addr = listener.local_addr()?;
     let store = config.server.advertise_addr.clone().unwrap_or_else(|| addr.to_string());
@@ -235,7 +219,7 @@ impl StoreContext {
         // Dropping the set aborts the task.
         let mut open_task = JoinSet::new();
         open_task.spawn(async move {
-            Backend::open_with(&config, security, &addresses, board, metrics, closing).await
+            Backend::open(&config, security, &addresses, board, metrics, closing).await
         });
         self.until_fatal_error(open_task.join_next()).await?.expect("the set holds one task")?
     }

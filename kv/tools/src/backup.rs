@@ -87,15 +87,7 @@ impl Command {
     ///
     /// # Errors
     /// The directory or the cluster is not suitable, the backup is damaged, or the cluster stays unavailable.
-    pub async fn run(self, scheduler: &str, timeout: Duration, is_json: bool) -> Result<String> {
-        self.run_with(scheduler, Security::default(), timeout, is_json).await
-    }
-
-    /// Like [`Command::run`], but uses `security` for all connections.
-    ///
-    /// # Errors
-    /// As for [`Command::run`].
-    pub async fn run_with(
+    pub async fn run(
         self,
         scheduler: &str,
         security: Security,

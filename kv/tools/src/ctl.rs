@@ -184,7 +184,7 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             crate::playground::run(args, &default_scheduler, flags.json).await?;
         }
         Command::Backup(command) => {
-            let summary = command.run_with(&flags.scheduler, security()?, timeout, flags.json).await?;
+            let summary = command.run(&flags.scheduler, security()?, timeout, flags.json).await?;
             writeln!(printer.out(), "{summary}")?;
         }
         Command::Compact(args) => {
@@ -205,7 +205,7 @@ async fn run(flags: Flags) -> Result<ExitCode> {
         }
         Command::Txn => {
             let (client, is_script) = (connect().await?, !io::stdin().is_terminal());
-            crate::prompt::run_lines(&client, &mut io::stdin().lock(), printer.out(), is_script).await?
+            crate::prompt::run(&client, &mut io::stdin().lock(), printer.out(), is_script).await?
         }
         Command::Store(command) => stores::run(command, connect().await?.pd(), &mut printer).await?,
         Command::Locks(command) => return locks::run(command, &mut connect().await?, &mut printer).await,

@@ -24,7 +24,7 @@ pub enum Choice {
 /// transactions, or both. If `choice` is given, sets the key format to it first.
 ///
 /// # Errors
-/// The scheduler is unavailable or too old, or `out` is closed.
+/// The scheduler is unavailable, or `out` is closed.
 pub async fn show_or_set(
     pd: &mut Pd,
     choice: Option<Choice>,

@@ -35,13 +35,9 @@ struct Session {
 /// Reads and runs a user's commands until `quit` or the end of the input.
 ///
 /// # Errors
-/// Reading `input` or writing `out` fails. The error of a command is printed instead of returned.
-pub async fn run(client: &mut Client, input: &mut impl BufRead, out: &mut impl Write) -> Result<()> {
-    run_lines(client, input, out, false).await
-}
-
-/// Works like [`run`]. If `is_script` is set, the first error rolls the transaction back, and is returned.
-pub(crate) async fn run_lines(
+/// Reading `input` or writing `out` fails. If `is_script` is set, the first error of a command rolls the
+/// transaction back, and is returned. Otherwise it is printed.
+pub(crate) async fn run(
     client: &Client,
     input: &mut impl BufRead,
     out: &mut impl Write,

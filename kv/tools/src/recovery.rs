@@ -321,21 +321,15 @@ async fn connect_store(store: &Store, pd: &Pd) -> Result<Option<StoreRecoveryCli
                 status.message()
             )
         }
-        // A store of an older version runs there. The first request for its replicas says so.
-        Ok(Err(status)) => status.code() == tonic::Code::Unimplemented,
+        Ok(Err(_)) => false,
     };
     Ok(is_same_store.then_some(client))
 }
 
 fn store_error(store_id: u64, status: &tonic::Status) -> anyhow::Error {
-    match status.code() {
-        tonic::Code::Unimplemented => {
-            anyhow::anyhow!("store {store_id} is too old for this command: upgrade it")
-        }
-        _ => anyhow::anyhow!(
-            "a recovery request to store {store_id} failed with this error: {}. Run the command again when \
-             that is fixed",
-            status.message()
-        ),
-    }
+    anyhow::anyhow!(
+        "a recovery request to store {store_id} failed with this error: {}. Run the command again when \
+         that is fixed",
+        status.message()
+    )
 }

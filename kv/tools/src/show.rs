@@ -10,36 +10,10 @@ use runtime::page::age_ms;
 use runtime::text::{key_span, readable, transactional_key};
 use serde_json::{Value, json};
 
-/// The number of milliseconds without a heartbeat after which a store is shown as down. It is used only with
-/// older releases of the scheduler, which do not report whether a store is down. It equals the default of the
-/// scheduler's `--store-dead-after`.
-const DOWN_AFTER_MS: u64 = 10_000;
-
 /// Prints results to `out`, as text or as JSON.
 pub struct Printer<W> {
     out: W,
     is_json: bool,
-}
-
-/// The numbers of peers and leaders on one store.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RegionCounts {
-    /// The number of regions with a peer on the store.
-    pub regions: usize,
-    /// The number of regions that the store leads.
-    pub leads: usize,
-}
-
-impl RegionCounts {
-    /// Counts the peers and leaders that the store `id` has among `regions`.
-    pub fn of(id: u64, regions: &[RegionInfo]) -> RegionCounts {
-        let has_peer = |info: &&RegionInfo| info.region.peers.iter().any(|peer| peer.store_id == id);
-        let is_leader = |info: &&RegionInfo| info.leader.is_some_and(|leader| leader.store_id == id);
-        RegionCounts {
-            regions: regions.iter().filter(has_peer).count(),
-            leads: regions.iter().filter(is_leader).count(),
-        }
-    }
 }
 
 impl<W: Write> Printer<W> {
@@ -84,31 +58,12 @@ impl<W: Write> Printer<W> {
         self.print(message.to_owned(), json!({ "done": message }))
     }
 
-    /// Prints a store and its state. `counts` holds the numbers of peers and leaders on the store, which are
-    /// printed too. `now_ms` is the scheduler's current time. The store is shown as down if its last
-    /// heartbeat is too old at that time.
-    ///
-    /// # Errors
-    /// As [`Printer::value`].
-    pub fn store(&mut self, store: &Store, now_ms: u64, counts: RegionCounts) -> Result<()> {
-        let last_heartbeat_ms = u64::try_from(store.last_heartbeat / 1_000_000).unwrap_or_default();
-        let silent_ms = now_ms.saturating_sub(last_heartbeat_ms);
-        let health = StoreHealth {
-            condition: if silent_ms < DOWN_AFTER_MS { "up" } else { "down" }.to_owned(),
-            silent_ms,
-            regions: counts.regions as u64,
-            leaders: counts.leads as u64,
-            ..StoreHealth::default()
-        };
-        self.store_with_health(store, &health)
-    }
-
     /// Prints a store with its `health` as the scheduler reports it, such as whether it is down or short of
     /// disk space.
-    pub(crate) fn store_with_health(&mut self, store: &Store, health: &StoreHealth) -> Result<()> {
+    pub(crate) fn store(&mut self, store: &Store, health: &StoreHealth) -> Result<()> {
         let Store { id, address, status_address, .. } = store;
         let StoreHealth { condition, silent_ms, regions, leaders, .. } = health;
-        // `state` stays `up` for a running store that is short of space, as in earlier releases.
+        // `state` stays `up` for a running store that is short of space.
         let state = match (store.state(), condition.as_str()) {
             (StoreState::Up, "low-space" | "full") => "up",
             (StoreState::Up, condition) => condition,
@@ -269,13 +224,14 @@ mod tests {
     }
 
     #[test]
-    fn store_without_recent_heartbeats_is_shown_as_down() {
-        let store =
-            Store { id: 3, address: "a:1".to_owned(), last_heartbeat: 5_000_000_000, ..Store::default() };
-        let counts = RegionCounts { regions: 7, leads: 2 };
-        let line = printed(false, |printer| printer.store(&store, 25_000, counts));
+    fn store_is_shown_with_its_health() {
+        let store = Store { id: 3, address: "a:1".to_owned(), ..Store::default() };
+        let condition = "down".to_owned();
+        let health =
+            StoreHealth { condition, silent_ms: 20_000, regions: 7, leaders: 2, ..StoreHealth::default() };
+        let line = printed(false, |printer| printer.store(&store, &health));
         assert_eq!(line, "store 3   a:1   down, heard 20 s ago   7 regions, leads 2   status page none\n");
-        let object = printed(true, |printer| printer.store(&store, 25_000, counts));
+        let object = printed(true, |printer| printer.store(&store, &health));
         assert!(object.contains("\"silent_seconds\":20.0"), "{object}");
     }
 }

@@ -1,9 +1,6 @@
 //! The gRPC metadata of the streams between stores, `Raft` and `Snapshot`.
 //!
-//! | protocol | metadata | messages |
-//! |---|---|---|
-//! | 1 | none | one region with fixed members |
-//! | 2 | [`CLUSTER_ID`], and optionally [`PROTOCOL`] and [`VOTE_DELAY_MS`] | adds splits, membership changes, learners and hibernation |
+//! Each stream carries [`CLUSTER_ID`] and [`PROTOCOL`]. A `Raft` stream may also carry [`VOTE_DELAY_MS`].
 
 use tonic::Request;
 
@@ -19,12 +16,6 @@ pub const VOTE_DELAY_MS: &str = "tinykv-vote-delay-ms";
 /// accepts. Increase it when a store of the previous release could misinterpret a message. An addition that
 /// such a store safely ignores needs no new version.
 pub const PROTOCOL_VERSION: u32 = 2;
-
-/// Returns whether a stream uses protocol version 1, which sends neither a cluster id nor a version in its
-/// metadata.
-pub fn is_first_protocol<S>(stream: &Request<S>) -> bool {
-    [CLUSTER_ID, PROTOCOL].into_iter().all(|key| !stream.metadata().contains_key(key))
-}
 
 /// Wraps `stream`, the messages for another store, in a gRPC request. The request's metadata carries
 /// `cluster_id` and this release's protocol version.

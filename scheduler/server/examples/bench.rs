@@ -91,6 +91,8 @@ async fn timestamps() -> Result<f64> {
         state: State::Directory(dir.path().to_owned()),
         replicas: 1,
         store_dead_after: Duration::from_secs(10),
+        security: Default::default(),
+        rebuild: None,
         placement: placement::Options::default(),
     })
     .await?;

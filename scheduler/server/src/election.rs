@@ -64,15 +64,8 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Takes part in elections until `stopped` becomes true. Then gives up the lease, so that another
-    /// scheduler can lead immediately.
-    pub async fn run(self, stopped: watch::Receiver<bool>) {
-        if let Err(error) = self.run_with(stopped, false).await {
-            log::error!("{error:#}");
-        }
-    }
-
-    /// Takes part in the schedulers' leader elections until `stopped` becomes true.
+    /// Takes part in the schedulers' leader elections until `stopped` becomes true. Then gives up the lease, so
+    /// that another scheduler can lead immediately.
     ///
     /// `rebuilds` says whether the scheduler was started with `--rebuild`. In that case, `self.config` holds
     /// the id of an existing cluster. If etcd lacks the scheduler state of that cluster, the state is
@@ -81,7 +74,7 @@ impl Candidate {
     /// # Errors
     /// The scheduler state in etcd was written by a newer release. This scheduler cannot use that state, so
     /// it stays out of the election.
-    pub(crate) async fn run_with(self, mut stopped: watch::Receiver<bool>, rebuilds: bool) -> Result<()> {
+    pub(crate) async fn run(self, mut stopped: watch::Receiver<bool>, rebuilds: bool) -> Result<()> {
         let (mut failures, mut has_led) = (ThrottledLog::default(), false);
         loop {
             let session = match self.etcd.format().await {

@@ -100,16 +100,8 @@ impl Etcd {
     /// Creates a client for the etcd members at `urls`. It connects on first use.
     ///
     /// # Errors
-    /// Fails if `urls` is empty or contains an invalid URL.
-    pub fn new(urls: &[String]) -> Result<Etcd> {
-        Etcd::with_security(urls, &Security::default())
-    }
-
-    /// Like [`Etcd::new`], but uses `security` for all connections.
-    ///
-    /// # Errors
     /// Fails if `urls` is empty, or if a URL is invalid or its scheme contradicts `security`.
-    pub fn with_security(urls: &[String], security: &Security) -> Result<Etcd> {
+    pub fn new(urls: &[String], security: &Security) -> Result<Etcd> {
         let node = |url: &String| {
             let endpoint = security.endpoint(url).context("invalid --etcd")?;
             let channel = security.connect_lazy(endpoint.timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT));

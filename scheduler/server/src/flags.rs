@@ -145,7 +145,7 @@ impl Flags {
             .collect()
     }
 
-    /// Returns the options that the flags describe.
+    /// Returns the options that the flags describe, without those that need I/O: `security` and `rebuild`.
     pub fn options(&self) -> Options {
         Options {
             addr: self.addr.clone(),
@@ -153,6 +153,8 @@ impl Flags {
             state: self.path.clone().map_or(State::Etcd(self.etcd.clone()), State::Directory),
             replicas: self.replicas.into(),
             store_dead_after: Duration::from_secs(self.store_dead_after),
+            security: Default::default(),
+            rebuild: None,
             placement: placement::Options {
                 is_manual: self.manual,
                 down_ms: 1000 * self.replace_after,

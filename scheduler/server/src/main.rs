@@ -24,18 +24,17 @@ fn serve(flags: Flags, security: Security) -> Result<()> {
     program::stop_on_stdin_eof();
     flags.warnings().iter().for_each(|warning| log::warn!("{warning}"));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let result = runtime.block_on(run(flags.options(), security, flags.rebuild));
+    let result = runtime.block_on(run(Options { security, ..flags.options() }, flags.rebuild));
     // A task that is blocked on the disk must not keep the process alive.
     runtime.shutdown_background();
     result
 }
 
-async fn run(options: Options, security: Security, rebuild: Option<String>) -> Result<()> {
-    let rebuilt = match rebuild {
-        Some(source) => Some(rebuild::cluster_id_with(&source, &security).await?),
-        None => None,
-    };
-    let mut running = server::start_with(options, security, rebuilt).await?;
+async fn run(mut options: Options, rebuild: Option<String>) -> Result<()> {
+    if let Some(source) = rebuild {
+        options.rebuild = Some(rebuild::cluster_id_of(&source, &options.security).await?);
+    }
+    let mut running = server::start(options).await?;
     let mut signals = Signals::new()?;
     program::limit_shutdown(Duration::ZERO)?;
     program::print_line(&format!("scheduler listens on {}", running.addr));

@@ -21,16 +21,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// running store, which is then asked for it.
 ///
 /// # Errors
-/// `source` is neither an id nor an address, or the store does not respond.
-pub async fn cluster_id_of(source: &str) -> Result<u64> {
-    cluster_id_with(source, &Security::default()).await
-}
-
-/// Like [`cluster_id_of`], but uses `security` for the connection to the store.
-///
-/// # Errors
-/// As for [`cluster_id_of`], or the TLS handshake fails.
-pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
+/// `source` is neither an id nor an address, the store does not respond, or the TLS handshake fails.
+pub async fn cluster_id_of(source: &str, security: &Security) -> Result<u64> {
     if let Ok(cluster_id @ 1..) = source.parse() {
         return Ok(cluster_id);
     }

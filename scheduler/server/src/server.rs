@@ -86,6 +86,10 @@ pub struct Options {
     /// The options that control how the scheduler places and balances replicas across stores. They are
     /// defaults, which an administrator can override while the cluster runs.
     pub placement: placement::Options,
+    /// The certificates for all connections that the scheduler accepts or opens.
+    pub security: Security,
+    /// The id of an existing cluster whose state was lost or is being moved; see [`crate::rebuild`].
+    pub rebuild: Option<u64>,
 }
 
 /// The location of a scheduler's persistent state.
@@ -108,35 +112,15 @@ pub struct Running {
 /// Starts a scheduler. With a state directory it serves immediately, and with etcd whenever it is the leader.
 ///
 /// # Errors
-/// Fails if the directory or the address cannot be used.
-pub async fn start(options: Options) -> Result<Running> {
-    start_with(options, Security::default(), None).await
-}
-
-/// Starts the scheduler of the existing cluster `cluster_id`, whose state was lost or is being moved; see
-/// [`crate::rebuild`].
-///
-/// # Errors
-/// The errors of [`start`]. Also fails if the directory holds the state of another cluster.
-pub async fn start_rebuilt(options: Options, cluster_id: u64) -> Result<Running> {
-    start_with(options, Security::default(), Some(cluster_id)).await
-}
-
-/// Like [`start`], or like [`start_rebuilt`] if `rebuilt` is a cluster's id. Uses `security` for all
-/// connections that the scheduler accepts or opens.
-///
-/// # Errors
-/// As for those functions. The certificate must also be valid for the scheduler's advertised address.
-pub fn start_with(
-    options: Options,
-    security: Security,
-    rebuilt: Option<u64>,
-) -> impl Future<Output = Result<Running>> {
+/// Fails if the directory or the address cannot be used, if the directory holds another cluster than
+/// [`Options::rebuild`], or if the certificate is not valid for the advertised address.
+pub fn start(options: Options) -> impl Future<Output = Result<Running>> {
     // Without the box, each crate that awaits this future would compile the whole server again.
-    Box::pin(launch(options, security, rebuilt)) as Pin<Box<dyn Future<Output = _> + Send>>
+    Box::pin(launch(options)) as Pin<Box<dyn Future<Output = _> + Send>>
 }
 
-async fn launch(options: Options, security: Security, rebuilt: Option<u64>) -> Result<Running> {
+async fn launch(options: Options) -> Result<Running> {
+    let (security, rebuilt) = (options.security, options.rebuild);
     let config =
         ClusterConfig { cluster_id: rebuilt.unwrap_or_else(new_cluster_id), replicas: options.replicas };
     // Bind first, so that an unusable address does not leave a new directory behind.
@@ -148,7 +132,7 @@ async fn launch(options: Options, security: Security, rebuilt: Option<u64>) -> R
     security.exposure_warning(addr).inspect(|warning| log::warn!("{warning}"));
     let security = security.for_server(&address).map_err(permanent)?;
     let hosts = AllowedHosts::new(&[&options.addr, &address]);
-    let service = Service::with_security(security.clone(), address.clone(), options.store_dead_after);
+    let service = Service::new(security.clone(), address.clone(), options.store_dead_after);
     let (stop, stopped) = watch::channel(false);
     let placement = options.placement;
     let scheduler_task = match options.state {
@@ -164,9 +148,9 @@ async fn launch(options: Options, security: Security, rebuilt: Option<u64>) -> R
             tokio::spawn(run_unreplicated(service.lead_alone(cluster, Box::new(disk)), stopped.clone()))
         }
         State::Etcd(urls) => {
-            let etcd = Etcd::with_security(&urls, &security)?;
+            let etcd = Etcd::new(&urls, &security)?;
             let candidate = Candidate { etcd, service: service.clone(), address, config, placement };
-            tokio::spawn(candidate.run_with(stopped.clone(), rebuilt.is_some()))
+            tokio::spawn(candidate.run(stopped.clone(), rebuilt.is_some()))
         }
     };
     let ended = tokio::spawn(serve(listener, security, hosts, service, stopped, scheduler_task));

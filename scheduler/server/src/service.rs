@@ -82,12 +82,7 @@ impl Service {
     /// Creates a service that knows no leader yet and advertises `address`. The service lets a store register
     /// at a new address only after `store_dead_after` without a heartbeat from the old one, so that two
     /// copies of a store never run at once.
-    pub fn new(address: String, store_dead_after: Duration) -> Service {
-        Service::with_security(Security::default(), address, store_dead_after)
-    }
-
-    /// Like [`Service::new`], for a scheduler with the certificates `security`.
-    pub(crate) fn with_security(security: Security, address: String, store_dead_after: Duration) -> Service {
+    pub fn new(security: Security, address: String, store_dead_after: Duration) -> Service {
         let role = Role { reason: "this scheduler has just been started".to_owned(), ..Role::default() };
         let store_dead_after_ms = store_dead_after.as_millis() as u64;
         let (role, is_clock_behind) = (RwLock::new(role), AtomicBool::new(false));

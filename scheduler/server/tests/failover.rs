@@ -271,7 +271,7 @@ async fn a_write_of_a_deposed_leader_changes_nothing() {
     }
     let mut schedulers = Schedulers::start().await;
     (0..3).for_each(|index| schedulers.kill_scheduler(index));
-    let etcd = Etcd::new(std::slice::from_ref(&schedulers.etcd.url)).unwrap();
+    let etcd = Etcd::new(std::slice::from_ref(&schedulers.etcd.url), &Default::default()).unwrap();
     let (first, second) = (etcd.grant(3600).await.unwrap(), etcd.grant(3600).await.unwrap());
     let started = Instant::now();
     let deposed = loop {

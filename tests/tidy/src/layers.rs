@@ -20,7 +20,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     // Does not use `kv`, whose client would solve the exercise.
     ("kv/percolator", &["proto", "sealed-body"]),
     ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher", "scheduler", "progress", "cli"]),
-    // Needs `tools` only for the programs in `src/bin`, and for re-exports.
+    // Needs `tools` only for the programs in `src/bin`.
     ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools", "cli"]),
     ("scheduler", &["proto", "sealed-body"]),
     ("scheduler/server", &["proto", "rpc", "runtime", "integrity", "scheduler", "cli"]),

@@ -5,7 +5,6 @@ use rpc::controlpb::monitoring_client::MonitoringClient;
 use rpc::controlpb::{
     GetHealthRequest, GetHealthResponse, ReportConditionsRequest, ReportConditionsResponse,
 };
-use tonic::Code;
 
 use super::{Pd, Result};
 
@@ -13,15 +12,7 @@ use super::{Pd, Result};
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 impl Pd {
-    /// Reports the problems that only this store can see. An older scheduler ignores them.
-    ///
-    /// # Errors
-    /// See [`Error`](super::Error).
-    pub async fn report_conditions(&mut self, report: ReportConditionsRequest) -> Result<()> {
-        self.exchange_conditions(report).await.map(drop)
-    }
-
-    /// Like [`Pd::report_conditions`], but also returns the problems that the store must act on.
+    /// Reports the problems that only this store can see, and returns those that it must act on.
     ///
     /// # Errors
     /// See [`Error`](super::Error).
@@ -30,26 +21,16 @@ impl Pd {
         report: ReportConditionsRequest,
     ) -> Result<ReportConditionsResponse> {
         let client = ConditionsClient::new(self.leader.channel().await);
-        match client.max_decoding_message_size(RESPONSE_BYTES_MAX).report_conditions(report).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(ReportConditionsResponse::default()),
-            response => self.received(response),
-        }
+        self.received(client.max_decoding_message_size(RESPONSE_BYTES_MAX).report_conditions(report).await)
     }
 
-    /// Returns the cluster's health, with at most `regions_max` of its unhealthy regions. Returns `None` if
-    /// the scheduler's version does not assess health.
+    /// Returns the cluster's health, with at most `regions_max` of its unhealthy regions.
     ///
     /// # Errors
     /// See [`Error`](super::Error).
-    pub async fn health(&mut self, regions_max: u32) -> Result<Option<GetHealthResponse>> {
+    pub async fn health(&mut self, regions_max: u32) -> Result<GetHealthResponse> {
         let client = MonitoringClient::new(self.leader.channel().await);
-        match client
-            .max_decoding_message_size(RESPONSE_BYTES_MAX)
-            .get_health(GetHealthRequest { regions_max })
-            .await
-        {
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            response => self.received(response).map(Some),
-        }
+        let request = GetHealthRequest { regions_max };
+        self.received(client.max_decoding_message_size(RESPONSE_BYTES_MAX).get_health(request).await)
     }
 }

@@ -9,84 +9,64 @@ use rpc::controlpb::recovery_client::RecoveryClient;
 use rpc::controlpb::{ConfirmMissingRequest, ConfirmMissingResponse, GetStalenessRequest, Staleness};
 use rpc::recoverypb::scheduler_recovery_client::SchedulerRecoveryClient;
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status};
 
-use super::{Error, Pd, Result};
+use super::{Pd, Result};
 
 impl Pd {
     async fn recovery(&self) -> SchedulerRecoveryClient<Channel> {
         SchedulerRecoveryClient::new(self.leader.channel().await)
     }
 
-    fn response<T>(&self, response: std::result::Result<Response<T>, Status>) -> Result<T> {
-        response.map(Response::into_inner).map_err(|status| match status.code() {
-            Code::Unimplemented => Error::Refused(
-                "the scheduler's version is too old for this request: upgrade the scheduler".to_owned(),
-            ),
-            _ => self.unavailable(&status),
-        })
-    }
-
     /// Sends a store's periodic report to the scheduler. The report holds a counter that grows as the store
     /// writes, and the store's backup of the scheduler's state. The scheduler compares both with its own
     /// records, to detect that the store or the scheduler was restored from an old copy.
     ///
-    /// Returns `None` if the scheduler runs an old release that does not support reports.
-    ///
     /// # Errors
-    /// See [`Error`].
-    pub async fn report(&mut self, report: ReportRequest) -> Result<Option<ReportResponse>> {
-        match self.recovery().await.report(report).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            response => self.response(response).map(Some),
-        }
+    /// See [`Error`](super::Error).
+    pub async fn report(&mut self, report: ReportRequest) -> Result<ReportResponse> {
+        self.received(self.recovery().await.report(report).await)
     }
 
     /// Declares the stores `store_ids` permanently lost. The scheduler marks them as tombstones immediately.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`](super::Error).
     pub async fn declare_lost(&mut self, store_ids: Vec<u64>) -> Result<()> {
-        self.response(self.recovery().await.declare_lost(DeclareLostRequest { store_ids }).await).map(drop)
+        self.received(self.recovery().await.declare_lost(DeclareLostRequest { store_ids }).await).map(drop)
     }
 
     /// Lets a scheduler that is rebuilding its state continue without the reports of the stores `store_ids`.
     /// Does nothing if no rebuild is in progress.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`](super::Error).
     pub async fn confirm_missing(&mut self, store_ids: Vec<u64>) -> Result<ConfirmMissingResponse> {
         let mut client = RecoveryClient::new(self.leader.channel().await);
-        match client.confirm_missing(ConfirmMissingRequest { store_ids }).await {
-            // An older scheduler needs no confirmation.
-            Err(status) if status.code() == Code::Unimplemented => Ok(ConfirmMissingResponse::default()),
-            response => self.response(response),
-        }
+        self.received(client.confirm_missing(ConfirmMissingRequest { store_ids }).await)
     }
 
     /// Estimates how stale each of the surviving `replicas` is, after the loss of the stores `lost_store_ids`.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`](super::Error).
     pub async fn staleness(
         &mut self,
         replicas: Vec<Replica>,
         lost_store_ids: Vec<u64>,
     ) -> Result<Vec<Staleness>> {
-        let (mut client, count) = (RecoveryClient::new(self.leader.channel().await), replicas.len());
-        match client.get_staleness(GetStalenessRequest { replicas, lost_store_ids }).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(vec![Staleness::default(); count]),
-            response => self.response(response).map(|response| response.replicas),
-        }
+        let mut client = RecoveryClient::new(self.leader.channel().await);
+        Ok(self
+            .received(client.get_staleness(GetStalenessRequest { replicas, lost_store_ids }).await)?
+            .replicas)
     }
 
     /// Makes the scheduler forget every known region that has the same id as one of `regions`, or whose key
     /// range overlaps one of them.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`](super::Error).
     pub async fn forget_regions(&mut self, regions: Vec<Region>) -> Result<()> {
-        self.response(self.recovery().await.forget_regions(ForgetRegionsRequest { regions }).await).map(drop)
+        self.received(self.recovery().await.forget_regions(ForgetRegionsRequest { regions }).await).map(drop)
     }
 
     /// Keeps the safe point of garbage collection (GC) from advancing past `safe_point` for the time `ttl`,
@@ -94,25 +74,21 @@ impl Pd {
     /// a `ttl` of zero releases it.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the safe point has passed `safe_point` already; see [`Error`].
+    /// See [`Error`](super::Error). It is `Refused` if the safe point has passed `safe_point` already.
     pub async fn hold_safe_point(&mut self, name: &str, safe_point: u64, ttl: Duration) -> Result<()> {
         let request =
             HoldSafePointRequest { name: name.to_owned(), safe_point, ttl_ms: ttl.as_millis() as u64 };
-        self.response(self.recovery().await.hold_safe_point(request).await).map(drop)
+        self.received(self.recovery().await.hold_safe_point(request).await).map(drop)
     }
 
     /// Sets the cluster's key format, which says whether it serves raw requests, transactions or both, to
     /// `requested`. This takes effect only if the format is undecided or `overrides` is set. Returns the
-    /// resulting format. A scheduler that predates key formats allows all requests, so the result is then
-    /// [`KeyFormat::Mixed`].
+    /// resulting format.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`](super::Error).
     pub async fn claim_key_format(&mut self, requested: KeyFormat, overrides: bool) -> Result<KeyFormat> {
         let request = ClaimKeyFormatRequest { wanted: requested.into(), overrides };
-        match self.recovery().await.claim_key_format(request).await {
-            Err(status) if status.code() == Code::Unimplemented && !overrides => Ok(KeyFormat::Mixed),
-            response => self.response(response).map(|response| response.current()),
-        }
+        Ok(self.received(self.recovery().await.claim_key_format(request).await)?.current())
     }
 }

@@ -41,7 +41,7 @@ impl Security {
         limit: Arc<ConnectionLimit>,
     ) -> ReceiverStream<io::Result<Accepted>> {
         let (credentials, log) = (self.0.clone(), Arc::new(RejectionLog::default()));
-        connections::incoming_with(listener, limit, move |connection, from| {
+        connections::incoming(listener, limit, move |connection, from| {
             let (credentials, log, slot) = (credentials.clone(), log.clone(), connection.connect_info());
             async move {
                 let Some(credentials) = credentials else {

@@ -6,123 +6,41 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail};
 use kv::config::{RaftStoreConfig, ReadMode};
 use runtime::units::Unit;
-use serde::{Deserialize, Serialize};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::keys::{Keys, fields};
-use super::{Config, ExtraServerConfig, SecurityConfig, ServerConfig};
-
-/// The assumed size of a Raft message in bytes. It converts the old option `raft_queue_capacity`, which
-/// counts messages, to `raft_queue_bytes_max`. The old default of 8,192 messages becomes the current default
-/// of 32 MiB.
-const BYTES_PER_QUEUED_MESSAGE: u64 = 4 << 10;
-
-/// All sections of a configuration file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct ConfigFile {
-    server: ServerSection,
-    pub(super) raftstore: RaftStoreConfig,
-    security: SecurityConfig,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ServerSection {
-    #[serde(flatten)]
-    base: ServerConfig,
-    #[serde(flatten)]
-    extra: ExtraServerConfig,
-}
+use super::{Config, SecurityConfig, ServerConfig};
 
 impl Config {
-    /// Reads the configuration file at `path`, for a store that does not use TLS. Use [`ConfigFile::read`] to
-    /// read the TLS options too.
-    ///
-    /// # Errors
-    /// The file cannot be read, is invalid, or sets a TLS option in `[security]`.
-    pub fn read(path: &Path) -> Result<Config> {
-        ConfigFile::read(path)?.without_tls()
-    }
-
-    /// Parses `text` as the TOML configuration of a store that does not use TLS. Use [`ConfigFile::parse`] to
-    /// parse the TLS options too.
-    ///
-    /// # Errors
-    /// The text is not a valid configuration, or sets a TLS option in `[security]`.
-    pub fn parse(text: &str) -> Result<Config> {
-        ConfigFile::parse(text)?.without_tls()
-    }
-
     pub(super) fn keys() -> Keys {
         Keys(vec![
-            ("server", [fields::<ServerConfig>(), fields::<ExtraServerConfig>()].concat()),
+            ("server", fields::<ServerConfig>().to_vec()),
             ("raftstore", fields::<RaftStoreConfig>().to_vec()),
             ("security", fields::<SecurityConfig>().to_vec()),
         ])
-    }
-}
-
-impl ConfigFile {
-    /// Combines a store's options with the paths of its certificates.
-    pub fn new(config: Config, security: SecurityConfig) -> ConfigFile {
-        let server = ServerSection { base: config.server, extra: ExtraServerConfig::default() };
-        ConfigFile { server, raftstore: config.raftstore, security }
-    }
-
-    /// Returns the options that [`Config`] cannot hold.
-    pub fn extra(&self) -> &ExtraServerConfig {
-        &self.server.extra
-    }
-
-    /// Replaces the options that [`Config`] cannot hold.
-    pub fn with_extra(mut self, extra: ExtraServerConfig) -> ConfigFile {
-        self.server.extra = extra;
-        self
     }
 
     /// Returns the value of the numeric option `key`.
     pub(super) fn numeric_option(&self, key: &str) -> Option<u64> {
         let mut server = self.server.clone();
         // A path that is not UTF-8 cannot be serialized.
-        server.base.path.clear();
+        server.path.clear();
         let sections = [serde_json::to_value(server).ok()?, serde_json::to_value(&self.raftstore).ok()?];
         sections.iter().find_map(|section| section[key].as_u64())
-    }
-
-    /// Returns the store's options and the paths of its certificates.
-    pub fn into_parts(self) -> (Config, SecurityConfig) {
-        (Config { server: self.server.base, raftstore: self.raftstore }, self.security)
-    }
-
-    /// Converts this parsed configuration file into a `Config`, which has no TLS or extra options. Fails if the
-    /// file sets any, so that they are never ignored silently.
-    fn without_tls(self) -> Result<Config> {
-        ensure!(
-            *self.extra() == ExtraServerConfig::default(),
-            "the type Config cannot hold {:?}: use ConfigFile to read these options",
-            self.extra()
-        );
-        let (config, security) = self.into_parts();
-        ensure!(
-            security == SecurityConfig::default(),
-            "the type Config cannot hold the TLS options in [security]: use ConfigFile to read them"
-        );
-        Ok(config)
     }
 
     /// Reads a configuration file in UTF-8, or in UTF-16 with a byte order mark.
     ///
     /// # Errors
-    /// The file cannot be read, or [`ConfigFile::parse`] rejects it.
-    pub fn read(path: &Path) -> Result<ConfigFile> {
+    /// The file cannot be read, or [`Config::parse`] rejects it.
+    pub fn read(path: &Path) -> Result<Config> {
         let bytes =
             fs::read(path).with_context(|| format!("cannot read the configuration {}", path.display()))?;
-        let config = decode(&bytes).and_then(|text| ConfigFile::parse(&text));
+        let config = decode(&bytes).and_then(|text| Config::parse(&text));
         config.with_context(|| format!("in the configuration {}", path.display()))
     }
 
@@ -130,12 +48,12 @@ impl ConfigFile {
     ///
     /// # Errors
     /// The text is not TOML, or has unknown keys or unsuitable values. The error lists each with its line.
-    pub fn parse(text: &str) -> Result<ConfigFile> {
+    pub fn parse(text: &str) -> Result<Config> {
         let text = text.trim_start_matches('\u{feff}');
         let document = DeTable::parse(text).map_err(|error| syntax_error(text, &error))?;
         let mut reader = Reader { text, keys: Config::keys(), lines: String::new(), errors: Vec::new() };
         reader.read_table("", document.get_ref());
-        let mut config: ConfigFile = toml::from_str(&reader.lines)?;
+        let mut config: Config = toml::from_str(&reader.lines)?;
         // A file that does not ask for lease reads stays valid if its election timeout is too short for them.
         let names_read_mode = reader.lines.lines().any(|line| line.starts_with("raftstore.read_mode "));
         if !names_read_mode && !config.raftstore.allows_lease() {
@@ -191,9 +109,6 @@ impl Reader<'_> {
                     duration_ms = text.and_then(|text| Unit::Millis.parse(text).ok());
                     self.read_entry(section, key, value)
                 }
-                _ if (section, key) == ("server", "raft_queue_capacity") => {
-                    self.read_queue_capacity(table, value)
-                }
                 (DeValue::Table(inner), _) => self.read_section(section, key, inner),
                 _ => self.unknown_key(section, key),
             };
@@ -212,30 +127,6 @@ impl Reader<'_> {
         }
     }
 
-    /// Converts the old key `raft_queue_capacity` to `raft_queue_bytes_max`, unless the table `server` sets
-    /// the new key too.
-    fn read_queue_capacity(
-        &mut self,
-        server: &DeTable<'_>,
-        value: &Spanned<DeValue<'_>>,
-    ) -> Result<(), String> {
-        let written = &self.text[value.span()];
-        let messages =
-            value.get_ref().as_integer().and_then(|n| u64::from_str_radix(n.as_str(), n.radix()).ok());
-        let messages = messages.filter(|messages| *messages > 0).ok_or_else(|| {
-            format!(
-                "raft_queue_capacity = {written}: expected a positive number of messages. This option is \
-                 old: consider setting raft_queue_bytes_max instead"
-            )
-        })?;
-        if !server.keys().any(|key| key.get_ref() == "raft_queue_bytes_max") {
-            // Every number of messages was valid, so the result stays in the recommended range.
-            let bytes = messages.saturating_mul(BYTES_PER_QUEUED_MESSAGE).clamp(1 << 20, 4 << 30);
-            self.lines += &format!("server.raft_queue_bytes_max = {bytes}\n");
-        }
-        Ok(())
-    }
-
     fn unknown_key(&self, section: &str, key: &str) -> Result<(), String> {
         if section.is_empty() && self.keys.of(key).is_some() {
             return Err(format!("{key} must be a section: write [{key}] on a line of its own"));
@@ -250,9 +141,8 @@ impl Reader<'_> {
     fn read_entry(&mut self, section: &str, key: &str, value: &Spanned<DeValue<'_>>) -> Result<(), String> {
         let written = &self.text[value.span()];
         let line = |value: &str| format!("{section}.{key} = {value}\n");
-        let check = |value: &str| {
-            toml::from_str::<ConfigFile>(&line(value)).map_err(|error| error.message().to_owned())
-        };
+        let check =
+            |value: &str| toml::from_str::<Config>(&line(value)).map_err(|error| error.message().to_owned());
         let converted = match check(written) {
             Ok(_) => Ok(written.to_owned()),
             // An option is numeric if it accepts a number.

@@ -6,7 +6,7 @@
 use runtime::advice::RecommendedRange;
 use runtime::units::Unit;
 
-use super::{Config, ConfigFile, SecurityConfig};
+use super::Config;
 
 /// Each option with its lowest and highest sensible value.
 const RANGES: &[(&str, &str, &str)] = &[
@@ -87,25 +87,18 @@ impl Config {
     /// Returns the recommended range of the numeric configuration option named `key`, with its unit and
     /// default. A value outside that range causes a warning. Returns `None` if the option has no recommended
     /// range.
-    pub fn sensible(key: &str) -> Option<RecommendedRange> {
+    pub fn recommended_range(key: &str) -> Option<RecommendedRange> {
         let (_, low, high) = RANGES.iter().find(|(name, ..)| *name == key)?;
-        let (unit, default) = (Unit::of_option(key), ConfigFile::default().numeric_option(key)?);
+        let (unit, default) = (Unit::of_option(key), Config::default().numeric_option(key)?);
         let range = unit.parse(low).ok()?..=unit.parse(high).ok()?;
         Some(RecommendedRange { unit, default, range, allows_zero: ZERO_IS_OFF.contains(&key) })
     }
 
-    /// Returns a warning for each option whose value is outside its sensible range.
-    pub fn warnings(&self) -> Vec<String> {
-        ConfigFile::new(self.clone(), SecurityConfig::default()).warnings()
-    }
-}
-
-impl ConfigFile {
-    /// Returns the [warnings](Config::warnings) about all options, including the extra ones.
+    /// Returns a warning for each option whose value is outside its recommended range.
     pub fn warnings(&self) -> Vec<String> {
         let tick_ms = self.raftstore.raft_base_tick_ms;
         let warning = |key: &str| {
-            let (recommended, value) = (Config::sensible(key)?, self.numeric_option(key)?);
+            let (recommended, value) = (Config::recommended_range(key)?, self.numeric_option(key)?);
             let warning = recommended.warning(key, value)?;
             let ticks = value.checked_div(tick_ms).filter(|ticks| recommended.range.contains(ticks));
             Some(match ticks.filter(|_| recommended.unit == Unit::Ticks) {
@@ -124,7 +117,10 @@ mod tests {
     #[test]
     fn every_listed_key_is_an_option_with_a_valid_range() {
         for key in RANGES.iter().map(|(key, ..)| key).chain(&ZERO_IS_OFF) {
-            assert!(Config::sensible(key).is_some_and(|sensible| !sensible.range.is_empty()), "{key}");
+            assert!(
+                Config::recommended_range(key).is_some_and(|recommended| !recommended.range.is_empty()),
+                "{key}"
+            );
         }
     }
 }

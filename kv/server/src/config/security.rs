@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 /// `ca_path`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SecurityConfig {
     /// The PEM file with the trusted CA certificates. The flag `--cacert` overrides it.
     #[serde(alias = "ca-path")]

@@ -5,23 +5,16 @@ use std::sync::Arc;
 use kv::raftstore::peer_message::PeerMessage;
 use kv::snap::SnapManager;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk, StoreIdent};
-use rpc::streams::is_first_protocol;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::metrics::Metrics;
 use crate::stopping::Stopping;
-use crate::transport::{
-    ClusterGate, FirstReleaseGate, LeaseGate, RaftInbox, receive_snapshot_if, refusal, sender_of,
-    withhold_lease,
-};
+use crate::transport::{ClusterGate, LeaseGate, RaftInbox, receive_snapshot, refusal, withhold_lease};
 
 /// Receives Raft messages and snapshots from other stores.
 pub struct RaftStreams {
     store_id: u64,
     gate: ClusterGate,
-    /// The verifier for Raft streams that carry no cluster id. It is present if the cluster may still have
-    /// stores of TinyKV's first release, which send none.
-    first_release: Option<FirstReleaseGate>,
     leases: LeaseGate,
     inbox: Arc<dyn RaftInbox>,
     snapshots: SnapManager,
@@ -41,13 +34,7 @@ impl RaftStreams {
     ) -> RaftStreams {
         let StoreIdent { cluster_id, store_id } = ident;
         let (gate, leases) = (ClusterGate::new(cluster_id), LeaseGate::default());
-        RaftStreams { store_id, gate, first_release: None, leases, inbox, snapshots, metrics, stopping }
-    }
-
-    /// Makes this receiver also accept streams from stores of TinyKV's first release, which send no cluster
-    /// id, provided that `gate` verifies their sender. With `None`, such streams are rejected.
-    pub fn with_first_release(self, gate: Option<FirstReleaseGate>) -> RaftStreams {
-        RaftStreams { first_release: gate, ..self }
+        RaftStreams { store_id, gate, leases, inbox, snapshots, metrics, stopping }
     }
 
     /// Adds the lease safety check `gate` to this receiver of Raft streams.
@@ -83,7 +70,8 @@ impl RaftStreams {
     async fn receive_messages(&self, stream: Request<Streaming<RaftMessage>>) -> Result<(), Status> {
         let mut lease_problem = self.leases.problem_of(&stream);
         let withholds_leases = lease_problem.is_some();
-        let mut deliver = |mut message: RaftMessage| {
+        let mut messages = self.gate.admit(stream)?;
+        while let Some(mut message) = messages.message().await? {
             if let Some(problem) = lease_problem.take() {
                 let sender = message.from_peer.unwrap_or_default().store_id;
                 log::warn!(
@@ -94,20 +82,7 @@ impl RaftStreams {
             if let Some(message) = message.message.as_mut().filter(|_| withholds_leases) {
                 withhold_lease(message);
             }
-            self.deliver(message)
-        };
-        if let Some(gate) = self.first_release_gate(&stream) {
-            let from = sender_of(&stream);
-            let verified = gate.verify(stream.into_inner()).await;
-            let mut messages = verified.inspect_err(|rejection| self.gate.log_rejection(from, rejection))?;
-            while let Some(message) = messages.message().await? {
-                deliver(message)?;
-            }
-        } else {
-            let mut messages = self.gate.admit(stream)?;
-            while let Some(message) = messages.message().await? {
-                deliver(message)?;
-            }
+            self.deliver(message)?;
         }
         Ok(())
     }
@@ -121,10 +96,6 @@ impl RaftStreams {
         Ok(())
     }
 
-    fn first_release_gate<S>(&self, stream: &Request<S>) -> Option<&FirstReleaseGate> {
-        self.first_release.as_ref().filter(|_| is_first_protocol(stream))
-    }
-
     /// Receives one snapshot, and delivers its message once the file is persisted.
     ///
     /// # Errors
@@ -134,13 +105,11 @@ impl RaftStreams {
         &self,
         stream: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<Done>, Status> {
-        let first_release = self.first_release_gate(&stream);
-        let chunks = if first_release.is_some() { stream.into_inner() } else { self.gate.admit(stream)? };
-        let admit = |sender| first_release.map_or(Ok(()), |gate| gate.admit_snapshot(sender));
+        let chunks = self.gate.admit(stream)?;
         let message = tokio::select! {
             biased;
             status = self.closed() => return Err(status),
-            message = receive_snapshot_if(&self.snapshots, self.store_id, &self.metrics, chunks, admit) => message?,
+            message = receive_snapshot(&self.snapshots, self.store_id, &self.metrics, chunks) => message?,
         };
         self.metrics.snapshots_received.add(1);
         self.inbox.deliver(Box::new(message)).map_err(|_| {

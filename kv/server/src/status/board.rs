@@ -103,7 +103,7 @@ pub struct Board {
     pub(crate) merges: Arc<MergeSpace>,
     pub(crate) stall: Stall,
     /// The store's certificates.
-    pub(crate) security: Security,
+    pub security: Security,
     has_restore_marker: AtomicBool,
     halted_peer_ids: Mutex<BTreeSet<u64>>,
     mismatches: Mutex<Mismatches>,

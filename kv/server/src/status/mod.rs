@@ -21,7 +21,6 @@ pub use sources::{Disk, Status};
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};

@@ -15,12 +15,6 @@ use tonic::{Request, Status};
 /// The maximum number of rejected connections that are remembered so that each is logged only once. Beyond
 /// it, a connection's rejection may be logged again.
 const LOGGED_SENDERS_MAX: usize = 1024;
-/// A cluster id that no real cluster has. Every store that checks cluster ids rejects a stream that carries
-/// it.
-pub(super) const NO_CLUSTER: u64 = 0;
-/// The advice in the error message with which a stream without a cluster id is rejected.
-pub(super) const UPGRADE_THE_SENDER: &str = "stores of the first release send no cluster id, and are \
-    accepted only until the scheduler is upgraded, so upgrade the sender";
 
 /// A check on the gRPC streams that other stores open to this store. It rejects a stream if the sender
 /// belongs to another cluster, or uses a newer protocol version than this store.
@@ -66,13 +60,13 @@ impl ClusterGate {
         let sender_cluster = match value(CLUSTER_ID) {
             Some(claimed) if claimed == local_id.to_string() => return Ok(()),
             Some(claimed) => format!("cluster {claimed:.20}"),
-            None => format!("no cluster: {UPGRADE_THE_SENDER}"),
+            None => "no cluster".to_owned(),
         };
         Err(format!("this store belongs to cluster {local_id}, and the stream to {sender_cluster}"))
     }
 
     /// Logs why a stream was rejected, unless it has been logged for this connection.
-    pub(crate) fn log_rejection(&self, from: Option<SocketAddr>, rejection: &Status) {
+    fn log_rejection(&self, from: Option<SocketAddr>, rejection: &Status) {
         if self.is_first_rejection(from) {
             let from = from.map_or_else(|| "an unknown address".to_owned(), |from| from.to_string());
             log::warn!("rejected Raft messages from {from}: {}", rejection.message());
@@ -89,7 +83,7 @@ impl ClusterGate {
 }
 
 /// Returns the address from which a stream comes.
-pub(crate) fn sender_of<S>(request: &Request<S>) -> Option<SocketAddr> {
+fn sender_of<S>(request: &Request<S>) -> Option<SocketAddr> {
     let slot = request.extensions().get::<Arc<ConnectionSlot>>();
     slot.map_or_else(|| request.remote_addr(), |slot| slot.ends.remote_addr)
 }
@@ -128,7 +122,6 @@ mod tests {
             ClusterGate::new(7).admit(request)
         };
         assert_eq!(stream_of(7, ()).metadata().get("tinykv-protocol").unwrap(), "2");
-        // Release 50af263 speaks protocol 2 without saying so.
         assert!(stream(None).is_ok() && stream(Some("2")).is_ok());
         for version in ["3", "4294967296", "two", ""] {
             let rejected = stream(Some(version)).unwrap_err();

@@ -12,12 +12,10 @@
 //! needs no ordering between the two. Each snapshot is sent with its file on a separate connection.
 //!
 //! A message that cannot be sent is dropped, since Raft retries where necessary. Dropped appends are reported
-//! to the leader. Each stream names its cluster and its protocol version ([`ClusterGate`]), except for those
-//! of the first release ([`FirstReleaseGate`]).
+//! to the leader. Each stream names its cluster and its protocol version ([`ClusterGate`]).
 
 mod cluster;
 mod connection;
-mod first_release;
 mod inbox;
 mod lease_gate;
 mod queue;
@@ -26,14 +24,10 @@ mod shared;
 mod snapshot;
 
 pub use cluster::ClusterGate;
-pub(crate) use cluster::sender_of;
-pub use first_release::FirstReleaseGate;
-pub(crate) use first_release::close_after_upgrade;
 pub use inbox::{RaftInbox, refusal};
 pub(crate) use lease_gate::{LeaseGate, withhold_lease};
 pub use shared::TransportConfig;
 pub use snapshot::receive as receive_snapshot;
-pub(crate) use snapshot::receive_if as receive_snapshot_if;
 
 use std::collections::BTreeMap;
 use std::io;

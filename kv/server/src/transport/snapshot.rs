@@ -135,25 +135,13 @@ pub async fn receive(
     snapshots: &SnapManager,
     store_id: u64,
     metrics: &Metrics,
-    chunks: Streaming<SnapshotChunk>,
-) -> Result<PeerMessage, Status> {
-    receive_if(snapshots, store_id, metrics, chunks, |_| Ok(())).await
-}
-
-/// Receives a snapshot like [`receive`], unless `admit` rejects the id of the sender's store.
-pub(crate) async fn receive_if(
-    snapshots: &SnapManager,
-    store_id: u64,
-    metrics: &Metrics,
     mut chunks: Streaming<SnapshotChunk>,
-    admit: impl FnOnce(u64) -> Result<(), Status>,
 ) -> Result<PeerMessage, Status> {
     let first = next(&mut chunks).await?;
     let message = first.and_then(|chunk| chunk.message);
     let message = message
         .ok_or_else(|| Status::invalid_argument("a snapshot stream must begin with its Raft message"))?;
     let message = PeerMessage::parse(message, store_id).map_err(|invalid| refusal(&invalid))?;
-    admit(message.from.store_id)?;
     let snapshot = message.snapshot().ok_or_else(|| {
         Status::invalid_argument("the Raft message that begins a snapshot stream must contain a snapshot")
     })?;

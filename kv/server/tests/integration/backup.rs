@@ -229,7 +229,7 @@ async fn backup_renews_its_safe_point_hold_and_rejects_a_late_resume() {
     for _ in 0..3 {
         pd.hold_safe_point(&name, 0, Duration::ZERO).await.unwrap();
         until("the backup renews the released hold", async || {
-            let holds = pd.health(0).await.unwrap().unwrap().gc_holds;
+            let holds = pd.health(0).await.unwrap().gc_holds;
             holds.iter().any(|hold| hold.name == name && hold.safe_point == snapshot_ts - 1)
         })
         .await;

@@ -13,7 +13,7 @@ use runtime::units::Unit;
 use scheduler::options::{Options, TUNABLES};
 use scheduler_server::flags::{CommandLine, DURATIONS, Flags};
 use serde_json::Value;
-use server::config::{Config, ConfigFile};
+use server::config::Config;
 
 use crate::support::assert_contains;
 
@@ -27,7 +27,7 @@ const SECTIONS: [(&str, &str, &str); 3] = [
 
 /// Returns the section, key and default of every numeric option of the store.
 fn numeric_options() -> Vec<(String, String, u64)> {
-    let defaults = serde_json::to_value(ConfigFile::default()).unwrap();
+    let defaults = serde_json::to_value(Config::default()).unwrap();
     let mut options = Vec::new();
     for (section, keys) in defaults.as_object().unwrap() {
         for (key, default) in keys.as_object().unwrap() {
@@ -38,8 +38,8 @@ fn numeric_options() -> Vec<(String, String, u64)> {
     options
 }
 
-fn parse(section: &str, key: &str, value: &str) -> Result<ConfigFile, String> {
-    ConfigFile::parse(&format!("[{section}]\n{key} = {value}\n")).map_err(|error| format!("{error:#}"))
+fn parse(section: &str, key: &str, value: &str) -> Result<Config, String> {
+    Config::parse(&format!("[{section}]\n{key} = {value}\n")).map_err(|error| format!("{error:#}"))
 }
 
 #[test]
@@ -60,10 +60,7 @@ fn every_numeric_option_takes_its_own_unit_and_no_other() {
         }
     }
     assert_contains(&parse("raftstore", "hibernate_ticks", "5000000000").unwrap_err(), &["too large"]);
-    assert_eq!(
-        parse("raftstore", "seed", &u64::MAX.to_string()).unwrap().into_parts().0.raftstore.seed,
-        u64::MAX
-    );
+    assert_eq!(parse("raftstore", "seed", &u64::MAX.to_string()).unwrap().raftstore.seed, u64::MAX);
 }
 
 #[test]
@@ -71,7 +68,8 @@ fn every_numeric_option_warns_outside_its_range() {
     assert_eq!(Config::default().warnings(), [""; 0]);
     // Any seed is as good as another.
     for (section, key, _) in numeric_options().into_iter().filter(|(_, key, _)| key != "seed") {
-        let recommended = Config::sensible(&key).unwrap_or_else(|| panic!("add {key} to config/ranges.rs"));
+        let recommended =
+            Config::recommended_range(&key).unwrap_or_else(|| panic!("add {key} to config/ranges.rs"));
         let warnings = |value: u64| parse(&section, &key, &value.to_string()).unwrap().warnings();
         let (low, high) = recommended.range.clone().into_inner();
         assert_eq!([warnings(low), warnings(high)].concat(), [""; 0]);
@@ -122,13 +120,12 @@ fn unknown_option_names_get_a_suggestion() {
 }
 
 #[test]
-fn certificate_options_are_read_in_both_spellings_and_never_ignored() {
+fn certificate_options_are_read_in_both_spellings() {
     let native_spelling = "[security]\nca_path = 'a'\ncert_path = 'b'\nkey_path = 'c'\n";
-    let (_, security) = ConfigFile::parse(native_spelling).unwrap().into_parts();
+    let security = Config::parse(native_spelling).unwrap().security;
     assert_eq!([&security.ca_path, &security.cert_path, &security.key_path], ["a", "b", "c"].map(Path::new));
-    assert_eq!(ConfigFile::parse(&native_spelling.replace('_', "-")).unwrap().into_parts().1, security);
-    assert_contains(&Config::parse(native_spelling).unwrap_err().to_string(), &["use ConfigFile"]);
-    let restricted = ConfigFile::parse("[security]\ncert-allowed-cn = ['a']").unwrap_err();
+    assert_eq!(Config::parse(&native_spelling.replace('_', "-")).unwrap().security, security);
+    let restricted = Config::parse("[security]\ncert-allowed-cn = ['a']").unwrap_err();
     assert_contains(&restricted.to_string(), &["unknown key cert-allowed-cn"]);
 }
 
@@ -224,10 +221,9 @@ fn row(name: &str, default: &str, range: &str, description: &str) -> String {
 }
 
 fn store_table((section, name, source): (&str, &str, &str)) -> String {
-    let defaults = serde_json::to_value(ConfigFile::default()).unwrap();
+    let defaults = serde_json::to_value(Config::default()).unwrap();
     let defaults = defaults[section].as_object().unwrap();
     let mut fields = documented_fields(source, name);
-    fields.extend(documented_fields(include_str!("../../src/config/extra.rs"), "ExtraServerConfig"));
     fields.retain(|(key, _)| defaults.contains_key(key));
     assert_eq!(fields.len(), defaults.len(), "[{section}] has a key that is not a field of {name}");
     let rows = fields.iter().map(|(key, description)| {
@@ -245,7 +241,7 @@ fn store_table((section, name, source): (&str, &str, &str)) -> String {
         row(
             key,
             &default,
-            &Config::sensible(key).map(|range| range.describe()).unwrap_or_default(),
+            &Config::recommended_range(key).map(|range| range.describe()).unwrap_or_default(),
             description,
         )
     });
@@ -310,10 +306,7 @@ fn the_reference_page_is_up_to_date() {
     let page = fs::read_to_string(&path).unwrap();
     let store = SECTIONS.map(|section| (section.0, store_table(section)));
     let other_tables = [("flags", flags_table()), ("tunables", tunables_table()), ("limits", limits_table())];
-    assert_eq!(
-        serde_json::to_value(ConfigFile::default()).unwrap().as_object().unwrap().len(),
-        SECTIONS.len()
-    );
+    assert_eq!(serde_json::to_value(Config::default()).unwrap().as_object().unwrap().len(), SECTIONS.len());
     let mut expected = page.clone();
     for (name, table) in store.into_iter().chain(other_tables) {
         let marker = format!("<!-- options: {name} -->\n");

@@ -132,6 +132,8 @@ async fn candidate(etcd: &Etcd) -> Running {
         state: State::Etcd(vec![etcd.url.clone()]),
         replicas: 1,
         store_dead_after: NEVER,
+        security: Default::default(),
+        rebuild: None,
         placement: scheduler::placement::Options::default(),
     };
     scheduler::start(options).await.unwrap()

@@ -110,3 +110,17 @@ fn incomplete_output_is_reported() {
     }
     assert_contains(&site.run("tinykv-ctl get first --raw >/dev/full").unwrap_err(), &["No space left"]);
 }
+
+#[test]
+fn region_takes_a_key_without_a_subcommand() {
+    let site = Site::start(1, "");
+    site.ctl("region split --raw m");
+    let id = |arguments: &str| site.ctl(arguments).split_whitespace().nth(1).unwrap().to_owned();
+    let [left, right] = ["region show a", "region show x"].map(id);
+    assert_ne!(left, right);
+    assert_eq!(id("region"), left);
+    assert_eq!(id(&format!("region --id {right}")), right);
+    assert_eq!(id("region x"), right);
+    // A key that is also the name of a subcommand follows `--`.
+    assert_eq!(id("region -- show"), right);
+}

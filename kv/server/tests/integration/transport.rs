@@ -25,12 +25,11 @@ use server::metrics::Metrics;
 use server::resolver::Resolver;
 use server::service::{RaftStreams, Service};
 use server::stopping;
-use server::transport::{FirstReleaseGate, RaftInbox, ServerTransport};
+use server::transport::{RaftInbox, ServerTransport};
 use tempfile::TempDir;
 use tokio_stream::StreamExt;
-use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream};
-use tonic::service::interceptor::InterceptedService;
-use tonic::{Code, Status};
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::Code;
 
 use crate::support;
 use crate::support::ANY_PORT;
@@ -50,8 +49,6 @@ struct Inbox {
     opened: Condvar,
     /// The number of received messages of each type.
     received: Mutex<BTreeMap<i32, usize>>,
-    /// The peer that sent the most recent Raft message that this test inbox has received.
-    last_sender: Mutex<Option<Peer>>,
     /// The number of messages that were rejected because they were for [`FULL_REGION_ID`], the region whose
     /// mailbox is always full.
     rejected: AtomicUsize,
@@ -77,7 +74,6 @@ impl RaftInbox for Inbox {
             return Err(message);
         }
         let PeerContent::Raft(Message { msg_type: kind, .. }) = message.content else { return Ok(()) };
-        *self.last_sender.lock().unwrap() = Some(message.from);
         *self.received.lock().unwrap().entry(kind).or_default() += 1;
         if kind == MessageType::MsgAppend as i32 {
             tokio::task::block_in_place(|| {
@@ -124,11 +120,6 @@ struct Pair {
     addr: String,
     cluster_id: u64,
     to: u64,
-    pd: Pd,
-    /// The signal that tells the receiving store that the scheduler was upgraded. After it fires, that store
-    /// rejects senders that use the old protocol version 1.
-    scheduler_upgraded: stopping::Stop,
-    stopping: stopping::Stopping,
     _stop: stopping::Stop,
 }
 
@@ -144,18 +135,11 @@ fn snap_manager() -> SnapManager {
     SnapManager::open(Arc::new(MemFiles::default()), limits, &BTreeSet::new()).unwrap()
 }
 
-/// Serves `streams` on `listener`. If `cluster_id` is set, it is inserted into the metadata of every incoming
-/// stream, so that every sender passes the cluster id check. That simulates a store of TinyKV's first
-/// release, which has no such check.
-fn serve(listener: tokio::net::TcpListener, streams: RaftStreams, cluster_id: Option<u64>) {
+fn serve(listener: tokio::net::TcpListener, streams: RaftStreams) {
     let (read_pools, streams) = (support::read_pools(Arc::new(NoStorage)), Some(Arc::new(streams)));
     let service =
         Service::new(read_pools, streams, None, Arc::default(), TIMEOUT, support::unused_command_streams());
     let service = TikvServer::new(service).max_decoding_message_size(usize::MAX);
-    let service = InterceptedService::new(service, move |mut request: tonic::Request<()>| {
-        cluster_id.map(|id| request.metadata_mut().insert("tinykv-cluster-id", id.into()));
-        Ok(request)
-    });
     let server = tonic::transport::Server::builder().add_service(service);
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 }
@@ -174,11 +158,8 @@ impl Pair {
         let (stop, stopping) = stopping::channel();
         let receiving = snap_manager();
         let ident = StoreIdent { cluster_id: pd.cluster_id(), store_id: to };
-        let (scheduler_upgraded, closed) = stopping::channel();
-        let gate = FirstReleaseGate::new(ident, Resolver::new(pd.clone()), closed);
-        let streams =
-            RaftStreams::new(ident, receiver.clone(), receiving.clone(), Arc::default(), stopping.clone());
-        serve(listener, streams.with_first_release(Some(gate)), None);
+        let streams = RaftStreams::new(ident, receiver.clone(), receiving.clone(), Arc::default(), stopping);
+        serve(listener, streams);
 
         let mut config = ServerConfig::default();
         change(&mut config);
@@ -199,9 +180,6 @@ impl Pair {
             addr,
             cluster_id,
             to,
-            pd,
-            scheduler_upgraded,
-            stopping,
             _stop: stop,
         }
     }
@@ -336,106 +314,4 @@ async fn full_region_mailbox_drops_messages_without_blocking_other_regions() {
     pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
     until("the other region's comes", async || pair.receiver.received(MessageType::MsgHeartbeat) == 1).await;
     assert_eq!(pair.receiver.rejected.load(Ordering::SeqCst), 100, "each is offered once");
-}
-
-/// A Raft stream without metadata, as a store of the first release sends it.
-struct OldStream {
-    from: Peer,
-    messages: tokio::sync::mpsc::UnboundedSender<RaftMessage>,
-    stream_task: tokio::task::JoinHandle<Status>,
-}
-
-impl Pair {
-    /// Starts another test store, and registers it with the scheduler. With `is_first_release`, the store
-    /// imitates TinyKV's first release. Returns a peer on the new store, and the inbox that records the Raft
-    /// messages that the store receives.
-    async fn add_store(&mut self, is_first_release: bool) -> (Peer, Arc<Inbox>) {
-        let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
-        let (id, address) = (self.pd.alloc_id().await.unwrap(), listener.local_addr().unwrap().to_string());
-        self.pd.put_store(Store { id, address, ..Store::default() }).await.unwrap();
-        let (ident, inbox) =
-            (StoreIdent { cluster_id: self.cluster_id, store_id: id }, Arc::new(Inbox::default()));
-        inbox.open();
-        let streams =
-            RaftStreams::new(ident, inbox.clone(), snap_manager(), Arc::default(), self.stopping.clone());
-        serve(listener, streams, is_first_release.then_some(self.cluster_id));
-        (Peer::voter(11, id), inbox)
-    }
-
-    /// Opens a Raft stream without a cluster id, as stores of TinyKV's first release do. Sends a vote request
-    /// on it that names the peer `from` as its sender.
-    async fn old_stream(&self, from: Peer) -> OldStream {
-        let mut client = TikvClient::connect(format!("http://{}", self.addr)).await.unwrap();
-        let (messages, stream) = tokio::sync::mpsc::unbounded_channel();
-        let stream_task =
-            tokio::spawn(async move { client.raft(UnboundedReceiverStream::new(stream)).await.unwrap_err() });
-        let stream = OldStream { from, messages, stream_task };
-        stream.send(self.message(MessageType::MsgRequestVote, 0));
-        stream
-    }
-
-    /// Sends the first chunk of a snapshot without a cluster id, as a store of the first release would, and
-    /// returns the code of the resulting error.
-    async fn old_snapshot(&self, from: Peer) -> Code {
-        let mut client = TikvClient::connect(format!("http://{}", self.addr)).await.unwrap();
-        let message = Some(RaftMessage { from_peer: Some(from), ..self.snapshot(7) });
-        client
-            .snapshot(tokio_stream::once(SnapshotChunk { message, data: Bytes::new() }))
-            .await
-            .unwrap_err()
-            .code()
-    }
-}
-
-impl OldStream {
-    fn send(&self, message: RaftMessage) {
-        self.messages.send(RaftMessage { from_peer: Some(self.from), ..message }).unwrap();
-    }
-
-    async fn expect_rejection(self, reason: &str) {
-        let status = tokio::time::timeout(TIMEOUT, self.stream_task).await.unwrap().unwrap();
-        assert!(status.code() == Code::FailedPrecondition && status.message().contains(reason), "{status}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_store_of_the_first_release_is_accepted_until_the_scheduler_is_upgraded() {
-    let mut pair = Pair::start(|_| {}).await;
-    let (from, inbox) = pair.add_store(true).await;
-    let stream = pair.old_stream(from).await;
-    until("the challenge comes", async || inbox.received(MessageType::MsgAppend) == 1).await;
-    assert_eq!(pair.old_snapshot(from).await, Code::FailedPrecondition);
-    let challenger = *inbox.last_sender.lock().unwrap();
-    for _ in 0..2 {
-        stream.send(RaftMessage { to_peer: challenger, ..pair.message(MessageType::MsgAppendResponse, 0) });
-    }
-    stream.send(pair.message(MessageType::MsgHeartbeat, 0));
-    until("a heartbeat comes", async || pair.receiver.received(MessageType::MsgHeartbeat) == 1).await;
-    assert_eq!(
-        pair.receiver.received.lock().unwrap().len(),
-        1,
-        "only messages after the challenge are delivered"
-    );
-    assert_eq!(pair.old_snapshot(from).await, Code::DataLoss, "it is admitted, and then lacks its file");
-
-    pair.scheduler_upgraded.stop();
-    stream.expect_rejection("upgrade the sender").await;
-    pair.old_stream(from).await.expect_rejection("upgrade the sender").await;
-    assert_eq!(pair.old_snapshot(from).await, Code::FailedPrecondition);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_first_release_store_of_another_cluster_is_rejected() {
-    let mut pair = Pair::start(|_| {}).await;
-    // The challenge goes to this cluster's store with that id, so the foreign store cannot respond to it.
-    let (old_store, _) = pair.add_store(true).await;
-    let stream = pair.old_stream(old_store).await;
-    stream.send(pair.message(MessageType::MsgAppendResponse, 0));
-    stream.expect_rejection("did not respond").await;
-    let (upgraded, inbox) = pair.add_store(false).await;
-    pair.old_stream(upgraded).await.expect_rejection("does not accept protocol version 1").await;
-    assert!(inbox.received.lock().unwrap().is_empty(), "no challenge reaches a newer raftstore");
-    pair.old_stream(Peer::voter(11, 999)).await.expect_rejection("cannot resolve the store's address").await;
-    assert_eq!(pair.old_snapshot(old_store).await, Code::FailedPrecondition);
-    assert!(pair.receiver.received.lock().unwrap().is_empty());
 }

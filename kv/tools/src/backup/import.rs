@@ -94,7 +94,7 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
 /// Gives the stores a moment to report that the restore has ended, so that `tinykv-ctl status` agrees.
 async fn wait_for_health_report(cluster: &mut Cluster) {
     let mut backoff = Backoff::new(HEALTH_REPORT_TIMEOUT);
-    while let Ok(Some(health)) = cluster.client.pd().health(0).await
+    while let Ok(health) = cluster.client.pd().health(0).await
         && health.problems.contains(&unfinished_restore())
         && backoff.wait("").await.is_ok()
     {}

@@ -76,7 +76,7 @@ async fn compact(address: &str, security: &Security, timeout: Duration) -> Resul
     match MaintenanceClient::new(security.connect_lazy(endpoint)).compact(CompactRequest {}).await {
         Ok(response) => Ok(response.into_inner()),
         Err(status) if status.code() == Code::Unimplemented => {
-            bail!("the server at that address is not a store, or is too old to compact on request")
+            bail!("the server at that address is not a store")
         }
         Err(status) => bail!("{}", status.message()),
     }

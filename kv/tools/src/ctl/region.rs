@@ -9,7 +9,6 @@ use clap::Subcommand;
 use client::pd::{Pd, RegionInfo};
 use runtime::text::parse;
 
-use super::status;
 use crate::regions::Regions;
 use crate::show::Printer;
 
@@ -174,12 +173,9 @@ pub(super) async fn run<W: Write>(
     Ok(printer.done(&changed)?)
 }
 
-/// Prints `regions`, each with its health problems. The problems are left out if the scheduler's release does
-/// not report health.
+/// Prints `regions`, each with its health problems.
 async fn print<W: Write>(regions: &[RegionInfo], pd: &mut Pd, printer: &mut Printer<W>) -> Result<()> {
-    let Some(health) = pd.health(u32::MAX).await? else {
-        return Ok(regions.iter().try_for_each(|info| printer.region(info))?);
-    };
+    let health = pd.health(u32::MAX).await?;
     let unhealthy: BTreeMap<u64, _> =
         health.unhealthy_regions.iter().map(|region| (region.id, region)).collect();
     Ok(regions
@@ -189,7 +185,7 @@ async fn print<W: Write>(regions: &[RegionInfo], pd: &mut Pd, printer: &mut Prin
 
 /// Prints the unhealthy regions, the worst first.
 async fn print_unhealthy<W: Write>(pd: &mut Pd, printer: &mut Printer<W>) -> Result<()> {
-    let unhealthy = status::fetch(pd, u32::MAX).await?.unhealthy_regions;
+    let unhealthy = pd.health(u32::MAX).await?.unhealthy_regions;
     let regions_by_id: BTreeMap<u64, _> =
         pd.all_regions().await?.into_iter().map(|info| (info.region.id, info)).collect();
     let mut found = unhealthy.iter().filter_map(|health| Some((regions_by_id.get(&health.id)?, health)));

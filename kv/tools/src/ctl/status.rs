@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use client::pd::Pd;
 use rpc::controlpb::{GetHealthResponse, RegionHealth, StoreHealth};
 use runtime::page::{age_ms, size};
@@ -23,7 +23,7 @@ pub(super) struct Args {
 /// Prints the cluster's health, and returns the exit status for it. `pd` is the outcome of connecting to the
 /// scheduler: without a scheduler, the health is unknown.
 pub(super) async fn run<W: Write>(args: &Args, pd: Result<Pd>, printer: &mut Printer<W>) -> Result<ExitCode> {
-    let health = async { fetch(&mut pd?, args.limit).await }.await;
+    let health = async { anyhow::Ok(pd?.health(args.limit).await?) }.await;
     let (state, lines, object) = match &health {
         Ok(health) => (health.state.as_str(), text_lines(health), to_json(health)),
         Err(error) => {
@@ -39,12 +39,6 @@ pub(super) async fn run<W: Write>(args: &Args, pd: Result<Pd>, printer: &mut Pri
         "unavailable" => 3,
         _ => 2,
     }))
-}
-
-/// Fetches the cluster's health with at most `regions_max` unhealthy regions, or fails if the scheduler is
-/// too old.
-pub(super) async fn fetch(pd: &mut Pd, regions_max: u32) -> Result<GetHealthResponse> {
-    pd.health(regions_max).await?.context("the scheduler's version does not report health: upgrade it")
 }
 
 fn text_lines(health: &GetHealthResponse) -> Vec<String> {

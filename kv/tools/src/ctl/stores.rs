@@ -3,12 +3,10 @@
 use std::io::Write;
 
 use anyhow::{Result, ensure};
-use client::pd::{self, Pd};
-use kv::txn::time::physical_ms;
+use client::pd::Pd;
 use serde_json::json;
 
-use super::status;
-use crate::show::{Printer, RegionCounts};
+use crate::show::Printer;
 
 #[derive(clap::Subcommand)]
 pub(super) enum Command {
@@ -100,7 +98,7 @@ pub(super) async fn run<W: Write>(command: Command, pd: &mut Pd, printer: &mut P
             }
         }
         Command::Schedulers => {
-            let health = status::fetch(pd, 0).await?;
+            let health = pd.health(0).await?;
             let standbys = health.standbys.iter().map(|address| (address, "standby"));
             for (address, role) in [(&health.scheduler, "leader")].into_iter().chain(standbys) {
                 printer.print(
@@ -120,22 +118,10 @@ async fn list<W: Write>(store_filter: Option<u64>, pd: &mut Pd, printer: &mut Pr
         stores.retain(|store| store.id == id);
         ensure!(!stores.is_empty(), "there is no store {id}: `tinykv-ctl stores` lists the stores");
     }
-    if let Some(health) = pd.health(0).await? {
-        for store in &stores {
-            let health = health.stores.iter().find(|health| health.id == store.id);
-            health.into_iter().try_for_each(|health| printer.store_with_health(store, health))?;
-        }
-        return Ok(());
+    let health = pd.health(0).await?;
+    for store in &stores {
+        let health = health.stores.iter().find(|health| health.id == store.id);
+        health.into_iter().try_for_each(|health| printer.store(store, health))?;
     }
-    // An older scheduler does not assess its stores.
-    let regions = match pd.all_regions().await {
-        // No region exists until enough stores have registered.
-        Err(pd::Error::NotYet(_)) => Vec::new(),
-        regions => regions?,
-    };
-    // Heartbeat ages use the scheduler's clock, which may differ from this machine's.
-    let now_ms = physical_ms(pd.timestamp().await?);
-    Ok(stores
-        .iter()
-        .try_for_each(|store| printer.store(store, now_ms, RegionCounts::of(store.id, &regions)))?)
+    Ok(())
 }

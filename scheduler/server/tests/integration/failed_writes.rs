@@ -91,7 +91,7 @@ async fn serve(path: &Path, successful_writes: u64, persisted: Persisted) -> Tes
     let (announce, writes) = watch::channel(());
     let disk =
         FaultyDisk { disk, successful_writes, persisted, has_failed: has_failed.clone(), writes: announce };
-    let service = Service::new("here".to_owned(), Duration::ZERO);
+    let service = Service::new(Default::default(), "here".to_owned(), Duration::ZERO);
     let leadership = service.lead_alone(cluster, Box::new(disk));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();

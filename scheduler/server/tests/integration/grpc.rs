@@ -27,6 +27,8 @@ async fn start(path: &Path, replicas: usize) -> (Running, Client) {
         state: State::Directory(path.to_owned()),
         replicas,
         store_dead_after: DEAD_AFTER,
+        security: Default::default(),
+        rebuild: None,
         placement: scheduler_server::server::placement::Options::default(),
     };
     let running = server::start(options).await.unwrap();

@@ -1,7 +1,7 @@
 //! Tests that a rolling upgrade under load loses no acknowledged write, and that every restarted store
 //! catches up.
 //!
-//! `UPGRADE_FROM=dir` names the directory with the binaries of the earlier release; `make upgrades` sets it.
+//! `UPGRADE_FROM=dir` names the directory with the binaries of the last release; `make upgrades` sets it.
 //! Without it, the cluster runs the current build both before and after, so the test is a rolling restart.
 
 use std::collections::BTreeMap;
@@ -76,9 +76,7 @@ fn a_cluster_is_upgraded_one_process_at_a_time() {
     site.start_scheduler("--replicas 3");
     (1..=3).for_each(|n| site.spawn_store(n));
     site.ctl("put a a");
-    if site.run("tinykv-ctl region --help").unwrap().contains("split") {
-        site.ctl("region split --raw m");
-    }
+    site.ctl("region split --raw m");
     start_load(&mut site, &old);
     expect_progress(&site);
 

@@ -59,6 +59,8 @@ pub fn scheduler_options(dir: &Path, replicas: usize) -> scheduler::Options {
         state: scheduler::State::Directory(dir.join("scheduler")),
         replicas,
         store_dead_after: Duration::ZERO,
+        security: Default::default(),
+        rebuild: None,
         placement: scheduler::placement::Options::default(),
     }
 }

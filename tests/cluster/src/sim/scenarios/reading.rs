@@ -102,7 +102,8 @@ mod tests {
             let page = std::fs::read_to_string(book.join(page)).unwrap().to_lowercase();
             assert!(page.contains(&format!("# {}\n", anchor.replace('-', " "))), "{section}");
         }
-        let rules = [crate::check::rules::RULES, crate::sim::world::laws::RULES, raft_tests::check::rules::RULES];
+        let rules =
+            [crate::check::rules::RULES, crate::sim::world::laws::RULES, raft_tests::check::rules::RULES];
         for id in SECTIONS.iter().flat_map(|(_, rules, _)| *rules) {
             assert!(rules.concat().iter().any(|rule| rule.id == *id), "{id}");
         }
