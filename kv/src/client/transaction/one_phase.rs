@@ -29,8 +29,6 @@ impl<L: Link> Transaction<'_, L> {
             _ if let Some(reason) = unknown_outcome => {
                 self.resolve_own_outcome(&keys[0], &reason).await.map(Some)
             }
-            // A store of an earlier release rejects the flag. An invalid request is rejected again.
-            Err(Error::Refused(_)) => Ok(None),
             outcome => outcome,
         }
     }

@@ -35,8 +35,6 @@ enum Fault {
     /// The network delays the commit request. It reaches the store only after the client's commit call has
     /// returned.
     Delayed,
-    /// The store does not support one-phase commit, and rejects the request.
-    Rejected,
 }
 
 /// The event that happens in the cluster right after the client's first request has failed.
@@ -89,14 +87,12 @@ impl Link for FlakyLink {
         match fault {
             Fault::ResponseLost => serve(),
             Fault::Delayed => self.delayed = Some(Box::new(serve)),
-            Fault::Rejected => {}
         }
         self.is_split = next_event == NextEvent::Split;
         if next_event == NextEvent::Collected {
             self.collect_garbage();
         }
-        let is_refused = fault == Fault::Rejected;
-        Err(RpcError { may_have_effect: !is_refused, is_refused, why: format!("{fault:?}") })
+        Err(RpcError { may_have_effect: true, is_refused: false, why: format!("{fault:?}") })
     }
 
     fn now_ms(&self) -> u64 {
@@ -129,7 +125,6 @@ fn client_reports_the_true_outcome_after_a_failed_one_phase_request() {
         (Fault::ResponseLost, NextEvent::Collected, "unknown", 0),
         (Fault::Delayed, NextEvent::Nothing, "committed at 2", 2),
         (Fault::Delayed, NextEvent::Split, "conflict", 0),
-        (Fault::Rejected, NextEvent::Nothing, "committed at 2", 2),
     ] {
         let ((service, engine), oracle) = (service(), Arc::new(CountingOracle::default()));
         let service = service.with_oracle(oracle.clone());
