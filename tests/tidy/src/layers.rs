@@ -36,9 +36,12 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/scenarios", &["proto", "raft", "verdict", "harness", "raft-tests", "cluster-tests", "labs"]),
     ("tests/releases", &[]),
     ("tests/tidy", &[]),
-    ("tests/chart", &[]),
+    ("tests/bench/chart", &[]),
     // Tests the servers from outside, as separate processes.
-    ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress", "cli"]),
+    (
+        "tests/bench/limits",
+        &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress", "cli"],
+    ),
     // Reads source text and runs programs. It shares only the result records with the workers.
     ("labs", &["verdict"]),
     ("labs/grader", &["labs", "progress", "cli"]),

@@ -4,8 +4,8 @@
 use std::error::Error;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=../../proto/proto/etcd.proto");
-    let descriptors = protox::compile(["etcd.proto"], ["../../proto/proto"])?;
+    println!("cargo:rerun-if-changed=../../../proto/proto/etcd.proto");
+    let descriptors = protox::compile(["etcd.proto"], ["../../../proto/proto"])?;
     tonic_prost_build::configure()
         .build_server(false)
         .bytes(".")

@@ -180,9 +180,9 @@ impl Monitors {
             None => format!("{line}\n"),
         };
         let config: String =
-            include_str!("../../../../deploy/prometheus.yml").lines().map(retarget).collect();
+            include_str!("../../../../../deploy/prometheus.yml").lines().map(retarget).collect();
         std::fs::write(directory.join("prometheus.yml"), config)?;
-        std::fs::write(directory.join("alerts.yml"), include_str!("../../../../deploy/alerts.yml"))?;
+        std::fs::write(directory.join("alerts.yml"), include_str!("../../../../../deploy/alerts.yml"))?;
         let address = free_addresses(1)?[0];
         let mut command = Command::new("prometheus");
         command

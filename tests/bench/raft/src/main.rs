@@ -70,7 +70,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if options.growth {
         let panels = growth::measure();
         growth::print(&panels);
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/bench/raft.svg");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/bench/raft.svg");
         growth::chart(&panels).save(path.as_ref())?;
         println!("\npicture: target/bench/raft.svg");
     }
@@ -103,7 +103,7 @@ fn parse() -> Result<Options, String> {
             _ => {
                 return Err(format!(
                     "unknown argument {arg}: the usage is at the top of \
-                     tests/bench-raft/src/main.rs"
+                     tests/bench/raft/src/main.rs"
                 ));
             }
         }
