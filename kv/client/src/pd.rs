@@ -263,7 +263,7 @@ impl Pd {
     pub async fn store_heartbeat(&mut self, stats: StoreStats) -> Result<Vec<u64>> {
         let request = StoreHeartbeatRequest { header: Some(self.header), stats: Some(stats) };
         let response = self.received(self.client().await.store_heartbeat(request).await)?;
-        check(response.header).map(|()| response.told_of)
+        check(response.header).map(|()| response.regions_with_operators)
     }
 
     /// Starts decommissioning a store, or cancels it if `leaving` is `false`.

@@ -167,7 +167,7 @@ pub enum StoreEvent {
     },
     /// A region has had no leader for a long time. The store gives up on the commands that it has proposed
     /// for the region and that are still pending, and tells their clients that the outcome is unknown.
-    Deserted {
+    LeaderMissing {
         /// Id of the region without a leader.
         region_id: RegionId,
     },

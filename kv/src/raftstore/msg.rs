@@ -205,7 +205,7 @@ pub enum CasualMsg {
     Campaign,
     /// A periodic timer event for a hibernating peer. Without waking up, the peer asks the scheduler whether
     /// it is still a member of its region.
-    AskInSleep,
+    HibernationCheck,
     /// The region's size and split keys from a scan of its data, or `None` if the scan failed.
     SizeFound(Option<SizeFound>),
     /// The checksum of the region's data was computed.

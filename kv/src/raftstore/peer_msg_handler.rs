@@ -114,7 +114,7 @@ fn on_casual_msg(peer: &mut Peer, ctx: &StoreContext, message: CasualMsg) {
         CasualMsg::SnapshotApplied => _ = peer.maybe_finish_snapshot(ctx),
         CasualMsg::HandOver => peer.on_shutdown_transfer(ctx),
         CasualMsg::Campaign => peer.campaign(),
-        CasualMsg::AskInSleep => peer.on_hibernation_check(ctx),
+        CasualMsg::HibernationCheck => peer.on_hibernation_check(ctx),
         CasualMsg::SizeFound(found) => peer.on_split_check_result(ctx, found),
         CasualMsg::HashComputed { index, hash } => peer.on_hash_computed(ctx, index, hash),
         CasualMsg::Gone { peer_id, since } => peer.on_gone(ctx, peer_id, since),

@@ -398,14 +398,14 @@ pub struct StoreHeartbeatRequest {
     #[prost(message, optional, tag = "2")]
     pub stats: ::core::option::Option<StoreStats>,
 }
-/// `told_of` is not in kvproto. It lists the regions led by this store for which the scheduler has a pending
-/// operator. The response to each region's next heartbeat carries the operator's step.
+/// `regions_with_operators` is not in kvproto. It lists the regions led by this store for which the scheduler
+/// has a pending operator. The response to each region's next heartbeat carries the operator's step.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreHeartbeatResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(uint64, repeated, tag = "1000")]
-    pub told_of: ::prost::alloc::vec::Vec<u64>,
+    pub regions_with_operators: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScatterRegionRequest {

@@ -16,7 +16,6 @@ pub mod added;
 #[cfg(feature = "simulations")]
 pub mod check;
 #[cfg(feature = "simulations")]
-#[cfg(feature = "simulations")]
 mod config;
 pub mod disk;
 #[cfg(feature = "simulations")]

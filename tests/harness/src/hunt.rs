@@ -5,7 +5,7 @@ use verdict::{Failure, Layers};
 
 use crate::judge::{self, Verdict};
 use crate::panics;
-use crate::record::told;
+use crate::record::event_line;
 use crate::suite::{Body, Suites, Test};
 use crate::{convention, exact, story};
 
@@ -32,7 +32,7 @@ pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String
         let plan = simulation.draw_plan(seed);
         let outcome = judge::run(simulation, &plan, Layers::ALL, false, !words.is_empty());
         for event in outcome.trace.iter().flat_map(|trace| &trace.events) {
-            let line = told(event);
+            let line = event_line(event);
             if words.iter().any(|word| line.contains(word)) {
                 println!("{line}");
             }

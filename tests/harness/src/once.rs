@@ -33,7 +33,7 @@ pub(crate) fn run(
             let plan = simulation.draw_plan(nth_seed(run.base_seed, run.first));
             judge::run_once(*simulation, &plan, run.layers)
         }
-        (Body::Search(search), Some(plan)) => judge::run_once(search.told(), plan, run.layers),
+        (Body::Search(search), Some(plan)) => judge::run_once(search.simulation(), plan, run.layers),
         (Body::Search(search), None) => search.run(run.base_seed, run.layers).0,
     }
 }

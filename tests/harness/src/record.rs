@@ -79,7 +79,7 @@ impl Recorder {
 
     /// Formats the event at position `index`, with its time.
     pub fn line(&self, index: usize) -> String {
-        self.events.get(index).map_or_else(|| "the run ends".to_owned(), told)
+        self.events.get(index).map_or_else(|| "the run ends".to_owned(), event_line)
     }
 
     /// Appends `event` to the recording, which holds all events of the run. Set `changes_state` if the event
@@ -226,7 +226,7 @@ impl Recorder {
         }
         for &index in positions {
             lines.extend(std::iter::from_fn(|| output.next_if(|line| line.position <= index)).map(format));
-            lines.push(told(&self.events[index]));
+            lines.push(event_line(&self.events[index]));
         }
         lines.extend(output.map(format));
         lines
@@ -241,7 +241,7 @@ impl Recorder {
             last.take(TAIL_LINES).take_while(|index| after.is_none_or(|after| *index > after)).collect();
         last.reverse();
         let mut lines = vec!["... more events omitted; the last events:".to_owned()];
-        lines.extend(last.iter().map(|index| told(&self.events[*index])));
+        lines.extend(last.iter().map(|index| event_line(&self.events[*index])));
         if last.is_empty() { Vec::new() } else { lines }
     }
 
@@ -311,7 +311,7 @@ pub fn event(at_us: u64, (node, region): (u64, u64), kind: EventKind, text: Stri
 }
 
 /// Formats an event as a line of the event log.
-pub fn told(event: &Event) -> String {
+pub fn event_line(event: &Event) -> String {
     format_line(event.at_us, event.node, &event.text)
 }
 

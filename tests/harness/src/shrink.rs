@@ -106,7 +106,7 @@ impl Shrinker<'_> {
         if candidate == self.smallest_plan || self.is_budget_spent() {
             return false;
         }
-        candidate.knobs.store.beyond.demands.clear();
+        candidate.knobs.store.extra.demands.clear();
         let noise = candidate.noise;
         let noise_seeds = if candidate.schedule.is_empty() { NOISE_SEEDS } else { 1 };
         for nth in 0..noise_seeds {

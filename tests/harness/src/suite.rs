@@ -84,7 +84,7 @@ pub trait Search: Sync {
     fn name(&self) -> &'static str;
     /// Returns the simulation that replays this test's failures. A failing order of events is saved as a
     /// simulation run, so a simulation is needed to run it again.
-    fn told(&self) -> &dyn Simulation;
+    fn simulation(&self) -> &dyn Simulation;
     /// Runs the whole test, and returns its verdict and resource usage.
     fn run(&self, base_seed: u64, layers: Layers) -> (Verdict, Cost);
 }

@@ -217,7 +217,7 @@ impl Worker {
                 None => self.run_seeds(simulation, run),
             },
             Body::Search(search) => match &run.plan {
-                Some(plan) => self.run_plan(search.told(), plan, run),
+                Some(plan) => self.run_plan(search.simulation(), plan, run),
                 None => self.run_search(search, run),
             },
         }

@@ -13,8 +13,8 @@
 /// that shares the target directory was built last; see `.cargo/config.toml`.
 const _: Option<&str> = option_env!("TINYKV_TREE");
 
-mod beyond;
 pub mod channel;
+mod extra;
 mod failure;
 mod hang;
 mod plan;
@@ -24,13 +24,13 @@ mod timed;
 mod trace;
 mod txn;
 
-pub use beyond::{BeyondKnobs, Demand};
+pub use extra::{Demand, ExtraKnobs};
 pub use failure::{Failure, FailureKind, Finding, Strength, tame};
 pub use hang::{Hang, Watchdog};
 pub use plan::{Fault, Knobs, Operation, PLAN_VERSION, Plan, Step};
 pub use regions::{RegionAct, RegionChange, RegionKnobs, SplitPlace};
 pub use store::{
-    ClientRequest, FailPoint, Oddity, Request, RestoreFault, RestoredPart, StoreFault, StoreKnobs,
+    ClientRequest, Defect, FailPoint, Request, RestoreFault, RestoredPart, StoreFault, StoreKnobs,
 };
 pub use timed::Timed;
 pub use trace::{Event, EventKind, KeyRecords, PeerMetadata, Trace, TransactionStep};

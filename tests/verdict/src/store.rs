@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::beyond::BeyondKnobs;
+use crate::extra::ExtraKnobs;
 
 /// Parameters of stores and their clients, drawn for each run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -44,8 +44,8 @@ pub struct StoreKnobs {
     /// - 3: under the leader's lease, directly on the thread that submits the request.
     pub read_mode: u8,
     /// Parameters for features that students do not implement in the course.
-    #[serde(default)]
-    pub beyond: BeyondKnobs,
+    #[serde(default, rename = "beyond")]
+    pub extra: ExtraKnobs,
 }
 
 impl Default for StoreKnobs {
@@ -65,7 +65,7 @@ impl Default for StoreKnobs {
             chunk_bytes: 1 << 20,
             snapshot_loss_ppm: 0,
             read_mode: 0,
-            beyond: BeyondKnobs::default(),
+            extra: ExtraKnobs::default(),
         }
     }
 }
@@ -281,8 +281,8 @@ pub struct ClientRequest {
     /// The requested operation.
     pub request: Request,
     /// The way in which the request is deliberately invalid.
-    #[serde(default)]
-    pub oddity: Oddity,
+    #[serde(default, rename = "oddity")]
+    pub defect: Defect,
 }
 
 /// A key-value operation. Keys are numbered from 0, and each value is written at most once in a run.
@@ -324,7 +324,7 @@ pub enum Request {
 
 /// A deliberate defect in a request. A store must reject such a request without any other effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Oddity {
+pub enum Defect {
     /// The request is valid.
     #[default]
     None,

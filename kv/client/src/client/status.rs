@@ -96,7 +96,7 @@ mod tests {
         let no_effect_codes = |is_read| {
             let codes = (0..CODES).map(Code::from_i32);
             let no_effect_codes =
-                codes.filter(|code| had_no_effect(&classify(&Status::new(*code, "told"), is_read)));
+                codes.filter(|code| had_no_effect(&classify(&Status::new(*code, "reason"), is_read)));
             no_effect_codes.collect::<Vec<_>>()
         };
         assert_eq!(no_effect_codes(false), [Code::InvalidArgument, Code::OutOfRange, Code::Unimplemented]);

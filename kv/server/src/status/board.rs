@@ -380,7 +380,7 @@ fn describe(event: &StoreEvent) -> String {
                  because its data failed the consistency check"
             )
         }
-        StoreEvent::Deserted { region_id } => {
+        StoreEvent::LeaderMissing { region_id } => {
             format!("region {region_id}: no leader is known, so the outcome of pending proposals is unknown")
         }
         StoreEvent::RegionSplit { region_id, parts } => {

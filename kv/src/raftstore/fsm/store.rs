@@ -125,7 +125,7 @@ impl StoreFsm {
     fn check_hibernating_peers(ctx: &StoreContext) {
         let regions: Vec<u64> = ctx.lock_meta().regions().map(|region| region.id).collect();
         for region_id in regions {
-            let message = PeerMsg::CasualMsg(CasualMsg::AskInSleep);
+            let message = PeerMsg::CasualMsg(CasualMsg::HibernationCheck);
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
                 log::debug!(
                     "region {region_id} skips its periodic membership check, because its peer was just \

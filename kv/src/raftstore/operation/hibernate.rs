@@ -93,7 +93,7 @@ impl Peer {
     pub(crate) fn wake_from_hibernation(&mut self, ctx: &StoreContext, message: &PeerMsg) {
         let sender = match message {
             // A tick may have been queued before the peer started to hibernate.
-            PeerMsg::Tick | PeerMsg::CasualMsg(CasualMsg::AskInSleep) => return,
+            PeerMsg::Tick | PeerMsg::CasualMsg(CasualMsg::HibernationCheck) => return,
             PeerMsg::RaftMessage(message) => match message.content {
                 PeerContent::HibernateResponse { .. } => return,
                 _ => message.from.id,

@@ -137,7 +137,7 @@ impl Peer {
     /// unknown. Otherwise the proposals would wait for the next leader, which cannot be elected while a
     /// majority is down. Meanwhile they would hold memory that other regions need.
     fn abandon_proposals(&self, ctx: &StoreContext) {
-        ctx.observer.on_event(StoreEvent::Deserted { region_id: self.region_id() });
+        ctx.observer.on_event(StoreEvent::LeaderMissing { region_id: self.region_id() });
         if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Abandon).is_err() {
             log::debug!("{} cannot send to its apply FSM, which has stopped", self.tag());
         }

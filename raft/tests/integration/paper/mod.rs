@@ -7,10 +7,10 @@
 //! exact words.
 
 mod bench;
-mod beyond;
 mod election;
 mod membership;
 mod replication;
 mod safety;
 mod snapshot;
+mod thesis;
 mod transfer;

@@ -370,7 +370,10 @@ impl Pd for Service {
             })
             .await?;
         let header = self.header_for_result(&result);
-        Ok(Response::new(StoreHeartbeatResponse { header, told_of: result.unwrap_or_default() }))
+        Ok(Response::new(StoreHeartbeatResponse {
+            header,
+            regions_with_operators: result.unwrap_or_default(),
+        }))
     }
 
     type RegionHeartbeatStream = ResponseStream<RegionHeartbeatResponse>;

@@ -173,7 +173,7 @@ impl Checker {
 
     /// Records that `store` abandons a region's proposals because the region has had no leader for a long
     /// time.
-    pub fn on_deserted(&mut self, store: StoreId, region_id: u64) {
+    pub fn on_leader_missing(&mut self, store: StoreId, region_id: u64) {
         let now = self.world.now;
         self.world.store(store).proposals_abandoned_at.insert(region_id, now);
     }

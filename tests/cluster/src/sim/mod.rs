@@ -128,7 +128,7 @@ impl<'a> World<'a> {
         } else {
             Checker::new()
         };
-        let regions = &plan.knobs.store.beyond.regions;
+        let regions = &plan.knobs.store.extra.regions;
         let scheduler = (regions.replicas > 0).then(|| Scheduler::new(nodes, regions));
         let first = scheduler.as_ref().map(|scheduler| scheduler.regions()[0].region.clone());
         let shared = Shared::new(nodes, noise, plan.knobs.slow_disk_ppm, checker);
@@ -139,7 +139,7 @@ impl<'a> World<'a> {
             noise,
             now: 0,
             queue: Queue::default(),
-            net: Net::new(noise, LinkConditions::of(&plan.knobs), plan.knobs.store.beyond.held_bytes_max > 0),
+            net: Net::new(noise, LinkConditions::of(&plan.knobs), plan.knobs.store.extra.held_bytes_max > 0),
             old_messages: Strays::default(),
             transfers: Vec::new(),
             transfer_step_count: 0,
@@ -237,7 +237,7 @@ impl<'a> World<'a> {
         for store in (0..self.stores.len()).filter(|_| self.scheduler.is_some()) {
             self.queue.push(1, Event::Heartbeat { store });
         }
-        let extra_knobs = &self.plan.knobs.store.beyond;
+        let extra_knobs = &self.plan.knobs.store.extra;
         for (index, demand) in extra_knobs.demands.iter().enumerate() {
             self.queue.push(demand.at_us, Event::Demand { index });
         }
@@ -250,7 +250,7 @@ impl<'a> World<'a> {
         let store = self.stores.len();
         let Clock { tick_us, first_us } = Clock::of(id, &self.plan.knobs, self.noise);
         let disks = self.initial_disks(id);
-        let percent = self.plan.knobs.store.beyond.clock_percent.get(store);
+        let percent = self.plan.knobs.store.extra.clock_percent.get(store);
         let clock_us = percent.map_or(tick_us, |percent| TICK_US * percent / 100);
         self.stores.push(Store { id, disks: Some(disks), tick_us, clock_us, ..Store::default() });
         self.queue.push(first_us, Event::Tick { store });

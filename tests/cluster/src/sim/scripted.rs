@@ -32,9 +32,9 @@ const FOREVER_MS: u64 = 1 << 40;
 pub fn knobs(stores: u64, replicas: u64) -> Knobs {
     let mut knobs = calm_knobs(stores);
     knobs.store.clients = CLIENTS;
-    knobs.store.beyond.regions =
+    knobs.store.extra.regions =
         RegionKnobs { replicas, scheduler_us: 500, scheduler_loss_ppm: 0, heartbeat_ms: 50, places: false };
-    knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 200);
+    knobs.store.extra.limits.insert("leader_missing_ticks".to_owned(), 200);
     knobs
 }
 

@@ -73,7 +73,7 @@ answers! { OfCluster, enums:
         0 PeerStarted { region_id peer_id }
         1 PeerDestroyed { region_id peer_id }
         2 ReplicaDiffers { region_id peer_id index }
-        3 Deserted { region_id }
+        3 LeaderMissing { region_id }
         4 RegionSplit { region_id parts }
         5 RoleChanged { region_id peer_id term role leader_id }
         6 SnapshotGenerated { region_id index }

@@ -12,7 +12,7 @@ use harness::suite::{Body, Suites};
 use proto::eraftpb::MessageType::{self, *};
 use raft_tests::suite::SUITES as RAFT_SUITES;
 use verdict::{
-    ClientRequest, Event, EventKind, Knobs, Layers, Oddity, Operation, Plan, Request, Step, StoreKnobs, Timed,
+    ClientRequest, Defect, Event, EventKind, Knobs, Layers, Operation, Plan, Request, Step, StoreKnobs, Timed,
 };
 
 /// The line that starts a trace in a page.
@@ -60,7 +60,7 @@ fn put_trace_in_the_book_matches_a_simulated_run() {
     let mut plan = fault_free_plan(simulation);
     let request = |at_us, request| Timed {
         at_us,
-        what: Operation::Client(ClientRequest { client: 1, request, oddity: Oddity::None }),
+        what: Operation::Client(ClientRequest { client: 1, request, defect: Defect::None }),
     };
     // The first request lets the client find the leader.
     plan.operations =

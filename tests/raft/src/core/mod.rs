@@ -72,7 +72,7 @@ pub enum Core {
     /// A stand-in that runs no Raft code, and is used to verify an earlier test run. Each call returns the
     /// value that the real implementation returned in that run, read from a recording. The variant itself
     /// holds only the peer's disk.
-    Told(Box<Disk>),
+    Replayed(Box<Disk>),
 }
 
 /// Makes one call into the Raft implementation under test. `$call` is evaluated with `$inner` bound to the
@@ -86,7 +86,9 @@ macro_rules! ask {
         record_or_replay(|| match $core {
             Core::Bare($inner) => $call,
             Core::Raw($inner) => $call,
-            Core::Told(_) => unreachable!("a peer whose return values are replayed has no Raft core to call"),
+            Core::Replayed(_) => {
+                unreachable!("a peer whose return values are replayed has no Raft core to call")
+            }
         })
     };
 }
@@ -100,7 +102,7 @@ impl Core {
     pub fn start(api: CoreApi, config: &Config, disk: Disk) -> raft::Result<Core> {
         if evidence::mode() == Mode::Read {
             record_or_replay::<raft::Result<()>>(|| Ok(()))?;
-            return Ok(Core::Told(Box::new(disk)));
+            return Ok(Core::Replayed(Box::new(disk)));
         }
         let mut started = None;
         record_or_replay::<raft::Result<()>>(|| {
@@ -176,7 +178,7 @@ impl Core {
             let entries = match self {
                 Core::Bare(core) => core.unpersisted_entries(),
                 Core::Raw(core) => core.clone().ready().entries,
-                Core::Told(_) => {
+                Core::Replayed(_) => {
                     unreachable!("a peer whose return values are replayed has no Raft core to call")
                 }
             };
@@ -231,7 +233,7 @@ impl Core {
         match self {
             Core::Bare(core) => core.storage(),
             Core::Raw(core) => core.storage(),
-            Core::Told(disk) => disk,
+            Core::Replayed(disk) => disk,
         }
     }
 
@@ -240,7 +242,7 @@ impl Core {
         match self {
             Core::Bare(core) => core.storage_mut(),
             Core::Raw(core) => core.storage_mut(),
-            Core::Told(disk) => disk,
+            Core::Replayed(disk) => disk,
         }
     }
 
@@ -249,7 +251,7 @@ impl Core {
         match self {
             Core::Bare(core) => core.hash(state),
             Core::Raw(core) => core.hash(state),
-            Core::Told(disk) => disk.hash(state),
+            Core::Replayed(disk) => disk.hash(state),
         }
     }
 }

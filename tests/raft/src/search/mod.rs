@@ -59,7 +59,7 @@ pub struct SearchTest {
     pub stories: &'static [Story],
     /// The simulation that replays this test's failures. This test saves a failing order of events as a
     /// simulation run, so that it can be replayed and traced with the same tools as other failures.
-    pub told: SimTest,
+    pub simulation: SimTest,
 }
 
 impl SearchTest {
@@ -72,7 +72,7 @@ impl SearchTest {
     ) -> SearchTest {
         // A schedule lists every step, so the profile does not matter.
         let simulation = SimTest { name, face, profile: Profile::MEMBERSHIP };
-        SearchTest { name, face, scope, walks, stories, told: simulation }
+        SearchTest { name, face, scope, walks, stories, simulation }
     }
 
     /// Creates the test that explores event orders for part 2aa of the course, which covers elections only.
@@ -114,8 +114,8 @@ impl Search for SearchTest {
         self.name
     }
 
-    fn told(&self) -> &dyn Simulation {
-        &self.told
+    fn simulation(&self) -> &dyn Simulation {
+        &self.simulation
     }
 
     /// Runs the test's exhaustive searches and random walks over event orders, with the kinds of checks that
@@ -320,7 +320,7 @@ fn report_failure(
         findings,
         story: narration.lines,
         seed: run.seed,
-        plan: schedule::to_plan(&test.told, &run, &cause, layers),
+        plan: schedule::to_plan(&test.simulation, &run, &cause, layers),
         events: run.steps.len() as u64,
         passed_before: run.seed.unwrap_or(0),
     }))

@@ -10,7 +10,7 @@ use crate::check::{Violation, describe_message, role_name};
 use crate::core::CoreApi;
 
 /// The event log and outcome of a replayed run.
-pub struct Told {
+pub struct Narration {
     /// The event log, with one line for each step of the run.
     pub lines: Vec<String>,
     /// The rule violation or panic that occurred when the steps were replayed to build the report. It is
@@ -29,8 +29,8 @@ pub fn tell(
     tuning: Tuning,
     steps: &[Step],
     layers: Layers,
-) -> Told {
-    let mut narration = Told { lines: Vec::new(), wrong: None, advice: Vec::new() };
+) -> Narration {
+    let mut narration = Narration { lines: Vec::new(), wrong: None, advice: Vec::new() };
     let started = panics::catch(|| World::new(api, scope, start, tuning, layers));
     let placeholder_step = Step { act: Act::Campaign(0), fuse: None };
     let mut world = match started {

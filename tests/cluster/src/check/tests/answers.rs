@@ -108,7 +108,7 @@ fn callback_must_be_called_exactly_once() {
 fn proposal_may_be_dropped_when_the_region_has_no_leader() {
     let mut fixture = fixture();
     fixture.command(1, &put(1, "k", "a"));
-    fixture.checker.on_deserted(1, REGION);
+    fixture.checker.on_leader_missing(1, REGION);
     fixture.drop_callback(1, 1);
     fixture.assert_ok();
     fixture.checker.on_time(1);

@@ -32,9 +32,9 @@ impl World<'_> {
     ///
     /// Snapshot messages are skipped, because they use separate connections that never duplicate them.
     pub fn redeliver_old_message(&mut self, sent: &InFlight) {
-        let base_ppm = self.plan.knobs.store.beyond.stray_ppm;
+        let base_ppm = self.plan.knobs.store.extra.stray_ppm;
         let ppm = base_ppm.max(self.old_messages.ppm);
-        if !self.plan.knobs.store.beyond.strays || self.phases.is_healed() || sent.has_snapshot() {
+        if !self.plan.knobs.store.extra.strays || self.phases.is_healed() || sent.has_snapshot() {
             return;
         }
         self.old_messages.draw_count += 5;

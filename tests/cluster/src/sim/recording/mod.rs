@@ -49,7 +49,7 @@ impl World<'_> {
         let (knobs, default) = (&self.plan.knobs, RaftStoreConfig::default());
         note_options("all stores", &process::config(knobs, default.seed), &default);
         if self.scheduler.is_some() {
-            let options = scheduler_core::options(&knobs.store.beyond.regions);
+            let options = scheduler_core::options(&knobs.store.extra.regions);
             note_options("the scheduler", &options, &scheduler::placement::Options::default());
         }
     }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::record::told;
+use harness::record::event_line;
 use verdict::{Event, EventKind};
 
 /// The maximum number of admin events before the most recent events.
@@ -94,7 +94,7 @@ fn format_section(events: &[Event], title: &str, selected: &[usize], lines_max: 
         0 => format!("... {title}:"),
         _ => format!("... {title}, without the first {omitted}:"),
     };
-    std::iter::once(heading).chain(selected[omitted..].iter().map(|at| told(&events[*at]))).collect()
+    std::iter::once(heading).chain(selected[omitted..].iter().map(|at| event_line(&events[*at]))).collect()
 }
 
 /// Returns the ids that follow the word `region` in the description of a violation. The description of a

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::record::told;
+use harness::record::event_line;
 use verdict::{Event, EventKind, KeyRecords, TransactionStep};
 
 use super::transactions::Step;
@@ -142,7 +142,7 @@ fn describe<'a>(
     mentioned: &Mentioned<'_>,
     shown: &mut BTreeMap<&'a str, &'a str>,
 ) -> Vec<String> {
-    let mut lines = vec![told(candidate.event)];
+    let mut lines = vec![event_line(candidate.event)];
     let prefix = format!("{:12}  n{}    ", "", candidate.event.node);
     let is_read = candidate.step.is_read && !mentioned.keys.is_empty();
     for records in &candidate.details.keys {

@@ -5,7 +5,7 @@ use harness::rng::{self, Rng};
 use verdict::Plan;
 
 use super::profile::{ONE_WAY, Regions, StoreTest, Story};
-use super::{beyond, harsh, leases, load, many, modes, script, swarm, transactions};
+use super::{extra, harsh, leases, load, many, modes, script, swarm, transactions};
 
 /// Generates the settings, faults and requests of the run of `test` with `seed`.
 pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
@@ -50,7 +50,7 @@ fn draw_extra_features(test: &StoreTest, seed: u64, plan: &mut Plan) {
         Story::FullDisk => load::script_full_disk(plan, &mut rng),
         Story::Flood => load::script_write_flood(plan, &mut rng),
         Story::AwayUnderWrites => load::script_store_down_under_writes(plan),
-        _ => beyond::draw_extra_features(plan, &mut rng),
+        _ => extra::draw_extra_features(plan, &mut rng),
     }
     plan.faults.sort_by_key(|fault| fault.at_us);
     plan.operations.sort_by_key(|operation| operation.at_us);

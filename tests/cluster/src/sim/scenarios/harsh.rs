@@ -29,7 +29,7 @@ pub fn draw_stress_settings(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if !test.profile.transactions {
         plan.knobs.store.value_bytes = rng.pick(&[100, 1_500, 3_000]);
         plan.knobs.store.chunk_bytes = plan.knobs.store.chunk_bytes.max(CHUNK_BYTES);
-        plan.knobs.store.beyond.held_bytes_max = 0;
+        plan.knobs.store.extra.held_bytes_max = 0;
         draw_byte_limits(plan, &mut rng);
     }
     if test.profile.regions != Regions::One {
@@ -44,7 +44,7 @@ pub fn draw_stress_settings(test: &StoreTest, seed: u64, plan: &mut Plan) {
 
 fn draw_byte_limits(plan: &mut Plan, rng: &mut Rng) {
     plan.knobs.max_message_bytes = plan.knobs.max_message_bytes.min(CHUNK_BYTES);
-    let limits = &mut plan.knobs.store.beyond.limits;
+    let limits = &mut plan.knobs.store.extra.limits;
     limits.insert("raft_entry_bytes_max".to_owned(), CHUNK_BYTES);
     for limit in BYTE_LIMITS {
         if rng.one_in(2) {
@@ -64,9 +64,9 @@ fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
 /// Adjusts `plan` so that the scheduler has a spare store with which to replace a lost one. The spare is the
 /// store with the highest id. It is kept down from the start of the run until `at_us`.
 fn prepare_replacement(plan: &mut Plan, at_us: u64) {
-    let regions = &mut plan.knobs.store.beyond.regions;
+    let regions = &mut plan.knobs.store.extra.regions;
     (regions.replicas, regions.places) = (3, true);
-    plan.knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 50);
+    plan.knobs.store.extra.limits.insert("leader_missing_ticks".to_owned(), 50);
     // Random membership changes could leave a region whose majority depends on the lost store.
     plan.operations.retain(|timed| {
         !matches!(timed.what, Operation::Region(RegionAct { change: RegionChange::Member { .. }, .. }))
@@ -103,7 +103,7 @@ pub fn draw_restores(test: &StoreTest, seed: u64, plan: &mut Plan) {
     prepare_replacement(plan, rng.below(chaos_us));
     // Graded runs never probe before a membership change, and real stores always do.
     if rng.one_in(2) {
-        plan.knobs.store.beyond.limits.insert("change_peer_probe_ticks".to_owned(), 20);
+        plan.knobs.store.extra.limits.insert("change_peer_probe_ticks".to_owned(), 20);
     }
     let timed = |(fault, at_us)| Timed { at_us, what: Fault::Store(StoreFault::Restore(fault)) };
     plan.faults.extend(faults.into_iter().zip(times).map(timed));

@@ -10,9 +10,9 @@
 //! - The leader is isolated from all other stores.
 
 use harness::rng::Rng;
-use verdict::{ClientRequest, Fault, Oddity, Operation, Plan, Request, StoreFault, Timed};
+use verdict::{ClientRequest, Defect, Fault, Operation, Plan, Request, StoreFault, Timed};
 
-use super::beyond;
+use super::extra;
 use super::swarm;
 use crate::sim::read_modes::{LEASE, LOCAL_LEASE};
 
@@ -30,12 +30,12 @@ pub fn script_lease_scenario(plan: &mut Plan, rng: &mut Rng) {
     knobs.store.clients = 10;
     knobs.store.keys = rng.pick(&[1, 2, 4]);
     knobs.store.poll_us = rng.pick(&[0, 0, 100, 1_000]);
-    knobs.store.beyond.strays = true;
-    knobs.store.beyond.stray_ppm = rng.pick(&[0, 0, 1_000, 20_000]);
-    knobs.store.beyond.impatient_ms = rng.pick(&[8, 15, 30]);
-    beyond::draw_clock_skew(knobs, rng);
+    knobs.store.extra.strays = true;
+    knobs.store.extra.stray_ppm = rng.pick(&[0, 0, 1_000, 20_000]);
+    knobs.store.extra.impatient_ms = rng.pick(&[8, 15, 30]);
+    extra::draw_clock_skew(knobs, rng);
     if rng.one_in(4) {
-        beyond::draw_pollers(knobs, rng);
+        extra::draw_pollers(knobs, rng);
     }
     plan.operations = draw_requests(plan, rng);
     let mut at_us = rng.range(200_000, 400_000);
@@ -48,7 +48,7 @@ pub fn script_lease_scenario(plan: &mut Plan, rng: &mut Rng) {
         };
         at_us += rng.range(50_000, 150_000);
         if rng.one_in(2) {
-            beyond::add_transfer(plan, rng, at_us);
+            extra::add_transfer(plan, rng, at_us);
             at_us += rng.range(5_000, 50_000);
         }
     }
@@ -60,8 +60,8 @@ pub fn script_lease_scenario(plan: &mut Plan, rng: &mut Rng) {
 pub fn with_hibernation(plan: &mut Plan, rng: &mut Rng) {
     let knobs = &mut plan.knobs;
     knobs.store.read_mode = rng.pick(&[LEASE, LOCAL_LEASE, LOCAL_LEASE]);
-    knobs.store.beyond.limits.insert("hibernate_ticks".to_owned(), rng.pick(&[2, 5, 20]));
-    beyond::draw_clock_skew(knobs, rng);
+    knobs.store.extra.limits.insert("hibernate_ticks".to_owned(), rng.pick(&[2, 5, 20]));
+    extra::draw_clock_skew(knobs, rng);
     let (period_us, pause_us) = (rng.range(600_000, 1_500_000), rng.range(100_000, 500_000));
     let is_paused = |at_us: u64| at_us % period_us >= period_us - pause_us;
     plan.operations.retain(|timed| !(matches!(timed.what, Operation::Client(_)) && is_paused(timed.at_us)));
@@ -113,9 +113,9 @@ fn writes_within(timed: &Timed<Operation>, (from_us, until_us): (u64, u64)) -> b
 /// A leader transfer starts at `at_us`, sometimes followed at once by a second one. Shortly afterwards, all
 /// messages to the leader are dropped for a while. Returns the total duration in microseconds.
 fn add_transfer_faults(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
-    beyond::add_transfer(plan, rng, at_us);
+    extra::add_transfer(plan, rng, at_us);
     if rng.one_in(2) {
-        beyond::add_transfer(plan, rng, at_us + 1);
+        extra::add_transfer(plan, rng, at_us + 1);
     }
     let drop_delay_us = rng.range(1, 4 * plan.knobs.delay_max_us);
     let for_us = rng.range(election_us(plan) / 2, 2 * election_us(plan));
@@ -165,8 +165,8 @@ fn draw_requests(plan: &Plan, rng: &mut Rng) -> Vec<Timed<Operation>> {
                 }
                 (false, false) => Request::Put { key },
             };
-            let oddity = if rng.one_in(if reads { 4 } else { 2 }) { Oddity::AnyStore } else { Oddity::None };
-            let what = Operation::Client(ClientRequest { client, request, oddity });
+            let defect = if rng.one_in(if reads { 4 } else { 2 }) { Defect::AnyStore } else { Defect::None };
+            let what = Operation::Client(ClientRequest { client, request, defect });
             operations.push(Timed { at_us, what });
             at_us += 500 + rng.below(2 * gap_us);
         }
@@ -194,7 +194,7 @@ mod tests {
                 if !uses_leases(plan.knobs.store.read_mode) {
                     continue;
                 }
-                let slowest = plan.knobs.store.beyond.clock_percent.iter().max().expect("a clock");
+                let slowest = plan.knobs.store.extra.clock_percent.iter().max().expect("a clock");
                 let fastest = plan.knobs.tick_percent.iter().min().expect("a store");
                 assert!(slowest * 10 <= fastest * 11, "{} seed {seed}: {slowest} {fastest}", test.name);
                 skew_percent_max = skew_percent_max.max(slowest * 100 / fastest);

@@ -2,9 +2,9 @@
 //! requirements.
 
 use harness::rng::Rng;
-use verdict::{ClientRequest, Demand, Fault, Oddity, Operation, Plan, Request, StoreFault, Timed};
+use verdict::{ClientRequest, Defect, Demand, Fault, Operation, Plan, Request, StoreFault, Timed};
 
-use super::beyond::{self, add_fault_at, add_liveness_demand};
+use super::extra::{self, add_fault_at, add_liveness_demand};
 
 /// The longest time that clients may go without a response while a minority of stores is faulty, measured in
 /// election timeouts. It allows for several tied elections, and for a client that waits for a deposed leader.
@@ -22,8 +22,8 @@ pub fn script_slow_store(plan: &mut Plan, rng: &mut Rng) {
     // With few keys, writes would queue on latches for longer than the client timeout.
     knobs.store.keys = 16;
     if rng.one_in(2) {
-        beyond::draw_pollers(knobs, rng);
-        knobs.store.beyond.split_us = knobs.store.beyond.split_us.min(1_000);
+        extra::draw_pollers(knobs, rng);
+        knobs.store.extra.split_us = knobs.store.extra.split_us.min(1_000);
     }
     let node = rng.range(1, knobs.nodes);
     let (since_ms, for_ms) = (500, 5_000);
@@ -36,10 +36,10 @@ pub fn script_slow_store(plan: &mut Plan, rng: &mut Rng) {
     plan.faults = vec![add_fault_at(since_ms, Fault::Store(fault))];
     plan.operations = steady_workload(plan, (50, since_ms + for_ms), 20, |sequence| sequence % 3 > 0);
     // A client that waits only for the slow store would show nothing about the other stores.
-    plan.knobs.store.beyond.impatient_ms = 600;
+    plan.knobs.store.extra.impatient_ms = 600;
     for timed in &mut plan.operations {
         if let Operation::Client(request) = &mut timed.what {
-            request.oddity = Oddity::AnyStore;
+            request.defect = Defect::AnyStore;
         }
     }
     let gap_ms = gap_ms(plan);
@@ -57,7 +57,7 @@ pub fn script_one_way_faults(plan: &mut Plan, rng: &mut Rng) {
     let (nodes, gap_ms) = (plan.knobs.nodes, gap_ms(plan));
     let (first, for_ms) = (rng.below(nodes), gap_ms + 200);
     plan.knobs.chaos_ms = nodes * (IDLE_MS + for_ms) + 100;
-    let knobs = &mut plan.knobs.store.beyond;
+    let knobs = &mut plan.knobs.store.extra;
     (knobs.regions.replicas, knobs.regions.scheduler_loss_ppm, knobs.impatient_ms) = (nodes, 0, 300);
     plan.operations.retain(|timed| timed.at_us < IDLE_MS / 2 * 1_000);
     for step in 0..nodes {
@@ -98,8 +98,8 @@ pub fn script_store_down_under_writes(plan: &mut Plan) {
     knobs.store.keys = 120;
     knobs.store.value_bytes = 200;
     knobs.store.chunk_bytes = 1_000;
-    knobs.store.beyond.piece_us = 60_000;
-    knobs.store.beyond.held_bytes_max = 1 << 20;
+    knobs.store.extra.piece_us = 60_000;
+    knobs.store.extra.held_bytes_max = 1 << 20;
     plan.faults = vec![add_fault_at(1_000, Fault::Partition { side: 0b001, for_ms: heal_ms - 1_000 })];
     plan.operations = steady_workload(plan, (50, by_ms), 30, |_| true);
     let caught_up =
@@ -122,7 +122,7 @@ pub fn script_full_disk(plan: &mut Plan, rng: &mut Rng) {
     knobs.chaos_ms = end_ms + 100;
     knobs.store.clients = 4;
     knobs.store.value_bytes = 400;
-    knobs.store.beyond.limits.insert("disk_reserve_bytes".to_owned(), RESERVE_BYTES);
+    knobs.store.extra.limits.insert("disk_reserve_bytes".to_owned(), RESERVE_BYTES);
     let (node, room_bytes) = (rng.range(1, knobs.nodes), rng.range(RESERVE_BYTES / 2, 2 * RESERVE_BYTES));
     plan.faults =
         vec![add_fault_at(full_ms, Fault::Store(StoreFault::FullDisk { node, room_bytes, for_ms }))];
@@ -162,13 +162,13 @@ pub fn script_write_flood(plan: &mut Plan, rng: &mut Rng) {
     knobs.store.log_gc_count_limit = 60;
     knobs.store.clients = 12;
     knobs.store.value_bytes = 4_000;
-    knobs.store.beyond.impatient_ms = 20;
-    knobs.store.beyond.held_bytes_max = FLOOD_HELD_BYTES_MAX;
+    knobs.store.extra.impatient_ms = 20;
+    knobs.store.extra.held_bytes_max = FLOOD_HELD_BYTES_MAX;
     knobs.max_message_bytes = 16_000;
     knobs.store.chunk_bytes = 16_000;
     // With few keys, writes would queue on latches and never reach the limits.
     knobs.store.keys = 24;
-    knobs.store.beyond.limits.extend(FLOOD_LIMITS.map(|(name, bytes)| (name.to_owned(), bytes)));
+    knobs.store.extra.limits.extend(FLOOD_LIMITS.map(|(name, bytes)| (name.to_owned(), bytes)));
     let node = rng.range(1, knobs.nodes);
     let fault = match rng.below(3) {
         0 => Fault::Store(StoreFault::SlowApply { node, wait_ms: 2_500, for_ms: 2_500 }),
@@ -197,7 +197,7 @@ fn steady_workload(
             let sequence = nth as u64 + client;
             let key = (nth as u64 * clients + client) % keys;
             let request = if writes(sequence) { Request::Put { key } } else { Request::Get { key } };
-            let what = ClientRequest { client, request, oddity: Oddity::None };
+            let what = ClientRequest { client, request, defect: Defect::None };
             operations.push(Timed { at_us: at_ms * 1_000 + client * 700, what: Operation::Client(what) });
         }
     }

@@ -13,14 +13,14 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let mut rng = Rng::new(seed, rng::name(test.name) ^ rng::name("regions"));
     let rng = &mut rng;
     let knobs = &mut plan.knobs.store;
-    knobs.beyond.regions = RegionKnobs {
+    knobs.extra.regions = RegionKnobs {
         replicas: rng.pick(&[3, 3, 3, 2, 1]),
         scheduler_us: rng.pick(&[500, 5_000, 50_000]),
         scheduler_loss_ppm: rng.pick(&[0, 50_000, 300_000]),
         heartbeat_ms: rng.pick(&[20, 50, 200]),
         places: test.profile.regions == Regions::Placed,
     };
-    let mut limit = |name: &str, value: u64| _ = knobs.beyond.limits.insert(name.to_owned(), value);
+    let mut limit = |name: &str, value: u64| _ = knobs.extra.limits.insert(name.to_owned(), value);
     limit("leader_missing_ticks", rng.range(50, 200));
     if rng.one_in(2) {
         let max = rng.pick(&[100, 300, 1_000]);
@@ -60,14 +60,14 @@ pub fn sweep(seed: u64, plan: &mut Plan) {
     knobs.store.log_gc_ticks = 5;
     knobs.store.log_gc_count_limit = 8;
     (knobs.store.clients, knobs.store.keys, knobs.store.read_mode) = (3, 6, read_modes::INDEX);
-    knobs.store.beyond.regions = RegionKnobs {
+    knobs.store.extra.regions = RegionKnobs {
         replicas: 3,
         scheduler_us: 500,
         scheduler_loss_ppm: 0,
         heartbeat_ms: 20,
         places: false,
     };
-    knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 50);
+    knobs.store.extra.limits.insert("leader_missing_ticks".to_owned(), 50);
     // Spread consecutive seeds across the script, so that a few seeds sample all of it.
     let calls = seed / STORES * 193 % CRASH_POINTS;
     let cut = StoreFault::PowerLossAtWrite { node: 1 + seed % STORES, calls, down_ms: 60 };

@@ -8,13 +8,13 @@
 //! | `draw.rs`, `swarm.rs`, `modes.rs` | generate a random plan from a seed |
 //! | `many.rs`, `transactions.rs` | add region changes and transactions to a plan |
 //! | `script.rs` | builds plans with a fixed sequence of faults |
-//! | `beyond.rs`, `leases.rs`, `load.rs`, `harsh.rs` | build plans for features outside the course |
+//! | `extra.rs`, `leases.rs`, `load.rs`, `harsh.rs` | build plans for features outside the course |
 //! | `reading.rs` | chooses the sections of the book that a failure report recommends |
 //! | `play.rs`, `checks/` | execute a plan and check the run |
 
-mod beyond;
 pub(super) mod checks;
 mod draw;
+mod extra;
 mod harsh;
 mod leases;
 mod load;

@@ -5,7 +5,7 @@
 use harness::rng::{self, Rng};
 use verdict::Plan;
 
-use super::beyond;
+use super::extra;
 use super::profile::{Kinds, StoreTest, Story};
 use crate::sim::read_modes;
 
@@ -23,10 +23,10 @@ pub fn draw_optional_features(test: &StoreTest, seed: u64, plan: &mut Plan) {
     // Half of the runs read through the log, as the chapter does, and half use read index, as real stores do.
     plan.knobs.store.read_mode = rng.pick(&[read_modes::LOG, read_modes::INDEX]);
     if test.profile.story == Story::Random(Kinds::ALL) && rng.one_in(3) {
-        beyond::draw_pollers(&mut plan.knobs, &mut rng);
+        extra::draw_pollers(&mut plan.knobs, &mut rng);
     }
     if test.profile.snapshots && rng.one_in(3) {
         let limit = ("raft_log_gc_bytes_limit".to_owned(), rng.pick(&LOG_BYTES));
-        plan.knobs.store.beyond.limits.extend([limit]);
+        plan.knobs.store.extra.limits.extend([limit]);
     }
 }

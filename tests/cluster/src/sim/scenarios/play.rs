@@ -4,7 +4,7 @@
 use harness::plan::{CALMER, Calmer};
 use harness::rule::Violation;
 use harness::simulation::{self, Place, Played, Simulation, Wrong};
-use verdict::{ClientRequest, Knobs, Layers, Oddity, Operation, Plan};
+use verdict::{ClientRequest, Defect, Knobs, Layers, Operation, Plan};
 
 use super::draw::draw_plan;
 use super::profile::StoreTest;
@@ -43,8 +43,8 @@ impl Simulation for StoreTest {
 
     fn simpler(&self, operation: &Operation) -> Option<Operation> {
         match *operation {
-            Operation::Client(ClientRequest { client, request, oddity }) if oddity != Oddity::None => {
-                Some(Operation::Client(ClientRequest { client, request, oddity: Oddity::None }))
+            Operation::Client(ClientRequest { client, request, defect }) if defect != Defect::None => {
+                Some(Operation::Client(ClientRequest { client, request, defect: Defect::None }))
             }
             _ => None,
         }

@@ -170,7 +170,7 @@ impl Profile {
 
     /// Returns the settings for a simulated test of a feature that the course does not teach, such as lease
     /// reads. The test runs on three stores. `story` selects the sequence of faults.
-    pub const fn beyond(story: Story) -> Profile {
+    pub const fn extra_feature(story: Story) -> Profile {
         Profile { stores: &[3], snapshots: true, extensions: true, ..Profile::CALM }.story(story)
     }
 
@@ -269,21 +269,22 @@ pub static RESTORES: StoreTest = StoreTest::new(
 );
 /// The soak test of lease reads under the maximum allowed clock drift.
 pub static LEASES: StoreTest =
-    StoreTest::new("soak::leases", Profile::beyond(Story::Leases).stores(&[3, 3, 3, 5]));
+    StoreTest::new("soak::leases", Profile::extra_feature(Story::Leases).stores(&[3, 3, 3, 5]));
 /// The soak test in which a store can only send or only receive, while its regions hibernate.
 pub(crate) static ONE_WAY: StoreTest = StoreTest::new(
     "soak::shipped_one_way",
     Profile::CALM.stores(&[3]).clients(&[2]).snapshots().regions(Regions::Splits).server_defaults(),
 );
 /// The soak test in which one store is slow for a long time.
-pub static SLOW_STORE: StoreTest = StoreTest::new("soak::slow_store", Profile::beyond(Story::SlowStore));
+pub static SLOW_STORE: StoreTest =
+    StoreTest::new("soak::slow_store", Profile::extra_feature(Story::SlowStore));
 /// The soak test in which a store returns from a partition under a steady write load.
 pub static AWAY: StoreTest =
-    StoreTest::new("soak::away_under_writes", Profile::beyond(Story::AwayUnderWrites));
+    StoreTest::new("soak::away_under_writes", Profile::extra_feature(Story::AwayUnderWrites));
 /// The soak test in which the disk of one store is nearly full for a while.
-pub static FULL_DISK: StoreTest = StoreTest::new("soak::full_disk", Profile::beyond(Story::FullDisk));
+pub static FULL_DISK: StoreTest = StoreTest::new("soak::full_disk", Profile::extra_feature(Story::FullDisk));
 /// The soak test in which clients flood the cluster with writes.
-pub static FLOOD: StoreTest = StoreTest::new("soak::flood", Profile::beyond(Story::Flood));
+pub static FLOOD: StoreTest = StoreTest::new("soak::flood", Profile::extra_feature(Story::Flood));
 
 /// Prints how many simulated seconds the simulator runs per CPU second, for six representative tests. Each
 /// test runs with `seeds` seeds, on three and on five stores.

@@ -1,9 +1,9 @@
 //! Simulation scenarios with a fixed script of faults and requests, instead of randomly generated ones.
 //! Message delays and timeouts still vary from seed to seed.
 
-use verdict::{Demand, FailPoint, Fault, Oddity, Operation, Plan, StoreFault, Timed};
+use verdict::{Defect, Demand, FailPoint, Fault, Operation, Plan, StoreFault, Timed};
 
-use super::beyond::{self, add_fault_at};
+use super::extra::{self, add_fault_at};
 use super::many;
 use super::profile::{Profile, Story};
 use crate::sim::workloads::steady::steady;
@@ -40,9 +40,9 @@ fn script_partitions(plan: &mut Plan) {
         add_fault_at(first, Fault::IsolateLeader { for_ms: 1_200 }),
         add_fault_at(second, Fault::Partition { side: 0b00011, for_ms: 1_100 }),
     ];
-    plan.knobs.store.beyond.impatient_ms = 250;
+    plan.knobs.store.extra.impatient_ms = 250;
     for (since_ms, until_ms) in [(first, first + 1_200), (second, second + 1_100)] {
-        beyond::add_liveness_demand(
+        extra::add_liveness_demand(
             plan,
             until_ms,
             Demand::Served { since_ms, gap_ms: WRITE_OUTAGE_MS_MAX, reads: false },
@@ -61,7 +61,7 @@ fn script_deposed_leader(plan: &mut Plan) {
     plan.operations = steady(plan, 2_900, 12);
     for (nth, timed) in plan.operations.iter_mut().enumerate() {
         if let Operation::Client(request) = &mut timed.what {
-            request.oddity = if nth % 2 == 0 { Oddity::AnyStore } else { Oddity::None };
+            request.defect = if nth % 2 == 0 { Defect::AnyStore } else { Defect::None };
         }
     }
 }
@@ -90,7 +90,7 @@ fn script_snapshot(plan: &mut Plan) {
             && request.client > 3
             && timed.at_us > 2_700_000
         {
-            request.oddity = Oddity::AnyStore;
+            request.defect = Defect::AnyStore;
         }
     }
 }

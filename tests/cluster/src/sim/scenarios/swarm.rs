@@ -9,7 +9,7 @@
 
 use harness::plan::{PLAN_VERSION, calm_knobs};
 use harness::rng::{self, Noise, Rng, Stream};
-use verdict::{ClientRequest, Fault, Knobs, Oddity, Operation, Plan, Request, StoreFault, StoreKnobs, Timed};
+use verdict::{ClientRequest, Defect, Fault, Knobs, Operation, Plan, Request, StoreFault, StoreKnobs, Timed};
 
 use super::profile::{Kinds, Profile, StoreTest, Story};
 use crate::sim::read_modes::{INDEX, LEASE, LOCAL_LEASE, LOG, uses_leases};
@@ -254,16 +254,16 @@ fn draw_request(client: u64, mix: &RequestMix, knobs: &Knobs, rng: &mut Rng) -> 
         let to = rng.range(key, keys);
         Request::Scan { from: key, to, limit: rng.range(1, keys + 1), reverse: rng.one_in(4) }
     };
-    let oddity = if rng.one_in(misaddress_one_in) {
+    let defect = if rng.one_in(misaddress_one_in) {
         rng.pick(&[
-            Oddity::AnyStore,
-            Oddity::AnyStore,
-            Oddity::StaleEpoch,
-            Oddity::OtherStore,
-            Oddity::OtherRegion,
+            Defect::AnyStore,
+            Defect::AnyStore,
+            Defect::StaleEpoch,
+            Defect::OtherStore,
+            Defect::OtherRegion,
         ])
     } else {
-        Oddity::None
+        Defect::None
     };
-    ClientRequest { client, request, oddity }
+    ClientRequest { client, request, defect }
 }

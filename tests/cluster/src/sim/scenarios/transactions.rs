@@ -12,7 +12,7 @@ pub fn draw_transactions(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let mut rng = Rng::new(seed, rng::name(test.name) ^ rng::name("transactions"));
     let rng = &mut rng;
     let clients = rng.range(2, 5);
-    plan.knobs.store.beyond.tellers = clients;
+    plan.knobs.store.extra.tellers = clients;
     let (gap_ms, ttl_ms) = (rng.pick(&[2, 20, 60]), rng.pick(&[20, 100, 400]));
     for client in 1..=clients {
         let mut at_us = rng.range(20_000, 300_000);
@@ -38,7 +38,7 @@ pub fn draw_transactions(test: &StoreTest, seed: u64, plan: &mut Plan) {
     }
     if test.profile.extensions && rng.one_in(2) {
         // Add a client that only runs garbage collection.
-        plan.knobs.store.beyond.tellers += 1;
+        plan.knobs.store.extra.tellers += 1;
         let (ttl_ms, gap_ms) = (rng.pick(&[1, 10, 60]), rng.range(15, 120));
         for at_us in (100_000..plan.knobs.chaos_ms * 1_000).step_by(gap_ms as usize * 1_000) {
             let txn = TxnAct { client: clients + 1, ttl_ms, collects: true, ..NOTHING };

@@ -18,7 +18,7 @@ use kv::raftstore::INIT_EPOCH_VERSION;
 use proto::kvrpcpb::Context;
 use proto::metapb::Peer;
 use scheduler::regions::RegionInfo;
-use verdict::{ClientRequest, Oddity, Operation, Plan, Request};
+use verdict::{ClientRequest, Defect, Operation, Plan, Request};
 
 use super::request;
 use super::routing::Routing;
@@ -107,7 +107,7 @@ struct Attempt {
     /// How often the receiving store had been started when this request reached it. A different count later
     /// means that the store has restarted since. The value is 0 while the request is still in the network.
     store_incarnation: u64,
-    oddity: Oddity,
+    defect: Defect,
     /// The region and peer to which the client addressed this request. `None` if the run has only one region.
     route: Option<Route>,
     call: Call,
@@ -204,7 +204,7 @@ impl World<'_> {
     /// Appends `request` to the planned requests of the client at position `client_index`.
     pub fn add_request(&mut self, client_index: usize, request: Request) {
         let client = &mut self.clients.all[client_index];
-        let request = ClientRequest { client: client_index as u64 + 1, request, oddity: Oddity::None };
+        let request = ClientRequest { client: client_index as u64 + 1, request, defect: Defect::None };
         client.planned_requests.push_back((self.now, request));
         if client.current_request.is_none() && client.planned_requests.len() == 1 {
             self.queue.push(self.now, Event::Ask { client: client_index });
@@ -225,8 +225,8 @@ impl World<'_> {
         let knobs = &self.plan.knobs.store;
         client.request_count += 1;
         let number = client.request_count;
-        let has_short_timeout = knobs.beyond.impatient_ms > 0 && !self.phases.is_healed();
-        let timeout_ms = if has_short_timeout { knobs.beyond.impatient_ms } else { knobs.timeout_ms };
+        let has_short_timeout = knobs.extra.impatient_ms > 0 && !self.phases.is_healed();
+        let timeout_ms = if has_short_timeout { knobs.extra.impatient_ms } else { knobs.timeout_ms };
         let timeout = self.now + timeout_ms * 1_000;
         self.queue.push(timeout, Event::Timeout { client: client_index, request: number });
         let invoked = self.now;
@@ -255,7 +255,7 @@ impl World<'_> {
         if current.attempt.is_some() {
             return;
         }
-        let oddity = if current.attempt_count == 0 { current.request.oddity } else { Oddity::None };
+        let defect = if current.attempt_count == 0 { current.request.defect } else { Defect::None };
         let mut route = None;
         if self.scheduler.is_some() {
             let Some(routed) = self.route_request(client_index) else { return };
@@ -265,13 +265,13 @@ impl World<'_> {
         let client = &mut self.clients.all[client_index];
         let Some(current) = &mut client.current_request else { return };
         current.attempt_count += 1;
-        let store = if oddity == Oddity::AnyStore { random_store } else { client.presumed_leader };
+        let store = if defect == Defect::AnyStore { random_store } else { client.presumed_leader };
         let number = self.clients.attempts.len();
         current.attempt = Some(number);
         let call = current.call.clone();
         let attempt_count = current.attempt_count;
         let attempt =
-            Attempt { client: client_index, store, store_incarnation: 0, oddity, route, call, reply: None };
+            Attempt { client: client_index, store, store_incarnation: 0, defect, route, call, reply: None };
         self.clients.attempts.push(attempt);
         self.queue.push(self.now + 1 + delay_us, Event::Arrive { attempt: number });
         if attempt_count == 1 {
@@ -333,17 +333,17 @@ impl World<'_> {
     }
 
     fn request_context(&self, attempt: usize) -> Context {
-        let Attempt { store, oddity, ref route, .. } = self.clients.attempts[attempt];
+        let Attempt { store, defect, ref route, .. } = self.clients.attempts[attempt];
         let mut region = route.as_ref().map_or(&self.region, |route| &route.region).clone();
-        if oddity == Oddity::StaleEpoch {
+        if defect == Defect::StaleEpoch {
             let epoch = region.region_epoch.get_or_insert_default();
             epoch.version = INIT_EPOCH_VERSION - 1;
         }
-        if oddity == Oddity::OtherRegion {
+        if defect == Defect::OtherRegion {
             region.id = NO_REGION;
         }
         let addressed_store =
-            if oddity == Oddity::OtherStore { (store + 1) % self.stores.len() } else { store };
+            if defect == Defect::OtherStore { (store + 1) % self.stores.len() } else { store };
         let peer_on_store =
             region.peers.iter().find(|peer| peer.store_id == addressed_store as u64 + 1).copied();
         let peer: Option<Peer> = match route {
@@ -427,7 +427,7 @@ impl World<'_> {
     /// Fails the run if a store has served a scan with an outdated epoch. Serving any other misaddressed request
     /// does no harm if the response is right, which the checks of the history verify.
     fn check_outdated_scan(&self, attempt: usize) -> Result<(), Wrong> {
-        let Attempt { store, oddity: Oddity::StaleEpoch, call: Call::Scan(_), .. } =
+        let Attempt { store, defect: Defect::StaleEpoch, call: Call::Scan(_), .. } =
             self.clients.attempts[attempt]
         else {
             return Ok(());
@@ -449,7 +449,7 @@ impl World<'_> {
         if let Some((range, request)) = remaining {
             self.begin_call(
                 client_index,
-                ClientRequest { oddity: Oddity::None, ..request },
+                ClientRequest { defect: Defect::None, ..request },
                 Call::Scan(range),
             );
         }
@@ -463,7 +463,7 @@ impl World<'_> {
     fn schedule_retry(&mut self, attempt: usize, failure: &Failure, attempt_count: u64, backoff: Duration) {
         let Attempt { client: client_index, store: from, .. } = self.clients.attempts[attempt];
         let leader = if let Failure::NotLeader(leader) = failure { Some(leader.store_id) } else { None };
-        let has_short_timeout = self.plan.knobs.store.beyond.impatient_ms > 0 && !self.phases.is_healed();
+        let has_short_timeout = self.plan.knobs.store.extra.impatient_ms > 0 && !self.phases.is_healed();
         let max_us = if has_short_timeout {
             SHORT_TIMEOUT_BACKOFF_US_MAX
         } else {

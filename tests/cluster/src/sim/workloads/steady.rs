@@ -1,7 +1,7 @@
 //! Generates client requests at regular intervals, for simulated tests whose faults follow a fixed script
 //! instead of being random.
 
-use verdict::{ClientRequest, Oddity, Operation, Plan, Request, Timed};
+use verdict::{ClientRequest, Defect, Operation, Plan, Request, Timed};
 
 /// Returns a fixed, non-random mix of gets, puts, deletes, scans and compare-and-swaps. Each client of `plan`
 /// sends one request every `gap_ms` milliseconds, until the virtual time `until_ms`.
@@ -19,7 +19,7 @@ pub fn steady(plan: &Plan, until_ms: u64, gap_ms: u64) -> Vec<Timed<Operation>> 
                 4 => Request::Scan { from: 0, to: keys, limit: keys, reverse: false },
                 _ => Request::Put { key },
             };
-            let what = ClientRequest { client, request, oddity: Oddity::None };
+            let what = ClientRequest { client, request, defect: Defect::None };
             operations.push(Timed { at_us: at_ms * 1_000 + client * 700, what: Operation::Client(what) });
         }
     }

@@ -107,7 +107,7 @@ impl TxnClients {
     pub fn new(plan: &Plan) -> TxnClients {
         let txn_client =
             |client_index| TxnClient { routing: Routing::new(plan, client_index), ..TxnClient::default() };
-        let mut txn_clients: Vec<TxnClient> = (0..plan.knobs.store.beyond.tellers).map(txn_client).collect();
+        let mut txn_clients: Vec<TxnClient> = (0..plan.knobs.store.extra.tellers).map(txn_client).collect();
         for timed in &plan.operations {
             if let Operation::Txn(txn_plan) = timed.what
                 && !txn_clients.is_empty()

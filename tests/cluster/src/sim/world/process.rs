@@ -191,7 +191,7 @@ impl StoreProcess {
 pub fn config(knobs: &Knobs, seed: u64) -> RaftStoreConfig {
     let store = &knobs.store;
     let compacts = store.log_gc_ticks > 0;
-    let pollers = store.beyond.pollers.max(1) as usize;
+    let pollers = store.extra.pollers.max(1) as usize;
     let mut config = RaftStoreConfig {
         raft_base_tick_ms: TICK_US / 1_000,
         raft_election_timeout_ticks: knobs.election_ticks,
@@ -214,7 +214,7 @@ pub fn config(knobs: &Knobs, seed: u64) -> RaftStoreConfig {
         seed,
         ..course_config()
     };
-    for (name, value) in &store.beyond.limits {
+    for (name, value) in &store.extra.limits {
         limits::set_limit(&mut config, name, *value);
     }
     config

@@ -79,7 +79,7 @@ impl Scheduler {
 impl World<'_> {
     /// Sends a message to or from the scheduler. Does nothing in a run without a scheduler.
     pub fn send_scheduler_msg(&mut self, message: SchedulerMsg) {
-        let (knobs, noise) = (&self.plan.knobs.store.beyond.regions, self.noise);
+        let (knobs, noise) = (&self.plan.knobs.store.extra.regions, self.noise);
         let is_healed = self.phases.is_healed();
         let Some(scheduler) = &mut self.scheduler else { return };
         if let SchedulerMsg::AskCommitTs { from: to, request } = message {
@@ -178,7 +178,7 @@ impl World<'_> {
 
     /// Sends the periodic heartbeats of store `i`, and schedules the next ones.
     pub fn on_heartbeat(&mut self, i: usize) -> Result<(), Wrong> {
-        let knobs = &self.plan.knobs.store.beyond;
+        let knobs = &self.plan.knobs.store.extra;
         self.queue.push(self.now + knobs.regions.heartbeat_ms * 1_000, Event::Heartbeat { store: i });
         self.send_report(i);
         let is_running = self.stores[i].is_up() && self.stores[i].pause_count == 0;

@@ -60,7 +60,7 @@ pub enum Effect {
     },
     /// The store notified the simulation of a change in its state, for example that a peer was started or
     /// destroyed.
-    Told(StoreEvent),
+    Event(StoreEvent),
     /// The store synced a database.
     Synced(Db),
     /// The store sent a request to the scheduler.
@@ -418,10 +418,12 @@ impl Observer for IoHooks {
         match &event {
             StoreEvent::Fatal { reason } => faults.fatal_error = Some(reason.clone()),
             StoreEvent::PeerDestroyed { region_id, .. } => _ = faults.peer_statuses.remove(region_id),
-            StoreEvent::Deserted { region_id } => shared.checker.on_deserted(self.id(), *region_id),
+            StoreEvent::LeaderMissing { region_id } => {
+                shared.checker.on_leader_missing(self.id(), *region_id)
+            }
             _ => {}
         }
-        shared.push_effect(self.store, Effect::Told(event));
+        shared.push_effect(self.store, Effect::Event(event));
     }
 
     fn on_peer(&self, status: PeerStatus) {

@@ -72,7 +72,7 @@ impl LoggedEvent<'_> {
                 | StoreEvent::RoleChanged { region_id, .. }
                 | StoreEvent::PeerDestroyed { region_id, .. }
                 | StoreEvent::ReplicaDiffers { region_id, .. }
-                | StoreEvent::Deserted { region_id }
+                | StoreEvent::LeaderMissing { region_id }
                 | StoreEvent::RegionSplit { region_id, .. }
                 | StoreEvent::SnapshotGenerated { region_id, .. }
                 | StoreEvent::SnapshotInstalled { region_id, .. }
@@ -304,7 +304,7 @@ pub fn describe_store_event(event: &StoreEvent) -> String {
                 region_prefix(*region_id)
             )
         }
-        StoreEvent::Deserted { region_id } => {
+        StoreEvent::LeaderMissing { region_id } => {
             format!("{}drops its proposals because the region has no leader", region_prefix(*region_id))
         }
         StoreEvent::RegionSplit { region_id, parts } => {

@@ -136,8 +136,8 @@ impl World<'_> {
         if is_accepted != Some(true) {
             return self.abort_transfer(number, &transfer.message);
         }
-        let delay_max_us = if self.plan.knobs.store.beyond.piece_us > 0 && !self.phases.is_healed() {
-            self.plan.knobs.store.beyond.piece_us
+        let delay_max_us = if self.plan.knobs.store.extra.piece_us > 0 && !self.phases.is_healed() {
+            self.plan.knobs.store.extra.piece_us
         } else {
             CHUNK_DELAY_US
         };

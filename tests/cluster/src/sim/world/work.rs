@@ -181,7 +181,7 @@ impl World<'_> {
                 self.record_response(slot, command, &answer);
                 self.schedule_txn_response(slot, stall_us, answer);
             }
-            Effect::Told(event) => self.on_store_event(i, &event),
+            Effect::Event(event) => self.on_store_event(i, &event),
             Effect::Ask(message) => self.send_scheduler_msg(*message),
             Effect::Synced(db) => self.log_event(i, LoggedEvent::Sync(db)),
         }
@@ -286,7 +286,7 @@ impl World<'_> {
     /// Returns a random time, in microseconds, for which a poller is suspended in the middle of an iteration
     /// while other events happen. 0 means that the iteration runs without interruption.
     fn draw_mid_round_pause(&mut self, i: usize, duty: Duty) -> u64 {
-        let extra_knobs = &self.plan.knobs.store.beyond;
+        let extra_knobs = &self.plan.knobs.store.extra;
         let slow_us = if duty == Duty::Raft { self.stores[i].slow_write_us } else { 0 };
         if (extra_knobs.split_ppm == 0 && slow_us == 0) || !self.has_slow_threads {
             return 0;

@@ -155,7 +155,7 @@ impl World<'_> {
                     self.queue_final_requests();
                     self.enter_phase(Phase::Serve);
                 } else if self.scheduler.is_none()
-                    && self.plan.knobs.store.beyond.limits.contains_key("hibernate_ticks")
+                    && self.plan.knobs.store.extra.limits.contains_key("hibernate_ticks")
                 {
                     self.wake_regions_by_scan();
                 }

@@ -17,7 +17,7 @@ impl World<'_> {
         if self.phases.is_healed() || !self.layers.liveness {
             return Ok(());
         }
-        match self.plan.knobs.store.beyond.demands[index].what {
+        match self.plan.knobs.store.extra.demands[index].what {
             Demand::CaughtUp { node, since_ms, lag_entries, snapshots_max } => {
                 self.check_caught_up(node, since_ms, (lag_entries, snapshots_max))
             }
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn exceeding_the_memory_budget_is_a_violation() {
         let mut plan = FLOOD.draw_plan(0);
-        plan.knobs.store.beyond.held_bytes_max = 10_000;
+        plan.knobs.store.extra.held_bytes_max = 10_000;
         assert_eq!(violated_rule(&plan, FLOOD), Some("SB4"));
     }
 
@@ -164,7 +164,7 @@ mod tests {
             let breaks_without = |seed| {
                 let mut plan = test.draw_plan(seed);
                 assert_eq!(violated_rule(&plan, test), None, "seed {seed}, with {limit}");
-                plan.knobs.store.beyond.limits.remove(limit);
+                plan.knobs.store.extra.limits.remove(limit);
                 violated_rule(&plan, test) == Some(rule)
             };
             assert!((0..8).any(breaks_without), "{limit} is never needed");
@@ -176,7 +176,7 @@ mod tests {
         let mut plan = AWAY.draw_plan(0);
         let small_log_limits =
             ["raft_log_gc_bytes_limit", "raft_log_bytes_max"].map(|name| (name.to_owned(), 10_000));
-        plan.knobs.store.beyond.limits.extend(small_log_limits);
+        plan.knobs.store.extra.limits.extend(small_log_limits);
         assert_eq!(violated_rule(&plan, AWAY), Some("SL5"));
     }
 }

@@ -72,7 +72,7 @@ impl World<'_> {
     /// a store exceeds the run's limit.
     pub fn check_memory_usage(&mut self) -> Result<(), Wrong> {
         self.queue.push(self.now + MEASURE_INTERVAL_US, Event::Weigh);
-        let bytes_max = self.plan.knobs.store.beyond.held_bytes_max;
+        let bytes_max = self.plan.knobs.store.extra.held_bytes_max;
         for i in 0..self.stores.len() {
             let usage = self.memory_usage(i);
             if usage.total_bytes() > bytes_max && self.layers.invariants {

@@ -53,7 +53,7 @@ impl World<'_> {
         }
         let (mut found_regions, mut lagging) = (Vec::new(), None);
         // Periodic consistency checks keep proposing entries, so the regions are never all idle at once.
-        let checks_consistency = self.plan.knobs.store.beyond.limits.contains_key("consistency_check_ticks");
+        let checks_consistency = self.plan.knobs.store.extra.limits.contains_key("consistency_check_ticks");
         let spare = if checks_consistency { SPARE_ENTRIES } else { 0 };
         for (region_id, peers) in regions {
             let leader_peers = peers.iter().filter(|peer| peer.raft.role == Role::Leader);

@@ -2,7 +2,7 @@
 
 use kv::raftstore::context::PeerStatus;
 use proto::metapb::Region;
-use verdict::{ClientRequest, Oddity, Request};
+use verdict::{ClientRequest, Defect, Request};
 
 use crate::check::history::Call;
 use crate::sim::World;
@@ -18,7 +18,7 @@ impl World<'_> {
         client.routing.cache.insert(Region::clone(&to.region), Some(to.peer));
         let id = client.history_id;
         // Only `call` is sent. The numbered request matters for compare-and-swaps, which these runs lack.
-        let request = ClientRequest { client: id, request: Request::Get { key: 0 }, oddity: Oddity::None };
+        let request = ClientRequest { client: id, request: Request::Get { key: 0 }, defect: Defect::None };
         self.begin_call(client_index, request, call);
         self.send_attempt(client_index);
         Some(id)

@@ -13,7 +13,7 @@ use crate::timed::Timed;
 /// effect on a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct BeyondKnobs {
+pub struct ExtraKnobs {
     /// For each store, the real length of one second on its clock, in percent. With 90, the clock counts a
     /// second every 900 ms, so it runs fast. If the list is empty, each store's clock uses the same
     /// percentage as the length of that store's Raft ticks.

@@ -15,17 +15,17 @@ const HELD_BYTES_MAX: u64 = 2 << 20;
 /// duplicates of old messages, several poller threads, low values for the store's configured limits, clock
 /// drift, leader transfers and slow stores.
 pub fn draw_extra_features(plan: &mut Plan, rng: &mut Rng) {
-    plan.knobs.store.beyond.held_bytes_max = HELD_BYTES_MAX;
+    plan.knobs.store.extra.held_bytes_max = HELD_BYTES_MAX;
     if rng.one_in(2) {
-        plan.knobs.store.beyond.strays = true;
-        plan.knobs.store.beyond.stray_ppm = rng.pick(&[2_000, 20_000, 100_000]);
+        plan.knobs.store.extra.strays = true;
+        plan.knobs.store.extra.stray_ppm = rng.pick(&[2_000, 20_000, 100_000]);
     }
     if rng.one_in(2) {
         draw_pollers(&mut plan.knobs, rng);
     }
     for limit in LIMITS {
         if rng.one_in(4) {
-            plan.knobs.store.beyond.limits.insert(limit.name.to_owned(), rng.pick(limit.candidate_values));
+            plan.knobs.store.extra.limits.insert(limit.name.to_owned(), rng.pick(limit.candidate_values));
         }
     }
     if uses_leases(plan.knobs.store.read_mode) {
@@ -43,7 +43,7 @@ pub fn draw_extra_features(plan: &mut Plan, rng: &mut Rng) {
 /// Randomly chooses the number of pollers (the threads that run a store's state machines), and how often and
 /// for how long a poller pauses in the middle of processing a batch.
 pub fn draw_pollers(knobs: &mut Knobs, rng: &mut Rng) {
-    let extra_knobs = &mut knobs.store.beyond;
+    let extra_knobs = &mut knobs.store.extra;
     extra_knobs.pollers = rng.range(1, 3);
     extra_knobs.split_ppm = rng.pick(&[20_000, 200_000, 1_000_000]);
     extra_knobs.split_us = rng.pick(&[100, 1_000, 5_000, 20_000]);
@@ -58,7 +58,7 @@ pub fn draw_clock_skew(knobs: &mut Knobs, rng: &mut Rng) {
     let nodes = knobs.nodes;
     knobs.aligned_ticks = rng.one_in(8);
     knobs.tick_percent = (0..nodes).map(|_| rng.pick(&[91, 91, 91, 95, 100, 100, 110, 130])).collect();
-    knobs.store.beyond.clock_percent = (0..nodes).map(|_| rng.pick(&[91, 95, 100, 100, 100])).collect();
+    knobs.store.extra.clock_percent = (0..nodes).map(|_| rng.pick(&[91, 95, 100, 100, 100])).collect();
 }
 
 /// Adds leader transfers at random times, sometimes two at once.
@@ -101,5 +101,5 @@ pub fn add_fault_at(at_ms: u64, fault: Fault) -> Timed<Fault> {
 
 /// Adds the liveness requirement `demand` to `plan`, to be checked `at_ms` milliseconds into the run.
 pub fn add_liveness_demand(plan: &mut Plan, at_ms: u64, demand: Demand) {
-    plan.knobs.store.beyond.demands.push(Timed { at_us: at_ms * 1_000, what: demand });
+    plan.knobs.store.extra.demands.push(Timed { at_us: at_ms * 1_000, what: demand });
 }
