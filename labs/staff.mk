@@ -53,7 +53,7 @@ help-staff:
 	@echo '  make bench-scheduler      the throughput and memory use of a scheduler'
 	@echo '  make bench-regions        the cost of 10,000 regions; QUICK=1: 1,000'
 	@echo '  make limits               tests memory limits, full disks and outages;'
-	@echo '                            ONLY=scan,sigterm SCALE=0.1 DATA=dir REGIONS=30'
+	@echo '                            ONLY=scan,backup SCALE=0.1 DATA=dir REGIONS=30'
 	@echo '  make faults               crosses faults of one server with five features;'
 	@echo '                            ONLY=hung,frozen/backup'
 	@echo '  make kill9                kills stores a hundred times under load;'
@@ -254,7 +254,7 @@ bench-kv:
 bench-txn:
 	@$(MAKE) bench-kv FLAGS='--chart target/bench/txn.svg --operations transfer,cross-transfer,snapshot,txn-put,txn-get,put,get $(FLAGS)'
 
-# ONLY=scan,sigterm chooses scenarios, SCALE=0.1 makes them small, DATA=dir chooses the disk.
+# ONLY=scan,backup chooses scenarios, SCALE=0.1 makes them small, DATA=dir chooses the disk.
 # REGIONS=30 adds idle regions, so that the balancer is active.
 limits:
 	$(RUN_CARGO) build --release -p tinykv-server -p tinyscheduler-server -p limits

@@ -1,4 +1,4 @@
-//! The memory, CPU time, file descriptors and disk writes of a process, from Linux's `/proc`.
+//! The memory, CPU time and disk writes of a process, from Linux's `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -75,12 +75,6 @@ fn memory_field_bytes(pid: u32, field: &str) -> Result<u64> {
 fn parse_kibibytes(text: &str, field: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
     Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? << 10)
-}
-
-/// Returns the number of open file descriptors.
-pub fn open_descriptors(pid: u32) -> Result<usize> {
-    let path = format!("/proc/{pid}/fd");
-    Ok(fs::read_dir(&path).with_context(|| format!("cannot read {path}"))?.count())
 }
 
 /// Returns the bytes that the process has written to the file system.

@@ -15,8 +15,18 @@ struct Area {
 }
 
 /// The steps that build the servers.
-const SERVERS: &[&str] =
-    &["upgrades", "compat", "faults", "sweep", "install-check", "guided", "sealed", "open", "guide"];
+const SERVERS: &[&str] = &[
+    "upgrades",
+    "compat",
+    "faults",
+    "sweep",
+    "limits",
+    "install-check",
+    "guided",
+    "sealed",
+    "open",
+    "guide",
+];
 /// The steps that run the grader.
 const GRADER: &[&str] = &[
     "check-macos",
@@ -81,6 +91,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["labs/packaging"], dependent_steps: &["install-check"] },
     Area { paths: &["tests/releases"], dependent_steps: &["upgrades", "sweep"] },
     Area { paths: &["tests/tikv-clients"], dependent_steps: &["compat"] },
+    Area { paths: &["tests/bench"], dependent_steps: &["limits"] },
     Area { paths: &["tests/raft-rs"], dependent_steps: &["raft-rs"] },
 ];
 

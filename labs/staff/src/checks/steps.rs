@@ -173,6 +173,7 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
         make("compat", ""),
         make("faults", ""),
         make("sweep", ""),
+        Step::new("limits", "make -s limits SCALE=0.1"),
         make("why", "BLAMED=4"),
         make("class", "CLASS=8 ALONE=2 TURNS=0"),
         make("attacks", "ATTACKS=sample,endless-loop,macro-bomb LEVELS=best"),

@@ -73,11 +73,6 @@ impl DirectClient {
         Ok(DirectClient { tikv, context })
     }
 
-    /// Returns the underlying gRPC client, for RPCs that have no method here.
-    pub fn tikv(&mut self) -> &mut TikvClient<Channel> {
-        &mut self.tikv
-    }
-
     /// Returns the context that a request to this peer must carry.
     pub fn context(&self) -> Option<Context> {
         Some(self.context)

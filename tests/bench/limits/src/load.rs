@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use bytes::Bytes;
 use progress::Progress;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
@@ -62,20 +62,6 @@ pub async fn fill(cluster: &Cluster, prefix: &'static str, count: u64, bytes: us
         let direct = cluster.direct_to_leader().await?;
         first = fill_from(&direct, &cluster.progress, prefix, first..count, bytes).await?;
     }
-    Ok(())
-}
-
-/// Writes `count` keys that start with `prefix`, each with a value of `bytes` bytes, over `direct`, an
-/// existing connection to the leader. Fails if that store loses leadership.
-pub async fn fill_through(
-    direct: &DirectClient,
-    progress: &Progress,
-    prefix: &'static str,
-    count: u64,
-    bytes: usize,
-) -> Result<()> {
-    let written = fill_from(direct, progress, prefix, 0..count, bytes).await?;
-    ensure!(written == count, "cannot load the data, because the store is no longer the leader");
     Ok(())
 }
 

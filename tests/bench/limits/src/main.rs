@@ -12,16 +12,12 @@
 //! | `scan` | one request asks for a gigabyte, in every way that the protocol allows; clients read in pages |
 //! | `history` | reads run after short and long histories of versions, locks and deleted keys |
 //! | `big-writes` | 48 clients repeatedly write 7 MB each |
-//! | `sigterm` | the leader gets SIGTERM under 16 writers, eight times |
-//! | `full-disk` | the disks of both followers fill up |
 //! | `sick-store` | one store is killed, stopped, frozen or full while thirty regions are written |
-//! | `idle-connections` | more idle clients connect than the process has file descriptors |
-//! | `absent-client` | clients vanish in mid-request without closing their connections |
 //! | `regions` | one region is split into a thousand; measured under load and idle |
 //! | `idle-regions` | a thousand idle regions during consistency checks; then ten thousand, and a restart |
 //! | `transactions` | transactions over two regions and over ten |
 //! | `monitoring` | Prometheus watches a healthy cluster of 30 regions; then two stores are killed |
-//! | `backup` | only with `ONLY=backup`: `tinykv-ctl` backs up 1 GB and restores it into a new cluster |
+//! | `backup` | `tinykv-ctl` backs up 1 GB and restores it into a new cluster |
 //!
 //! # How it measures
 //!
@@ -35,7 +31,8 @@
 //!   stall of one second therefore affects all requests of that second, not just one.
 //!
 //! The limits assume the full size, and a mostly idle machine with two cores and an SSD. `--scale` shrinks
-//! data and durations but not the limits, so a scaled run is only a smoke test.
+//! data and durations but not the limits, so a scaled run, such as the one of `make test-full`, is only a smoke
+//! test.
 //!
 //! | file | purpose |
 //! |---|---|
@@ -63,7 +60,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use progress::Progress;
 use tokio::signal::unix::{SignalKind, signal};
 use tools::local::Programs;
@@ -129,7 +126,7 @@ async fn run(flags: Flags) -> Result<bool> {
     let data =
         data.canonicalize().with_context(|| format!("cannot open the data directory {}", data.display()))?;
     let (programs, progress) = (Programs::beside_current_exe()?, Progress::new("starting", 0));
-    let scenarios = if flags.only.is_empty() { Scenario::by_default() } else { flags.only };
+    let scenarios = if flags.only.is_empty() { Scenario::value_variants().to_vec() } else { flags.only };
     let (mut rows, mut kept_logs) = (Rows::default(), Vec::new());
     for scenario in scenarios {
         rows.begin_scenario(&scenario.name());

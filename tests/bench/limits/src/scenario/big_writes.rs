@@ -58,8 +58,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let writes_per_period = (0..PARTS)
         .map(|n| outcomes.ack_times.iter().filter(|at| (part * n..part * (n + 1)).contains(*at)).count());
     let writes_per_period: Vec<usize> = writes_per_period.collect();
-    let failures =
-        outcomes.unknown_errors.len() + outcomes.rejected_errors.len() + outcomes.failed_errors.len();
+    let failures = outcomes.failures;
     rows.check(
         "writes succeed in each quarter of the run",
         format!("successful writes per quarter: {writes_per_period:?}; {failures} writes failed"),

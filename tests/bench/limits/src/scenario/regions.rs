@@ -9,6 +9,7 @@
 //!
 //! A chart of the request costs is written next to the programs, as `bench-regions.svg`.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -75,7 +76,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
     measure_during_splits(&cluster, rows).await?;
     let mut costs = Vec::new();
-    for count in COUNTS {
+    for count in BTreeSet::from(COUNTS.map(|count| bench.scaled_count(count))) {
         split_into(&cluster, PREFIX, count).await?;
         let measured = Costs::measure(&cluster, PREFIX).await?;
         let Costs { put, get } = measured;
@@ -87,7 +88,8 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     draw_chart(&costs)?;
     wait_until_quiet(&cluster).await?;
     pause(&cluster.progress, "waiting for the compactions to end", COMPACTION).await;
-    check_idle_cpu(&cluster, IDLE_CPU_LIMITS[0], rows).await?;
+    let (count, percent_max) = IDLE_CPU_LIMITS[0];
+    check_idle_cpu(&cluster, (bench.scaled_count(count), percent_max), rows).await?;
     rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
@@ -98,6 +100,7 @@ pub async fn run_idle(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let started = Instant::now();
     let baseline = Costs::measure(&cluster, UNSPLIT_PREFIX).await?;
     for (count, percent_max) in IDLE_CPU_LIMITS {
+        let count = bench.scaled_count(count);
         split_into(&cluster, PREFIX, count).await?;
         let time_left =
             bench.scaled_duration(CONSISTENCY_CHECK_DELAY, Duration::ZERO).saturating_sub(started.elapsed());
@@ -119,7 +122,7 @@ pub async fn run_idle(bench: &Bench, rows: &mut Rows) -> Result<()> {
     }
     let restart_time = measure_restart(&mut cluster).await?;
     rows.check_at_most(
-        &format!("restart time of a store with {} regions", IDLE_CPU_LIMITS[1].0),
+        &format!("restart time of a store with {} regions", bench.scaled_count(IDLE_CPU_LIMITS[1].0)),
         START_MAX_S,
         restart_time,
         "s",
