@@ -3,16 +3,16 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`ctl`], [`show`] | the program `tinykv-ctl`, and its output |
+//! | [`ctl`], `show` | the program `tinykv-ctl`, and its output |
 //! | [`regions`] | splits, membership changes and leadership transfers |
 //! | [`tuning`] | the scheduler's run-time options |
-//! | [`key_format`] | prints or overrides the cluster's key format |
-//! | [`recovery`] | forced recovery after regions have lost a majority |
+//! | `key_format` | prints or overrides the cluster's key format |
+//! | `recovery` | forced recovery after regions have lost a majority |
 //! | [`backup`] | backup, restore and verification of all data of a cluster |
 //! | [`inspect`] | describes the directory of a stopped store |
-//! | [`prompt`] | transactions from a terminal or a script |
+//! | `prompt` | transactions from a terminal or a script |
 //! | [`demo`], [`bank`] | the program `tinykv-demo`, and its transactional workload |
-//! | [`playground`] | `tinykv-ctl playground`, a persistent local cluster |
+//! | `playground` | `tinykv-ctl playground`, a persistent local cluster |
 //! | [`local`] | a cluster of processes on this machine |
 //!
 //! The `main` functions of both programs are in the package `tinykv-server`.
@@ -29,11 +29,11 @@ pub mod bank;
 pub mod ctl;
 pub mod demo;
 pub mod inspect;
-pub mod key_format;
+mod key_format;
 pub mod local;
-pub mod playground;
-pub mod prompt;
-pub mod recovery;
+mod playground;
+mod prompt;
+mod recovery;
 pub mod regions;
-pub mod show;
+mod show;
 pub mod tuning;

@@ -106,22 +106,9 @@ impl<W: Write> Printer<W> {
         self.print(format!("{name:<18} {value:>9}   {what}{origin}"), object)
     }
 
-    /// Prints a region with its peers.
-    ///
-    /// # Errors
-    /// As [`Printer::value`].
-    pub fn region(&mut self, info: &RegionInfo) -> Result<()> {
-        let (lines, object) = describe_region(info, None);
-        self.print(lines, object)
-    }
-
     /// Prints a region with its peers, and with the problems that the scheduler reports for it. `health` is
     /// `None` if the region is healthy.
-    pub(crate) fn region_with_health(
-        &mut self,
-        info: &RegionInfo,
-        health: Option<&RegionHealth>,
-    ) -> Result<()> {
+    pub(crate) fn region(&mut self, info: &RegionInfo, health: Option<&RegionHealth>) -> Result<()> {
         let (lines, mut object) = describe_region(info, health);
         object["state"] = health.map_or("healthy", |health| &health.state).into();
         object["faults"] = health.map_or(json!([]), faults_json);

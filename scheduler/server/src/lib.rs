@@ -4,11 +4,11 @@
 //! |---|---|
 //! | [`leadership`] | serializes requests to the core, and holds back responses until their state is durable |
 //! | [`durable`], [`disk`] | the storage interface, and its implementation on a fjall database |
-//! | [`etcd`], [`election`] | the same state in etcd, and leader election among several schedulers |
+//! | [`etcd`], `election` | the same state in etcd, and leader election among several schedulers |
 //! | [`service`] | the services `pdpb.PD`, those of `controlpb`, and `recoverypb.SchedulerRecovery` |
-//! | [`control`] | operators, instructions and stores as protocol messages |
+//! | `control` | operators, instructions and stores as protocol messages |
 //! | [`rebuild`] | starting again after the state was lost |
-//! | [`status`] | the status page, metrics and health check, on the gRPC port |
+//! | `status` | the status page, metrics and health check, on the gRPC port |
 //! | `health`, `events` | the cluster's problems in sentences; the log of changes to stores, and of ended operators |
 //! | `conditions` | damaged replicas, certificates that expire, an unfinished restore, and the regions to wake |
 //! | `storage_health` | whether the scheduler's own storage is stalled, slow or nearly full |
@@ -24,10 +24,10 @@
 
 mod clock;
 mod conditions;
-pub mod control;
+mod control;
 pub mod disk;
 pub mod durable;
-pub mod election;
+mod election;
 pub mod etcd;
 mod events;
 pub mod flags;
@@ -37,5 +37,5 @@ pub mod leadership;
 pub mod rebuild;
 pub mod server;
 pub mod service;
-pub mod status;
+mod status;
 mod storage_health;

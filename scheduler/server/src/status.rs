@@ -14,8 +14,6 @@ mod metrics;
 mod overview;
 mod page;
 
-pub use overview::{Overview, StoreView};
-
 use std::time::Instant;
 
 use axum::Router;

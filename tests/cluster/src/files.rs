@@ -76,19 +76,9 @@ impl Directory {
         }
     }
 
-    /// Returns the number of files.
-    pub fn len(&self) -> usize {
-        lock(&self.0).files.len()
-    }
-
     /// Returns the total size of all files, in bytes.
     pub fn bytes(&self) -> u64 {
         lock(&self.0).files.values().map(|entry| lock(&entry.data).bytes.len() as u64).sum()
-    }
-
-    /// Returns whether the directory has no files.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

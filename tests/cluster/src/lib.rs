@@ -11,19 +11,22 @@
 //!          └── disk, files   simulated storage that separates synced from unsynced writes
 //! ```
 
+// A build for some of the parts uses only some of the shared helpers.
+#![cfg_attr(not(all(feature = "default", feature = "scripted")), allow(dead_code, unused_imports))]
+
 #[cfg(feature = "scripted")]
 pub mod added;
 #[cfg(feature = "simulations")]
 pub mod check;
 #[cfg(feature = "simulations")]
 mod config;
-pub mod disk;
+mod disk;
 #[cfg(feature = "simulations")]
-pub mod files;
+mod files;
 #[cfg(any(feature = "simulations", feature = "part-3c"))]
 mod regions;
 #[cfg(feature = "simulations")]
 pub mod sim;
 pub mod suite;
-pub mod unit;
-pub mod witness;
+mod unit;
+mod witness;

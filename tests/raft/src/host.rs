@@ -208,11 +208,6 @@ impl Host {
         self.core.conf_state()
     }
 
-    /// Returns the peer's id.
-    pub fn id(&self) -> u64 {
-        self.id
-    }
-
     /// Returns the peer's Raft core.
     pub fn core(&self) -> &Core {
         &self.core

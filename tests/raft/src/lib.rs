@@ -37,16 +37,19 @@
 //! | reads | thesis §6.4 | R41 | `check::invariant::read` |
 //! | progress | §5.2, §5.3 | L1 to L5 | `sim` |
 
+// A build for some of the parts uses only some of the shared helpers.
+#![cfg_attr(not(all(feature = "default", feature = "scripted")), allow(dead_code, unused_imports))]
+
 #[cfg(feature = "scripted")]
 pub mod added;
 pub mod check;
 pub mod core;
 pub mod disk;
-pub mod host;
+mod host;
 #[cfg(feature = "scripted")]
 pub mod script;
 #[cfg(feature = "simulations")]
-pub mod search;
+mod search;
 #[cfg(feature = "simulations")]
 pub mod sim;
 pub mod suite;

@@ -15,7 +15,7 @@ mod page;
 mod problems;
 mod sources;
 
-pub use board::{Board, Event, Identity};
+pub use board::{Board, Identity};
 pub use runtime::program::SERVING;
 pub use sources::{Disk, Status};
 

@@ -178,9 +178,7 @@ async fn print<W: Write>(regions: &[RegionInfo], pd: &mut Pd, printer: &mut Prin
     let health = pd.health(u32::MAX).await?;
     let unhealthy: BTreeMap<u64, _> =
         health.unhealthy_regions.iter().map(|region| (region.id, region)).collect();
-    Ok(regions
-        .iter()
-        .try_for_each(|info| printer.region_with_health(info, unhealthy.get(&info.region.id).copied()))?)
+    Ok(regions.iter().try_for_each(|info| printer.region(info, unhealthy.get(&info.region.id).copied()))?)
 }
 
 /// Prints the unhealthy regions, the worst first.
@@ -189,5 +187,5 @@ async fn print_unhealthy<W: Write>(pd: &mut Pd, printer: &mut Printer<W>) -> Res
     let regions_by_id: BTreeMap<u64, _> =
         pd.all_regions().await?.into_iter().map(|info| (info.region.id, info)).collect();
     let mut found = unhealthy.iter().filter_map(|health| Some((regions_by_id.get(&health.id)?, health)));
-    Ok(found.try_for_each(|(info, health)| printer.region_with_health(info, Some(health)))?)
+    Ok(found.try_for_each(|(info, health)| printer.region(info, Some(health)))?)
 }

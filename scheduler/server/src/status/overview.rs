@@ -46,7 +46,6 @@ impl Snapshot {
                 .collect(),
             regions: regions_shown(cluster, &health),
             region_count: health.regions,
-            led: health.regions_led(),
             operators: control::list_operators(cluster),
         };
         let running_operators = cluster.placement().operators().count();
@@ -91,8 +90,6 @@ pub struct Overview {
     pub regions: Vec<RegionInfo>,
     /// The total number of regions.
     pub region_count: usize,
-    /// The number of regions that have a working leader.
-    pub led: usize,
     /// The operators that are running or have recently ended. An operator is the scheduler's plan for
     /// changing one region's replicas or leader.
     pub operators: ListOperatorsResponse,

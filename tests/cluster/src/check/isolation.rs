@@ -10,14 +10,6 @@ use harness::isolation::{self, Anomaly};
 use super::rules::{ALL_OR_NOTHING, FIRST_WINS, SNAPSHOT_READ};
 use super::{Verdict, Violation};
 
-/// Checks a history of transactions whose outcomes are known.
-///
-/// # Errors
-/// A violation of [`SNAPSHOT_READ`] or [`FIRST_WINS`].
-pub fn check(history: &[Seen]) -> Verdict {
-    isolation::check(history).map_err(to_violation)
-}
-
 /// Checks that `found`, the data at the end of a run, is what the committed transactions wrote last.
 ///
 /// # Errors
@@ -82,7 +74,7 @@ mod tests {
     }
 
     fn broken(history: &[Seen]) -> Option<&'static str> {
-        check(history).err().map(|violation| violation.rule.id)
+        isolation::check(history).map_err(to_violation).err().map(|violation| violation.rule.id)
     }
 
     #[test]

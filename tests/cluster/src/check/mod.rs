@@ -2,8 +2,8 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`observe`] | the types of the events that the checker receives |
-//! | [`rules`] | every rule, with its explanation |
+//! | `observe` | the types of the events that the checker receives |
+//! | `rules` | every rule, with its explanation |
 //! | `invariant` | the invariants checked at each event, one file per topic |
 //! | `ghost` | the cluster-wide history, which no single store knows |
 //! | `mirror` | a copy of each store's databases, both as written and as durable |
@@ -12,11 +12,11 @@
 //! | `lineage` | the results that the stores give membership changes and splits |
 //! | [`history`] | the requests of clients and their outcomes |
 //! | [`linear`] | the linearizability checker |
-//! | [`log_order`] | the check that the order of the log explains every response |
-//! | [`isolation`], [`cycles`] | snapshot isolation checkers, with and without timestamps |
-//! | [`records`] | the consistency check of locks, write records and values |
+//! | `log_order` | the check that the order of the log explains every response |
+//! | `isolation`, `cycles` | snapshot isolation checkers, with and without timestamps |
+//! | `records` | the consistency check of locks, write records and values |
 //! | `inspect` | read access to the checker's state, for traces |
-//! | [`words`] | formatting of regions, peers and messages for reports |
+//! | `words` | formatting of regions, peers and messages for reports |
 //!
 //! A [`Checker`] observes one run of one cluster. The simulation reports every side effect of every store to
 //! it: writes and syncs of both databases, messages, commands and their responses, snapshot file events, and
@@ -29,26 +29,26 @@
 //! A rule fails only for harm, or for a state from which some schedule leads to harm. Where several decisions
 //! are safe, the checker adopts that of the first store, and verifies its consequences.
 
-pub mod cycles;
+pub(crate) mod cycles;
 mod decisions;
 mod ensure;
 mod ghost;
 pub mod history;
 mod inspect;
 mod invariant;
-pub mod isolation;
+pub(crate) mod isolation;
 pub(crate) mod keys;
 mod lineage;
 pub mod linear;
-pub mod log_order;
+pub(crate) mod log_order;
 mod mirror;
 mod model;
-pub mod observe;
-pub mod records;
-pub mod rules;
+pub(crate) mod observe;
+pub(crate) mod records;
+pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
-pub mod words;
+pub(crate) mod words;
 mod world;
 
 use ::kv::engine::{Read, WriteBatch};
@@ -101,7 +101,7 @@ impl Checker {
     }
 
     /// Returns the entries applied so far, in the order in which any store first applied them. This is the
-    /// input of [`log_order::check`].
+    /// input of `log_order::check`.
     pub fn log(&self) -> Vec<log_order::Applied> {
         log_order::data_changing_entries(self.world.history.regions.values())
     }
@@ -154,7 +154,7 @@ impl Checker {
     }
 
     /// Records that `store` has received the command `id`. The id is also in the command's header (see
-    /// [`observe::stamp`]).
+    /// `observe::stamp`).
     pub fn on_command(&mut self, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
         self.update_unless_violated(|world| invariant::answer::record_command(world, store, id, request));
     }

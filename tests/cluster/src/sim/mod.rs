@@ -2,8 +2,8 @@
 //!
 //! | module | contents | imports |
 //! |---|---|---|
-//! | [`world`] | stores, the network and the scheduler | |
-//! | [`faults`] | fault injection | `world` |
+//! | `world` | stores, the network and the scheduler | |
+//! | `faults` | fault injection | `world` |
 //! | `workloads` | clients and administrators | `world` |
 //! | `recording` | regions and transactions in traces and event logs | `world`, `workloads` |
 //! | [`scenarios`] | plans from seeds, and the checks of a whole run | `world`, `workloads` |
@@ -14,7 +14,7 @@
 //! events. The entry point is [`scenarios::profile::StoreTest`], which is a
 //! [`Simulation`](harness::simulation::Simulation).
 
-pub mod faults;
+pub(crate) mod faults;
 mod read_modes;
 #[cfg(test)]
 mod rebuilds;
@@ -23,7 +23,7 @@ pub mod scenarios;
 #[cfg(feature = "scripted")]
 pub mod scripted;
 mod workloads;
-pub mod world;
+pub(crate) mod world;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

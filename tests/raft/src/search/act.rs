@@ -9,7 +9,7 @@ pub struct Step {
     pub act: Act,
     /// An optional crash during this step. The step's action may make a peer produce a `Ready`. This field
     /// says at which point in handling that `Ready` the peer crashes. `None` means that it does not crash.
-    pub fuse: Option<Fuse>,
+    pub fuse: Option<CrashBefore>,
 }
 
 /// An action that a test can take when it explores orders of events in a Raft group. In variants such as
@@ -83,13 +83,13 @@ pub enum Act {
 
 /// The point at which a peer crashes while it handles a `Ready`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fuse {
+pub enum CrashBefore {
     /// The peer crashes before it has written any part of the `Ready` to disk.
-    BeforeWrite,
+    Write,
     /// The peer crashes after writing but before the sync. The field is the number of writes that survive.
-    BeforeSync(u8),
+    Sync(u8),
     /// The peer crashes after the sync, before it has sent anything.
-    BeforeSend,
+    Send,
     /// The peer crashes after sending, before it has applied anything.
-    BeforeApply,
+    Apply,
 }

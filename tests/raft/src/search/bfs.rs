@@ -6,7 +6,7 @@ use harness::evidence;
 use harness::panics;
 use proto::eraftpb::ConfChangeType;
 
-use super::act::{Act, Fuse, Step};
+use super::act::{Act, CrashBefore, Step};
 use super::hash::VisitedSet;
 use super::world::World;
 use super::{Scope, Wrong};
@@ -88,7 +88,7 @@ pub fn search(
             charge_budget(&mut next, step);
             let node = next.peer_of(step.act);
             let result = panics::catch(|| next.execute(step));
-            if let Some(failure) = Wrong::of(result, step, node) {
+            if let Some(failure) = Wrong::of(result, node) {
                 return Found::Wrong(Box::new(failure), reconstruct_path(&origins, state_index, step));
             }
             if !visited.insert(next.digest(node)) {
@@ -139,7 +139,7 @@ fn push_enabled_steps(world: &World, scope: &Scope, budget: &Budget, steps: &mut
         if crashes < budget.crashes && !matches!(act, Act::Crash { .. } | Act::Lose { .. } | Act::Hold(_)) {
             // Other crash points are redundant: a crash before the write equals not taking the step, and one
             // after sending equals a later crash.
-            for crash_point in [Fuse::BeforeSync(1), Fuse::BeforeSend] {
+            for crash_point in [CrashBefore::Sync(1), CrashBefore::Send] {
                 steps.push(Step { act, fuse: Some(crash_point) });
             }
         }

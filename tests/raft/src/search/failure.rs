@@ -19,19 +19,17 @@ pub enum Wrong {
         panic: Panic,
         /// Id of the peer that panicked.
         node: u64,
-        /// The step during which the peer panicked.
-        step: Step,
     },
 }
 
 impl Wrong {
-    /// Converts `result`, the result of executing `step` at peer `node`, into a failure: a rule violation or a
+    /// Converts `result`, the result of a step at peer `node`, into a failure: a rule violation or a
     /// panic. Returns `None` if the step succeeded.
-    pub fn of(result: Result<Result<(), Violation>, Panic>, step: Step, node: u64) -> Option<Wrong> {
+    pub fn of(result: Result<Result<(), Violation>, Panic>, node: u64) -> Option<Wrong> {
         match result {
             Ok(Ok(())) => None,
             Ok(Err(violation)) => Some(Wrong::Broken(violation)),
-            Err(panic) => Some(Wrong::Panicked { panic, node, step }),
+            Err(panic) => Some(Wrong::Panicked { panic, node }),
         }
     }
 

@@ -33,7 +33,7 @@ use crate::check::Violation;
 use crate::core::CoreApi;
 use crate::disk::mix;
 use crate::sim::{Profile, SimTest, laws};
-use act::{Act, Step};
+use act::Step;
 use bfs::Found;
 use failure::FailingRun;
 use stories::{ON_THE_WAY, Story};
@@ -191,7 +191,7 @@ fn run_scenario(
 }
 
 fn startup_failure(panic: Panic) -> Wrong {
-    Wrong::Panicked { panic, node: 0, step: Step { act: Act::Campaign(0), fuse: None } }
+    Wrong::Panicked { panic, node: 0 }
 }
 
 fn run_random_walk(
@@ -224,8 +224,7 @@ fn run_random_walk(
         Ok(())
     });
     cost.events += run.steps.len() as u64;
-    let last = run.steps.last().copied().unwrap_or(Step { act: Act::Campaign(0), fuse: None });
-    Wrong::of(result, last, node).map(|failure| (failure, run))
+    Wrong::of(result, node).map(|failure| (failure, run))
 }
 
 /// Executes `steps` on a new Raft group that has the initial state of `run`. If a step violates a rule or
@@ -242,9 +241,7 @@ fn replay(test: &SearchTest, run: &FailingRun, steps: &[Step], layers: Layers) -
         }
         Ok(())
     });
-    let last =
-        steps.get(step_count.max(1) - 1).copied().unwrap_or(Step { act: Act::Campaign(0), fuse: None });
-    Wrong::of(replayed, last, node).map(|failure| (failure, step_count))
+    Wrong::of(replayed, node).map(|failure| (failure, step_count))
 }
 
 /// Shrinks the failing sequence of events `run` by removing steps, as long as it still ends with the same

@@ -3,7 +3,7 @@
 use harness::{panics, story};
 use verdict::{Cost, Failure, FailureKind, Finding, Layers, Strength};
 
-use super::act::{Act, Fuse, Step};
+use super::act::{Act, CrashBefore, Step};
 use super::world::{Start, Tuning, World};
 use super::{Scope, Wrong};
 use crate::check::{Violation, describe_message, role_name};
@@ -32,11 +32,10 @@ pub fn tell(
 ) -> Narration {
     let mut narration = Narration { lines: Vec::new(), wrong: None, advice: Vec::new() };
     let started = panics::catch(|| World::new(api, scope, start, tuning, layers));
-    let placeholder_step = Step { act: Act::Campaign(0), fuse: None };
     let mut world = match started {
         Ok(Ok(world)) => world,
         other => {
-            narration.wrong = Wrong::of(other.map(|started| started.map(|_| ())), placeholder_step, 0);
+            narration.wrong = Wrong::of(other.map(|started| started.map(|_| ())), 0);
             return narration;
         }
     };
@@ -55,7 +54,7 @@ pub fn tell(
         let description = describe(&world, step);
         let before = (node > 0).then(|| world.status(node));
         let result = panics::catch(|| world.execute(step));
-        if let Some(failure) = Wrong::of(result, step, node) {
+        if let Some(failure) = Wrong::of(result, node) {
             narration.lines.push(format!("{number}. {description} ⇒ {}", failure_headline(&failure)));
             narration.wrong = Some(failure);
             break;
@@ -117,10 +116,10 @@ fn describe(world: &World, step: Step) -> String {
     };
     let crash_text = match step.fuse {
         None => "",
-        Some(Fuse::BeforeWrite) => "; it crashes before it writes anything, and restarts",
-        Some(Fuse::BeforeSync(_)) => "; it crashes before the sync, and restarts",
-        Some(Fuse::BeforeSend) => "; it crashes between the sync and sending, and restarts",
-        Some(Fuse::BeforeApply) => "; it crashes after sending, and restarts",
+        Some(CrashBefore::Write) => "; it crashes before it writes anything, and restarts",
+        Some(CrashBefore::Sync(_)) => "; it crashes before the sync, and restarts",
+        Some(CrashBefore::Send) => "; it crashes between the sync and sending, and restarts",
+        Some(CrashBefore::Apply) => "; it crashes after sending, and restarts",
     };
     format!("{description}{crash_text}")
 }

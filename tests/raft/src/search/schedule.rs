@@ -8,7 +8,7 @@ use harness::simulation::Simulation as _;
 use proto::eraftpb::ConfChangeType;
 use verdict::{Knobs, Layers, Plan, Step};
 
-use super::act::{Act, Fuse};
+use super::act::{Act, CrashBefore};
 use super::world::{ELECTION_TICKS, Start, World};
 use super::{FailingRun, Wrong, act};
 use crate::sim::SimTest;
@@ -68,10 +68,10 @@ fn to_schedule(test: &SimTest, run: &FailingRun, layers: Layers) -> Option<Vec<S
         let result = panics::catch(|| world.execute(step));
         if let Some(crash_point) = step.fuse {
             let (calls, keep) = match crash_point {
-                Fuse::BeforeWrite => (0, 0),
-                Fuse::BeforeSync(keep) => (1, u64::from(keep)),
-                Fuse::BeforeSend => (2, u64::MAX),
-                Fuse::BeforeApply => (2 + world.sent - sent, 0),
+                CrashBefore::Write => (0, 0),
+                CrashBefore::Sync(keep) => (1, u64::from(keep)),
+                CrashBefore::Send => (2, u64::MAX),
+                CrashBefore::Apply => (2 + world.sent - sent, 0),
             };
             steps.push(Step::CrashAtSeam { node, calls, keep });
         }

@@ -15,8 +15,6 @@ use super::world::{Start, World};
 /// orders of events.
 #[derive(Clone, Copy, Debug)]
 pub struct Story {
-    /// A short description of the scenario.
-    pub name: &'static str,
     /// The initial state of the group.
     pub start: Start,
     /// Whether each append carries at most one entry.
@@ -141,7 +139,6 @@ const EXPLORATION_BUDGET: Budget =
 /// The scenario that detects a peer that forgets its vote in a crash, and so votes twice in one term. It
 /// tries the orders of events in which up to two elections start and one peer crashes at any moment.
 pub const LOST_VOTE: Story = Story {
-    name: "a voter crashes",
     start: Start::Fresh,
     single: false,
     stages: &[],
@@ -152,7 +149,6 @@ pub const LOST_VOTE: Story = Story {
 /// The search scenario in which candidates compete: up to three campaigns and one duplicated message, without
 /// crashes.
 pub const RIVALS: Story = Story {
-    name: "rival candidates",
     start: Start::Fresh,
     single: false,
     stages: &[],
@@ -163,7 +159,6 @@ pub const RIVALS: Story = Story {
 /// The search scenario that elects peer 1, lets it append an entry, and then elects peer 2, which lacks that
 /// entry. It tries all orders of events from there.
 pub const OLD_LEADER: Story = Story {
-    name: "an old leader with an entry of its own",
     start: Start::Fresh,
     single: false,
     stages: &[
@@ -178,7 +173,6 @@ pub const OLD_LEADER: Story = Story {
 /// The search scenario of figure 8 of the Raft paper, in which an entry of an old term is on a majority and
 /// can still be overwritten.
 pub const FIGURE_EIGHT: Story = Story {
-    name: "figure 8",
     start: FIGURE_8,
     single: true,
     stages: &[
@@ -193,7 +187,6 @@ pub const FIGURE_EIGHT: Story = Story {
 /// The search scenario in which a snapshot is in flight to a follower that has missed all entries. The
 /// snapshot and the leader's appends then arrive in every possible order.
 pub const SNAPSHOT_RACE: Story = Story {
-    name: "a snapshot and appends race",
     start: Start::Fresh,
     single: true,
     stages: &[
@@ -209,7 +202,6 @@ pub const SNAPSHOT_RACE: Story = Story {
 /// The search scenario in which the leader proposes to remove a peer, and an election may start before that
 /// change is complete.
 pub const CHANGE_RACE: Story = Story {
-    name: "a membership change and an election race",
     start: Start::Fresh,
     single: false,
     stages: &[
@@ -223,7 +215,6 @@ pub const CHANGE_RACE: Story = Story {
 /// The scenario that tests leader transfer. It elects a leader and starts a transfer. From there it tries all
 /// orders of events, and every kind of event is allowed.
 pub const HAND_OVER: Story = Story {
-    name: "a hand-over",
     start: Start::Fresh,
     single: false,
     stages: &[(helps_elect_peer_1, is_peer_1_elected), (is_transfer_request, is_transfer_in_progress)],

@@ -7,7 +7,7 @@
 use proto::eraftpb::ConfChangeType;
 use raft::Role;
 
-use super::act::{Act, Fuse, Step};
+use super::act::{Act, CrashBefore, Step};
 use super::world::{Start, Tuning, World};
 use super::{Scope, figures};
 use crate::disk::mix;
@@ -132,10 +132,10 @@ impl Walker {
         let act = self.choose_action(world);
         let crash_point =
             (self.rng.below(1000) < self.weights.crash_in_ready).then(|| match self.rng.below(4) {
-                0 => Fuse::BeforeWrite,
-                1 => Fuse::BeforeSync(self.rng.below(4) as u8),
-                2 => Fuse::BeforeSend,
-                _ => Fuse::BeforeApply,
+                0 => CrashBefore::Write,
+                1 => CrashBefore::Sync(self.rng.below(4) as u8),
+                2 => CrashBefore::Send,
+                _ => CrashBefore::Apply,
             });
         Step { act, fuse: crash_point }
     }

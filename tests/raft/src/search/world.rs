@@ -13,7 +13,7 @@ use proto::eraftpb::{ConfChange, Entry, Message, MessageType};
 use raft::{Config, Index, NONE, Ready, Role, SnapshotStatus, Status, Term};
 
 use super::Scope;
-use super::act::{Act, Fuse, Step};
+use super::act::{Act, CrashBefore, Step};
 use super::hash::{DigestHasher, message_key};
 use crate::check::rules::READY;
 use crate::check::{Checker, Setup, Violation};
@@ -295,7 +295,7 @@ impl World {
 
     /// Handles the `Ready`s of peer `id` until it has none left or its disk stalls. `crash_point`, if given,
     /// is the point at which the peer crashes while it handles a `Ready`.
-    fn handle_readys(&mut self, id: u64, crash_point: Option<Fuse>) -> Result<(), Violation> {
+    fn handle_readys(&mut self, id: u64, crash_point: Option<CrashBefore>) -> Result<(), Violation> {
         for _ in 0..ROUNDS_MAX {
             let World { nodes, checker, .. } = self;
             let node = Arc::make_mut(&mut nodes[id as usize - 1]);
@@ -304,11 +304,11 @@ impl World {
             }
             let host = node.host.as_mut().expect("crashed peers restart immediately");
             let Some(ready) = host.take_ready(checker)? else { return Ok(()) };
-            if crash_point == Some(Fuse::BeforeWrite) {
+            if crash_point == Some(CrashBefore::Write) {
                 return self.crash(id, 0);
             }
             host.write(&ready);
-            if let Some(Fuse::BeforeSync(keep)) = crash_point {
+            if let Some(CrashBefore::Sync(keep)) = crash_point {
                 return self.crash(id, keep);
             }
             if node.is_disk_stalled {
@@ -330,7 +330,7 @@ impl World {
         &mut self,
         id: u64,
         mut ready: Ready,
-        crash_point: Option<Fuse>,
+        crash_point: Option<CrashBefore>,
     ) -> Result<bool, Violation> {
         let World { nodes, checker, .. } = self;
         let node = Arc::make_mut(&mut nodes[id as usize - 1]);
@@ -338,12 +338,12 @@ impl World {
         if ready.must_sync {
             host.sync();
         }
-        if crash_point == Some(Fuse::BeforeSend) {
+        if crash_point == Some(CrashBefore::Send) {
             return self.crash(id, u8::MAX).map(|()| true);
         }
         let messages = std::mem::take(&mut ready.messages);
         host.send(&messages, checker)?;
-        if crash_point == Some(Fuse::BeforeApply) {
+        if crash_point == Some(CrashBefore::Apply) {
             self.send_messages(messages);
             return self.crash(id, 0).map(|()| true);
         }

@@ -24,12 +24,12 @@ mod calm;
 mod client;
 mod drive;
 mod event;
-pub mod laws;
+pub(crate) mod laws;
 mod net;
 mod node;
 mod play;
 mod profile;
-pub mod schedule;
+pub(crate) mod schedule;
 #[cfg(feature = "scripted")]
 pub mod scripted;
 mod stop;

@@ -9,43 +9,38 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`fixture`] | [`fixture::Peer`]: one peer with its disk and a correct host |
+//! | `fixture` | `fixture::Peer`: one peer with its disk and a correct host |
 //! | `logged` | calls into a peer, with their effects in the event log |
-//! | [`model_follower`] | [`model_follower::ModelFollower`]: a minimal model follower for testing leaders |
-//! | [`net`] | [`net::Net`]: several peers and the network between them |
+//! | `model_follower` | `model_follower::ModelFollower`: a minimal model follower for testing leaders |
+//! | `net` | `net::Net`: several peers and the network between them |
 //! | [`msg`] | helpers that build and format messages |
-//! | [`kinds`] | exhaustive lists of message types |
+//! | `kinds` | exhaustive lists of message types |
 //! | [`story`] | the event log of the current test (`harness::story`) |
 //! | `situations` | checks that try late and duplicated messages in many states of one peer |
 //! | `p2aa` .. `p3a` | the tests, by part and topic |
 
 #[cfg(feature = "fixtures")]
-pub mod fixture;
+pub(crate) mod fixture;
 #[cfg(feature = "fixtures")]
-pub mod kinds;
+pub(crate) mod kinds;
 #[cfg(feature = "fixtures")]
-#[cfg_attr(not(feature = "default"), allow(dead_code, reason = "each part uses some of the calls"))]
 mod logged;
 #[cfg(feature = "fixtures")]
-pub mod model_follower;
+pub(crate) mod model_follower;
 pub mod msg;
 #[cfg(feature = "fixtures")]
-pub mod net;
+pub(crate) mod net;
 #[cfg(feature = "part-2aa")]
-pub mod p2aa;
+pub(crate) mod p2aa;
 #[cfg(feature = "part-2ab")]
-pub mod p2ab;
+pub(crate) mod p2ab;
 #[cfg(feature = "part-2ac")]
-pub mod p2ac;
+pub(crate) mod p2ac;
 #[cfg(feature = "part-2c-raft")]
-pub mod p2c;
+pub(crate) mod p2c;
 #[cfg(feature = "part-3a")]
-pub mod p3a;
+pub(crate) mod p3a;
 #[cfg(feature = "fixtures")]
-#[cfg_attr(
-    not(feature = "default"),
-    allow(dead_code, unused_imports, reason = "each part uses some of the checks")
-)]
 mod situations;
 
 pub use harness::ensure;

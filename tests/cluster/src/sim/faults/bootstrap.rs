@@ -7,16 +7,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use harness::panics::{self, Panic};
-use harness::simulation::Wrong;
 use kv::engine::WriteBatch;
 use proto::metapb::Region;
-use verdict::{Layers, Plan};
 
 use crate::disk::{Gate, OpenGate, Passage};
 use crate::sim::World;
 use crate::sim::world::process::Disks;
-use crate::sim::world::store::first_region;
 
 /// A power loss during a bootstrap: when it happens, and which writes survive.
 #[derive(Clone, Copy, Debug)]
@@ -25,37 +21,6 @@ pub struct Cut {
     calls: u64,
     /// The number of unsynced batches that survive in raftdb and in kvdb.
     keep: [usize; 2],
-}
-
-/// Returns every possible power loss during a bootstrap.
-pub fn cuts() -> Vec<Cut> {
-    let region = first_region(1);
-    let mut cuts = Vec::new();
-    for calls in 0.. {
-        let (disks, is_cut) = interrupted_bootstrap(1, &region, calls);
-        let [raft, kv] = [&disks.raft, &disks.kv].map(|disk| 0..=disk.unsynced());
-        cuts.extend(raft.flat_map(|raft| kv.clone().map(move |kv| Cut { calls, keep: [raft, kv] })));
-        if !is_cut {
-            break;
-        }
-    }
-    cuts
-}
-
-/// Runs the simulation that `plan` describes, on stores whose bootstrap was interrupted by the power loss
-/// `cut` and then repeated.
-///
-/// # Errors
-/// A description of the rule violation or panic.
-pub fn play(plan: &Plan, cut: Cut) -> Result<(), String> {
-    let describe_panic = |panic: Panic| format!("{cut:?}: panic at {}: {}", panic.place, panic.message);
-    let mut world = World::new(plan, Layers::ALL);
-    world.bootstrap_cut = Some(cut);
-    match panics::catch(|| world.run()).map_err(describe_panic)? {
-        Ok(()) => Ok(()),
-        Err(Wrong::Broken(violation)) => Err(format!("{cut:?}: {}: {}", violation.rule.id, violation.seen)),
-        Err(Wrong::Panicked(panic, _)) => Err(describe_panic(panic)),
-    }
 }
 
 impl World<'_> {
@@ -113,10 +78,47 @@ impl Gate for CrashAfterOps {
 
 #[cfg(test)]
 mod tests {
+    use harness::panics::{self, Panic};
     use harness::simulation::Simulation as _;
+    use harness::simulation::Wrong;
+    use verdict::{Layers, Plan};
 
     use super::*;
     use crate::sim::scenarios::profile::PROFILES;
+    use crate::sim::world::store::first_region;
+
+    /// Returns every possible power loss during a bootstrap.
+    fn cuts() -> Vec<Cut> {
+        let region = first_region(1);
+        let mut cuts = Vec::new();
+        for calls in 0.. {
+            let (disks, is_cut) = interrupted_bootstrap(1, &region, calls);
+            let [raft, kv] = [&disks.raft, &disks.kv].map(|disk| 0..=disk.unsynced());
+            cuts.extend(raft.flat_map(|raft| kv.clone().map(move |kv| Cut { calls, keep: [raft, kv] })));
+            if !is_cut {
+                break;
+            }
+        }
+        cuts
+    }
+
+    /// Runs the simulation that `plan` describes, on stores whose bootstrap was interrupted by the power loss
+    /// `cut` and then repeated.
+    ///
+    /// # Errors
+    /// A description of the rule violation or panic.
+    fn play(plan: &Plan, cut: Cut) -> Result<(), String> {
+        let describe_panic = |panic: Panic| format!("{cut:?}: panic at {}: {}", panic.place, panic.message);
+        let mut world = World::new(plan, Layers::ALL);
+        world.bootstrap_cut = Some(cut);
+        match panics::catch(|| world.run()).map_err(describe_panic)? {
+            Ok(()) => Ok(()),
+            Err(Wrong::Broken(violation)) => {
+                Err(format!("{cut:?}: {}: {}", violation.rule.id, violation.seen))
+            }
+            Err(Wrong::Panicked(panic, _)) => Err(describe_panic(panic)),
+        }
+    }
 
     #[test]
     fn cluster_starts_after_a_power_loss_at_any_point_of_bootstrap() {
