@@ -3,7 +3,7 @@
 //! | step | start-up | shutdown |
 //! |---|---|---|
 //! | 1 | binds both addresses, and serves the status page | `/healthz` and the health service report *stopping* |
-//! | 2 | opens the [`Backend`]: engines, raftstore, first region | transfers leadership, and redirects clients to the new leaders |
+//! | 2 | opens the `Backend`: engines, raftstore, first region | transfers leadership, and redirects clients to the new leaders |
 //! | 3 | serves requests and messages from other stores | finishes requests in flight, then closes the streams of other stores |
 //! | 4 | | stops the raftstore, then fsyncs and closes the engines |
 //!
