@@ -271,8 +271,8 @@ faults:
 
 # Makes each file operation of a server's start, a restore and the writing of a gradebook fail once.
 sweep:
-	$(RUN_CARGO) build --profile test $(TESTED) --bins --test releases
-	SWEEP=all cargo test $(TESTED) --test releases -- --nocapture sweep::
+	$(RUN_CARGO) build --profile test $(TESTED) --bins --test formats
+	SWEEP=all cargo test $(TESTED) --test formats -- --nocapture io_errors::
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
@@ -330,7 +330,7 @@ compat:
 
 # A rolling upgrade under load from the last release, whose programs are kept in target/releases.
 upgrades:
-	@bash tests/releases/upgrades.sh
+	@bash tests/formats/upgrades.sh
 
 # The name of this target in the first release.
 bugs-shard: bugs-caught

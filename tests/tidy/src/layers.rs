@@ -34,7 +34,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/graded/crates", &["raft", "kv", "scheduler", "percolator"]),
     // Needs `labs` for the layout of reports and traces.
     ("tests/scenarios", &["proto", "raft", "verdict", "harness", "raft-tests", "cluster-tests", "labs"]),
-    ("tests/releases", &[]),
+    ("tests/formats", &[]),
     ("tests/tidy", &[]),
     ("tests/bench/chart", &[]),
     // Tests the servers from outside, as separate processes.
@@ -78,7 +78,7 @@ const INTERNAL: &[&str] = &[
     "staff",
     "grader",
     "limits",
-    "releases",
+    "formats",
 ];
 
 #[test]

@@ -17,7 +17,7 @@ use crate::page::Command;
 /// The name of the instructor's tree.
 const INSTRUCTOR: &str = "tinykv";
 /// The folders with templates and fixtures, which must not pass for the files that a command writes.
-const NOT_SEARCHED: [&str; 3] = [".git", "labs/grader", "tests/releases"];
+const NOT_SEARCHED: [&str; 3] = [".git", "labs/grader", "tests/formats"];
 /// The time after which a command counts as hanging.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 const LINES_SHOWN: usize = 25;

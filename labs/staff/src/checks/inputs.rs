@@ -89,7 +89,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["labs/mutants"], dependent_steps: &["mutants"] },
     Area { paths: &["labs/cores"], dependent_steps: &["open"] },
     Area { paths: &["labs/packaging"], dependent_steps: &["install-check"] },
-    Area { paths: &["tests/releases"], dependent_steps: &["upgrades", "sweep"] },
+    Area { paths: &["tests/formats"], dependent_steps: &["upgrades", "sweep"] },
     Area { paths: &["tests/tikv-clients"], dependent_steps: &["compat"] },
     Area { paths: &["tests/bench"], dependent_steps: &["limits"] },
     Area { paths: &["tests/raft-rs"], dependent_steps: &["raft-rs"] },

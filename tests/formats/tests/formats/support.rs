@@ -23,7 +23,7 @@ pub fn root() -> &'static Path {
 /// Returns the path of the fixture `name` that `release` wrote. An empty name gives the folder of that
 /// release's fixtures.
 pub fn fixture(release: &str, name: &str) -> PathBuf {
-    root().join("tests/releases/fixtures").join(release).join(name)
+    root().join("tests/formats/fixtures").join(release).join(name)
 }
 
 /// Returns the text of a file.
