@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all check-off audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults sweep proof kill9 failover placement compat
+.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all check-off audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab bugs mutants soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults sweep proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -156,16 +156,6 @@ lab:
 	@$(STAFF) stamp --from $(call need,FROM,make lab needs FROM=part) $(if $(LEVEL),--level "$$LEVEL") $(if $(SEALED),--sealed) $(call need,OUT,make lab needs OUT=dir)
 	$(if $(GIT),@cd "$$OUT" && GIT_DEFAULT_HASH=sha1 git init -q && git add -A && $(GIT_AS_COURSE) commit -q -m 'as handed out')
 
-verify:
-	cargo fmt --all --check
-	$(RUN_CARGO) clippy --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS='-D warnings' $(RUN_CARGO) doc --workspace --no-deps
-	$(RUN_CARGO) test --workspace -- -q
-	$(PROOF)
-	$(STAFF) check
-	$(STAFF) pages --check
-	sh labs/run book book --phone
-
 pages:
 	@$(STAFF) pages
 
@@ -177,25 +167,7 @@ check-options:
 	$(RUN_CARGO) test --no-run $(TESTED) --test integration
 	UPDATE_GOLDEN=1 cargo test $(TESTED) --test integration configuration::
 
-# Checks that each planted bug fails its part. `bugs` also reports which tests catch it.
-bugs-caught:
-	@$(STAFF) selftest bugs
-
-# Each hole open alone, and one student tree of each level. SHARD=i/14 chooses the trees.
-checkpoints:
-	@$(STAFF) selftest holes
-	@$(STAFF) selftest judges
-	@$(STAFF) selftest parts --shard "$${SHARD:-1/14}" --seeds 4 --sealed
-	@$(STAFF) selftest open --shard "$${SHARD:-1/14}" --seeds 2
-	@$(STAFF) selftest open reference --seeds 2
-
-selftest:
-	@$(STAFF) selftest holes
-	@$(STAFF) selftest judges
-	@$(STAFF) selftest parts
-	@$(STAFF) selftest open
-	@$(STAFF) selftest variants
-
+# Finds the tests that catch each planted bug, and rewrites the kill matrix.
 bugs:
 	@$(STAFF) bugs
 	@$(STAFF) pages
@@ -204,10 +176,6 @@ bugs:
 mutants:
 	@$(STAFF) mutants $(if $(PART),--part "$$PART") $(if $(ONLY),--only "$$ONLY") $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds "$$SEEDS")
 	@$(STAFF) pages
-
-# A fourteenth of the mutants, or SHARD=i/n.
-mutants-shard:
-	@$(STAFF) mutants --shard "$${SHARD:-1/14}"
 
 soak:
 	@$(STAFF) soak raft --runs "$${RUNS:-300000}" $(if $(TEST),--test "$$TEST")
@@ -275,10 +243,8 @@ sweep:
 	SWEEP=all cargo test $(TESTED) --test formats -- --nocapture io_errors::
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
-PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
-
 proof:
-	$(PROOF)
+	$(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
 
 kill9:
 	$(RUN_CARGO) test --no-run $(TESTED) --test kill9
@@ -326,14 +292,11 @@ compat:
 		echo 'SKIPPED: JuiceFS, because juicefs is not on the PATH and cannot be installed here.'; [ -z "$$CI" ]; \
 	fi
 
-.PHONY: upgrades bugs-shard
+.PHONY: upgrades
 
 # A rolling upgrade under load from the last release, whose programs are kept in target/releases.
 upgrades:
 	@bash tests/formats/upgrades.sh
-
-# The name of this target in the first release.
-bugs-shard: bugs-caught
 
 # These targets run the same checks every time, so the variables that narrow a check do not reach their steps.
 CHECKS := env $(addprefix -u ,$(INPUTS) FLAGS MAKEFLAGS MAKELEVEL)

@@ -33,9 +33,6 @@ pub struct FullOptions {
     /// List the checks of `make test-full` and say which have passed, without running any.
     #[arg(long)]
     list: bool,
-    /// Run every check at its full size instead of a sample. This takes more than ten hours on two cores.
-    #[arg(long)]
-    exhaustive: bool,
 }
 
 /// Runs `make test`, and returns the exit status.
@@ -88,7 +85,7 @@ fn run_tier(runner: &Runner, builds: Vec<Step>, tests: Vec<Step>, concurrent: Ve
 /// Runs the steps of `make test-full` that have not yet passed with their current inputs, and returns the
 /// exit status.
 pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
-    let chosen = select_steps(steps::slow_steps(root, options.exhaustive)?, options)?;
+    let chosen = select_steps(steps::full(root)?, options)?;
     let passed = Passed::open(root)?;
     if options.list {
         for step in &chosen {
@@ -98,7 +95,7 @@ pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
         return Ok(0);
     }
     let mut runner = Runner::new(root, "test-full")?;
-    runner.limits = TimeLimits::of_hours(if options.exhaustive { 48 } else { 5 });
+    runner.limits = TimeLimits::of_hours(5);
     let outcomes = run_pending_steps(&runner, &passed, &chosen)?;
     Ok(runner.summarize(&outcomes))
 }

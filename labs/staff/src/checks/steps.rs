@@ -111,25 +111,16 @@ fn raft_rs() -> Step {
     Step::new("raft-rs", format!("{lint} && {STAFF} sample raft-rs"))
 }
 
-/// Returns the steps that `make test-full` runs by default.
+/// Returns the steps of `make test-full`, with the quicker kinds first. The slowest take samples.
 pub fn full(root: &Path) -> Result<Vec<Step>> {
-    slow_steps(root, false)
-}
-
-/// Returns the steps of `make test-full`, with the quicker kinds first. The slowest take samples, unless
-/// `exhaustive` is set.
-pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
     let parts: Vec<String> = Course::load(root)?.parts.into_iter().map(|part| part.id).collect();
     // The variables in `sample` narrow the target.
-    let make = |target: &str, sample: &str| {
-        Step::new(target, format!("make -s {target} {}", if exhaustive { "" } else { sample }).trim_end())
-    };
+    let make =
+        |target: &str, sample: &str| Step::new(target, format!("make -s {target} {sample}").trim_end());
     let staff = |name: &str, arguments: &str| Step::new(name, format!("{STAFF} {arguments}"));
     let open = |name: &str| staff(&format!("open-{name}"), &format!("selftest open {name}"));
-    let part_step = |check: &str, part: &str| {
-        let command = if exhaustive { format!("selftest {check} --part") } else { format!("sample {check}") };
-        staff(&format!("{check}-{part}"), &format!("{command} {part}"))
-    };
+    let part_step =
+        |check: &str, part: &str| staff(&format!("{check}-{part}"), &format!("sample {check} {part}"));
 
     let mut steps = Vec::from(["course", "check-macos"].map(|target| make(target, "")));
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
@@ -140,26 +131,13 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
         Step::new("check-off", "cargo test --profile quick -p staff --test check_off -- --ignored"),
         staff("checkpoints", "sample checkpoints"),
         raft_rs(),
+        staff("guided-trees", "sample trees"),
+        staff("sealed-trees", "sample trees --sealed"),
+        staff("open-trees", "sample trees --level open"),
+        staff("sealed-solved", "sample tree --sealed"),
+        staff("open-2b", "sample tree 2b --level open"),
+        staff("open-reference", "sample tree --level open"),
     ]);
-    if exhaustive {
-        // Consecutive trees of one kind differ in a single part, so cargo reuses most of the previous build.
-        for (kind, flags) in [("guided", ""), ("sealed", " --sealed --seeds 4")] {
-            for (index, name) in parts.iter().map(String::as_str).chain(["solved"]).enumerate() {
-                let arguments = format!("selftest parts --shard {index}/{}{flags}", parts.len() + 1);
-                steps.push(staff(&format!("{kind}-{name}"), &arguments));
-            }
-        }
-        steps.extend(parts.iter().map(String::as_str).chain([levels::REFERENCE]).map(open));
-    } else {
-        steps.extend([
-            staff("guided-trees", "sample trees"),
-            staff("sealed-trees", "sample trees --sealed"),
-            staff("open-trees", "sample trees --level open"),
-            staff("sealed-solved", "sample tree --sealed"),
-            staff("open-2b", "sample tree 2b --level open"),
-            staff("open-reference", "sample tree --level open"),
-        ]);
-    }
     steps.extend(levels::cores(root)?.iter().map(|name| open(name)));
     steps.extend([
         // The other tests of the grader have steps of their own.
@@ -182,8 +160,7 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
         make("install-check", "QUICK=1"),
     ]);
     // In shards, one wrong command does not repeat all of the manual.
-    let shards = (1..=4).map(|i| Step::new(format!("guide-{i}"), format!("make -s guide SHARD={i}/4")));
-    steps.extend(if exhaustive { vec![make("guide", "")] } else { shards.collect() });
+    steps.extend((1..=4).map(|i| Step::new(format!("guide-{i}"), format!("make -s guide SHARD={i}/4"))));
     for part in &parts {
         // A part without simulations has no plans to shrink.
         if !matrix::caught_by_simulations(root, part)?.is_empty() {
@@ -191,7 +168,6 @@ pub(super) fn slow_steps(root: &Path, exhaustive: bool) -> Result<Vec<Step>> {
         }
         steps.push(part_step("variants", part));
     }
-    steps.extend(exhaustive.then(|| staff("kill-matrix", "bugs")));
-    steps.push(staff("mutants", if exhaustive { "mutants" } else { "mutants --seeds 1 --legal-shard 1/8" }));
+    steps.push(staff("mutants", "mutants --seeds 1 --legal-shard 1/8"));
     Ok(steps)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::*;
 
 fn options(shard: &str, only: &str) -> FullOptions {
-    FullOptions { shard: shard.parse().unwrap(), only: only.into(), list: false, exhaustive: false }
+    FullOptions { shard: shard.parse().unwrap(), only: only.into(), list: false }
 }
 
 fn tree() -> tempfile::TempDir {
@@ -134,19 +134,6 @@ fn the_shards_together_have_every_step_once() {
         assert_eq!(found, names);
     }
     assert!(select_steps(all, &options("1/1", "no such step")).is_err());
-}
-
-#[test]
-fn an_exhaustive_run_has_each_step_once_and_omits_only_sample_steps() {
-    let names = |exhaustive| -> Vec<String> {
-        let steps = steps::slow_steps(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")), exhaustive);
-        steps.unwrap().into_iter().map(|step| step.name).collect()
-    };
-    let all = names(true);
-    assert_eq!(std::collections::BTreeSet::from_iter(&all).len(), all.len());
-    for name in names(false).iter().filter(|name| !all.contains(name)) {
-        assert!(name.ends_with("-trees") || name.starts_with("guide-"), "{name}");
-    }
 }
 
 /// The steps select the core's test programs by name, so they would miss a new one.
