@@ -82,7 +82,7 @@ fn run_test(
             let mut advice = failure(None, None);
             advice.findings.truncate(1);
             advice.findings[0].strength = Strength::Should;
-            send(Record::Failed(Box::new(advice)));
+            send(Record::Advice(advice.findings));
             send(passed);
         }
         "open" => send(Record::NotImplemented("t: mini::open".into())),

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use verdict::TestInfo;
 
@@ -48,22 +48,22 @@ pub struct CourseConfig {
     pub weights: BTreeMap<String, f64>,
     /// Address of the git repository from which `make update` fetches corrections.
     pub upstream: Option<String>,
-    /// Whether to reject a submission that is based on a course release too old for the current tests. If
-    /// `false`, it is graded with the tests of its own release.
-    pub require_current_tests: bool,
+    /// The tests that the instructor has added.
+    #[serde(rename = "test")]
+    pub added_tests: Vec<AddedTest>,
+    /// The parts and functions whose solutions may be in the files that students get.
+    pub public_solutions: Vec<String>,
 }
 
-/// The keys of `course.toml`. [`CourseConfig`] lacks the last two, because programs construct it by its fields.
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Keys {
-    parts: Option<Vec<String>>,
-    dropped_tests: Vec<String>,
-    weights: BTreeMap<String, f64>,
-    upstream: Option<String>,
-    require_current_tests: bool,
-    test: Vec<AddedTest>,
-    public_solutions: Vec<String>,
+/// Parses the text of `course.toml`, without checking its names against the course.
+fn deserialize(text: &str) -> Result<CourseConfig> {
+    match toml::from_str(text) {
+        Err(error) if error.message().contains("`require_current_tests`") => bail!(
+            "the key `require_current_tests` no longer exists, because every tree is graded with the current tests: \
+             delete its line"
+        ),
+        parsed => Ok(parsed?),
+    }
 }
 
 /// Returns the text of `course.toml` in the folder `root`, which is empty if the file does not exist.
@@ -81,17 +81,17 @@ fn read(root: &Path) -> Result<String> {
 /// The file is invalid.
 pub fn added_tests(root: &Path) -> Result<Vec<AddedTest>> {
     let parse = |text: &str| {
-        let Keys { test, .. } = toml::from_str(text)?;
-        added_tests::check(&test).map(|()| test)
+        let tests = deserialize(text)?.added_tests;
+        added_tests::check(&tests).map(|()| tests)
     };
     parse(&read(root)?).with_context(|| format!("in {FILE}"))
 }
 
 /// Returns the paths of the holes and helpers whose solutions `course.toml` in the folder `root` declares to be public.
 pub(crate) fn public_solutions<'a>(root: &Path, course: &'a Course) -> Result<BTreeSet<&'a str>> {
-    let Keys { public_solutions, .. } = toml::from_str(&read(root)?).with_context(|| format!("in {FILE}"))?;
+    let config = deserialize(&read(root)?).with_context(|| format!("in {FILE}"))?;
     let mut paths = BTreeSet::new();
-    for name in &public_solutions {
+    for name in &config.public_solutions {
         paths.extend(
             solutions_named(course, name).with_context(|| format!("in `public_solutions` of {FILE}"))?,
         );
@@ -150,9 +150,7 @@ impl CourseConfig {
     }
 
     fn parse(text: &str, course: &Course) -> Result<CourseConfig> {
-        let Keys { parts, dropped_tests, weights, upstream, require_current_tests, test, .. } =
-            toml::from_str(text)?;
-        let config = CourseConfig { parts, dropped_tests, weights, upstream, require_current_tests };
+        let config = deserialize(text)?;
         for name in config.parts.iter().flatten() {
             course.target(name)?;
         }
@@ -178,8 +176,8 @@ impl CourseConfig {
                 "`{test}` is an added test: to drop it, remove its `[[test]]` table"
             );
         }
-        added_tests::check(&test)?;
-        for AddedTest { name, part, .. } in &test {
+        added_tests::check(&config.added_tests)?;
+        for AddedTest { name, part, .. } in &config.added_tests {
             ensure!(
                 config.is_graded(course, course.part(part)?),
                 "the test `{name}` belongs to part {part}, which is not listed in `parts`: add the part there, or \
@@ -316,6 +314,7 @@ mod tests {
             ("parts = ['6']", "no target `6`"),
             ("parts = []", "`parts` is empty"),
             ("weigths = {}", "unknown field `weigths`"),
+            ("require_current_tests = true", "current tests: delete its line"),
             ("[weights]\n2aa = -1", "use 0 or more"),
             ("parts = ['1']\n[weights]\n2aa = 1", "not listed in `parts`"),
             ("dropped_tests = ['one_vote']", "2aa::one_vote"),

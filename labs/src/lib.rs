@@ -8,7 +8,7 @@
 //! | [`tasks`] | `labs/tasks.toml`: the numbered tasks of a part |
 //! | [`holes`] | the table of each part's functions, for the chapters |
 //! | [`rules`] | the list of the checkers' rules, for the book |
-//! | `pages` | writes those two, and excerpts of the code, into the book's pages |
+//! | [`pages`] | writes those two, and excerpts of the code, into the book's pages |
 //! | [`syntax`] | finds the source text of an item by its path |
 //! | [`stamp`] | generates a student tree: a copy of this one in which those functions say `todo!` |
 //! | [`grade`] | compiles the test suites against a tree's code, and runs each test in separate processes |
@@ -57,8 +57,6 @@ pub mod holes;
 pub mod home;
 pub mod later_parts;
 pub mod manifest;
-// Only the book's builder and `lab-staff` use this module.
-#[doc(hidden)]
 pub mod pages;
 pub mod parallel;
 pub mod progress;

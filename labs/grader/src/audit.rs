@@ -1,7 +1,7 @@
 //! Verifies stored results: their signatures, and that grading a sample again gives the same results.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Result, ensure};
 use labs::grade::Silent;
@@ -17,21 +17,12 @@ use crate::key;
 /// assignment that `grader` is set up for are checked.
 ///
 /// First verifies the signatures that the grader put on the results with the course's secret key. Then grades
-/// a random `percent` of `submissions` again, at least one, and compares the results. Returns the exit
+/// a random `percent` of the submissions in `download` again, at least one, and compares the results. Returns the exit
 /// status: 0 if nothing differs, and 1 otherwise.
 ///
 /// # Errors
 /// The grader fails, or the folder has no results for the assignment.
-pub fn audit(grader: &mut Grader, submissions: &[PathBuf], out: &Path, percent: u8) -> Result<u8> {
-    audit_download(grader, &Download::of_paths(submissions)?, out, percent)
-}
-
-/// Verifies the results stored in the folder `out`: checks their signatures, and grades a random `percent` of
-/// the submissions in `download` again. Returns the exit status, as [`audit`] does.
-///
-/// # Errors
-/// The grader fails, or `out` has no results for the assignment being graded.
-pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, percent: u8) -> Result<u8> {
+pub fn audit(grader: &mut Grader, download: &Download, out: &Path, percent: u8) -> Result<u8> {
     let (gradebook, target) = (Gradebook::open(out)?, grader.blank()?.target);
     let download = Ledger::open(out, &gradebook)?.with_stored_names(&target, download);
     let names: BTreeMap<String, &Path> =

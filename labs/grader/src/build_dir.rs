@@ -13,15 +13,13 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, bail};
 use labs::grade::Selection;
 use labs::grade::build::{self, Build};
-use labs::manifest::Course;
 use labs::report::text::say;
-use labs::stamp::tree::{self, Content, Files};
+use labs::stamp::tree::{Content, Files};
 use labs::stamp::{MARK, Open, Stamper};
 
-use self::baseline::BuildTree;
-pub(crate) use self::baseline::Skeleton;
+use self::baseline::{BuildTree, Skeleton};
+use crate::folders;
 use crate::prepare::{self, Prepared, Preparer};
-use crate::{Rejection, compat, folders};
 
 /// The start of the file name of a verifier: a test executable without student code.
 const VERIFIER_PREFIX: &str = "judge-";
@@ -38,9 +36,6 @@ pub struct Digests {
     pub all: String,
 }
 
-#[doc(hidden)]
-pub use BuildDir as Workshop;
-
 /// The folder in which submissions are compiled, with the rules that decide which submitted files are used.
 pub struct BuildDir {
     folder: PathBuf,
@@ -49,7 +44,6 @@ pub struct BuildDir {
     verifiers: Mutex<BTreeSet<PathBuf>>,
     /// Turns a submission into the source tree to compile, by combining it with the course's files.
     pub preparer: Preparer,
-    suites: Vec<String>,
     root: PathBuf,
     /// The reference solution of each part. It is computed on first use, because only the similarity check
     /// for the class's HTML report needs it.
@@ -67,19 +61,17 @@ impl BuildDir {
     ///
     /// # Errors
     /// `root` is neither of those, or the folder cannot be written.
-    pub fn open(root: &Path, course: &Course) -> Result<BuildDir> {
+    pub fn open(root: &Path) -> Result<BuildDir> {
         let folder = root.join("target/grader");
         let lock = lock(&folder)?;
         // `target` may be a link to another disk, and the sandbox needs the folders above the real one.
         let folder = folder.canonicalize()?;
-        let suites = course.suites().into_iter().map(str::to_owned).collect();
-        remove_untrusted_builds(&folder)?;
+        remove_old_verifiers(&folder)?;
         Ok(BuildDir {
             tree: BuildTree::new(folder.clone()),
             verifiers: Mutex::default(),
             folder,
             preparer: Preparer::new(root)?,
-            suites,
             root: root.to_owned(),
             solutions: OnceLock::new(),
             _lock: lock,
@@ -91,16 +83,8 @@ impl BuildDir {
         &self.root
     }
 
-    /// Returns the content hashes of a submission, covering its code for all parts of the course.
-    ///
-    /// # Errors
-    /// The operating system cannot read the submission.
-    pub fn digests(&self, submission: &Path) -> Result<Digests> {
-        Ok(self.digests_of(&self.prepare_whole(submission)?))
-    }
-
     /// Returns the content hashes of a submission that has already been combined with the course's files.
-    pub fn digests_of(&self, prepared: &Prepared) -> Digests {
+    pub fn digests(&self, prepared: &Prepared) -> Digests {
         let Prepared { assembly, written, release, .. } = prepared;
         // Additions to given files count, too. Otherwise a student could adapt them to known seeds.
         let source = hash_course_files(&written.clone().into_iter().chain(assembly.own.clone()).collect());
@@ -131,44 +115,6 @@ impl BuildDir {
         files
     }
 
-    /// Returns the student's source files that differ from their unsolved versions.
-    ///
-    /// # Errors
-    /// The operating system cannot read the submission.
-    pub fn written(&self, submission: &Path) -> Result<Files> {
-        let mut files = self.preparer.prepare(submission, &[])?.written;
-        files.retain(|file, content| self.unsolved_files().get(file) != Some(content));
-        Ok(files)
-    }
-
-    /// Checks a submission against the submission rules for all parts, and writes the source tree to compile.
-    /// Returns that tree's folder, or the reasons for rejection.
-    ///
-    /// # Errors
-    /// The operating system cannot read the submission or write the tree.
-    pub fn lay_out(&self, submission: &Path) -> Result<std::result::Result<PathBuf, Vec<Rejection>>> {
-        let prepared = self.prepare_whole(submission)?;
-        if prepared.assembly.is_rejected() {
-            return Ok(Err(compat::objections(&prepared.assembly.notes)));
-        }
-        let files = &prepared.assembly.files;
-        let skeleton =
-            if prepared.uses_first_release() { Skeleton::FirstRelease } else { Skeleton::of(files) };
-        self.write_tree(skeleton, files).map(Ok)
-    }
-
-    /// Always returns an empty list of rejection reasons. It exists only so that programs written for an
-    /// earlier release of this library still compile. A source file that cannot be scanned for forbidden
-    /// constructs now causes a compile error instead of a rejection.
-    #[doc(hidden)]
-    pub fn unread(&self, _: &Path) -> Result<Vec<Rejection>> {
-        Ok(Vec::new())
-    }
-
-    fn prepare_whole(&self, submission: &Path) -> Result<Prepared> {
-        self.preparer.prepare(submission, &self.suites.iter().map(String::as_str).collect::<Vec<_>>())
-    }
-
     /// Returns the course's files as students receive them, with no exercise solved.
     fn unsolved_files(&self) -> &Files {
         self.preparer.rules.files()
@@ -183,31 +129,19 @@ impl BuildDir {
         Ok(self.unsolved_files().clone().into_iter().chain(solved).collect())
     }
 
-    /// Builds the test executable of each of `suites` from the course's skeleton, without any submission.
-    /// Returns their paths by suite.
-    ///
-    /// The grader uses these executables to double-check the results that a submission's test process
-    /// reports. They can be trusted because they contain no student code.
-    ///
-    /// # Errors
-    /// The skeleton does not compile, so nothing can be graded.
-    pub fn judges(&self, suites: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
-        let (files, selections) = (self.unsolved_files(), suites.iter().map(|suite| Selection::whole(suite)));
-        self.build_skeleton(Skeleton::of(files), files, &Vec::from_iter(selections), &[])
-    }
-
-    /// Builds `selections` from the `unsolved` files of `skeleton`, unless this process has done so already, and keeps
-    /// the build as the skeleton's baseline. Returns the test executables by suite.
+    /// Builds `selections` from the `unsolved` files, unless this process has done so already, and keeps the build as
+    /// the baseline of their level. Returns the test executables by suite. They hold no student code, so the grader
+    /// verifies a submission's results with them.
     ///
     /// `builder` must be the command prefix with which submissions are built. Cargo would not reuse a build from
     /// another environment.
     pub(crate) fn build_skeleton(
         &self,
-        skeleton: Skeleton,
         unsolved: &Files,
         selections: &[Selection],
         builder: &[String],
     ) -> Result<BTreeMap<String, PathBuf>> {
+        let skeleton = Skeleton::of(unsolved);
         let path_of = |tests: &Selection| {
             self.folder.join(format!("{VERIFIER_PREFIX}{}-{}-{}", tests.suite, skeleton.name(), tests.id()))
         };
@@ -254,35 +188,19 @@ impl BuildDir {
         }
     }
 
-    /// Writes the source tree `files` over a fresh copy of the baseline of `skeleton`, and returns its folder.
-    pub(crate) fn write_tree(&self, skeleton: Skeleton, files: &Files) -> Result<PathBuf> {
-        self.tree.write(skeleton, files)?;
+    /// Writes the source tree `files` over a fresh copy of the baseline of its level, and returns its folder.
+    ///
+    /// # Errors
+    /// The build folder cannot be written.
+    pub fn write_tree(&self, files: &Files) -> Result<PathBuf> {
+        self.tree.write(Skeleton::of(files), files)?;
         Ok(self.tree())
     }
 
-    /// Runs the compilation `work` on the sources in [`BuildDir::tree`], after discarding everything that earlier
-    /// builds have left there. The second argument is ignored.
-    ///
-    /// # Errors
-    /// `work` fails, or the build directory cannot be written.
-    pub fn compile<T>(&self, work: impl FnOnce() -> Result<T>, _: impl FnOnce(&T) -> bool) -> Result<T> {
-        let files = if self.tree().exists() { tree::files(&self.tree(), &[])? } else { Files::new() };
-        self.write_tree(Skeleton::of(&files), &files)?;
-        work()
-    }
-
-    /// Checks that the unsolved course compiles under `builder`, the command prefix that sandboxes the
-    /// compiler. Only then can a failed build be blamed on a submission.
-    ///
-    /// # Errors
-    /// The course's tree does not compile with `builder`.
-    pub fn check_builder(&self, suite: &str, builder: &[String]) -> Result<()> {
-        self.check_build(&Selection::whole(suite), builder)
-    }
-
-    /// Does what [`BuildDir::check_builder`] does, for the tests of `selection`.
+    /// Checks that the tests of `selection` compile with the unsolved course under `builder`, the command prefix that
+    /// sandboxes the compiler. Only then can a failed build be blamed on a submission.
     pub(crate) fn check_build(&self, selection: &Selection, builder: &[String]) -> Result<()> {
-        let tree = self.write_tree(Skeleton::of(self.unsolved_files()), self.unsolved_files())?;
+        let tree = self.write_tree(self.unsolved_files())?;
         // Cargo would otherwise find the baseline up to date, and run neither the compiler nor the linker.
         for file in self.handed_out().keys() {
             File::open(tree.join(file))?.set_modified(SystemTime::now())?;
@@ -294,22 +212,13 @@ impl BuildDir {
     pub fn tree(&self) -> PathBuf {
         self.tree.path()
     }
-
-    /// Returns the folder in which a submission is built, which is [`BuildDir::tree`] for all of them.
-    pub fn tree_for(&self, _: &Prepared) -> PathBuf {
-        self.tree()
-    }
 }
 
-/// Removes from the build `folder` the verifiers of earlier processes, and what only 0.6.0 and earlier releases used.
-/// Those releases built their verifiers with a cache that submissions had written to.
-fn remove_untrusted_builds(folder: &Path) -> Result<()> {
+/// Removes from the build `folder` the verifiers of earlier processes.
+fn remove_old_verifiers(folder: &Path) -> Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let name = entry?.file_name();
-        if name.to_string_lossy().starts_with(VERIFIER_PREFIX)
-            || name == "first-release"
-            || name == "compiling"
-        {
+        if name.to_string_lossy().starts_with(VERIFIER_PREFIX) {
             folders::remove(&folder.join(name))?;
         }
     }

@@ -26,14 +26,9 @@ use crate::publish::Repository;
 use crate::{book, preflight};
 
 const PLATFORMS: &str = "labs/grader/platforms";
-/// The unsolved trees of the first two releases.
-const FROZEN_TREES: [&str; 2] = ["labs/grader/releases/03cb27d.zip", "labs/grader/releases/50af263.zip"];
 /// The files that a release does not add to a student tree that lacks them. The instructor may have deleted them, and
 /// students may have written their own.
 const OPTIONAL_FILES: [&str; 3] = [".vscode/settings.json", ".github/workflows/grade.yml", ".gitlab-ci.yml"];
-
-/// A function that receives the course's root and the student tree, and adds files to the tree.
-type Finish = fn(&Path, &mut Files);
 
 /// The trees that are about to be handed out.
 struct Release {
@@ -55,26 +50,17 @@ impl Release {
 }
 
 /// Creates the instructor's course folder `out` from the course at `root`. The autograders in it are set to
-/// grade `part`. `level` is the difficulty level, which determines how much code students are given.
+/// grade `part`. `level` is the difficulty level, which determines how much code students are given. `with_book` adds
+/// the built book to the student tree, which compiles the book's builder.
 ///
 /// # Errors
 /// The tree has no solutions, the part or a test does not exist, a file for students holds a solution, or the
 /// folder is not empty.
-pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
-    create(root, part, level, out, |_, _| {})
-}
-
-/// Does what [`init`] does, and adds the built book to the student tree. This compiles the book's builder.
-///
-/// # Errors
-/// Those of [`init`].
-pub fn init_with_book(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
-    create(root, part, level, out, book::add_book_to)
-}
-
-fn create(root: &Path, part: &str, level: Level, out: &Path, finish: Finish) -> Result<()> {
+pub fn init(root: &Path, part: &str, level: Level, out: &Path, with_book: bool) -> Result<()> {
     let mut release = student_and_grader_trees(root, part, level, &[])?;
-    finish(root, &mut release.students);
+    if with_book {
+        book::add_book_to(root, &mut release.students);
+    }
     for (folder, files) in release.trees(out).into_iter().rev() {
         tree::write(files, &folder, false)?;
     }
@@ -85,31 +71,12 @@ fn create(root: &Path, part: &str, level: Level, out: &Path, finish: Finish) -> 
     Ok(())
 }
 
-/// Publishes the current state of the course at `root` to `out`, which is the instructor's course folder or
-/// one student tree. If `part` is given, the autograders grade that part from now on.
-///
-/// # Errors
-/// `out` is neither a course folder nor a student tree, one of its repositories has uncommitted changes, students
-/// would get a solution, or the course cannot be graded. Nothing is changed in these cases. Or git fails.
-pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
-    update(root, part, out, |_, _| {})
-}
-
-/// Does what [`publish`] does, and updates the built book in the student tree. This compiles the book's
-/// builder.
-///
-/// # Errors
-/// Those of [`publish`].
-pub fn publish_with_book(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
-    update(root, part, out, book::add_book_to)
-}
-
 /// Makes the checks of [`publish`], and changes nothing. Also searches the commits that are already pushed.
 ///
 /// # Errors
 /// [`publish`] would refuse the release, or students already have a solution.
 pub fn check_release(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
-    let (mut release, _) = prepare_release(root, part, out)?;
+    let mut release = prepare_release(root, part, out)?;
     for folder in Vec::from_iter(release.trees(out).into_iter().map(|(folder, _)| folder)) {
         Repository::at(&folder).check_pushed_commits(&mut release.secrets)?;
     }
@@ -118,12 +85,21 @@ pub fn check_release(root: &Path, part: Option<&str>, out: &Path) -> Result<()> 
     Ok(())
 }
 
-fn update(root: &Path, part: Option<&str>, out: &Path, finish: Finish) -> Result<()> {
-    let (mut release, mark) = prepare_release(root, part, out)?;
+/// Publishes the current state of the course at `root` to `out`, which is the instructor's course folder or
+/// one student tree. If `part` is given, the autograders grade that part from now on. `with_book` also updates
+/// the built book in the student tree.
+///
+/// # Errors
+/// `out` is neither a course folder nor a student tree, one of its repositories has uncommitted changes, students
+/// would get a solution, or the course cannot be graded. Nothing is changed in these cases. Or git fails.
+pub fn publish(root: &Path, part: Option<&str>, out: &Path, with_book: bool) -> Result<()> {
+    let mut release = prepare_release(root, part, out)?;
     if release.trees(out).iter().any(|(folder, files)| Repository::at(folder).would_send(files)) {
         preflight::check(root, &release.students)?;
     }
-    finish(root, &mut release.students);
+    if with_book {
+        book::add_book_to(root, &mut release.students);
+    }
     // After a conflict in either repository, nothing is pushed.
     for (folder, files) in release.trees(out) {
         Repository::open(&folder)?.commit(files)?;
@@ -134,21 +110,15 @@ fn update(root: &Path, part: Option<&str>, out: &Path, finish: Finish) -> Result
             pack_for_gradescope(root, out)?;
         }
     }
-    if release.grader.is_none() {
-        return Ok(());
-    }
-    say("Students get the new release with `make update`. On Gradescope, upload gradescope.zip again.");
-    if mark.format == 0 {
-        say("The trees that you handed out have no `make update` yet. To get it, each student runs this \
-             once, with the address of the course's repository as URL:\n  git fetch URL && git show \
-             FETCH_HEAD:labs/update | sh -s URL");
+    if release.grader.is_some() {
+        say("Students get the new release with `make update`. On Gradescope, upload gradescope.zip again.");
     }
     Ok(())
 }
 
 /// Generates the next release for `out`, checks that it can be committed there without a secret, and lists the
-/// files that students will gain and lose. Also returns the mark of the present student tree.
-fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<(Release, Mark)> {
+/// files that students will gain and lose.
+fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<Release> {
     ensure!(
         prepare::has_solutions(root),
         "{} is not the course's own tree: use the instructor's copy, which has the solutions",
@@ -185,7 +155,7 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<(Relea
         Repository::at(&folder).check_before_release(&mut release.secrets)?;
     }
     Repository::at(tree).list_changes(&release.students)?;
-    Ok((release, mark))
+    Ok(release)
 }
 
 /// Generates an up-to-date version of the student tree in `folder`. It uses the
@@ -220,10 +190,6 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level, guided: &[Str
     CourseConfig::load(root, stamper.course())?.target(stamper.course(), part)?;
     let mut students = stamper.files(&no_open_parts)?.0;
     let mut secrets = stamper.secrets(&no_open_parts, &students)?;
-    // The grader contains these guided trees, whose helpers the open level withholds.
-    for file in FROZEN_TREES.iter().filter(|_| level == Level::Open) {
-        secrets.allow(&std::fs::read(root.join(file)).unwrap_or_default());
-    }
     // This comes before the handout is added, so that an error names only the course's own files.
     secrets.check(Path::new(""), &students)?;
     students = handout::add_to(students)?;

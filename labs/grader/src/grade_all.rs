@@ -9,8 +9,6 @@ use labs::report::text::{count, say};
 
 use crate::class::{self, ledger::Ledger, scores::Scores};
 use crate::collection::Collection;
-#[doc(hidden)]
-pub use crate::download::by_name as names;
 use crate::download::{Download, Submission};
 use crate::gradebook::{Gradebook, Standing, plain};
 use crate::grading::Grader;
@@ -21,34 +19,14 @@ use crate::roster::Roster;
 use crate::similarity::{Check, Code, Fingerprints};
 use crate::stored;
 
-/// Grades `submissions` into the folder `out`. Returns status 0 if all have a result, and 3 otherwise.
+/// Grades all submissions in `download` into the folder `out`. Returns status 0 if all have a result, and 3 otherwise.
 ///
-/// # Errors
-/// The folder cannot be written, or two submissions have the same name.
-pub fn grade_all(grader: &mut Grader, submissions: &[PathBuf], out: &Path) -> Result<u8> {
-    grade_download(grader, &Download::of_paths(submissions)?, None, out)
-}
-
-/// Grades all submissions in the bulk download `download` into the folder `out`, and returns the same status
-/// as [`grade_all`]. If `roster` is given, it replaces the roster that is stored in `out`.
-///
-/// # Errors
-/// The folder cannot be read or written.
-pub fn grade_download(
-    grader: &mut Grader,
-    download: &Download,
-    roster: Option<Roster>,
-    out: &Path,
-) -> Result<u8> {
-    grade_and_compare(grader, download, roster, &[], out)
-}
-
-/// Does what [`grade_download`] does. The similarity check also covers `others`, each of which is the output
-/// folder or the submissions of another class.
+/// If `roster` is given, it replaces the roster that is stored in `out`. The similarity check also covers `others`,
+/// each of which is the output folder or the submissions of another class.
 ///
 /// # Errors
 /// The folder cannot be read or written, or one of `others` has no submissions.
-pub fn grade_and_compare(
+pub fn grade_download(
     grader: &mut Grader,
     download: &Download,
     roster: Option<Roster>,
@@ -60,10 +38,10 @@ pub fn grade_and_compare(
     run.finish()
 }
 
-/// Does what [`grade_and_compare`] does, for the commits of `collection` that the deadlines in `out` select.
+/// Does what [`grade_download`] does, for the commits of `collection` that the deadlines in `out` select.
 ///
 /// # Errors
-/// Those of [`grade_and_compare`], or one of the instructor's files in `out` is invalid.
+/// Those of [`grade_download`], or one of the instructor's files in `out` is invalid.
 pub fn grade_collection(
     grader: &mut Grader,
     collection: &Collection,
@@ -257,7 +235,7 @@ mod tests {
     #[test]
     fn submissions_with_the_same_file_name_are_rejected() {
         let submissions = ["a/alice.zip", "a/bob.zip", "b/alice.zip"].map(PathBuf::from);
-        assert_eq!(names(&submissions[..2]).unwrap().len(), 2);
-        assert!(names(&submissions).unwrap_err().to_string().contains("alice.zip"));
+        assert_eq!(Download::of_paths(&submissions[..2]).unwrap().submissions.len(), 2);
+        assert!(Download::of_paths(&submissions).err().unwrap().to_string().contains("alice.zip"));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use labs::config::{self, CourseConfig};
 use labs::grade::build::{CompileError, CompileErrors};
 use labs::grade::run::Runner;
@@ -18,10 +18,9 @@ use labs::stamp::seal;
 use labs::stamp::tree::Files;
 use labs::submission::{Assembly, Effect, Note};
 
-use crate::build_dir::{BuildDir, Digests, Skeleton};
+use crate::build_dir::{BuildDir, Digests};
 use crate::key::Seeds;
 use crate::prepare::{self, HOW_TO_UPDATE, Prepared};
-use crate::releases;
 use crate::sandbox::Sandbox;
 use crate::scratch::Scratch;
 use crate::test_version::TestVersion;
@@ -36,9 +35,6 @@ const PART_TIME: Duration = Duration::from_secs(600);
 /// A part of every result's digest. Change it when a fault of the grader has made stored results unreliable, so that
 /// they are graded again even with an unchanged course.
 const GRADER_REVISION: &str = "isolated builds";
-
-#[doc(hidden)]
-pub use Grader as Examiner;
 
 /// Grades submissions.
 pub struct Grader {
@@ -96,7 +92,7 @@ impl Grader {
         let absent_points = absent_points(root, &parts)?;
         let test_version = TestVersion::of(root, &config, &parts, &course.parts)?;
         let sandbox = Sandbox::detect(use_landlock)?;
-        let build_dir = BuildDir::open(root, &course)?;
+        let build_dir = BuildDir::open(root)?;
         let scratch = Scratch::create_in(&std::env::temp_dir())?;
         let suites = Part::suites(&parts);
         let selections: Vec<_> =
@@ -173,14 +169,11 @@ impl Grader {
     /// The operating system cannot read the submission.
     pub fn turn_to(&mut self, submission: &Path) -> Result<String> {
         let prepared = self.prepare(submission)?;
-        let Digests { source, all } = self.build_dir.digests_of(&prepared);
+        let Digests { source, all } = self.build_dir.digests(&prepared);
         self.options.base_seed = self.seeds.base(&source);
         self.current_submission = Some((submission.to_owned(), prepared));
         let ids: Vec<&str> = self.parts()?.iter().map(|part| part.id.as_str()).collect();
-        let choices = format!(
-            "{GRADER_REVISION}{all}{ids:?}{:?}{}",
-            self.config.dropped_tests, self.config.require_current_tests
-        );
+        let choices = format!("{GRADER_REVISION}{all}{ids:?}{:?}", self.config.dropped_tests);
         let digest = &blake3::hash(choices.as_bytes()).to_hex()[..16];
         let sandbox_suffix = if self.sandbox.has_landlock() { "" } else { "-no-jail" };
         Ok(self
@@ -217,17 +210,15 @@ impl Grader {
     /// folder.
     ///
     /// # Errors
-    /// The submission is rejected or needs the tests of another release, or the tree cannot be written.
+    /// The submission is rejected, or the tree cannot be written.
     pub fn lay_out(&self, submission: &Path) -> Result<PathBuf> {
         let prepared = self.prepare(submission)?;
-        if prepared.assembly.is_rejected() || prepared.uses_first_release() {
-            bail!(
-                "cannot build this submission with the current tests. Either it breaks the submission rules, \
-                 or it is based on the course's first release. See its result file for the cause"
-            );
-        }
+        ensure!(
+            !prepared.assembly.is_rejected(),
+            "cannot build this submission, because it breaks the submission rules: see its result for the cause"
+        );
         self.options_for(&prepared.assembly)?;
-        self.build_dir.write_tree(Skeleton::of(&prepared.assembly.files), &prepared.assembly.files)
+        self.build_dir.write_tree(&prepared.assembly.files)
     }
 
     /// Returns a result as JSON.
@@ -256,14 +247,11 @@ impl Grader {
         if prepared.assembly.is_rejected() {
             return self.rejected_result(&prepared.assembly.notes);
         }
-        let mut graded = match prepared.uses_first_release() {
-            true => self.grade_first_release(prepared, observer)?,
-            false => self.grade_current(&prepared.assembly, observer)?,
-        };
+        let mut graded = self.grade_assembly(&prepared.assembly, observer)?;
         let without_later_parts = self.without_later_parts(prepared, &graded)?;
         for fallback in without_later_parts.iter().chain(&prepared.fallback) {
             if graded.broken.is_some() {
-                graded = Some(self.grade_current(fallback, observer)?)
+                graded = Some(self.grade_assembly(fallback, observer)?)
                     .filter(|retry| retry.broken.is_none())
                     .unwrap_or(graded);
             }
@@ -278,9 +266,6 @@ impl Grader {
     /// Returns the tree to build if `graded` has compile errors only in the files of later parts.
     fn without_later_parts(&self, prepared: &Prepared, graded: &Graded) -> Result<Option<Assembly>> {
         let (Some(errors), Some(last)) = (&graded.broken, self.parts()?.pop()) else { return Ok(None) };
-        if prepared.uses_first_release() {
-            return Ok(None);
-        }
         let rules = self.build_dir.preparer.rules_of(&prepared.assembly)?;
         Ok(later_parts::set_aside(rules, &prepared.assembly, last, errors))
     }
@@ -293,9 +278,9 @@ impl Grader {
         Ok(Options { judges: verifiers, ..self.options.clone() })
     }
 
-    fn grade_current(&self, assembly: &Assembly, observer: &dyn Watch) -> Result<Graded> {
+    fn grade_assembly(&self, assembly: &Assembly, observer: &dyn Watch) -> Result<Graded> {
         let options = self.options_for(assembly)?;
-        let tree = self.build_dir.write_tree(Skeleton::of(&assembly.files), &assembly.files)?;
+        let tree = self.build_dir.write_tree(&assembly.files)?;
         let notes = assembly.notes.clone();
         // The holes depend on the level of the tree.
         let course = config::graded_course(&tree)?;
@@ -316,54 +301,6 @@ impl Grader {
         Ok(Graded { notes, ..graded })
     }
 
-    /// Grades a submission that is based on the course's first release. Only its Raft parts are graded, with
-    /// the tests of that release, because the current tests do not compile against it.
-    fn grade_first_release(&self, prepared: &Prepared, observer: &dyn Watch) -> Result<Graded> {
-        let mut course = self.build_dir.preparer.releases.first.course().clone();
-        let (supported, others): (Vec<&Part>, Vec<&Part>) =
-            self.parts()?.into_iter().partition(|part| course.part(&part.id).is_ok());
-        let too_old = |effect, parts: &[&Part]| {
-            let ids = parts.iter().map(|part| part.id.as_str()).collect::<Vec<_>>().join(", ");
-            let release = releases::FIRST;
-            Note::general(
-                effect,
-                format!(
-                    "This tree is from release {release}, which is too old to be graded for {ids}. {HOW_TO_UPDATE}"
-                ),
-            )
-        };
-        if supported.is_empty() || self.config.require_current_tests {
-            return self.rejected_result(&[too_old(Effect::Rejected, &self.parts()?)]);
-        }
-        for part in &mut course.parts {
-            part.points = self.course.part(&part.id)?.points;
-        }
-        // The suites of that release have no features, so each is built whole.
-        let selections = Vec::from_iter(Part::suites(&supported).into_iter().map(Selection::whole));
-        let unsolved = self.build_dir.preparer.releases.first.files();
-        self.build_dir.build_skeleton(
-            Skeleton::FirstRelease,
-            unsolved,
-            &selections,
-            &self.options.builder,
-        )?;
-        let tree = self.build_dir.write_tree(Skeleton::FirstRelease, &prepared.assembly.files)?;
-        let parts = Some(supported.iter().map(|part| part.id.clone()).collect());
-        let options = Options {
-            // The workers of that release can neither record evidence nor shrink a run within a budget of
-            // events.
-            judges: Default::default(),
-            shrink_events: 0,
-            config: CourseConfig { parts, ..CourseConfig::default() },
-            ..self.options.clone()
-        };
-        let graded =
-            self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, observer))?;
-        let mut notes = prepared.assembly.notes.clone();
-        notes.extend((!others.is_empty()).then(|| too_old(Effect::Review, &others)));
-        Ok(Graded { max: self.blank()?.max, notes, ..graded })
-    }
-
     fn rejected_result(&self, notes: &[Note]) -> Result<Graded> {
         let (rejections, notes): (Vec<Note>, Vec<Note>) = notes.iter().cloned().partition(Note::is_rejection);
         let errors = rejections.into_iter().map(|note| compile_error(note.at, note.message)).collect();
@@ -375,14 +312,14 @@ impl Grader {
     }
 }
 
-/// Builds the baseline of the current course's `unsolved` tree, and returns its test executables by suite.
+/// Builds the baseline of the course's `unsolved` tree, and returns its test executables by suite.
 fn build_verifiers(
     build_dir: &BuildDir,
     unsolved: &Files,
     selections: &[Selection],
     builder: &[String],
 ) -> Result<BTreeMap<String, Program>> {
-    let paths = build_dir.build_skeleton(Skeleton::of(unsolved), unsolved, selections, builder)?;
+    let paths = build_dir.build_skeleton(unsolved, selections, builder)?;
     Ok(paths.into_iter().map(|(suite, path)| (suite, grade::program(path))).collect())
 }
 
@@ -437,11 +374,16 @@ fn explain_compile_errors(prepared: &Prepared, notes: &mut Vec<Note>, errors: &m
         );
         errors.errors.insert(0, compile_error(String::new(), message));
     }
-    if prepared.is_outdated && !prepared.uses_first_release() {
-        let release = prepared.release.as_deref().unwrap_or("unknown");
+    if prepared.may_be_outdated {
+        let origin = match &prepared.release {
+            Some(release) => {
+                format!("This tree is from release {release}, and the course may have changed since.")
+            }
+            None => "The submission does not say which release of the course it is from.".to_owned(),
+        };
         let message = format!(
-            "This tree is from release {release}, and the course has changed since. If the code compiles on \
-             your machine, the outdated release may be the cause of the errors. {HOW_TO_UPDATE}"
+            "{origin} If the code compiles on your machine, an outdated tree may be the cause of the errors. \
+             {HOW_TO_UPDATE}"
         );
         notes.push(Note::general(Effect::Review, message));
     }

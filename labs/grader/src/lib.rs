@@ -41,7 +41,6 @@ pub mod build_dir;
 pub mod builtin;
 pub mod class;
 pub mod collection;
-mod compat;
 pub mod course;
 pub mod download;
 mod folders;
@@ -61,38 +60,8 @@ pub mod report;
 pub mod roster;
 pub mod sandbox;
 mod scratch;
-#[doc(hidden)]
-pub mod seals;
-pub mod shapes;
 mod similarity;
 mod stored;
 mod table;
 mod test_version;
 mod time;
-
-#[doc(hidden)]
-pub use compat::{rules, scan};
-// Names that earlier releases used.
-#[doc(hidden)]
-pub use {
-    Rejection as Objection, build_dir as workshop, grade as one, grade_all as many, grading as examiner,
-    sandbox as jail,
-};
-
-/// A reason for rejecting a submission.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Rejection {
-    /// The location as `file` or `file:line`; empty if the problem concerns the whole submission.
-    pub at: String,
-    /// The problem, and how to fix it.
-    pub why: String,
-}
-
-impl Rejection {
-    /// Creates a rejection reason for the location `at`. Control characters are neutralized, because students
-    /// choose the file names and could put terminal escape sequences into them.
-    pub fn new(at: impl Into<String>, why: impl Into<String>) -> Rejection {
-        let at = at.into().chars().map(|c| if c.is_control() { '�' } else { c }).collect();
-        Rejection { at, why: why.into() }
-    }
-}

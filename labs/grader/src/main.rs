@@ -360,16 +360,13 @@ fn run(command: Command) -> Result<u8> {
             blame::why(&root, &grader, &submission, &report, test.as_deref())
         }
         Command::InitCourse { out, part, level, no_book, course } => {
-            let init = if no_book { course::init } else { course::init_with_book };
-            init(&course.root()?, &part, level, &out).map(|()| 0)
+            course::init(&course.root()?, &part, level, &out, !no_book).map(|()| 0)
         }
-        Command::Publish { out, part, no_book, dry_run, course } => {
-            let publish = match (dry_run, no_book) {
-                (true, _) => course::check_release,
-                (false, true) => course::publish,
-                (false, false) => course::publish_with_book,
-            };
-            publish(&course.root()?, part.as_deref(), &out).map(|()| 0)
+        Command::Publish { out, part, dry_run: true, course, .. } => {
+            course::check_release(&course.root()?, part.as_deref(), &out).map(|()| 0)
+        }
+        Command::Publish { out, part, no_book, course, .. } => {
+            course::publish(&course.root()?, part.as_deref(), &out, !no_book).map(|()| 0)
         }
         Command::ExportCourse { out } => Builtin::OWN.export(&out).map(|()| 0),
         Command::Jail => sandbox::check().map(|()| 0),
@@ -389,7 +386,7 @@ fn grade_class(
     let collection = input.collection()?;
     let mut download =
         if collection.is_some() { Download::default() } else { input.open(flags, out, roster)? };
-    roster.iter().for_each(|file| download.read_times(file));
+    roster.iter().try_for_each(|file| download.read_times(file))?;
     if out.exists() {
         Ledger::open(out, &Gradebook::open(out)?)?;
         let check = if collection.is_some() { class::check_time_zone } else { class::check_policy };
@@ -400,7 +397,7 @@ fn grade_class(
             roster.iter().try_for_each(|file| collection.check_addresses(file))?;
             grade_all::grade_collection(&mut flags.grader()?, &collection, students, compare, out)
         }
-        None => grade_all::grade_and_compare(&mut flags.grader()?, &download, students, compare, out),
+        None => grade_all::grade_download(&mut flags.grader()?, &download, students, compare, out),
     }
 }
 
@@ -410,9 +407,9 @@ fn audit_class(flags: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Re
     Gradebook::open(out)?;
     let Some(collection) = input.collection()? else {
         let download = input.open(flags, out, None)?;
-        return audit::audit_download(&mut flags.grader()?, &download, out, sample);
+        return audit::audit(&mut flags.grader()?, &download, out, sample);
     };
     let mut grader = flags.grader()?;
     let commits = collection.used_commits(out, &grader.blank()?.target, (&grader.course, &grader.config))?;
-    audit::audit_download(&mut grader, &commits, out, sample)
+    audit::audit(&mut grader, &commits, out, sample)
 }

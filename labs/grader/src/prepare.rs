@@ -9,15 +9,15 @@ use labs::manifest::Course;
 use labs::stamp::tree::{self, Content, Files};
 use labs::stamp::{Level, MARK, Open};
 use labs::submission::sources::Sources;
-use labs::submission::{Assembly, Base, Effect, Note, Rules, handout};
+use labs::submission::{Assembly, Base, Effect, Note, Rules, given_files_of, handout};
 
-use crate::releases::{self, Origin, Releases};
-use crate::{intake, shapes};
+use crate::intake;
+use crate::releases::Origin;
 
 /// The path of an archive with the unsolved student tree of the open level, at which students design the
 /// internals themselves. A grader that has no reference solution cannot generate that tree, and reads this
 /// file instead.
-pub const OPEN_LEVEL_FILE: &str = "labs/grader/releases/open.zip";
+pub const OPEN_LEVEL_FILE: &str = "labs/grader/open-level.zip";
 
 /// The message that tells students how to update their copy of the course to the current release.
 pub const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no such target, run `git fetch URL && git show \
@@ -40,30 +40,21 @@ pub struct Prepared {
     pub fallback: Option<Assembly>,
     /// The release that the submission comes from, if it is known.
     pub release: Option<String>,
-    /// Whether the course's provided code has changed since the student received a copy of it.
-    pub is_outdated: bool,
+    /// Whether the course's provided code has changed since the student received a copy of it, or the submission does
+    /// not show what the student received.
+    pub may_be_outdated: bool,
     /// The submitted source files that students are meant to edit, including those that the graded part does
     /// not compile.
     pub written: Files,
 }
 
-impl Prepared {
-    /// Returns whether the submission is based on the course's first release, and is therefore graded with
-    /// that release's tests.
-    pub fn uses_first_release(&self) -> bool {
-        self.release.as_deref() == Some(releases::FIRST)
-    }
-}
-
 /// Turns submissions into source trees to compile. It holds the submission rules of each supported difficulty
-/// level and course release.
+/// level.
 pub struct Preparer {
     root: PathBuf,
     /// The submission rules for the difficulty level (guided or open) that this course uses.
     pub rules: Rules,
     open_level: OnceLock<Rules>,
-    /// The files of earlier course releases, which are needed to grade submissions based on them.
-    pub releases: Releases,
 }
 
 /// Returns whether the tree at `root` is the course's own, with its solutions.
@@ -113,8 +104,7 @@ impl Preparer {
         let mut files =
             if has_solutions(root) { unsolved(root, Level::Guided)? } else { tree::of_course(root, &[])? };
         files.extend(added_test_files(root)?);
-        let (rules, releases) = (Rules::new(files)?, Releases::load()?);
-        Ok(Preparer { root: root.to_owned(), rules, open_level: OnceLock::new(), releases })
+        Ok(Preparer { root: root.to_owned(), rules: Rules::new(files)?, open_level: OnceLock::new() })
     }
 
     /// Reads the submission at `path`, and turns it into the source tree to compile. The submission rules are
@@ -135,32 +125,34 @@ impl Preparer {
                 });
             }
         };
-        let origin = self.releases.identify(&submitted, &self.rules);
+        let origin = Origin::of(&submitted, &self.rules);
         let release = origin.release.as_deref().unwrap_or("unknown");
         ensure!(
             !origin.is_too_new,
             "the submission's {MARK} (course release {release}) has a newer format than this grader reads: \
              update the course's tree"
         );
-        let mut prepared = match release {
-            releases::FIRST => self.prepare_first_release(&submitted)?,
-            _ => self.prepare_current(&submitted, &origin, suites)?,
-        };
+        let mut prepared = self.assemble(&submitted, &origin, suites)?;
         for assembly in [&mut prepared.assembly].into_iter().chain(&mut prepared.fallback) {
             assembly.notes.extend(notes.iter().cloned());
         }
-        let written = submitted.iter().filter(|(file, _)| self.rules.is_students(file));
+        let was_given = origin.handout.as_ref().map(given_files_of).unwrap_or_default();
+        let written =
+            submitted.iter().filter(|(file, _)| self.rules.is_students(file) && !was_given.contains(*file));
         let written = written.map(|(file, bytes)| (file.to_owned(), Content::new(bytes))).collect();
         Ok(Prepared { release: origin.release, written, ..prepared })
     }
 
-    fn prepare_current(&self, submitted: &Sources, origin: &Origin, suites: &[&str]) -> Result<Prepared> {
+    fn assemble(&self, submitted: &Sources, origin: &Origin, suites: &[&str]) -> Result<Prepared> {
         let rules = if origin.is_open_level { self.open_level()? } else { &self.rules };
-        let base = Base { files: origin.base.as_ref().unwrap_or(rules.files()), is_exact: origin.is_exact };
+        let base = Base {
+            files: origin.handout.as_ref().unwrap_or(rules.files()),
+            is_exact: origin.handout.is_some(),
+        };
         let is_given = |file: &Path| rules.is_source(file) && !rules.is_students(file);
         let mut assembly = rules.assemble(submitted, &base, suites)?;
         let mut fallback = None;
-        if !origin.is_exact && !origin.is_open_level {
+        if !base.is_exact && !origin.is_open_level {
             let mut without_given = submitted.clone();
             without_given.files.retain(|file, _| !is_given(file));
             let may_have_changed_given_files =
@@ -181,35 +173,10 @@ impl Preparer {
             assembly = fallback;
         }
         let mut given_files = rules.files().iter().filter(|(file, _)| is_given(file));
-        let is_outdated = given_files
-            .any(|(file, content)| base.files.get(file).is_none_or(|old| old.bytes != content.bytes));
-        Ok(Prepared { assembly, fallback, is_outdated, ..Prepared::default() })
-    }
-
-    fn prepare_first_release(&self, submitted: &Sources) -> Result<Prepared> {
-        let rules = &self.releases.first;
-        let base = Base { files: rules.files(), is_exact: false };
-        let mut assembly = rules.assemble(submitted, &base, &rules.course().suites())?;
-        // The tests of this release cannot verify a result in a second process, so memory safety matters.
-        for (file, content) in &assembly.own {
-            let unsound = shapes::find(&String::from_utf8_lossy(&content.bytes)).into_iter();
-            assembly.notes.extend(unsound.map(|shape| {
-                let message = format!(
-                    "Release {} does not allow {}, because a compiler bug can let such code break \
-                     memory safety. {HOW_TO_UPDATE}",
-                    releases::FIRST,
-                    shape.what
-                );
-                Note::new(Effect::Rejected, file, Some(shape.line), message)
-            }));
-        }
-        let message = format!(
-            "This tree is from release {}. It was graded with the older tests of that release, without a \
-             second verification of the results in a separate process. {HOW_TO_UPDATE}",
-            releases::FIRST
-        );
-        assembly.notes.push(Note::general(Effect::Review, message));
-        Ok(Prepared { assembly, is_outdated: true, ..Prepared::default() })
+        let may_be_outdated = !base.is_exact
+            || given_files
+                .any(|(file, content)| base.files.get(file).is_none_or(|old| old.bytes != content.bytes));
+        Ok(Prepared { assembly, fallback, may_be_outdated, ..Prepared::default() })
     }
 
     /// Returns the rules of the difficulty level for which `assembly` was made.

@@ -1,11 +1,9 @@
-//! Reads a CSV file in the encodings and dialects that spreadsheets save.
+//! Reads a CSV file in the dialects that spreadsheets save.
 
 use std::io::Read as _;
 use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
-use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::gradebook::plain;
 
@@ -38,7 +36,7 @@ impl Row {
     }
 }
 
-/// Reads the file of an instructor as text. Prints a warning if its encoding had to be guessed.
+/// Reads the file of an instructor as text.
 pub fn read(file: &Path) -> Result<String> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
@@ -47,47 +45,21 @@ pub fn read(file: &Path) -> Result<String> {
         "the file is larger than {} MiB: remove columns",
         BYTES_MAX >> 20
     );
-    let (text, guess) = decode(&bytes)?;
-    if let Some(encoding) = guess {
-        let sample = text.split(['\n', ',', ';', '\t']).filter(|cell| !cell.is_ascii()).take(3);
-        anstream::eprintln!(
-            "grader: warning: {} is not UTF-8, and its encoding was guessed to be {}, which gives: {}. If \
-             that is garbled, save the file as CSV UTF-8.",
-            file.display(),
-            encoding.name(),
-            plain(&sample.collect::<Vec<_>>().join(", "))
-        );
+    decode(&bytes)
+}
+
+/// Decodes `bytes` as UTF-8, or as their byte order mark says, and converts all line endings to `\n`.
+pub fn decode(bytes: &[u8]) -> Result<String> {
+    let is_workbook = bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0");
+    ensure!(!is_workbook, "the file is a spreadsheet workbook: save it as CSV UTF-8");
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let text = text.replace(['\u{feff}', '\u{200b}', '\u{1a}'], "").replace("\r\n", "\n").replace('\r', "\n");
+    // UTF-16 without a mark can be valid UTF-8, with a NUL beside each character.
+    let is_invalid = |line: &str| line.contains('\0') || is_malformed && line.contains('\u{fffd}');
+    if let Some(index) = text.lines().position(is_invalid) {
+        bail!("line {} is not UTF-8: save the file as CSV UTF-8", index + 1);
     }
     Ok(text)
-}
-
-/// Decodes `bytes`, and converts all line endings to `\n`. Also returns the encoding if it had to be guessed.
-pub fn decode(bytes: &[u8]) -> Result<(String, Option<&'static Encoding>)> {
-    let is_workbook = bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0");
-    ensure!(!is_workbook, "the file is a spreadsheet workbook: save it as CSV");
-    let detected_encoding = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => Some(UTF_16LE),
-        [0xfe, 0xff, ..] | [0, ..] => Some(UTF_16BE),
-        _ => std::str::from_utf8(bytes).is_ok().then_some(UTF_8),
-    };
-    let encoding = detected_encoding.map_or_else(|| guess_encoding(bytes), Ok)?;
-    let text = encoding.decode_with_bom_removal(bytes).0;
-    let text = text.replace(['\u{feff}', '\u{200b}', '\u{1a}'], "").replace("\r\n", "\n").replace('\r', "\n");
-    Ok((text, detected_encoding.is_none().then_some(encoding)))
-}
-
-/// Guesses the encoding of `bytes`, which are not valid UTF-8.
-fn guess_encoding(bytes: &[u8]) -> Result<&'static Encoding> {
-    let lines = bytes.split(|byte| *byte == b'\n').zip(1..).filter(|(line, _)| !line.is_ascii());
-    let (valid, invalid): (Vec<_>, Vec<_>) = lines.partition(|(line, _)| std::str::from_utf8(line).is_ok());
-    if let Some((_, line)) = invalid.first().filter(|_| valid.len() >= invalid.len()) {
-        bail!(
-            "line {line} is not UTF-8, although other lines are: retype it, and save the file as CSV UTF-8"
-        );
-    }
-    let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
-    detector.feed(bytes, true);
-    Ok(detector.guess(None, Utf8Detection::Deny))
 }
 
 /// Returns the header of the table in `text`, and the rows below it. The separator and the header are those
@@ -180,10 +152,14 @@ fn clean_cell(cell: &str) -> String {
     cell.split([' ', '\u{a0}']).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the text of `file`, unless it cannot be a table.
-pub(crate) fn read_quietly(file: &Path) -> Option<String> {
-    file.metadata().ok().filter(|metadata| metadata.is_file() && metadata.len() <= BYTES_MAX)?;
-    Some(decode(&std::fs::read(file).ok()?).ok()?.0)
+/// Returns the text of `file`, which a platform may have written, or `None` if it is no regular file or too large for
+/// a table.
+pub fn read_export(file: &Path) -> Result<Option<String>> {
+    let is_table = file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.len() <= BYTES_MAX);
+    let name = file.file_name().unwrap_or_default();
+    is_table
+        .then(|| read(file).with_context(|| format!("cannot read {}", plain(&name.to_string_lossy()))))
+        .transpose()
 }
 
 /// Returns the position of the column whose [`simplified`] title is `title`.

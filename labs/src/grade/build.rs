@@ -187,14 +187,8 @@ pub fn build(root: &Path, suite: &str) -> Result<Build> {
     build_until(root, suite, Effort::Usual, &|| false)
 }
 
-/// Builds the test executable (worker) of a suite from untrusted code. `command_prefix` starts
-/// the compiler, which may run for at most `time`. A compiler that exceeds its limits counts as a compile
-/// error.
-pub fn build_within(root: &Path, suite: &str, command_prefix: &[String], time: Duration) -> Result<Build> {
-    build_selection_within(root, &Selection::whole(suite), command_prefix, time)
-}
-
-/// Does the work of [`build_within`] for the tests of `selection`.
+/// Builds the tests of `selection` from untrusted code. `command_prefix` starts the compiler, which may run for at most
+/// `time`. A compiler that exceeds its limits counts as a compile error.
 pub(super) fn build_selection_within(
     root: &Path,
     selection: &Selection,
@@ -227,12 +221,7 @@ pub fn build_until(
 /// Both share one Cargo target folder, so that libraries are compiled only once. The copy's executable
 /// therefore needs a different name: `<suite>-worker-<name>`. The caller must first set that name in the copy
 /// with [`rename_worker`].
-pub fn build_copy(original_root: &Path, root: &Path, suite: &str, name: &str) -> Result<Build> {
-    build_copy_with(original_root, root, suite, name, Effort::Usual)
-}
-
-/// Does what [`build_copy`] does, at the optimisation level `effort`.
-pub fn build_copy_with(
+pub fn build_copy(
     original_root: &Path,
     root: &Path,
     suite: &str,
@@ -254,7 +243,7 @@ pub(super) fn has_cached_build(target: &Path, suite: &str) -> bool {
 /// Makes cargo rebuild the crates whose files have changed in the tree at `root`, whatever their dates. Trees
 /// that [`crate::stamp::tree::write`] keeps up to date, such as the grader's, do not need this.
 pub(super) fn touch_changed_crates(root: &Path, dirs: &CargoDirs) {
-    // Trees of earlier releases lack the script, and the build itself reports a missing shell.
+    // The build itself reports a missing shell.
     let _ = Command::new("sh").args([&root.join("labs/touch-changed"), &dirs.target, &dirs.build]).output();
 }
 
@@ -298,13 +287,11 @@ pub fn rename_worker(manifest: &str, suite: &str, name: &str) -> Result<String> 
     Ok(manifest.replace(&old, &format!("name = \"{suite}-worker-{name}\"")))
 }
 
-/// Returns the cargo profile for `effort` in the tree at `root`. Trees of earlier releases have no profile
-/// `quick`.
-fn profile(root: &Path, effort: Effort) -> &'static str {
-    let manifest = || std::fs::read_to_string(root.join("Cargo.toml")).unwrap_or_default();
+/// Returns the cargo profile for `effort`.
+fn profile(effort: Effort) -> &'static str {
     match effort {
-        Effort::Quick if manifest().contains("[profile.quick]") => "quick",
-        Effort::Quick | Effort::Usual => "dev",
+        Effort::Quick => "quick",
+        Effort::Usual => "dev",
         Effort::Soak => "soak",
     }
 }
@@ -363,7 +350,7 @@ pub(super) fn run_build(root: &Path, request: &BuildRequest<'_>) -> Result<Build
     // Copies contain only the course's own code, so all errors are kept. Thousands of mutants fail to
     // compile, and each error that is not reported would cost another build.
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
-    let profile = profile(root, effort);
+    let profile = profile(effort);
     // Sandboxed builds belong to the grader, which locks and repairs its own target folder.
     let find_dirs = || request.dirs.cloned().unwrap_or_else(|| CargoDirs::of(copy_of.unwrap_or(root)));
     let dirs = prefix.is_empty().then(find_dirs);

@@ -4,7 +4,6 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// The script is embedded because trees of earlier releases lack it.
 const SCRIPT: &str = include_str!("../../repair-cache");
 
 /// Discards the incremental caches that an interrupted build has damaged in cargo's `build` folder.

@@ -1,4 +1,4 @@
-//! The folders in which cargo builds a tree. The scripts are embedded, because trees of earlier releases lack them.
+//! The folders in which cargo builds a tree.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

@@ -75,8 +75,10 @@ pub struct TestResult {
     pub hash: Option<String>,
     /// The resources, such as messages and writes, that the passing runs used.
     pub cost: Cost,
-    /// The violated requirements, if the test failed. If it passed, its [advice](TestResult::advice).
+    /// The violated requirements, if the test failed.
     pub failure: Option<Failure>,
+    /// The departures from conventions, if the test passed. They cost no points.
+    pub advice: Vec<Finding>,
     /// The reason why the test process ended, if it ended without reporting a result.
     pub died: Option<String>,
     /// The last lines of the test process's output.
@@ -119,6 +121,7 @@ impl TestResult {
             hash: None,
             cost: Cost::default(),
             failure: None,
+            advice: Vec::new(),
             died: None,
             printed: String::new(),
             missing: None,
@@ -148,11 +151,6 @@ impl TestResult {
     /// student has not written yet.
     pub fn has_failed(&self) -> bool {
         matches!(self.status, Status::Failed | Status::Crashed)
-    }
-
-    /// Returns the departures from conventions that a passed test has seen. They cost no points.
-    pub fn advice(&self) -> &[Finding] {
-        self.failure.as_ref().filter(|failure| failure.is_advice()).map_or(&[], |advice| &advice.findings)
     }
 
     /// Returns whether a call into the student's code hung in this test, which has ended the grading run.

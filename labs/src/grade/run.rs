@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use verdict::{Cost, Evidence, Failure, Job, Plan, Record, Run, TestInfo, TestKind, Trace};
+use verdict::{Cost, Evidence, Failure, Finding, Job, Plan, Record, Run, TestInfo, TestKind, Trace};
 
 use super::result::task_of;
 use super::worker::{self, Ending, Limits, Program};
@@ -56,7 +56,7 @@ pub struct Runner<'a> {
 pub(super) struct WorkerReport {
     pub verdict: Option<Verdict>,
     pub hash: Option<String>,
-    advice: Option<Failure>,
+    advice: Vec<Finding>,
     trace: Option<Box<Trace>>,
     is_cut_short: bool,
     in_flight: Option<u64>,
@@ -161,7 +161,7 @@ impl<'a> Runner<'a> {
             (None, Some(plan)) => self.run_once(info, Some(plan.clone()), false)?,
             (None, None) => self.run_seeds(info, &mut result)?,
         };
-        let advice = report.advice.take();
+        let advice = std::mem::take(&mut report.advice);
         self.apply_report(info, report, &mut result);
         match result.status {
             // Also verify when only seed 0 was requested, because its verification run may be the one that
@@ -175,7 +175,7 @@ impl<'a> Runner<'a> {
             _ => {}
         }
         if result.status == Status::Passed {
-            result.failure = advice;
+            result.advice = advice;
         }
         Ok(result)
     }
@@ -365,7 +365,7 @@ fn supervise(
     let mut report = WorkerReport::default();
     let outcome = permit.run(program, job, limits, stop, |record| match record {
         Record::Passed { cost } => report.verdict = Some(Verdict::Passed(cost)),
-        Record::Failed(advice) if advice.is_advice() => report.advice = Some(*advice),
+        Record::Advice(advice) => report.advice = advice,
         Record::Failed(failure) => report.verdict = Some(Verdict::Failed(failure)),
         Record::NotImplemented(label) => report.verdict = Some(Verdict::NotImplemented(label)),
         Record::TraceHash { hash, .. } => report.hash = Some(hash),
@@ -399,13 +399,13 @@ fn merge_shard_reports(mut shards: Vec<WorkerReport>, first_seeds: &[u64], first
     if let Some(hung) = shards.iter().position(|report| report.hang.is_some()) {
         return shards.swap_remove(hung);
     }
-    let (mut total, mut hash, mut advice) = (Cost::default(), None, None);
+    let (mut total, mut hash, mut advice) = (Cost::default(), None, Vec::new());
     for (n, mut report) in shards.into_iter().enumerate() {
         match &mut report.verdict {
             Some(Verdict::Passed(cost)) => {
                 total += &*cost;
                 hash = hash.or(report.hash);
-                advice = advice.or(report.advice);
+                advice.extend(report.advice);
             }
             other => {
                 if let Some(Verdict::Failed(failure)) = other {

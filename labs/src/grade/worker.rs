@@ -185,6 +185,7 @@ fn wait_for_worker(
         match events.recv_timeout(Duration::from_millis(50)) {
             Ok(WorkerEvent::Record(record)) => match *record {
                 Record::End => return Ending::Done,
+                Record::Advice(advice) => on_record(Record::Advice(verdict::tame_findings(advice))),
                 Record::Failed(failure) => on_record(Record::Failed(Box::new(failure.tamed()))),
                 Record::NotImplemented(mut label) => {
                     verdict::tame(&mut label);

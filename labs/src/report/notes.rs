@@ -9,7 +9,7 @@ use crate::submission::Note;
 pub fn advice(graded: &Graded, width: usize) -> String {
     let mut page = Page::new(width);
     let mut shown = Vec::new();
-    for finding in graded.tests.iter().flat_map(|test| test.advice()) {
+    for finding in graded.tests.iter().flat_map(|test| &test.advice) {
         if shown.contains(&&finding.promised) {
             continue;
         }

@@ -10,9 +10,6 @@ use super::{Stamper, links, passages};
 use crate::manifest::Part;
 use crate::{holes, pages};
 
-/// A file of the courses before 0.6.0. Their builder inserts the excerpts itself, and rejects a page that has them.
-const OLD_BUILDER: &str = "docs/builder/src/excerpts.rs";
-
 impl Stamper {
     /// Warns about each page that students will get incomplete, for example because it shows a renamed function.
     pub(super) fn warn_of_incomplete_pages(&self) -> Result<()> {
@@ -49,8 +46,8 @@ impl Stamper {
                 text = holes::insert_tasks(&self.root, &self.crates, part, &text)?;
             }
             let read = |file: &Path| {
-                let content = files.get(file).filter(|_| !files.contains_key(Path::new(OLD_BUILDER)));
-                let content = content.with_context(|| format!("pages cannot show {}", file.display()))?;
+                let content =
+                    files.get(file).with_context(|| format!("pages cannot show {}", file.display()))?;
                 Ok(String::from_utf8(content.bytes.clone())?)
             };
             let text = pages::complete_for_students(&self.root, page, &text, &read)?;

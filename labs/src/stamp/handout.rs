@@ -28,15 +28,13 @@ const BYTES_MAX: u64 = 64 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Mark {
-    /// The version number of the starter code's format. It is 0 for course release 50af263 and earlier, whose
-    /// starter code does not include `labs/handout.zip`, a pristine copy of itself.
+    /// The version number of the starter code's format. It is 0 for a tree without `labs/handout.zip`.
     pub format: u32,
     /// The course release that the tree was generated from: a git commit, or a hash of the files if the
     /// course is not a git repository.
     pub release: Option<String>,
     /// The difficulty level of the starter code: `guided` (students fill in function bodies) or `open` (they
-    /// also design the internals). `None` for starter code from the old course release 03cb27d, which did not
-    /// record a level.
+    /// also design the internals). A tree that records none is guided.
     pub level: Option<String>,
     /// The ids of the parts that the student writes.
     pub open: Vec<String>,

@@ -11,7 +11,7 @@ use super::merge::{AddedFields, Versions};
 use super::rules::{Base, Rules, manifests};
 use super::scan::{self, MutableTypes};
 use super::sources::Sources;
-use super::{Effect, Note, additions, layout, modules, others, renames};
+use super::{Effect, Note, additions, modules, moved, others};
 use crate::stamp::seal;
 use crate::stamp::tree::{Content, Files};
 
@@ -56,56 +56,20 @@ impl Rules {
             roots.extend(self.folders_of(suite)?);
         }
         let assemble = || {
-            let rules = &self.in_layout_of(submitted, base);
-            let (notes, may_break_build) = others::ignored_file_notes(rules, base, submitted);
-            let original = submitted;
-            let (submitted, files) = &renames::apply_to(rules, original, base);
+            let (submitted, files) = &moved::to_current_paths(self, submitted, base.files);
             let base = &Base { files, is_exact: base.is_exact };
-            let assembly = Assembly { files: rules.files.clone(), own: Files::new(), notes, may_break_build };
-            let (added_fields, scanned) = Default::default();
+            let (notes, may_break_build) = others::ignored_file_notes(self, base, submitted);
+            let assembly = Assembly { files: self.files.clone(), own: Files::new(), notes, may_break_build };
+            let (added_fields, code_to_scan) = Default::default();
             let is_open_level = self.mark().is_open_level();
-            let mut assembly = Assembler {
-                rules,
-                base,
-                submitted,
-                is_open_level,
-                added_fields,
-                code_to_scan: scanned,
-                assembly,
-            }
-            .run(&roots);
-            for (file, bytes) in original.iter().filter(|(file, bytes)| submitted.get(file) != Some(bytes)) {
-                assembly.own.entry(file.to_owned()).and_modify(|own| *own = Content::new(bytes));
-            }
-            assembly
+            Assembler { rules: self, base, submitted, is_open_level, added_fields, code_to_scan, assembly }
+                .run(&roots)
         };
         std::thread::scope(|scope| {
             let thread = scan::parser_thread().spawn_scoped(scope, assemble);
             let thread = thread.context("cannot start a thread: free some memory, or raise `ulimit -v`")?;
             thread.join().map_err(|_| anyhow!("internal error: checking the submission panicked"))
         })
-    }
-
-    /// Returns a copy of `self` whose course files have the layout of the older release that the student
-    /// received. This lets the student's additions be merged into them.
-    ///
-    /// In each file to be merged, code that the course has since moved is moved back.
-    fn in_layout_of(&self, submitted: &Sources, base: &Base<'_>) -> Rules {
-        let is_open_level = self.mark().is_open_level();
-        let original = |file: &Path| Some(base.files.get(file)?.bytes.as_slice());
-        let is_merged = |file: &Path| match submitted.get(file) {
-            Some(bytes) => is_open_level || original(file) != Some(bytes),
-            None => is_open_level && base.is_exact && original(file).is_some(),
-        };
-        let has = |file: &Path| submitted.get(file).is_some() || base.is_exact && original(file).is_some();
-        let mut rules = self.clone();
-        for (old, new) in layout::MOVES.iter().filter(|(old, _)| is_merged(Path::new(old))) {
-            for new in new.iter().map(Path::new).filter(|new| !has(new)) {
-                layout::restore_old_layout(&mut rules.files, Path::new(old), new);
-                layout::restore_old_layout(&mut rules.untrimmed_files, Path::new(old), new);
-            }
-        }
-        rules
     }
 }
 

@@ -23,11 +23,10 @@
 
 pub(crate) mod additions;
 mod assemble;
-pub mod layout;
 mod merge;
 mod modules;
+mod moved;
 mod others;
-mod renames;
 mod rules;
 pub mod scan;
 mod seals;
@@ -37,12 +36,10 @@ use std::fmt;
 use std::path::Path;
 
 pub use assemble::Assembly;
-pub use rules::{Base, Rules};
+pub use rules::{Base, Rules, given_files_of};
 use serde::Serialize;
 
 pub use crate::stamp::handout;
-#[doc(hidden)]
-pub use crate::{handin, home};
 
 /// The consequence that a [`Note`] about a submission has for grading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

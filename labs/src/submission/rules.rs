@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::layout;
 use super::seals::Sealable;
 use crate::manifest::{Course, Part, suite_manifest};
 use crate::stamp::MARK;
@@ -25,8 +24,7 @@ pub struct Rules {
     course: Course,
     /// The source folder of each crate that students edit, by crate name.
     folders: BTreeMap<String, PathBuf>,
-    /// The source files that the course provides complete, now or in an earlier release, as opposed to those
-    /// that students write.
+    /// The source files that the course provides complete, as opposed to those that students write.
     pub(super) given_files: BTreeSet<PathBuf>,
     pub(super) sealable: Sealable,
 }
@@ -36,7 +34,7 @@ pub struct Base<'a> {
     /// The files as they were handed out.
     pub files: &'a Files,
     /// Whether `files` is exactly the starter code that the student received. If `false`, it is a guess: the
-    /// starter code of the closest known course release.
+    /// starter code of the current release.
     pub is_exact: bool,
 }
 
@@ -65,15 +63,13 @@ impl Rules {
             Course::new(manifests(files.iter().map(|(file, content)| (&**file, &*content.bytes))).collect())?;
         let mut folders = crate_folders(&|file| read_toml(&files, file))?;
         folders.retain(|name, _| course.student_crates().contains(name.as_str()));
-        let mut given: BTreeSet<_> =
-            course.parts.iter().flat_map(|part| &part.restore).map(PathBuf::from).collect();
-        given.extend(layout::MOVES.iter().map(|(old, _)| PathBuf::from(old)));
+        let given_files = given_files_of(&files);
         let mut sealable = Sealable::default();
         course.parts.iter().for_each(|part| sealable.add(part));
         if let Some(manifest) = files.get_mut(Path::new("Cargo.toml")) {
             manifest.bytes = manifest_for_grading(std::str::from_utf8(&manifest.bytes)?).into_bytes();
         }
-        Ok(Rules { files, untrimmed_files: Files::new(), course, folders, given_files: given, sealable })
+        Ok(Rules { files, untrimmed_files: Files::new(), course, folders, given_files, sealable })
     }
 
     /// Allows a submission to contain hex-encoded solutions for all functions that `course` lists, including
@@ -149,6 +145,12 @@ impl Rules {
             .map(|(_, folder)| folder.as_path())
             .collect())
     }
+}
+
+/// Returns the source files that the student tree `files` provides complete.
+pub fn given_files_of(files: &Files) -> BTreeSet<PathBuf> {
+    let parts = manifests(files.iter().map(|(file, content)| (&**file, &*content.bytes)));
+    parts.flat_map(|part| part.restore).map(PathBuf::from).collect()
 }
 
 /// Parses those of `files` that are in `labs/parts`, each of which describes one part of the course.

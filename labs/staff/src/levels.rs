@@ -116,8 +116,6 @@ pub(crate) fn restore_reference_files(root: &Path, guided: &Stamper, out: &Path)
 
 /// Writes a student tree with the alternative solution `labs/cores/<name>` to `out`. Returns the tree's stamper,
 /// and the ids of the parts that can run the solution's code.
-// Only this crate and the grader's tests use this function.
-#[doc(hidden)]
 pub fn write_core_tree(root: &Path, name: &str, out: &Path) -> Result<(Stamper, Vec<String>)> {
     let folder = root.join(CORES).join(name);
     let core: Core = toml::from_str(&labs::read_text(folder.join(CORE_MANIFEST))?)

@@ -10,15 +10,13 @@
 //! | [`feedback`] | checks that each task makes tests pass, and that reports lead to the planted bugs |
 //! | [`sample`] | short forms of the self-tests |
 //! | [`shrinking`] | tests that the reference solution passes the shrunk failing runs of planted bugs |
-//! | `check_off` | `make check-off`: question pages and an answer sheet, from the planted bugs |
+//! | [`check_off`] | `make check-off`: question pages and an answer sheet, from the planted bugs |
 //! | [`matrix`] | the kill matrix: which check catches which planted bug |
 //! | [`mutants`] | mutation testing of the functions that students write |
 //! | [`soak`] | long simulations of the reference solution |
 //! | [`wait`] | a benchmark of the time from a student's edit to the test results |
 
 pub mod check;
-// Only `lab-staff` uses this module.
-#[doc(hidden)]
 pub mod check_off;
 pub mod checks;
 mod checksum;
@@ -44,8 +42,6 @@ use clap::Subcommand;
 use labs::stamp::{Level, Open, Stamper};
 use selftest::Checkpoints;
 use shard::Shard;
-#[doc(hidden)]
-pub use switchable as zoo;
 
 /// The commands of `lab-staff`.
 #[derive(Subcommand)]

@@ -64,7 +64,7 @@ pub(crate) fn detections(
 ) -> Result<Vec<TestResult>> {
     let reference = Runner::new(planted::alive(program.clone(), 0), stamper.course(), options, &|_, _, _| ());
     let (_, mut results) = run_part(part, program, stamper.course(), options, &Silent)?;
-    results.retain(|result| result.status != Status::Passed || !result.advice().is_empty());
+    results.retain(|result| result.status != Status::Passed || !result.advice.is_empty());
     results.sort_by_key(|result| result.status == Status::Passed);
     for result in results.iter().filter(|result| result.status == Status::Crashed) {
         let control = reference.test(&result.info)?;
@@ -228,7 +228,7 @@ fn unfairness(variant: &Injection, result: &TestResult) -> Option<String> {
             is_listed_in(&variant.loses) && result.info.kind == TestKind::Unit && result.has_failed();
         return (!may_fail).then(|| format!("fails {name} ({}), which costs {points} points", cause(result)));
     }
-    match (is_listed_in(&variant.loses), is_listed_in(&variant.convention), result.advice().first()) {
+    match (is_listed_in(&variant.loses), is_listed_in(&variant.convention), result.advice.first()) {
         (true, ..) => Some(format!("passes {name}: remove that test from `loses`")),
         (_, true, None) => Some(format!("gets no advice from {name}: remove that test from `convention`")),
         (_, false, Some(advice)) => {
@@ -461,7 +461,7 @@ pub(crate) fn build_suites(
         if !text.contains(&format!("{suite}-worker-stamped")) {
             std::fs::write(&manifest, build::rename_worker(&text, suite, "stamped")?)?;
         }
-        match build::build_copy_with(root, out, suite, "stamped", effort)? {
+        match build::build_copy(root, out, suite, "stamped", effort)? {
             Build::Done { worker, warnings } => {
                 workers.insert(suite.to_owned(), worker);
                 all_warnings.extend(warnings);

@@ -76,9 +76,6 @@ pub struct Injection {
     /// it is correct.
     #[serde(default, alias = "why_legal")]
     pub misconception: String,
-    /// A label that nothing reads. It is accepted because the entries of earlier releases have it.
-    #[serde(default)]
-    pub catalogue: String,
     #[serde(default)]
     path: String,
     #[serde(default)]
@@ -230,7 +227,7 @@ impl SwitchableBuild {
         );
         let mut programs = BTreeMap::new();
         for &suite in suites {
-            match build::build_copy_with(root, &folder, suite, "zoo", effort)? {
+            match build::build_copy(root, &folder, suite, "zoo", effort)? {
                 Build::Done { worker, .. } => drop(programs.insert(suite.to_owned(), worker)),
                 Build::Broken(errors) => {
                     let all: Vec<_> = errors.errors.iter().map(|error| error.rendered.as_str()).collect();

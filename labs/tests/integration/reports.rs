@@ -67,7 +67,7 @@ fn advice_is_shown_and_costs_no_points() {
     assert_eq!((advised_run.points, advised_run.status()), (10, 0));
     let text = scorecard::Scorecard::new().failures(&advised_run, &options);
     assert!(text.starts_with("\nAdvice, which costs no points:\n  - By convention, "), "{text}");
-    assert!(text.contains(&advised_run.tests[0].advice()[0].seen) && !text.contains('✘'), "{text}");
+    assert!(text.contains(&advised_run.tests[0].advice[0].seen) && !text.contains('✘'), "{text}");
     let result: Value = serde_json::from_str(&json::render(&advised_run, &options)).expect("it is JSON");
     assert!(result["tests"][0]["failure"].is_null() && result["tests"][0]["advice"].is_array(), "{result}");
     assert_eq!(labs::report::notes::advice(&graded("passes").0, 80), "");

@@ -4,6 +4,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let bench = |_| println!("The tests of part 5 have no benchmark.");
-    harness::worker::main(&client_tests::suite::SUITES, bench)
+    harness::worker::main(&client_tests::suite::SUITES)
 }

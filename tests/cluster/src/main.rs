@@ -7,15 +7,11 @@ use std::process::ExitCode;
 include!("../../../target/added-tests/cluster.rs");
 
 fn main() -> ExitCode {
-    #[cfg(feature = "simulations")]
-    let bench = cluster_tests::sim::scenarios::profile::bench;
-    #[cfg(not(feature = "simulations"))]
-    let bench = |_| eprintln!("this program was built without the feature `simulations`");
     // The store's errors advise an administrator to replace it. In a test, the student's code is the cause.
     let cause = "unless the test has damaged the disk, an earlier write was wrong, missing or not synced";
     harness::rewording::replace(kv::engine::AFTER_DAMAGE, cause);
     let suites = &cluster_tests::suite::SUITES;
     #[cfg(feature = "added")]
     let suites = raft_tests::added::extend(suites, ADDED);
-    harness::worker::main(suites, bench)
+    harness::worker::main(suites)
 }

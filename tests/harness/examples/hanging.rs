@@ -22,7 +22,7 @@ static SUITES: Suites = Suites {
 };
 
 fn main() -> ExitCode {
-    harness::worker::main(&SUITES, drop)
+    harness::worker::main(&SUITES)
 }
 
 fn calls(functions: &[fn()]) -> Check {

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use verdict::{Failure, FailureKind, Finding, Strength};
+use verdict::{Finding, Strength};
 
 use crate::exact::Promise;
 use crate::scope::Scoped;
@@ -69,26 +69,20 @@ macro_rules! advise {
     }};
 }
 
-/// Calls `run`, which runs the unit test `test`. Returns its result, and its departures from conventions in
-/// the form of [`Failure::is_advice`].
-pub(crate) fn with_advice<T>(test: &Test, run: impl FnOnce() -> T) -> (T, Option<Failure>) {
+/// Calls `run`, which runs the unit test `test`. Returns its result, and its departures from conventions.
+pub(crate) fn with_advice<T>(test: &Test, run: impl FnOnce() -> T) -> (T, Vec<Finding>) {
     VIOLATIONS.take();
     let result = run();
-    let mut findings = VIOLATIONS.take().into_iter().map(|(promise, observation)| Finding {
+    let findings = VIOLATIONS.take().into_iter().map(|(promise, observation)| Finding {
         strength: Strength::Should,
         ..promise.broken(observation).into_finding(&test.full_name(), test.about)
     });
-    let first = findings.next().map(|first| Failure::new(FailureKind::Broken, first));
-    let advice = first.map(|mut advice| {
-        advice.findings.extend(findings);
-        advice
-    });
-    (result, advice)
+    (result, findings.collect())
 }
 
 /// Prints the advice of a passed test, in a run without a supervisor.
-pub(crate) fn print(advice: Option<Failure>) {
-    for Finding { rule, seen, promised, .. } in advice.into_iter().flat_map(|advice| advice.findings) {
+pub(crate) fn print(advice: Vec<Finding>) {
+    for Finding { rule, seen, promised, .. } in advice {
         println!("{rule}: advice, which costs no points: {seen}. By convention, {promised}.");
     }
 }
@@ -112,8 +106,8 @@ mod tests {
     fn advice(name: &'static str, body: fn() -> Check) -> Vec<String> {
         let test = crate::suite::exact("a", name, 1, "", "", body);
         let (result, advice) = with_advice(&test, || exact::run(&test.full_name(), "", body));
-        assert!(result.is_ok() && advice.iter().all(Failure::is_advice));
-        advice.into_iter().flat_map(|advice| advice.findings).map(|finding| finding.seen).collect()
+        assert!(result.is_ok() && advice.iter().all(|finding| finding.strength == Strength::Should));
+        advice.into_iter().map(|finding| finding.seen).collect()
     }
 
     #[test]

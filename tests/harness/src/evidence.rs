@@ -141,9 +141,6 @@ impl Drop for PanicRecorder {
     }
 }
 
-#[doc(hidden)]
-pub use self::record_or_replay as answer;
-
 #[cfg(test)]
 mod tests {
     use super::{MODE, Mode, read, write, written};

@@ -26,17 +26,15 @@
 //!   isolation     checks snapshot isolation; timestamps: their format in reports
 //!   watchdog      finds calls that hang; calls: numbers them; backtrace: shows where they hang
 //!   once          runs a test a single time, for a debugger or the watchdog
-//!   bench         measures simulation speed
+//!   hunt          runs seeds or unit tests directly, to find or debug a failure
 //! ```
 
 pub mod answer;
 pub mod audit;
 mod backtrace;
 pub mod basics;
-pub mod bench;
 pub mod budget;
 mod calls;
-mod compat;
 pub mod convention;
 pub mod evidence;
 pub mod exact;

@@ -96,9 +96,10 @@ fn run_and_replay_unit_tests(suites: &Suites) {
         let name = test.full_name();
         evidence::write();
         let (result, advice) = convention::with_advice(test, || exact::run(&name, test.about, body));
-        if let Some(failure) = result.err().map(|failure| *failure).or(advice) {
-            let finding = &failure.findings[0];
-            let event_log = failure.story.join("\n  ");
+        let (findings, event_log) =
+            result.map_or_else(|failure| (failure.findings, failure.story), |_| (advice, Vec::new()));
+        if let Some(finding) = findings.first() {
+            let event_log = event_log.join("\n  ");
             panic!(
                 "{}\n  promised: {}\n  seen: {}\n  {event_log}",
                 finding.rule, finding.promised, finding.seen

@@ -40,8 +40,6 @@ use crate::story;
 use crate::suite::{Body, Search, Suites, Test};
 use crate::watchdog;
 
-/// Default number of seeds per simulation for `--bench`.
-const BENCH_SEEDS: u64 = 100;
 /// Stack size of the thread that runs the code under test.
 const STACK_BYTES: usize = 16 << 20;
 /// The interval at which the worker checks determinism: one in this many passing seeds is run a second time,
@@ -55,17 +53,12 @@ const EVENT_LOG_LINES: usize = 25;
 /// Runs the worker process. Without arguments, it receives a job from the supervisor (`lab grade`) over
 /// standard input, and runs it.
 ///
-/// - `--bench [seeds]` measures the speed of the simulations instead.
 /// - `--debug file` runs the [`Run`] in the JSON file once, without limits. `make debug` writes that file.
 /// - `--hunt test [first [count [word...]]]` runs `test` directly, for debugging. A simulation runs with
 ///   `count` seeds, starting at seed `first`. `test` may also name a unit test, or a course part to run all
 ///   its unit tests. The exit status is nonzero if any run fails.
-pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
+pub fn main(suites: &'static Suites) -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    if arguments.first().is_some_and(|argument| argument == "--bench") {
-        bench(arguments.last().and_then(|seeds| seeds.parse().ok()).unwrap_or(BENCH_SEEDS));
-        return ExitCode::SUCCESS;
-    }
     if let [mode, test, numbers @ ..] = &arguments[..]
         && mode == "--hunt"
     {
@@ -237,8 +230,8 @@ impl Worker {
         let (result, advice) = convention::with_advice(test, run);
         let record = match result {
             Ok(Ok(cost)) => {
-                if let Some(advice) = advice {
-                    self.send(&Record::Failed(Box::new(advice)));
+                if !advice.is_empty() {
+                    self.send(&Record::Advice(advice));
                 }
                 Record::Passed { cost }
             }

@@ -9,5 +9,5 @@ fn main() -> ExitCode {
     let suites = &raft_tests::suite::SUITES;
     #[cfg(feature = "added")]
     let suites = raft_tests::added::extend(suites, ADDED);
-    harness::worker::main(suites, raft_tests::sim::bench)
+    harness::worker::main(suites)
 }

@@ -44,24 +44,24 @@ impl Failure {
         }
     }
 
-    /// Returns whether this is only the advice of a passed unit test: all findings have the strength
-    /// [`Strength::Should`], and each describes a departure from a convention.
-    pub fn is_advice(&self) -> bool {
-        !self.findings.is_empty() && self.findings.iter().all(|finding| finding.strength == Strength::Should)
-    }
-
     /// Sanitizes and truncates the failure's texts. They come from a process that runs untrusted code, which
     /// could try to mislead a reader or fill a disk.
     pub fn tamed(mut self) -> Failure {
-        self.findings.truncate(LINES_MAX);
+        self.findings = tame_findings(self.findings);
         self.story.truncate(LINES_MAX);
-        for finding in &mut self.findings {
-            let Finding { rule, title, layer, section, promised, seen, why, strength: _, node: _ } = finding;
-            [rule, title, layer, section, promised, seen, why].into_iter().for_each(tame);
-        }
         self.story.iter_mut().for_each(tame);
         self
     }
+}
+
+/// Sanitizes and truncates `findings`, which come from a process that runs untrusted code.
+pub fn tame_findings(mut findings: Vec<Finding>) -> Vec<Finding> {
+    findings.truncate(LINES_MAX);
+    for finding in &mut findings {
+        let Finding { rule, title, layer, section, promised, seen, why, strength: _, node: _ } = finding;
+        [rule, title, layer, section, promised, seen, why].into_iter().for_each(tame);
+    }
+    findings
 }
 
 /// Removes control characters other than newlines from `text`, and truncates it if it is too long.

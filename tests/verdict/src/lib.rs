@@ -25,7 +25,7 @@ mod trace;
 mod txn;
 
 pub use extra::{Demand, ExtraKnobs};
-pub use failure::{Failure, FailureKind, Finding, Strength, tame};
+pub use failure::{Failure, FailureKind, Finding, Strength, tame, tame_findings};
 pub use hang::{Hang, Watchdog};
 pub use plan::{Fault, Knobs, Operation, PLAN_VERSION, Plan, Step};
 pub use regions::{RegionAct, RegionChange, RegionKnobs, SplitPlace};
@@ -183,7 +183,9 @@ pub enum Record {
         /// The test's resource usage, which is shown with the student's grade.
         cost: Cost,
     },
-    /// The test failed, unless this is [advice](Failure::is_advice), which [`Record::Passed`] follows.
+    /// The departures from conventions that a unit test has seen. [`Record::Passed`] follows.
+    Advice(Vec<Finding>),
+    /// The test failed.
     Failed(Box<Failure>),
     /// The test reached a function that the student has not implemented. Contains the text of its `todo!`,
     /// such as `2aa: raft::Raft::tick`.

@@ -22,14 +22,13 @@ use crate::folders;
 
 /// An unsolved tree that submissions start from. Each has a baseline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Skeleton {
+pub(super) enum Skeleton {
     Guided,
     Open,
-    FirstRelease,
 }
 
 impl Skeleton {
-    /// Returns the skeleton of the current course that has the level of the tree `files`.
+    /// Returns the skeleton that has the level of the tree `files`.
     pub fn of(files: &Files) -> Skeleton {
         let mark = files.get(Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes));
         if mark.is_some_and(|mark| mark.is_open_level()) { Skeleton::Open } else { Skeleton::Guided }
@@ -39,7 +38,6 @@ impl Skeleton {
         match self {
             Skeleton::Guided => "guided",
             Skeleton::Open => "open",
-            Skeleton::FirstRelease => "first-release",
         }
     }
 }

@@ -228,7 +228,7 @@ pub fn rewrite_for_import(
 ) -> Result<Scores> {
     let target = target.map(|name| config.target(course, name)).transpose()?;
     let students = roster.map(|file| read_roster(file, out)).transpose()?;
-    let (gradebook, mut ledger) = reopen(out, students, roster.and_then(Worksheet::read))?;
+    let (gradebook, mut ledger) = reopen(out, students, roster.map(Worksheet::read).transpose()?.flatten())?;
     remember_times(out, &mut ledger, course)?;
     let class = compute(out, &gradebook, &ledger, course, config)?;
     let Some((target, parts)) = target else { return write_files(out, class, &ledger, None) };

@@ -16,8 +16,6 @@ use super::policy::{EXTENSIONS, Extension, Policy, SETTINGS, SUBMISSIONS};
 use super::schedule::Exceptions;
 use crate::download::names::Site;
 use crate::gradebook::Gradebook;
-#[doc(hidden)]
-pub use crate::report::actions_of;
 use crate::report::similar::{self, Alike};
 use crate::report::{Action, Entry, Problem};
 use crate::roster::Student;

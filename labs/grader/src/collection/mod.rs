@@ -36,7 +36,7 @@ use crate::download::timeline::Timeline;
 use crate::download::{COLLECTION_FILE, Download};
 use crate::gradebook::{Gradebook, plain};
 use crate::roster::Roster;
-use crate::{stored, table};
+use crate::stored;
 use commits::CommitReader;
 pub use fetch::collect;
 use mirror::Mirror;
@@ -74,8 +74,7 @@ impl Collection {
     /// # Errors
     /// The roster is invalid.
     pub fn check_addresses(&self, roster: &Path) -> Result<()> {
-        // The caller has read the roster too, and has warned of a guessed encoding.
-        let (Roster { students }, addresses) = Roster::from_text(&table::decode(&std::fs::read(roster)?)?.0)?;
+        let (Roster { students }, addresses) = Roster::read_with_addresses(roster)?;
         for (student, address) in students.iter().zip(addresses).filter(|(_, address)| !address.is_empty()) {
             let submitter = fetch::submitter(student);
             let student_records = self.records.values().filter(|record| record.has_had(&submitter));

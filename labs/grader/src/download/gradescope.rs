@@ -24,9 +24,8 @@ pub fn read(folder: &Path) -> Result<BTreeMap<String, (Origin, Option<Time>)>> {
     }
     let unreadable = || format!("cannot read {FILE}: export the submissions from Gradescope again");
     let bytes = std::fs::read(&file).with_context(unreadable)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let documents =
-        YamlLoader::load_from_str(text.trim_start_matches('\u{feff}')).with_context(unreadable)?;
+    let text = encoding_rs::UTF_8.decode(&bytes).0;
+    let documents = YamlLoader::load_from_str(&text).with_context(unreadable)?;
     let submissions = documents.first().and_then(Yaml::as_hash).with_context(unreadable)?;
     Ok(submissions.iter().map(|(name, metadata)| (yaml_scalar(name), parse_origin(metadata))).collect())
 }

@@ -261,8 +261,7 @@ impl Download {
             let submission = Submission { remark, ..Submission::new(origin, name, None) };
             self.add(submission, Content::NoCode, Details { time, ..Details::default() });
         }
-        tables.iter().for_each(|file| self.read_times(file));
-        Ok(())
+        tables.iter().try_for_each(|file| self.read_times(file))
     }
 
     /// Adds `submission`, which has `content`, to the list of submissions to grade. Its name is shortened if
@@ -329,7 +328,7 @@ fn only_candidate(items: &[Item]) -> Option<&Item> {
 ///
 /// # Errors
 /// Two submissions have the same name.
-pub fn by_name(submissions: &[PathBuf]) -> Result<BTreeMap<String, &Path>> {
+fn by_name(submissions: &[PathBuf]) -> Result<BTreeMap<String, &Path>> {
     let mut paths_by_name = BTreeMap::new();
     for submission in submissions {
         let name = submission.file_name().map(names::name_to_string);

@@ -3,16 +3,21 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use anyhow::Result;
+
 use super::worksheet::Worksheet;
 use super::{Download, Submitter};
-use crate::table::{self, Row, find_column, read_quietly};
+use crate::table::{self, Row, find_column};
 use crate::time::Time;
 
 impl Download {
     /// Takes the times of submission from `file`, if it is Moodle's grading worksheet or the `scores.csv` of
-    /// Classroom 50. A worksheet also gives extensions. Any other file is ignored.
-    pub fn read_times(&mut self, file: &Path) {
-        let Some(text) = read_quietly(file) else { return };
+    /// Classroom 50. A worksheet also gives extensions. Any other table is ignored.
+    ///
+    /// # Errors
+    /// The file cannot be read or decoded, so it is unknown whether it has times.
+    pub fn read_times(&mut self, file: &Path) -> Result<()> {
+        let Some(text) = table::read_export(file)? else { return Ok(()) };
         if let Some(worksheet) = Worksheet::parse(&text) {
             for submission in &self.submissions {
                 let time = worksheet.time_of(&submission.origin);
@@ -29,6 +34,7 @@ impl Download {
         {
             self.read_scores(&header, &rows);
         }
+        Ok(())
     }
 
     /// Reads Classroom 50's table, which has a row for each push and each member of the team.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::names::participant_number;
 use super::{Origin, Platform, Submitter};
-use crate::table::{self, Row, find_column, read_quietly, simplified};
+use crate::table::{self, Row, find_column, simplified};
 use crate::time::Time;
 
 /// The grading worksheet of one assignment.
@@ -35,8 +35,8 @@ pub struct Grant {
 
 impl Worksheet {
     /// Returns `None` if `file` is not a worksheet.
-    pub fn read(file: &Path) -> Option<Worksheet> {
-        Worksheet::parse(&read_quietly(file)?)
+    pub fn read(file: &Path) -> anyhow::Result<Option<Worksheet>> {
+        Ok(table::read_export(file)?.and_then(|text| Worksheet::parse(&text)))
     }
 
     pub(super) fn parse(text: &str) -> Option<Worksheet> {

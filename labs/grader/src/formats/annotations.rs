@@ -14,11 +14,7 @@ const ANNOTATIONS_MAX: usize = 10;
 
 /// Renders the result as annotations, with the failures that cost the most points first. If there are more
 /// than GitHub shows, the last annotation summarises the rest.
-pub fn render(report: &Report) -> String {
-    render_with(report, &Conditions::default())
-}
-
-pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
+pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
     let mut remarks = Vec::new();
     for error in &report.errors {
         let (file, line) = error.at.rsplit_once(':').unwrap_or((&error.at, ""));
@@ -65,9 +61,6 @@ fn escape_data(text: &str) -> String {
 fn escape_property(text: &str) -> String {
     escape_data(text).replace(':', "%3A").replace(',', "%2C")
 }
-
-#[doc(hidden)]
-pub use WorkflowCommandsGuard as Unheard;
 
 /// A guard that disables GitHub's workflow commands while it is held. Otherwise the runner would execute
 /// commands that student code puts into a report. Outside GitHub Actions, the guard does nothing.

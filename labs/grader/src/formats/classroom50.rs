@@ -14,11 +14,7 @@ use super::result::{Report, Status, Test};
 ///
 /// # Errors
 /// The environment variables that the Classroom 50 runner sets are missing or invalid.
-pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> Result<String> {
-    render_with(report, &Conditions::default(), environment)
-}
-
-pub(super) fn render_with(
+pub(super) fn render(
     report: &Report,
     conditions: &Conditions,
     environment: &dyn Fn(&str) -> Option<String>,

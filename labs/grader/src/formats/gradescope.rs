@@ -9,11 +9,7 @@ use super::conditions::Conditions;
 use super::result::{Report, Status, Test};
 
 /// Renders the result for Gradescope.
-pub fn render(report: &Report) -> String {
-    render_with(report, &Conditions::default())
-}
-
-pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
+pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
     let mut output = format!("{}: {}/{} points", report.target, report.points, report.max);
     if !report.errors.is_empty() {
         output += &format!(

@@ -10,11 +10,7 @@ const LINE_END: PreEscaped<&str> = PreEscaped("\n");
 
 /// Renders the result as XML, with one test suite for each part. A violated requirement is a `failure`, a
 /// crash is an `error`, and a test of unimplemented code is `skipped`.
-pub fn render(report: &Report) -> String {
-    render_with(report, &Conditions::default())
-}
-
-pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
+pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
     let mut suites = report.tests.chunk_by(|previous, next| previous.part() == next.part());
     let properties = html! {
         @if let Some((level, note)) = conditions.level().zip(conditions.note()) {

@@ -56,11 +56,11 @@ impl Format {
         let report = Report::read(json)?;
         let conditions = Conditions::read(json);
         Ok(match self {
-            Format::Gradescope => gradescope::render_with(&report, &conditions),
-            Format::Classroom50 => classroom50::render_with(&report, &conditions, environment)?,
-            Format::Summary => summary::render_with(&report, &conditions),
-            Format::Annotations => annotations::render_with(&report, &conditions),
-            Format::Junit => junit::render_with(&report, &conditions),
+            Format::Gradescope => gradescope::render(&report, &conditions),
+            Format::Classroom50 => classroom50::render(&report, &conditions, environment)?,
+            Format::Summary => summary::render(&report, &conditions),
+            Format::Annotations => annotations::render(&report, &conditions),
+            Format::Junit => junit::render(&report, &conditions),
         })
     }
 }

@@ -15,11 +15,7 @@ const RESERVED_BYTES: usize = 4 << 10;
 
 /// Renders the result as at most 1 MiB of Markdown. Explanations that do not fit are omitted, and their
 /// number is stated.
-pub fn render(report: &Report) -> String {
-    render_with(report, &Conditions::default())
-}
-
-pub(super) fn render_with(report: &Report, conditions: &Conditions) -> String {
+pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
     let mut page = format!("## {}: {}/{} points\n\n", code_span(&report.target), report.points, report.max);
     if let Some(note) = conditions.note() {
         let _ = writeln!(page, "{note}\n");

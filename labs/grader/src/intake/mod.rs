@@ -14,8 +14,6 @@ use labs::submission::sources::Sources;
 use labs::submission::{Note, Rules};
 use labs::syntax::is_rust;
 
-#[doc(hidden)]
-pub use crate::compat::intake::{Submission, read};
 pub(crate) use archive::is_archive;
 pub(crate) use locate::{DOCS, UNUSED_CODE};
 

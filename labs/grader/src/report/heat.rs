@@ -5,7 +5,6 @@ use maud::{Markup, html};
 use super::causes::{self, Cause};
 use super::entry::{Entry, cause_id, percent, row_id};
 use crate::formats::result::{Status, Test};
-use crate::gradebook::file_of;
 
 /// The column of one test in the heat map.
 struct Column<'a> {
@@ -14,15 +13,9 @@ struct Column<'a> {
     passed_count: usize,
 }
 
-/// Renders the heat map of test outcomes. Its links assume that the result files are in the same folder as
-/// the HTML page.
-pub fn table(entries: &[Entry], causes: &[Cause]) -> Markup {
-    table_with_files(entries, causes, &file_of)
-}
-
 /// Renders the heat map of test outcomes. `file` returns the path of a submission's result file, to link to
 /// it.
-pub(super) fn table_with_files(entries: &[Entry], causes: &[Cause], file: &dyn Fn(&str) -> String) -> Markup {
+pub(super) fn table(entries: &[Entry], causes: &[Cause], file: &dyn Fn(&str) -> String) -> Markup {
     let mut rows: Vec<&Entry> = entries.iter().filter(|entry| entry.grade().is_some()).collect();
     rows.sort_by_key(|entry| std::cmp::Reverse(entry.grade().map(|(grade, _)| grade.points)));
     let columns = columns(&rows);

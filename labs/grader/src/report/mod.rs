@@ -17,8 +17,6 @@ pub mod similar;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-#[doc(hidden)]
-pub use crate::class::page::{page_of, render_class};
 use crate::gradebook::{Standing, file_of};
 pub use actions::{Action, Problem, actions_of};
 use causes::Cause;
@@ -68,7 +66,7 @@ pub(crate) fn render_page(
                 main {
                     (top)
                     section { h2 { "Submissions" } (render_overview(entries)) }
-                    (heat::table_with_files(entries, &causes, file))
+                    (heat::table(entries, &causes, file))
                     (render_failure_causes(&causes, entries.len()))
                     (render_similar_pairs(similar_pairs))
                 }

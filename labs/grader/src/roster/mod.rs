@@ -33,7 +33,7 @@ pub struct Roster {
 }
 
 impl Roster {
-    /// Reads the CSV file `file`. Prints a warning if its encoding had to be guessed.
+    /// Reads the CSV file `file`.
     ///
     /// # Errors
     /// The file cannot be read, or [`Roster::parse`] rejects it.
@@ -52,11 +52,11 @@ impl Roster {
     /// # Errors
     /// The header or the students are missing, a row is malformed or repeated, or a partner is unknown.
     pub fn parse(bytes: &[u8]) -> Result<Roster> {
-        Ok(Roster::from_text(&table::decode(bytes)?.0)?.0)
+        Ok(Roster::from_text(&table::decode(bytes)?)?.0)
     }
 
     /// Parses a decoded CSV file. Also returns each student's cell in the column `repository`.
-    pub(crate) fn from_text(text: &str) -> Result<(Roster, Vec<String>)> {
+    fn from_text(text: &str) -> Result<(Roster, Vec<String>)> {
         let (header, rows) = Header::find(text)?;
         let (mut roster, mut sources, mut lines) = (Roster::default(), Vec::<&Row>::new(), HashMap::new());
         for row in &rows {

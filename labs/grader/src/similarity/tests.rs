@@ -11,7 +11,7 @@ use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
 use super::*;
 
 static COURSE: LazyLock<Course> = LazyLock::new(|| Course::load(&root()).unwrap());
-static BUILD_DIR: LazyLock<BuildDir> = LazyLock::new(|| BuildDir::open(&root(), &COURSE).unwrap());
+static BUILD_DIR: LazyLock<BuildDir> = LazyLock::new(|| BuildDir::open(&root()).unwrap());
 
 fn root() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()

@@ -18,7 +18,7 @@ fn init_course_writes_the_files_for_every_platform() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
     let temp_dir = tempfile::tempdir().unwrap();
     let out = temp_dir.path().join("course");
-    course::init(&root, "2aa", Level::Guided, &out).unwrap();
+    course::init(&root, "2aa", Level::Guided, &out, false).unwrap();
     for tree in ["students", "grader"] {
         assert_nothing_is_solved(&out.join(tree));
     }
@@ -53,11 +53,12 @@ fn init_course_writes_the_files_for_every_platform() {
         assert!(syntax_check.success(), "{script} is no shell script");
     }
     assert!(
-        course::init(&root, "2aa", Level::Guided, &out).is_err(),
+        course::init(&root, "2aa", Level::Guided, &out, false).is_err(),
         "a course that has begun is not begun again"
     );
     assert!(
-        course::init(&out.join("students"), "2aa", Level::Guided, &temp_dir.path().join("other")).is_err(),
+        course::init(&out.join("students"), "2aa", Level::Guided, &temp_dir.path().join("other"), false)
+            .is_err(),
         "solutions are needed"
     );
 }
@@ -67,7 +68,7 @@ fn open_level_grader_accepts_the_additional_student_owned_files() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
     for (level, is_student_file) in [(Level::Guided, false), (Level::Open, true)] {
         let temp_dir = tempfile::tempdir().unwrap();
-        course::init(&root, "2aa", level, temp_dir.path()).unwrap();
+        course::init(&root, "2aa", level, temp_dir.path(), false).unwrap();
         let grader = temp_dir.path().join("grader");
         let preparer = Preparer::new(&grader).unwrap();
         assert_eq!(preparer.rules.is_students(Path::new("raft/src/role.rs")), is_student_file, "{level:?}");

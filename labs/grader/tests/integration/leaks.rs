@@ -75,7 +75,8 @@ fn a_course_without_git_is_not_written_with_a_solution_or_an_unknown_test() {
     let temp_dir = tempfile::tempdir().unwrap();
     let (instructor, out) = (temp_dir.path().join("instructor"), temp_dir.path().join("course"));
     tree::write(&tree::of_course(&root(), &[]).unwrap(), &instructor, false).unwrap();
-    let rejection = || format!("{:#}", course::init(&instructor, "2aa", Level::Guided, &out).unwrap_err());
+    let rejection =
+        || format!("{:#}", course::init(&instructor, "2aa", Level::Guided, &out, false).unwrap_err());
     std::fs::copy(instructor.join("raft/src/election.rs"), instructor.join("docs/notes.txt")).unwrap();
     assert!(rejection().contains("docs/notes.txt holds the solution of `raft::election::"));
     std::fs::write(instructor.join("course.toml"), "dropped_tests = ['2aa::election_walk']").unwrap();

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use super::coverage::Watched;
 use super::mutant::Mutant;
 use crate::planted;
-use labs::grade::build::{Build, CompileErrors, build_copy};
+use labs::grade::build::{Build, CompileErrors, Effort, build_copy};
 use labs::stamp::Stamper;
 
 /// Returns the path of the cache file that lists the mutants of `suite` that do not compile.
@@ -54,7 +54,7 @@ pub fn build(
         let bodies = arms.into_iter().map(choice).collect::<Result<_>>()?;
         planted::write(root, stamper, &bodies, &name, &folder)?;
         eprintln!("building the test executable {suite}-worker with {} mutants", mutants.len());
-        match build_copy(root, &folder, suite, &name)? {
+        match build_copy(root, &folder, suite, &name, Effort::Usual)? {
             Build::Done { worker, .. } => return Ok(worker),
             Build::Broken(errors) => {
                 let numbers = mutants_with_errors(&folder, &errors)?;

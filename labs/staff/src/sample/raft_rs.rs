@@ -83,7 +83,7 @@ pub(super) fn check(root: &Path, ids: &[String]) -> Result<usize> {
         }
         problems += unmatched.len();
         let points: u32 = results.iter().map(|result| result.points).sum();
-        let with_advice = results.iter().filter(|result| !result.advice().is_empty()).count();
+        let with_advice = results.iter().filter(|result| !result.advice.is_empty()).count();
         println!(
             "raft-rs, part {}: {points}/{} points; tests with advice: {with_advice}",
             part.id, part.points
@@ -97,7 +97,7 @@ fn part_of(test: &str) -> &str {
 }
 
 fn build_suite(root: &Path, copy: &Path, suite: &str) -> Result<PathBuf> {
-    match build::build_copy(root, copy, suite, LABEL)? {
+    match build::build_copy(root, copy, suite, LABEL, build::Effort::Usual)? {
         Build::Done { worker, .. } => Ok(worker),
         Build::Broken(errors) => {
             let errors = Vec::from_iter(errors.errors.iter().map(|error| error.rendered.as_str()));

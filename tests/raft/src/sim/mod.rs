@@ -37,7 +37,7 @@ mod story;
 mod swarm;
 
 pub use net::digest;
-pub use profile::{PROFILES, Profile, SimTest, bench};
+pub use profile::{PROFILES, Profile, SimTest};
 pub use story::with_status;
 
 use harness::links::LinkConditions;

@@ -1,8 +1,6 @@
 //! The Raft features that the simulations of each part of the course exercise. No part is tested with a
 //! feature that a later part introduces.
 
-use harness::simulation::Simulation;
-
 use crate::core::CoreApi;
 
 /// A graded test that runs a simulated group over many seeds.
@@ -91,14 +89,3 @@ pub const PROFILES: [SimTest; 7] = [
     SimTest { name: "soak::extensions", face: CoreApi::Raw, profile: Profile::EXTENSIONS },
     SimTest { name: "soak::leases", face: CoreApi::Raw, profile: Profile::LEASES },
 ];
-
-/// Benchmarks the simulator. Runs each simulation in the list `PROFILES` for `seeds` seeds, with three peers
-/// and with five, and prints the speeds.
-pub fn bench(seeds: u64) {
-    let sized_tests = PROFILES.iter().map(|test| {
-        [&[3u64] as &[u64], &[5]].map(|nodes| {
-            Box::new(SimTest { profile: test.profile.of(nodes), ..*test }) as Box<dyn Simulation>
-        })
-    });
-    harness::bench::print("peers", sized_tests, seeds);
-}

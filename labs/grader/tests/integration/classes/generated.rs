@@ -14,7 +14,6 @@ struct Language {
     titles: [&'static str; 4],
     participant: &'static str,
     names: [&'static str; 6],
-    encoding: &'static encoding_rs::Encoding,
 }
 
 static LANGUAGES: [Language; 5] = [
@@ -22,31 +21,26 @@ static LANGUAGES: [Language; 5] = [
         titles: ["Identifier", "Full name", "Email address", "Group"],
         participant: "Participant ",
         names: ["Ann Ames", "Jo Li", "Mary-Jo Li", "Zoë O'Neil", "Li Ames", "José Núñez"],
-        encoding: encoding_rs::WINDOWS_1252,
     },
     Language {
         titles: ["ID", "Vollständiger Name", "E-Mail-Adresse", "Gruppe"],
         participant: "Teilnehmer/in",
         names: ["Jörg Müller", "Anna Groß", "Jörg Möller", "Ute Bär", "Max Weiß", "Lena Köhler"],
-        encoding: encoding_rs::WINDOWS_1252,
     },
     Language {
         titles: ["Identyfikator", "Imię i nazwisko", "Adres", "Grupa"],
         participant: "Uczestnik ",
         names: ["Łukasz Wąsik", "Małgorzata Żak", "Paweł Kęs", "Michał Śliwa", "Józef Król", "Ewa Dąb"],
-        encoding: encoding_rs::WINDOWS_1250,
     },
     Language {
         titles: ["Идентификатор", "Полное имя", "Адрес", "Группа"],
         participant: "Участник ",
         names: ["Анна Иванова", "Борис Петров", "Вера Попова", "Глеб Орлов", "Дарья Котова", "Егор Зуев"],
-        encoding: encoding_rs::WINDOWS_1251,
     },
     Language {
         titles: ["标识", "姓名", "电子邮件", "小组"],
         participant: "参与者",
         names: ["王伟", "王薇", "李华", "张小明", "刘洋", "陈静"],
-        encoding: encoding_rs::GBK,
     },
 ];
 const LOGINS: [&str; 6] = ["ann", "jo", "mary-jo", "z_o", "o", "jose"];
@@ -55,7 +49,6 @@ const LOGINS: [&str; 6] = ["ann", "jo", "mary-jo", "z_o", "o", "jose"];
 struct Class {
     platform: Platform,
     language: usize,
-    has_legacy_encoding: bool,
     separator: &'static str,
     /// The points of each student's attempts. With teams, the students 0, 2 and 4 submit for two each.
     attempts: Vec<Vec<u32>>,
@@ -75,7 +68,7 @@ struct Class {
 fn classes() -> impl Strategy<Value = Class> {
     use proptest::{bool::weighted, collection::vec, sample::select};
     let platform = select(&PLATFORMS[..]);
-    let roster = (0..LANGUAGES.len(), any::<bool>(), select(&[",", ";", "\t"][..]));
+    let roster = (0..LANGUAGES.len(), select(&[",", ";", "\t"][..]));
     let work = (vec(vec((1..=10u32).prop_map(|n| n * 10), 0..=2), 6), vec(0..5usize, 6));
     let flags = (weighted(0.3), weighted(0.6), weighted(0.15), weighted(0.15));
     let runs = select(vec![vec![0], vec![0, 1], vec![1, 0], vec![0, 1, 0]]);
@@ -84,13 +77,12 @@ fn classes() -> impl Strategy<Value = Class> {
             attempts[0].resize(2, 100);
             attempts.iter_mut().for_each(|points| points.truncate(runs.len()));
             let (
-                (language, has_legacy_encoding, separator),
+                (language, separator),
                 (has_teams, has_group_column, has_namesakes, has_unenrolled_student),
             ) = (roster, flags);
             Class {
                 platform,
                 language,
-                has_legacy_encoding,
                 separator,
                 attempts,
                 extras,
@@ -114,7 +106,7 @@ impl Class {
     }
 
     /// Returns the roster. Its numbers are also those of other students and teams on the platform.
-    fn roster(&self) -> Vec<u8> {
+    fn roster(&self) -> String {
         let language = &LANGUAGES[self.language];
         let mut rows = vec![language.titles.map(str::to_owned).to_vec()];
         rows[0].push("Username".to_owned());
@@ -133,12 +125,7 @@ impl Class {
             ]);
         }
         rows.iter_mut().filter(|_| !self.has_group_column).for_each(|row| drop(row.remove(3)));
-        let text: String = rows.iter().map(|row| row.join(self.separator) + "\r\n").collect();
-        if self.has_legacy_encoding {
-            language.encoding.encode(&text).0.into_owned()
-        } else {
-            text.into_bytes()
-        }
+        rows.iter().map(|row| row.join(self.separator) + "\r\n").collect()
     }
 
     /// Returns the path of the `file`-th file of a student's attempt, up to the name that the student gave

@@ -68,7 +68,7 @@ fn policy_files_parse_the_same_in_every_spreadsheet_dialect() {
         (DEADLINES.into(), "student,part,points,reason\nZoë Wu,2aa,7.5,ill".into()),
         (
             "\u{feff}Fristen;;\r\n;;\r\nPart;Due;Penalty per day\r\n2AA;15.10.2026;10\r\n2ab;25.10.2026 23:59:00;12,5 %\r\n".into(),
-            b"sep=;\rReason;Points;Part;Student\rill;7,50;2aa;Wu, Zo\xeb\r;;;\r".into(),
+            "sep=;\rReason;Points;Part;Student\rill;7,50;2aa;Wu, Zoë\r;;;\r".into(),
         ),
         (
             utf16("part\tdue\tpenalty_per_day\n2aa\tOct 15, 2026 11:59 PM\t10.00%\n2ab\t10/25/2026\t12.5\n"),

@@ -1,7 +1,9 @@
 //! Reading rosters, and finding submitters in them.
 
-use grader::download::{Platform, Submitter};
+use grader::download::{Download, Platform, Submitter};
 use grader::roster::Roster;
+
+use crate::classes::stub::{Term, handin};
 
 /// Parses `text` as a CSV roster, and returns the string `name|id|login|email` for each student.
 fn read(text: impl AsRef<[u8]>) -> Vec<String> {
@@ -17,7 +19,7 @@ fn spreadsheet_dialects_give_the_same_students() {
         plain.as_bytes().to_vec(),
         "\u{feff}sep=;\r\nStudents;\r\n;\r\n Name ; ID \r\nŠik, Zoë;=\"007\"\r\n\r\nBo  Li;8.0\r\n".into(),
         "ID, Name\r007, \"Šik, Zoë\"\r8, Bo Li\rTotal,2\r```".into(),
-        b"name;id\n\x8aik, Zo\xeb;007\nBo Li;8".to_vec(),
+        utf16.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         utf16.encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ] {
         assert_eq!(read(&bytes), ["Šik, Zoë|007||", "Bo Li|8||"]);
@@ -45,18 +47,32 @@ fn columns_in_other_languages_are_recognized_by_their_values() {
                    Участник 12;Борис Петров;b@x.ru;Нет ответа\n";
     let polish = "Lista studentów\nImię,Nazwisko,Numer albumu\nŁukasz,Wąsik,400123\nMałgorzata,Żółć,400124\n";
     let chinese = "姓名,学号,电子邮件\n王小明,20260001,w@x.cn\n李华,20260002,l@x.cn\n";
-    for (text, encoding, expected) in [
-        (russian, encoding_rs::WINDOWS_1251, ["Анна Иванова|||a@x.ru", "Борис Петров|||b@x.ru"]),
-        (polish, encoding_rs::WINDOWS_1250, ["Łukasz Wąsik|400123||", "Małgorzata Żółć|400124||"]),
-        (chinese, encoding_rs::GBK, ["王小明|20260001||w@x.cn", "李华|20260002||l@x.cn"]),
+    for (text, expected) in [
+        (russian, ["Анна Иванова|||a@x.ru", "Борис Петров|||b@x.ru"]),
+        (polish, ["Łukasz Wąsik|400123||", "Małgorzata Żółć|400124||"]),
+        (chinese, ["王小明|20260001||w@x.cn", "李华|20260002||l@x.cn"]),
     ] {
         assert_eq!(read(text), expected);
-        assert_eq!(read(encoding.encode(text).0), expected, "{}", encoding.name());
     }
     assert_eq!(Roster::parse(russian.as_bytes()).unwrap().students[1].moodle_id, "12");
     assert_eq!(read("ID,Name\ns1001,Bo Li\ns1002,Cy Wu"), ["Bo Li|s1001||", "Cy Wu|s1002||"]);
-    let error = Roster::parse(b"name\nZo\xc3\xab\nJos\xe9\n").unwrap_err().to_string();
-    assert!(error.contains("line 3 is not UTF-8"), "{error}");
+}
+
+#[test]
+fn another_encoding_is_an_error_that_names_the_line() {
+    let utf16_without_mark = Vec::from_iter("name\nBo".encode_utf16().flat_map(u16::to_le_bytes));
+    for (bytes, line) in
+        [(&b"name\nZo\xc3\xab\nJos\xe9\n"[..], 3), (b"name\rZo\xeb\rBo\r", 2), (&utf16_without_mark, 1)]
+    {
+        let error = Roster::parse(bytes).unwrap_err().to_string();
+        assert_eq!(error, format!("line {line} is not UTF-8: save the file as CSV UTF-8"));
+    }
+    // To skip this worksheet would lose its times and extensions.
+    let term = Term::new("");
+    term.put("class/zoe.zip", handin(100))
+        .put("class/Grades.csv", b"Full name,Last modified (submission)\nZo\xeb,-");
+    let error = format!("{:#}", Download::open(&term.path("class"), &[]).err().unwrap());
+    assert!(error.starts_with("cannot read Grades.csv: line 2 is not UTF-8"), "{error}");
 }
 
 #[test]

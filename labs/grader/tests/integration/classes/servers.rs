@@ -55,17 +55,6 @@ fn an_absent_default_branch_or_another_hash_function_is_not_taken_for_throttling
 }
 
 #[test]
-fn a_guessed_encoding_of_the_roster_is_reported_once() {
-    let term = class(&["ann"], 0);
-    term.put("roster.csv", b"name;login\r\nAnn M\xfcller;ann\r\n").collect(noon(5));
-    let mut grader = Command::new(env!("CARGO_BIN_EXE_grader"));
-    // The absent course stops the command before it builds anything.
-    grader.args(["grade-all", "2aa", "--from=repos", "--roster=roster.csv", "--out=new", "--course=absent"]);
-    let errors = String::from_utf8(grader.current_dir(term.path("")).output().unwrap().stderr).unwrap();
-    assert_eq!(errors.matches("is not UTF-8").count(), 1, "{errors}");
-}
-
-#[test]
 fn ssh_runs_in_batch_mode_and_its_failure_includes_advice() {
     let script =
         "echo >>logins; case $* in *BatchMode=yes*) echo 'Host key verification failed.' >&2; exit 255; esac";

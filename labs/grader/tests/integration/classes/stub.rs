@@ -12,7 +12,6 @@ use grader::download::{Download, Submission};
 use grader::gradebook::Gradebook;
 use grader::intake;
 use grader::key::Seeds;
-use grader::releases::Releases;
 use grader::roster::Roster;
 use labs::config::CourseConfig;
 use labs::grade::Graded;
@@ -24,11 +23,11 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::classes::{root, write};
+use crate::submissions::GRADER;
 
 pub static COURSE: LazyLock<Course> = LazyLock::new(|| Course::load(&root()).unwrap());
 /// A source file in which nothing is solved.
 pub const TEMPLATE: &str = "// the template";
-static RELEASES: LazyLock<Releases> = LazyLock::new(|| Releases::load().unwrap());
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Platform {
@@ -116,7 +115,7 @@ impl Term {
         let (out, file) = (self.path("out"), self.path("roster.csv"));
         let roster = class::read_roster(&file, &out).unwrap();
         let mut download = Download::open(&self.path(from), &[]).unwrap();
-        download.read_times(&file);
+        download.read_times(&file).unwrap();
         self.record_download(&COURSE.target(target).unwrap().0, &download, Some(roster)).unwrap();
     }
 
@@ -204,7 +203,7 @@ fn grade(
     let mut graded = Graded { max: 100, ..Graded::new(target) };
     let mut result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 100, "status": 1,
         "whole": true, "base": 1, "tests": [] });
-    match intake::open(path, &RELEASES.first) {
+    match intake::open(path, &GRADER.rules) {
         Ok((sources, notes)) => {
             let text = String::from_utf8_lossy(sources.get("raft/src/election.rs").unwrap_or_default());
             let number_after =

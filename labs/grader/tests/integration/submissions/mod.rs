@@ -7,7 +7,7 @@ mod agreement;
 mod archives;
 mod code;
 mod later_parts;
-mod moves;
+mod older_trees;
 mod trees;
 
 use std::fs;
@@ -20,7 +20,7 @@ use labs::stamp::{Open, Stamper};
 use labs::submission::{Effect, handout};
 use tempfile::TempDir;
 
-static GRADER: LazyLock<Preparer> = LazyLock::new(|| Preparer::new(&root()).unwrap());
+pub static GRADER: LazyLock<Preparer> = LazyLock::new(|| Preparer::new(&root()).unwrap());
 
 /// A student tree in which part 2aa is solved.
 static SOLVED_2AA: LazyLock<Files> = LazyLock::new(|| stamp(&Stamper::new(&root()).unwrap(), "2ab"));

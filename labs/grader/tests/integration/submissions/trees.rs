@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 
 use grader::build_dir::BuildDir;
 use grader::prepare::Preparer;
-use grader::report::similar;
 use labs::manifest::Course;
-use labs::stamp::tree::{self, Files};
+use labs::stamp::tree;
 use labs::stamp::{Level, Open, Stamper, seal};
 use labs::submission::{Effect, handout};
 
@@ -102,7 +101,7 @@ fn a_correction_reaches_an_older_tree_and_keeps_its_additions() {
 
     let prepared = Preparer::new(course.path()).unwrap().prepare(student.path(), ALL_SUITES).unwrap();
     assert_eq!(prepared.assembly.notes, [], "the course's changes are not the student's");
-    assert!(prepared.is_outdated);
+    assert!(prepared.may_be_outdated);
     for (file, expected) in [
         ("kv/src/raftstore/peer.rs", &["newer: u8", "newer: 1", "own: u8", "own: 2"][..]),
         ("raft/src/role.rs", &["Role::Leader.clone()", "pub acks: u8"]),
@@ -178,10 +177,11 @@ fn omitted_parts_are_never_handed_out_readable() {
 
 #[test]
 fn seeds_depend_only_on_the_students_code() {
-    let (course, tree, other_course) =
-        (Course::load(&root()).unwrap(), on_disk(&SOLVED_2AA), on_disk(&SOLVED_2AA));
-    let digests =
-        |course_at: &Path| BuildDir::open(course_at, &course).unwrap().digests(tree.path()).unwrap();
+    let (tree, other_course) = (on_disk(&SOLVED_2AA), on_disk(&SOLVED_2AA));
+    let digests = |course: &Path| {
+        let build_dir = BuildDir::open(course).unwrap();
+        build_dir.digests(&build_dir.preparer.prepare(tree.path(), ALL_SUITES).unwrap())
+    };
     let (original_digests, other_course_digests) = (digests(&root()), digests(other_course.path()));
     assert_eq!(original_digests.source, other_course_digests.source);
     assert_ne!(original_digests.all, other_course_digests.all);
@@ -202,7 +202,7 @@ fn seeds_depend_only_on_the_students_code() {
 }
 
 #[test]
-fn no_build_sees_what_an_earlier_build_or_release_has_left() {
+fn no_build_sees_what_an_earlier_build_has_left() {
     let course = on_disk(&SOLVED_2AA);
     let folder = course.path().join("target/grader");
     let leftovers =
@@ -215,27 +215,11 @@ fn no_build_sees_what_an_earlier_build_or_release_has_left() {
     };
     let leftovers_exist = || leftovers.map(|name| folder.join(name).exists());
     create_files(&leftovers);
-    let build_dir = BuildDir::open(course.path(), &Course::load(&root()).unwrap()).unwrap();
-    let tree = build_dir.lay_out(course.path()).unwrap().unwrap();
+    let build_dir = BuildDir::open(course.path()).unwrap();
+    let tree = build_dir.write_tree(&SOLVED_2AA).unwrap();
     assert_eq!(leftovers_exist(), [false; 3]);
-    build_dir.compile(|| Ok(()), |()| true).unwrap();
     create_files(&leftovers[..2]);
-    assert_eq!(build_dir.compile(|| Ok(leftovers_exist()), |_| true).unwrap(), [false; 3]);
+    build_dir.write_tree(&SOLVED_2AA).unwrap();
+    assert_eq!(leftovers_exist(), [false; 3]);
     assert!(tree.join("raft/src/election.rs").exists());
-}
-
-#[test]
-fn copy_of_the_reference_solution_is_detected_unless_still_obfuscated() {
-    let build_dir = BuildDir::open(&root(), &Course::load(&root()).unwrap()).unwrap();
-    let similar_pairs = |files: &Files| {
-        let reference =
-            ["2aa", "2ab"].map(|part| (part.to_owned(), similar::prints(&build_dir.solutions()[part])));
-        let submission =
-            ("alice".to_owned(), similar::prints(&build_dir.written(on_disk(files).path()).unwrap()));
-        let submissions: Vec<_> = [submission].into_iter().chain(reference).collect();
-        similar::pairs(&submissions, &similar::prints(&build_dir.handed_out()))
-    };
-    let pairs = similar_pairs(&SOLVED_2AA);
-    assert!(pairs.len() == 1 && pairs[0].names == ["alice", "2aa"] && pairs[0].percent > 50, "{pairs:?}");
-    assert_eq!(similar_pairs(&stamp(&Stamper::new(&root()).unwrap().sealed(), "2ab")), []);
 }

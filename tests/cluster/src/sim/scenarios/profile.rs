@@ -1,8 +1,6 @@
 //! Profiles, which define the faults and features that each simulated test may use. The tests of a course
 //! part never use a feature that students build in a later part.
 
-use harness::simulation::Simulation;
-
 /// A graded test that runs a simulated cluster over many seeds.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreTest {
@@ -285,14 +283,3 @@ pub static AWAY: StoreTest =
 pub static FULL_DISK: StoreTest = StoreTest::new("soak::full_disk", Profile::extra_feature(Story::FullDisk));
 /// The soak test in which clients flood the cluster with writes.
 pub static FLOOD: StoreTest = StoreTest::new("soak::flood", Profile::extra_feature(Story::Flood));
-
-/// Prints how many simulated seconds the simulator runs per CPU second, for six representative tests. Each
-/// test runs with `seeds` seeds, on three and on five stores.
-pub fn bench(seeds: u64) {
-    let sized_tests = PROFILES[..4].iter().chain([&REGIONS, &TRANSACTIONS]).map(|test| {
-        [&[3u64] as &[u64], &[5]].map(|stores| {
-            Box::new(StoreTest::new(test.name, test.profile.stores(stores))) as Box<dyn Simulation>
-        })
-    });
-    harness::bench::print("stores", sized_tests, seeds);
-}
