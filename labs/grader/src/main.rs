@@ -7,16 +7,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
-use grader::builtin::Builtin;
 use grader::class::{self, ledger::Ledger};
-use grader::collection::{self, Collection};
-use grader::download::Download;
-use grader::formats::Output;
-use grader::formats::result::Report;
-use grader::gradebook::Gradebook;
-use grader::grading::Grader;
-use grader::key::{Key, Seeds};
-use grader::{audit, blame, course, grade, grade_all, sandbox};
+use grader::commands::{audit, grade, grade_all, gradebook, why};
+use grader::course;
+use grader::course::builtin::Builtin;
+use grader::output::platforms::Output;
+use grader::results::report::Report;
+use grader::results::store::ResultStore;
+use grader::sources::collection::{self, Collection};
+use grader::sources::download::Download;
+use grader::submission::grader::Grader;
+use grader::submission::key::{Key, Seeds};
+use grader::submission::sandbox;
 use labs::config::{self, CourseConfig};
 use labs::manifest::Course;
 use labs::stamp::Level;
@@ -341,9 +343,8 @@ fn run(command: Command) -> Result<u8> {
             let course = config::graded_course(&root)?;
             let config = CourseConfig::load(&root, &course)?;
             class::record_current_tests(&out, &root, &course, &config)?;
-            let scores =
-                class::rewrite_for_import(&out, roster.as_deref(), part.as_deref(), &course, &config)?;
-            grade_all::summarize(&scores, &out);
+            let scores = gradebook::rewrite(&out, roster.as_deref(), part.as_deref(), &course, &config)?;
+            gradebook::summarize(&scores, &out);
             Ok(0)
         }
         Command::Audit { flags, input, out, sample } => audit_class(&flags, &input, &out, sample),
@@ -357,7 +358,7 @@ fn run(command: Command) -> Result<u8> {
             let report = Report::read(&read(&result)?)?;
             let root = course.root()?;
             let grader = Grader::new(&root, &report.target, Seeds::Open(report.base), !no_jail)?;
-            blame::why(&root, &grader, &submission, &report, test.as_deref())
+            why::why(&root, &grader, &submission, &report, test.as_deref())
         }
         Command::InitCourse { out, part, level, no_book, course } => {
             course::init(&course.root()?, &part, level, &out, !no_book).map(|()| 0)
@@ -382,13 +383,13 @@ fn grade_class(
     out: &Path,
 ) -> Result<u8> {
     // All input is checked first, because creating the grader builds the course.
-    let students = roster.map(|file| class::read_roster(file, out)).transpose()?;
+    let students = roster.map(|file| gradebook::read_roster(file, out)).transpose()?;
     let collection = input.collection()?;
     let mut download =
         if collection.is_some() { Download::default() } else { input.open(flags, out, roster)? };
     roster.iter().try_for_each(|file| download.read_times(file))?;
     if out.exists() {
-        Ledger::open(out, &Gradebook::open(out)?)?;
+        Ledger::open(out, &ResultStore::open(out)?)?;
         let check = if collection.is_some() { class::check_time_zone } else { class::check_policy };
         check(out, &Course::load(&flags.course.root()?)?)?;
     }
@@ -404,12 +405,17 @@ fn grade_class(
 fn audit_class(flags: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Result<u8> {
     ensure!(out.is_dir(), "the folder {} holds no results: run `grade-all` first", out.display());
     // Creating the grader builds the course, so a folder that cannot be read is reported first.
-    Gradebook::open(out)?;
+    ResultStore::open(out)?;
     let Some(collection) = input.collection()? else {
         let download = input.open(flags, out, None)?;
         return audit::audit(&mut flags.grader()?, &download, out, sample);
     };
     let mut grader = flags.grader()?;
-    let commits = collection.used_commits(out, &grader.blank()?.target, (&grader.course, &grader.config))?;
+    let commits = class::rounds::used_commits(
+        &collection,
+        out,
+        &grader.blank()?.target,
+        (&grader.course, &grader.config),
+    )?;
     audit::audit(&mut grader, &commits, out, sample)
 }

@@ -23,7 +23,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use grader::sandbox::{self, Sandbox};
+use grader::submission::sandbox::{self, Sandbox};
 
 /// Some tests start this test executable again as a child process. They set this environment variable for the
 /// child, so that it knows that it is the child. The value carries any data that the child needs.

@@ -34,7 +34,7 @@ pub fn check(temp_dir: &Path, instructor: &Machine) -> Result<()> {
     for (name, platform) in platforms {
         let (disk, started_at) = (temp_dir.join(name), Instant::now());
         let fault = match platform(Machine::new(disk.clone())?, instructor) {
-            Ok(platform_result) => grader::audit::differs(&result, &platform_result)
+            Ok(platform_result) => grader::commands::audit::differs(&result, &platform_result)
                 .map(|difference| format!("another result: {difference}")),
             Err(error) => Some(format!("{error:#}")),
         };

@@ -7,10 +7,10 @@ use std::path::Path;
 use super::download_times::{dated, key, rows_for};
 use super::ledger::{Ledger, Record};
 use super::policy::{Correction, Policy, SUBMISSIONS};
-use crate::download::names::split_copy_number;
-use crate::download::timeline::Timeline;
-use crate::download::{Details, Platform, Submitter};
-use crate::time::Time;
+use crate::sources::download::names::split_copy_number;
+use crate::sources::download::timeline::Timeline;
+use crate::sources::download::{Details, Platform, Submitter};
+use crate::sources::time::Time;
 
 /// A submission that may count.
 pub struct Attempt<'a> {

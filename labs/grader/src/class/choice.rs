@@ -8,14 +8,14 @@ use super::index::RepositoryIndex;
 use super::memberships::Memberships;
 use super::owners::{Assignment, Owners};
 use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS};
-use crate::download::graph::Graph;
-use crate::formats::result::{Report, Status};
-use crate::gradebook::{Grade, Gradebook, Standing};
-use crate::intake::UNUSED_CODE;
-use crate::prepare::UNREADABLE;
-use crate::report::actions::{blocking_problem, review_notes};
-use crate::report::{Action, Entry, Problem};
-use crate::roster::Student;
+use crate::class::actions::{Action, Problem, blocking_problem, review_notes};
+use crate::class::entry::Entry;
+use crate::results::report::{Report, Status};
+use crate::results::store::{Grade, ResultStore, Standing};
+use crate::sources::download::graph::Graph;
+use crate::sources::roster::Student;
+use crate::submission::intake::UNUSED_CODE;
+use crate::submission::prepare::UNREADABLE;
 
 /// The start of the error of a submission whose result comes from other tests than the current ones.
 const OUTDATED: &str = "its result comes from older tests";
@@ -66,7 +66,7 @@ impl Choice {
 
 impl<'a> Submissions<'a> {
     pub fn new(
-        gradebook: &Gradebook,
+        results: &ResultStore,
         attempts: Vec<Attempt<'a>>,
         mut assignment: Assignment,
         students: Vec<Student>,
@@ -107,7 +107,7 @@ impl<'a> Submissions<'a> {
             }
         }
         teams_with_code.remove("");
-        let entries = attempts.iter().map(|attempt| entry(gradebook, attempt)).collect::<Result<_, _>>()?;
+        let entries = attempts.iter().map(|attempt| entry(results, attempt)).collect::<Result<_, _>>()?;
         let graphs = (0..)
             .map(RepositoryIndex)
             .zip(&attempts)
@@ -359,7 +359,7 @@ impl<'a> Submissions<'a> {
     pub fn has_run_no_tests(&self, n: usize) -> bool {
         self.entries[n]
             .grade()
-            .is_some_and(|(grade, _)| matches!(grade.status, Standing::Broken | Standing::Refused))
+            .is_some_and(|(grade, _)| matches!(grade.status, Standing::Broken | Standing::Rejected))
     }
 
     /// Returns the fraction of the points of `part` that the submission `n` has earned, if it is known.
@@ -377,14 +377,13 @@ fn may_have_code(attempt: &Attempt<'_>) -> bool {
     attempt.record.has_code || !attempt.record.remark.is_empty() || attempt.timeline.is_some()
 }
 
-fn entry(gradebook: &Gradebook, attempt: &Attempt<'_>) -> anyhow::Result<Entry> {
-    let graded = match (&attempt.record.error, gradebook.grade_for(attempt.name, attempt.target)) {
+fn entry(results: &ResultStore, attempt: &Attempt<'_>) -> anyhow::Result<Entry> {
+    let graded = match (&attempt.record.error, results.grade_for(attempt.name, attempt.target)) {
         (Some(error), _) => Err(error.clone()),
         (None, None) => Err("this submission is not graded yet: run `grade-all` again".to_owned()),
-        (None, Some(grade)) => gradebook
-            .report(grade)?
-            .map(|report| (grade.clone(), report))
-            .map_err(|error| format!("{error:#}")),
+        (None, Some(grade)) => {
+            results.report(grade)?.map(|report| (grade.clone(), report)).map_err(|error| format!("{error:#}"))
+        }
     };
     Ok(Entry { name: attempt.name.to_owned(), graded })
 }

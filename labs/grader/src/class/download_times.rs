@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::policy::{Correction, Policy};
-use crate::time::Time;
+use crate::sources::time::Time;
 
 /// One version of a download.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
-use crate::roster::identity::Identity;
-use crate::roster::index::union;
-use crate::roster::{Roster, Student};
-use crate::time::Time;
+use crate::sources::roster::identity::Identity;
+use crate::sources::roster::index::union;
+use crate::sources::roster::{Roster, Student};
+use crate::sources::time::Time;
 
 /// The students of all rosters so far.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -13,16 +13,17 @@ use serde::{Deserialize, Serialize};
 use super::download_times::DownloadVersion;
 use super::enrolment::{Enrolment, History};
 use super::timelines::Timelines;
-use crate::download::names::{shorten, split_copy_number};
-use crate::download::worksheet::{Grant, Grants, Worksheet};
-use crate::download::{Details, Download, Origin, Platform, SUPERSEDED, Submission};
-use crate::formats::put;
-use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version, plain};
-use crate::report::similar::Alike;
-use crate::roster::Roster;
-use crate::stored;
-use crate::test_version::TestVersion;
-use crate::time::Time;
+use crate::files;
+use crate::files::put;
+use crate::results::store::{ResultStore, VERSION, VERSION_FILE, check_version};
+use crate::similarity::winnowing::SimilarPair;
+use crate::sources::download::names::{shorten, split_copy_number};
+use crate::sources::download::worksheet::{Grant, Grants, Worksheet};
+use crate::sources::download::{Details, Download, Origin, Platform, SUPERSEDED, Submission};
+use crate::sources::roster::Roster;
+use crate::sources::time::Time;
+use crate::submission::test_version::TestVersion;
+use crate::text::plain;
 
 /// The name of `class.toml`, a file in the grader's output folder. The file stores the roster, the origin of
 /// each submission, and the version of the folder's format.
@@ -75,7 +76,7 @@ pub struct Target {
     /// reason.
     pub skipped: Vec<(String, String)>,
     /// Pairs of similar submissions.
-    pub similar: Vec<Alike>,
+    pub similar: Vec<SimilarPair>,
     /// The submissions, by their names in `grades.csv`.
     pub submissions: BTreeMap<String, Record>,
 }
@@ -127,17 +128,17 @@ impl Ledger {
     /// Reads `class.toml` from the output folder `out`, if that file exists. It holds the roster, and records
     /// who made each submission.
     ///
-    /// `gradebook` holds the grades in the same folder. It may include submissions that an older grader did
+    /// `results` holds the grades in the same folder. It may include submissions that an older grader did
     /// not record in `class.toml`. Each of those gets a default record.
     ///
     /// # Errors
     /// The file is damaged, a newer grader wrote it, or a new output folder has a file that would be
     /// overwritten.
-    pub fn open(out: &Path, gradebook: &Gradebook) -> Result<Ledger> {
+    pub fn open(out: &Path, results: &ResultStore) -> Result<Ledger> {
         check_version(out)?;
         let file = out.join(FILE);
         let mut ledger = Ledger::default();
-        if stored::exists(&file)? {
+        if files::exists(&file)? {
             let damaged =
                 || format!("cannot read {}: restore it, or delete it and grade again", file.display());
             let table: toml::Table =
@@ -150,13 +151,13 @@ impl Ledger {
             {
                 ensure!(students.iter().flat_map(|s| &s.partners).all(|n| *n < students.len()), damaged());
             }
-        } else if gradebook.grades().next().is_none() {
+        } else if results.grades().next().is_none() {
             check_nothing_is_overwritten(out)?;
         }
         if ledger.version < 2 {
             ledger.ordered_runs = ledger.runs;
         }
-        for grade in gradebook.grades() {
+        for grade in results.grades() {
             let records = &mut ledger.targets.entry(grade.target.clone()).or_default().submissions;
             let name = &grade.submission;
             records.entry(name.clone()).or_insert_with(|| Record::new(0, "", Origin::plain(name)));
@@ -238,17 +239,17 @@ impl Ledger {
         self.downloads.get(target)?.get(source).copied()
     }
 
-    /// Records the points of the results in `gradebook` that the changed files of `download` will replace.
+    /// Records the points of the results in `results` that the changed files of `download` will replace.
     pub(super) fn remember_replaced_points(
         &mut self,
         target: &str,
         download: &Download,
-        gradebook: &Gradebook,
+        results: &ResultStore,
     ) -> Result<()> {
         for (name, old) in self.details.get_mut(target).into_iter().flatten() {
             let is_changed = download.details.get(name).is_some_and(|new| new.content != old.content);
-            let grade = gradebook.grade_for(name, target).filter(|_| is_changed);
-            let report = grade.map(|grade| gradebook.report(grade)).transpose()?.and_then(Result::ok);
+            let grade = results.grade_for(name, target).filter(|_| is_changed);
+            let report = grade.map(|grade| results.report(grade)).transpose()?.and_then(Result::ok);
             for part in report.into_iter().flat_map(|report| report.parts) {
                 let max_points = old.replaced_points.entry(part.part).or_default();
                 *max_points = part.points.max(*max_points);
@@ -471,9 +472,9 @@ impl Ledger {
 
 /// Fails if the new output folder `out` has a file that the gradebook would replace.
 fn check_nothing_is_overwritten(out: &Path) -> Result<()> {
-    for file in super::tables::FILES.into_iter().chain(["index.html"]).map(|name| out.join(name)) {
+    for file in crate::results::store::TABLES.into_iter().chain(["index.html"]).map(|name| out.join(name)) {
         ensure!(
-            !stored::exists(&file)?,
+            !files::exists(&file)?,
             "the grader would overwrite {}, but has no results in that folder: move the file, or choose another \
              output folder",
             file.display()
@@ -492,5 +493,5 @@ fn is_edited_in_place(old: &Details, new: &Details) -> bool {
 fn is_same_download(recorded: &str, current: &str) -> bool {
     let (recorded, current) = (Path::new(recorded), Path::new(current));
     recorded == current
-        || (matches!(stored::exists(recorded), Ok(false)) && recorded.file_name() == current.file_name())
+        || (matches!(files::exists(recorded), Ok(false)) && recorded.file_name() == current.file_name())
 }

@@ -8,10 +8,10 @@ use anyhow::{Context, Result, ensure};
 use super::attempts::Attempt;
 use super::enrolment::History;
 use super::policy::{Policy, SETTINGS, SUBMISSIONS};
-use crate::download::{Platform, Submitter, names};
-use crate::roster::index::{Index, union};
-use crate::roster::matching::{Match, Matcher, title};
-use crate::roster::{Student, TEAM_MAX};
+use crate::sources::download::{Platform, Submitter, names};
+use crate::sources::roster::index::{Index, union};
+use crate::sources::roster::matching::{Match, Matcher, title};
+use crate::sources::roster::{Student, TEAM_MAX};
 
 /// The students who get credit for a submission, and the problems in identifying them.
 #[derive(Default, PartialEq)]

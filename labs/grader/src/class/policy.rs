@@ -18,10 +18,10 @@ use labs::manifest::Course;
 use serde::Deserialize;
 
 use super::timelines::Timelines;
-use crate::gradebook::plain;
-use crate::stored;
-use crate::table::{self, Row, simplified};
-use crate::time::{DateOrder, Time};
+use crate::files;
+use crate::sources::table::{self, Row, simplified};
+use crate::sources::time::{DateOrder, Time};
+use crate::text::plain;
 
 pub const SETTINGS: &str = "policy.toml";
 pub const DEADLINES: &str = "deadlines.csv";
@@ -57,7 +57,7 @@ struct Settings {
 impl Settings {
     /// Reads `file`, if it exists, and looks up its time zone.
     fn read(file: &Path) -> Result<(Settings, Option<TimeZone>)> {
-        let text = if stored::exists(file)? { table::read(file)? } else { String::new() };
+        let text = if files::exists(file)? { table::read(file)? } else { String::new() };
         let settings: Settings = toml::from_str(&text)?;
         let zone = settings.time_zone.as_deref().map(|name| {
             TimeZone::get(name).ok().with_context(|| {
@@ -242,7 +242,7 @@ impl Policy {
 
 /// Fails if a file in `out` is named almost like one of [`FILES`], which is missing.
 fn check_names(out: &Path) -> Result<()> {
-    if !stored::exists(out)? {
+    if !files::exists(out)? {
         return Ok(());
     }
     let unreadable = || format!("cannot list {}", out.display());
@@ -258,7 +258,7 @@ fn check_names(out: &Path) -> Result<()> {
             })
         };
         if let Some(file) = FILES.into_iter().find(has_similar_name).filter(|_| is_table)
-            && !stored::exists(&out.join(file))?
+            && !files::exists(&out.join(file))?
         {
             bail!("{} is not read: save it as {file}", entry.path().display());
         }
@@ -277,7 +277,7 @@ fn read<const N: usize, T>(
 ) -> Result<Vec<T>> {
     let file = out.join(name);
     let in_file = || format!("in {}", file.display());
-    let text = if stored::exists(&file)? { table::read(&file).with_context(in_file)? } else { String::new() };
+    let text = if files::exists(&file)? { table::read(&file).with_context(in_file)? } else { String::new() };
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }

@@ -4,7 +4,7 @@ use super::attempts::Attempt;
 use super::ledger::Ledger;
 use super::owners::match_by_roster;
 use super::policy::Policy;
-use crate::roster::Roster;
+use crate::sources::roster::Roster;
 
 impl Ledger {
     /// Replaces the list of students that is kept in `class.toml` with `roster`. Does nothing if `roster` is

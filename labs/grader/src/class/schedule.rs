@@ -8,11 +8,11 @@ use super::attempts::Attempt;
 use super::ledger::Ledger;
 use super::owners::students_named_in;
 use super::policy::{Deadline, Due, EXTENSIONS, Extension, Override, Policy, SETTINGS};
-use crate::download::Platform;
-use crate::roster::Student;
-use crate::roster::index::Index;
-use crate::roster::matching::Matcher;
-use crate::time::Time;
+use crate::sources::download::Platform;
+use crate::sources::roster::Student;
+use crate::sources::roster::index::Index;
+use crate::sources::roster::matching::Matcher;
+use crate::sources::time::Time;
 
 type Grant = (Option<Time>, bool);
 

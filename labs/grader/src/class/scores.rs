@@ -7,19 +7,20 @@ use labs::config::CourseConfig;
 use labs::manifest::Course;
 
 use super::attempts::{Attempt, download_times};
-pub use super::cells::number;
+pub(crate) use super::cells::number;
 use super::cells::{Cell, Column, StudentContext, Target};
 use super::choice::{Choice, Submissions};
 use super::ledger::Ledger;
 use super::owners::{self, Assignment};
 use super::policy::{EXTENSIONS, Extension, Policy, SETTINGS, SUBMISSIONS};
 use super::schedule::Exceptions;
-use crate::download::names::Site;
-use crate::gradebook::Gradebook;
-use crate::report::similar::{self, Alike};
-use crate::report::{Action, Entry, Problem};
-use crate::roster::Student;
-use crate::test_version::TestVersion;
+use crate::class::actions::{Action, Problem};
+use crate::class::entry::Entry;
+use crate::results::store::ResultStore;
+use crate::similarity::winnowing::{self, SimilarPair};
+use crate::sources::download::names::Site;
+use crate::sources::roster::Student;
+use crate::submission::test_version::TestVersion;
 
 /// The gradebook of a class.
 pub struct Scores {
@@ -71,11 +72,11 @@ pub struct Sheet {
     /// The files and folders of the last bulk download that were not graded, each with the reason.
     pub skipped: Vec<(String, String)>,
     /// The matches with the reference solution, and the pairs of similar submissions from different teams.
-    pub similar: Vec<Alike>,
+    pub similar: Vec<SimilarPair>,
 }
 
 /// The gradebook with the details that only its files need.
-pub(super) struct Class {
+pub(crate) struct Class {
     pub scores: Scores,
     /// The graded parts, in the order of [`Scores::parts`].
     pub columns: Vec<Column>,
@@ -86,27 +87,20 @@ pub(super) struct Class {
     pub uploads: Vec<Vec<Option<(Site, String)>>>,
     /// For each assignment, the names of the graded commits that count for no student.
     pub unused_commits: Vec<BTreeSet<String>>,
-}
-
-impl Scores {
-    /// Computes each student's weighted points from the per-submission results in `gradebook`, without the
-    /// deadlines and overrides that [`super::write`] applies.
-    pub fn compute(gradebook: &Gradebook, ledger: &Ledger, course: &Course, config: &CourseConfig) -> Scores {
-        let class = Class::compute(gradebook, ledger, course, config, &Policy::default());
-        class.expect("only the instructor's files can contain mistakes").scores
-    }
+    /// The assignment that was graded last.
+    pub latest: String,
 }
 
 impl Class {
     /// Computes the gradebook. Fails if `policy` names a student who does not exist, or contradicts itself.
-    pub fn compute(
-        gradebook: &Gradebook,
+    pub(super) fn compute(
+        results: &ResultStore,
         ledger: &Ledger,
         course: &Course,
         config: &CourseConfig,
         policy: &Policy,
     ) -> Result<Class> {
-        let (mut students, targets) = assign_owners(gradebook, ledger, policy)?;
+        let (mut students, targets) = assign_owners(results, ledger, policy)?;
         let exceptions = Exceptions::new(policy, ledger, &students)?;
         // Dropped students get no row.
         students.truncate(ledger.roster.as_ref().map_or(usize::MAX, |roster| roster.students.len()));
@@ -148,6 +142,7 @@ impl Class {
             cells,
             uploads: Vec::new(),
             unused_commits: Vec::new(),
+            latest: ledger.latest.clone(),
         };
         for (((name, submissions), choices), notes) in
             ledger.targets.keys().zip(targets).zip(&choices).zip(notes)
@@ -155,7 +150,7 @@ impl Class {
             let with_code = submissions.attempts.iter().filter(|attempt| attempt.record.has_code);
             class.uploads.push(with_code.map(|attempt| attempt.details?.feedback.clone()).collect());
             class.unused_commits.push(submissions.unused_commits(choices));
-            let mut sheet = Sheet::new(gradebook, ledger, name, submissions, choices);
+            let mut sheet = Sheet::new(results, ledger, name, submissions, choices);
             sheet.actions.extend(notes);
             if *name == ledger.latest {
                 sheet.actions.extend(class.roster_notes(&exceptions));
@@ -336,7 +331,7 @@ type Matched<'a> = (Submissions<'a>, Vec<Action>);
 
 /// Returns all students, the dropped ones last, and the submissions of each assignment with their owners.
 fn assign_owners<'a>(
-    gradebook: &Gradebook,
+    results: &ResultStore,
     ledger: &'a Ledger,
     policy: &'a Policy,
 ) -> Result<(Vec<Student>, Vec<Matched<'a>>)> {
@@ -350,7 +345,7 @@ fn assign_owners<'a>(
         let (students, assignments) = owners::match_by_submitters(&attempts, policy)?;
         let targets = attempts.into_iter().zip(assignments);
         let targets = targets.map(|(attempts, assignment)| {
-            Submissions::new(gradebook, attempts, assignment, students.clone(), policy)
+            Submissions::new(results, attempts, assignment, students.clone(), policy)
         });
         let targets = targets.collect::<Result<Vec<_>>>()?.into_iter().zip(notes).collect();
         return Ok((students, targets));
@@ -379,14 +374,14 @@ fn assign_owners<'a>(
             );
             notes.push(review("the roster", description));
         }
-        targets.push((Submissions::new(gradebook, attempts, assignment, students, policy)?, notes));
+        targets.push((Submissions::new(results, attempts, assignment, students, policy)?, notes));
     }
     Ok((history.everyone.students, targets))
 }
 
 impl Sheet {
     fn new(
-        gradebook: &Gradebook,
+        results: &ResultStore,
         ledger: &Ledger,
         name: &str,
         submissions: Submissions<'_>,
@@ -399,11 +394,11 @@ impl Sheet {
             shown_attempts.binary_search(choice.counted_submissions.as_ref()?.first()?).ok()
         };
         let file = |n: &usize| {
-            gradebook.grade_for(submissions.attempts[*n].name, name).map(|grade| gradebook.file(grade))
+            results.grade_for(submissions.attempts[*n].name, name).map(|grade| results.file(grade))
         };
         let teams: HashMap<&str, _> =
             shown_attempts.iter().map(|n| (submissions.attempts[*n].name, submissions.team_of(*n))).collect();
-        let is_relevant = |pair: &&Alike| match pair.names.each_ref().map(|name| teams.get(&**name)) {
+        let is_relevant = |pair: &&SimilarPair| match pair.names.each_ref().map(|name| teams.get(&**name)) {
             [Some(first_team), Some(second_team)] => first_team.is_disjoint(second_team),
             // The other side is another class or a solution, unless it is a submission that no longer counts.
             _ => pair
@@ -411,7 +406,7 @@ impl Sheet {
                 .iter()
                 .all(|name| teams.contains_key(&**name) || !target.submissions.contains_key(name)),
         };
-        let similar = similar::shown(target.similar.iter().filter(is_relevant));
+        let similar = winnowing::shown(target.similar.iter().filter(is_relevant));
         let (files, counted) = (
             shown_attempts.iter().map(|n| file(n).unwrap_or_default()).collect(),
             choices.iter().map(position).collect(),

@@ -9,11 +9,11 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::download::Submitter;
-use crate::download::timeline::{Commit, Member, Sighting, Timeline};
-use crate::formats::put;
-use crate::stored;
-use crate::time::Time;
+use crate::files;
+use crate::files::put;
+use crate::sources::download::Submitter;
+use crate::sources::download::timeline::{Commit, Member, Sighting, Timeline};
+use crate::sources::time::Time;
 
 const FOLDER: &str = "repositories";
 /// The folder in which format 4 stored the default branches.
@@ -115,7 +115,7 @@ fn file(out: &Path, folder: &str, target: &str) -> PathBuf {
 }
 
 fn read<T: DeserializeOwned>(file: &Path) -> Result<BTreeMap<String, T>> {
-    if !stored::exists(file)? {
+    if !files::exists(file)? {
         return Ok(BTreeMap::new());
     }
     serde_json::from_str(&labs::read_text(file)?).with_context(|| {

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::formats::put;
-use crate::report::similar::{self, Alike, Prints};
-use crate::stored;
+use crate::files;
+use crate::files::put;
+use crate::similarity::winnowing::{self, Prints, SimilarPair};
 
 /// Maximum number of pairs that are stored. The report shows fewer, after it has left out those within a
 /// team.
@@ -29,7 +29,7 @@ impl Fingerprints {
     pub fn open(out: &Path, target: &str) -> Result<Fingerprints> {
         let file = fingerprint_path(out, target);
         let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&file)?)?);
-        let stored = if stored::exists(&file)? { read() } else { Ok(Fingerprints::default()) };
+        let stored = if files::exists(&file)? { read() } else { Ok(Fingerprints::default()) };
         stored
             .with_context(|| format!("cannot read {}: delete it, and run `grade-all` again", file.display()))
     }
@@ -52,7 +52,7 @@ impl Fingerprints {
     }
 
     /// Updates the pairs of submissions in `pairs`. It ignores `given_code`.
-    pub fn compare(&self, given_code: &Prints, pairs: &mut Vec<Alike>) {
+    pub fn compare(&self, given_code: &Prints, pairs: &mut Vec<SimilarPair>) {
         let submissions = self
             .own
             .iter()
@@ -62,7 +62,7 @@ impl Fingerprints {
         let names: BTreeSet<&String> = submissions.iter().map(|(name, _)| name).collect();
         // A submission that an earlier release graded has no stored fingerprints.
         pairs.retain(|pair| !pair.names.iter().all(|name| names.contains(name)));
-        pairs.extend(similar::pairs_with_first(&submissions, self.own.len(), given_code, PAIRS_MAX));
+        pairs.extend(winnowing::pairs_with_first(&submissions, self.own.len(), given_code, PAIRS_MAX));
         pairs.sort_by_key(|pair| std::cmp::Reverse(pair.percent));
     }
 }

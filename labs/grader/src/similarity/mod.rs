@@ -4,6 +4,7 @@ mod fingerprints;
 mod reference;
 #[cfg(test)]
 mod tests;
+pub mod winnowing;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,15 +16,15 @@ use labs::stamp::tree::{self, Content, Files};
 use labs::submission::Rules;
 use labs::submission::scan::check_text;
 
-pub use self::fingerprints::Fingerprints;
+pub(crate) use self::fingerprints::Fingerprints;
 use self::reference::Reference;
-use crate::build_dir::BuildDir;
-use crate::report::similar::{self, Alike, Prints, Source};
-use crate::{intake, prepare, releases};
+use self::winnowing::{Prints, SimilarPair, Source};
+use crate::submission::build_dir::BuildDir;
+use crate::submission::{intake, prepare, release};
 
 /// The code of one submission. The default has none.
 #[derive(Clone, Default)]
-pub struct Code {
+pub(crate) struct Code {
     /// The files that students edit.
     files: Files,
     /// The contents of `labs/stamped.toml`, if the submission has that file.
@@ -44,12 +45,12 @@ impl Code {
     }
 
     pub fn prints(&self) -> Prints {
-        similar::function_prints(&self.files)
+        winnowing::function_prints(&self.files)
     }
 }
 
 /// The similarity check of one run of `grade-all`.
-pub struct Check {
+pub(crate) struct Check {
     pub fingerprints: Fingerprints,
     course: Course,
     /// The solution of each graded part, by its id. Empty if this copy of the course has no solutions.
@@ -58,7 +59,7 @@ pub struct Check {
     /// solution, because trees that start at a later part have some of it.
     given_code: Prints,
     /// The matches with the reference solution, for each submission of this run.
-    matches: BTreeMap<String, Vec<Alike>>,
+    matches: BTreeMap<String, Vec<SimilarPair>>,
 }
 
 impl Check {
@@ -78,7 +79,8 @@ impl Check {
         let mut given_code = Prints::new();
         for files in [solved, build_dir.handed_out()] {
             // Earlier releases stored the fingerprints of whole files.
-            given_code.extend(similar::function_prints(&files).into_iter().chain(similar::prints(&files)));
+            given_code
+                .extend(winnowing::function_prints(&files).into_iter().chain(winnowing::prints(&files)));
         }
         Ok(Check { fingerprints, course: course.clone(), references, given_code, matches: BTreeMap::new() })
     }
@@ -95,17 +97,18 @@ impl Check {
             return;
         }
         let sequences = reference::sequences(&code.files);
-        let solved = code.mark.as_ref().map_or(Vec::new(), |mark| releases::solved_parts(mark, &self.course));
+        let solved = code.mark.as_ref().map_or(Vec::new(), |mark| release::solved_parts(mark, &self.course));
         let matches = self.references.iter().filter_map(|(part, reference)| {
             let (percent, places) = reference.find_in(&sequences)?;
-            let source = if solved.contains(&&**part) { similar::SOLVED_TREE } else { similar::REFERENCE };
-            Some(Alike { names: [name.to_owned(), format!("{source}{part}")], percent, places })
+            let source =
+                if solved.contains(&&**part) { winnowing::SOLVED_TREE } else { winnowing::REFERENCE };
+            Some(SimilarPair { names: [name.to_owned(), format!("{source}{part}")], percent, places })
         });
         self.matches.insert(name.to_owned(), matches.collect());
     }
 
     /// Updates `pairs`, the stored results of earlier runs.
-    pub fn update(&self, pairs: &mut Vec<Alike>) {
+    pub fn update(&self, pairs: &mut Vec<SimilarPair>) {
         pairs
             .retain(|pair| pair.source() == Source::Submission || !self.matches.contains_key(&pair.names[0]));
         pairs.extend(self.matches.values().flatten().cloned());

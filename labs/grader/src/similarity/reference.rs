@@ -6,7 +6,7 @@
 use labs::stamp::tree::Files;
 use proc_macro2::TokenStream;
 
-use crate::report::similar::{self, Prints, token_hash};
+use crate::similarity::winnowing::{self, Prints, token_hash};
 
 /// The number of tokens in a sequence.
 const TOKENS: usize = 24;
@@ -22,7 +22,7 @@ impl Reference {
     pub fn new(bodies: &Files) -> Reference {
         let hash_bodies =
             |bodies: TokenStream| bodies.into_iter().flat_map(|body| hashes(body.into())).collect();
-        Reference(similar::collect_prints(bodies, hash_bodies))
+        Reference(winnowing::collect_prints(bodies, hash_bodies))
     }
 
     /// Compares the [`sequences`] of a submission with the solution. If it is a copy, returns the percentage of the
@@ -31,13 +31,13 @@ impl Reference {
         let shared = self.0.keys().filter(|hash| submitted.contains_key(hash)).count();
         let percent = shared * 100 / self.0.len().max(1);
         (percent >= PERCENT_MIN)
-            .then(|| (percent, similar::longest_shared_passage(submitted, &self.0, &|_| true)))
+            .then(|| (percent, winnowing::longest_shared_passage(submitted, &self.0, &|_| true)))
     }
 }
 
 /// Returns the hashes of all token sequences in `files`.
 pub fn sequences(files: &Files) -> Prints {
-    similar::collect_prints(files, hashes)
+    winnowing::collect_prints(files, hashes)
 }
 
 /// Returns the hash and the line of each sequence in `tokens`. Leaves out the signs that a formatter adds or removes,
@@ -46,7 +46,7 @@ fn hashes(tokens: TokenStream) -> Vec<(u64, usize)> {
     let (layout, initializer) = ([",", ";", "{", "}"].map(token_hash), ["name", ":", "name"].map(token_hash));
     let (mut kept_hashes, mut lines) = (Vec::new(), Vec::new());
     for (token, line) in
-        similar::token_hashes(tokens).into_iter().filter(|(token, _)| !layout.contains(token))
+        winnowing::token_hashes(tokens).into_iter().filter(|(token, _)| !layout.contains(token))
     {
         kept_hashes.push(token);
         lines.push(line);
@@ -55,5 +55,5 @@ fn hashes(tokens: TokenStream) -> Vec<(u64, usize)> {
             lines.truncate(kept_hashes.len());
         }
     }
-    kept_hashes.windows(TOKENS).map(|sequence| similar::hash(sequence.iter().copied())).zip(lines).collect()
+    kept_hashes.windows(TOKENS).map(|sequence| winnowing::hash(sequence.iter().copied())).zip(lines).collect()
 }

@@ -38,16 +38,16 @@ fn copy_into(tree: &Code, disguise: fn(&str) -> String) -> Code {
 }
 
 /// Returns what the class page shows for `target` after a run with `class`, and updates the `stored` pairs.
-fn check(target: &str, class: &[(String, &Code)], stored: &mut Vec<Alike>) -> Vec<Alike> {
+fn check(target: &str, class: &[(String, &Code)], stored: &mut Vec<SimilarPair>) -> Vec<SimilarPair> {
     let mut check = Check::new(&BUILD_DIR, &COURSE, target, Fingerprints::default()).unwrap();
     class.iter().for_each(|(name, code)| check.add(name, code));
     check.update(stored);
-    similar::shown(stored.iter())
+    winnowing::shown(stored.iter())
 }
 
-fn copied_parts<'a>(pairs: &'a [Alike], name: &str) -> BTreeSet<&'a str> {
+fn copied_parts<'a>(pairs: &'a [SimilarPair], name: &str) -> BTreeSet<&'a str> {
     let student_pairs = pairs.iter().filter(|pair| pair.names[0] == name);
-    student_pairs.filter_map(|pair| pair.names[1].strip_prefix(similar::REFERENCE)).collect()
+    student_pairs.filter_map(|pair| pair.names[1].strip_prefix(winnowing::REFERENCE)).collect()
 }
 
 /// Renames all but keywords, writes out the shorthand initializers, puts each token on a commented line, and adds
@@ -95,13 +95,13 @@ fn a_disguised_copy_is_listed_in_every_part_at_both_levels() {
 fn each_copy_is_listed_however_many_students_copy() {
     let mut copy = copy_into(&Code::default(), str::to_owned);
     copy.files.retain(|file, _| file.starts_with("raft/src/raw_node.rs"));
-    let (empty_code, size, mut stored) = (Code::default(), similar::PAIRS_MAX + 2, Vec::new());
+    let (empty_code, size, mut stored) = (Code::default(), winnowing::PAIRS_MAX + 2, Vec::new());
     // The last run replaces copies that an earlier run has stored.
     for copies in [1, size, size / 3] {
         let class =
             Vec::from_iter((0..size).map(|n| (n.to_string(), if n < copies { &copy } else { &empty_code })));
         let pairs = check("2ac", &class, &mut stored);
-        assert_eq!(similar::matched_with(&pairs, Source::Reference).len(), copies);
+        assert_eq!(winnowing::matched_with(&pairs, Source::Reference).len(), copies);
         assert_eq!(pairs.len(), copies);
     }
     assert_eq!(check("2ac", &[("late".to_owned(), &copy)], &mut stored).len(), size / 3 + 1);
@@ -116,8 +116,8 @@ fn handed_out_solution_counts_as_a_copy_only_if_it_was_obfuscated() {
     assert_eq!(check("3b", &class, &mut Vec::new()), []);
     let decoded = copy_into(&obfuscated, str::to_owned);
     let pairs = check("2b", &[&class[..], &[("ed".to_owned(), &decoded)]].concat(), &mut Vec::new());
-    assert_eq!(similar::matched_with(&pairs, Source::SolvedTree), ["ann", "bo"].into());
-    assert_eq!(similar::matched_with(&pairs, Source::Reference), ["ed"].into());
+    assert_eq!(winnowing::matched_with(&pairs, Source::SolvedTree), ["ann", "bo"].into());
+    assert_eq!(winnowing::matched_with(&pairs, Source::Reference), ["ed"].into());
     assert_eq!(pairs.len(), 3, "{pairs:#?}");
 }
 

@@ -24,7 +24,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use grader::sandbox;
+use grader::submission::sandbox;
 use serde::Deserialize;
 
 use crate::{can_grade, grader, solve, write};

@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
-use grader::audit;
-use grader::gradebook::{Gradebook, Standing};
+use grader::commands::audit;
+use grader::results::store::{ResultStore, Standing};
 use labs::manifest::Part;
 use labs::stamp::{Open, Stamper};
 use labs::syntax::Crates;
@@ -198,7 +198,7 @@ impl Class {
         grading.kill().unwrap();
         grading.wait().unwrap();
         let (graded_before_kill, files) =
-            (Gradebook::open(out).unwrap().grades().count(), modification_times(out));
+            (ResultStore::open(out).unwrap().grades().count(), modification_times(out));
         println!("killed after {graded_before_kill} grades");
         assert!(grader.status().unwrap().success(), "some have no verdict");
         let times_after = modification_times(out);
@@ -207,9 +207,9 @@ impl Class {
     }
 
     /// Lists the students whose grades differ from the expected ones.
-    fn wrong_grades(&self, gradebook: &Gradebook) -> Vec<String> {
+    fn wrong_grades(&self, results: &ResultStore) -> Vec<String> {
         let wrong_grades = self.students.iter().filter_map(|(name, expected_grade, _)| {
-            let grade = gradebook.grade(name).unwrap();
+            let grade = results.grade(name).unwrap();
             let is_expected = expected_grade.is_met(grade.points, grade.status);
             (!is_expected)
                 .then(|| format!("{name}: {} points, and deserves {expected_grade:?}", grade.points))
@@ -219,17 +219,17 @@ impl Class {
 
     /// Checks that a submission gets the same result alone as when it is graded with all the others. Grades
     /// `count` submissions again, one at a time, and lists those whose result differs from the gradebook
-    /// `gradebook`.
+    /// `results`.
     ///
     /// Starts with the second student, whose code has a bug, so that failed tests are compared too.
-    fn differences_from_single_runs(&self, gradebook: &Gradebook, count: usize) -> Vec<String> {
+    fn differences_from_single_runs(&self, results: &ResultStore, count: usize) -> Vec<String> {
         let file = self.temp_dir.path().join("alone.json");
         let sample = self.students.iter().cycle().skip(1).take(count.min(self.students.len()));
         let differences_from_single_runs = sample.filter_map(|student| {
             let mut grader = self.grader("grade", std::slice::from_ref(student));
             let status = grader.arg("--json").arg(&file).stdout(Stdio::null()).status().unwrap();
             assert!(matches!(status.code(), Some(0..=2)), "{} has no verdict alone", student.0);
-            let class_result = gradebook.result(gradebook.grade(&student.0).unwrap()).unwrap();
+            let class_result = results.result(results.grade(&student.0).unwrap()).unwrap();
             let difference = audit::differs(&class_result, &fs::read_to_string(&file).unwrap());
             println!("{} alone: {}", student.0, difference.as_deref().unwrap_or("the same"));
             Some(format!("{} alone: {}", student.0, difference?))
@@ -265,9 +265,9 @@ fn class_grades_are_correct_after_the_grader_is_killed_and_restarted() {
     let class = Class::new(std::env::var("PART").unwrap_or_else(|_| "2aa".to_owned()), number("CLASS", 5));
     let out = class.temp_dir.path().join("grades");
     class.grade_with_a_kill(&out);
-    let gradebook = Gradebook::open(&out).unwrap();
+    let results = ResultStore::open(&out).unwrap();
     let faults =
-        [class.wrong_grades(&gradebook), class.differences_from_single_runs(&gradebook, number("ALONE", 1))]
+        [class.wrong_grades(&results), class.differences_from_single_runs(&results, number("ALONE", 1))]
             .concat();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
     let audit = class.grader("audit", &class.students).arg("--out").arg(&out).status().unwrap();

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use grader::audit;
+use grader::commands::audit;
 use labs::stamp::{Level, tree};
 use serde_json::Value;
 
@@ -109,7 +109,7 @@ impl Fixture {
         replace(&manifest, "fixtures = []", r#"fixtures = ["simulations"]"#);
         replace(&course.join("tests/raft/src/suite/mod.rs"), "limit_ms: 30_000", "limit_ms: 3_000");
         tree::write(
-            &grader::prepare::unsolved(&course, Level::Guided).unwrap(),
+            &grader::submission::prepare::unsolved(&course, Level::Guided).unwrap(),
             &fixture.path("unsolved"),
             false,
         )

@@ -20,7 +20,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use grader::sandbox;
+use grader::submission::sandbox;
 use labs::manifest::Course;
 use labs::stamp::{Open, Stamper, tree};
 

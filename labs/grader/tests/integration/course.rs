@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use grader::course;
-use grader::prepare::Preparer;
+use grader::submission::prepare::Preparer;
 use labs::manifest::Course;
 use labs::stamp::Level;
 use labs::syntax::Crates;

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use clap::ValueEnum as _;
-use grader::formats::Format;
+use grader::output::platforms::Format;
 use serde_json::{Value, json};
 
 fn golden(name: &str) -> PathBuf {

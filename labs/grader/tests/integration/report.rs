@@ -2,10 +2,13 @@
 
 use std::path::Path;
 
-use grader::formats::result::Report;
-use grader::gradebook::{Grade, Standing};
-use grader::report::similar::{self, Alike};
-use grader::report::{Entry, render};
+use grader::class::actions::{Action, Problem};
+use grader::class::entry::Entry;
+use grader::class::scores::{Scores, Sheet};
+use grader::output::class_page;
+use grader::results::report::Report;
+use grader::results::store::{Grade, Standing};
+use grader::similarity::winnowing::{self, SimilarPair};
 use labs::stamp::tree;
 use serde_json::{Value, json};
 
@@ -42,10 +45,29 @@ fn entries() -> Vec<Entry> {
     ]
 }
 
+/// Renders the page of an assignment with the submissions `entries`. Each that has no result needs action.
+fn render(entries: Vec<Entry>, similar: Vec<SimilarPair>) -> String {
+    let action = |entry: &Entry| {
+        let what = entry.graded.as_ref().err()?.clone();
+        Some(Action { problem: Problem::NotGraded, who: entry.name.clone(), what })
+    };
+    let sheet = Sheet {
+        target: "project2aa".into(),
+        files: entries.iter().map(|entry| format!("{}.json", entry.name)).collect(),
+        actions: entries.iter().filter_map(action).collect(),
+        entries,
+        counted: Vec::new(),
+        skipped: Vec::new(),
+        similar,
+    };
+    let scores = Scores { parts: Vec::new(), rows: Vec::new(), targets: vec![sheet] };
+    class_page::render(&scores, &scores.targets[0], &Default::default(), &|_, _| String::new())
+}
+
 #[test]
 fn students_with_the_same_failure_cause_are_grouped() {
     let entries = entries();
-    let causes = grader::report::causes::causes(&entries);
+    let causes = class_page::causes::causes(&entries);
     let students_with_cause = |title: &str| {
         let cause = causes.iter().find(|cause| cause.title.contains(title)).unwrap();
         cause.by.iter().map(String::as_str).collect::<Vec<_>>()
@@ -62,12 +84,12 @@ fn students_with_the_same_failure_cause_are_grouped() {
 
 #[test]
 fn class_page_lists_every_student_and_escapes_their_markup() {
-    let similar_pair = Alike {
+    let similar_pair = SimilarPair {
         names: ["alice".into(), "<script>bob".into()],
         percent: 71,
         places: ["raft/src/log.rs:3-40".into(), "raft/src/log.rs:5-44".into()],
     };
-    let page = render(&entries(), &[similar_pair]);
+    let page = render(entries(), vec![similar_pair]);
     assert!(!page.contains("<script"), "{page}");
     for expected in
         ["carol", "dan", "the disk is full", "raft/src/log.rs:5-44", "71 %", "one leader per term"]
@@ -84,19 +106,19 @@ fn class_page_lists_every_student_and_escapes_their_markup() {
 
 #[test]
 fn class_page_renders_without_submissions() {
-    assert!(render(&[], &[]).contains("0</strong> submissions"));
+    assert!(render(Vec::new(), Vec::new()).contains("0</strong> submissions"));
 }
 
 #[test]
 fn independently_written_solutions_are_not_similar() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let fingerprints_of =
-        |folder: &str| (folder.to_owned(), similar::prints(&tree::files(&root.join(folder), &[]).unwrap()));
+        |folder: &str| (folder.to_owned(), winnowing::prints(&tree::files(&root.join(folder), &[]).unwrap()));
     let (reference, second_core) =
         (fingerprints_of("raft/src"), fingerprints_of("labs/cores/second/raft/src"));
     assert!(second_core.1.len() > 100, "{} prints", second_core.1.len());
     let copy = ("copy".to_owned(), reference.1.clone());
-    let similar_pairs = similar::pairs(&[reference, second_core, copy], &similar::Prints::new());
+    let similar_pairs = winnowing::pairs(&[reference, second_core, copy], &winnowing::Prints::new());
     assert_eq!(similar_pairs.len(), 1, "{similar_pairs:?}");
     assert_eq!((similar_pairs[0].names[1].as_str(), similar_pairs[0].percent), ("copy", 100));
 }

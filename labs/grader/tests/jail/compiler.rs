@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use grader::sandbox;
+use grader::submission::sandbox;
 use tempfile::TempDir;
 
 use crate::{levels, sandboxed, text};

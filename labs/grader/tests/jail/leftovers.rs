@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write, read_to_string};
 use std::process::{Command, Stdio};
 
-use grader::sandbox;
+use grader::submission::sandbox;
 use labs::grade::Selection;
 
 #[test]

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use grader::sandbox;
+use grader::submission::sandbox;
 use libc::*;
 
 use crate::{levels, sandboxed, text};

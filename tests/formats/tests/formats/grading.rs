@@ -1,9 +1,9 @@
 //! Tests that the saved simulation runs, grading results and signed grading results of each release can still
 //! be read without loss.
 
-use grader::formats::result::{Report, Status};
-use grader::gradebook::{Gradebook, Standing};
-use grader::key::{Key, Seeds};
+use grader::results::report::{Report, Status};
+use grader::results::store::{ResultStore, Standing};
+use grader::submission::key::{Key, Seeds};
 use labs::grade::{self, Options};
 use labs::manifest::Course;
 use labs::report::json;
@@ -57,12 +57,15 @@ fn results_of_all_releases_can_be_read() {
 fn signed_results_keep_their_signatures() {
     for release in releases().filter(|release| *release != FIRST) {
         let seeds = Seeds::Hidden(Key::read(&fixture(release, "course.key")).unwrap());
-        let book = Gradebook::open(&fixture(release, "grades")).unwrap();
+        let book = ResultStore::open(&fixture(release, "grades")).unwrap();
         let grade = book.grade_for("alice", "project2aa").unwrap();
         assert_eq!((grade.points, grade.max, grade.status), (0, 90, Standing::Partial), "{release}");
         let result = book.result(grade).unwrap();
-        assert_eq!(grade.sealed(&seeds, &result), grade.seal, "{release}");
-        assert_ne!(grade.sealed(&seeds, &result.replacen("\"points\": 0", "\"points\": 9", 1)), grade.seal);
+        assert_eq!(grade.signature(&seeds, &result), grade.seal, "{release}");
+        assert_ne!(
+            grade.signature(&seeds, &result.replacen("\"points\": 0", "\"points\": 9", 1)),
+            grade.seal
+        );
         let report = Report::read(&result).unwrap();
         assert_eq!(report.tests.iter().map(|test| test.max).sum::<u32>(), 90, "{release}");
     }

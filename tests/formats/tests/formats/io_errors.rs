@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-use grader::gradebook::Gradebook;
-use grader::key::Seeds;
+use grader::results::store::ResultStore;
+use grader::submission::key::Seeds;
 use kv::engine::{Cf, Engine, FjallEngine, FjallOptions, WriteBatch};
 use labs::grade::Graded;
 
@@ -198,7 +198,7 @@ fn adding_to_a_gradebook_keeps_its_results() {
     // Real grading takes too long, so the program is this test, which adds a result when it has the variable.
     if std::env::var_os("ADD_RESULT").is_some() {
         let graded = Graded { points: 3, max: 90, ..Graded::new("project2aa") };
-        let mut book = Gradebook::open("data".as_ref()).unwrap();
+        let mut book = ResultStore::open("data".as_ref()).unwrap();
         return book.add("bob", "digest", &graded, "{}", &Seeds::Open(1)).unwrap();
     }
     let command = format!("ADD_RESULT=1 {:?} adding_to_a_gradebook", std::env::current_exe().unwrap());

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use grader::formats::result::Report;
+use grader::results::report::Report;
 use kv::engine::{Cf, Engine, FjallEngine, WriteBatch};
 use kv::raftstore::meta::{keys, states};
 use labs::report::json;

@@ -3,7 +3,7 @@
 //! The name of a commit's author proves nothing, so only its place and the origin of its tree are considered.
 
 use super::dates::Moment;
-use crate::download::graph::Reached;
+use crate::sources::download::graph::Reached;
 
 /// The evidence about whose work a commit is.
 #[derive(Clone, Copy, Debug)]

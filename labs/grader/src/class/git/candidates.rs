@@ -8,8 +8,8 @@ use std::cmp::Reverse;
 use labs::manifest::Course;
 
 use super::test_result::TestResult;
-use crate::download::graph::{CommitIndex, Graph, Node, PerCommit, Reached};
-use crate::download::timeline::Sighting;
+use crate::sources::download::graph::{CommitIndex, Graph, Node, PerCommit, Reached};
+use crate::sources::download::timeline::Sighting;
 
 /// The history of a repository, seen from one part.
 pub struct PartHistory<'a> {

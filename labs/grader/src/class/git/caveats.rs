@@ -5,7 +5,7 @@ use super::commits::Counted;
 use super::facts::Context;
 use crate::class::memberships::Repositories;
 use crate::class::policy::SUBMISSIONS;
-use crate::time::Time;
+use crate::sources::time::Time;
 
 /// The number of minutes after a deadline within which a collection shows who was on time.
 const PROMPT_MINUTES: i64 = 60;

@@ -10,10 +10,10 @@ use super::candidates::Scope;
 use super::dates::{self, Contradiction};
 use super::facts::{CommitFacts, Repository};
 use super::test_result::TestResult;
+use crate::class::actions::Problem;
 use crate::class::choice::Choice;
 use crate::class::policy::{OVERRIDES, SUBMISSIONS};
-use crate::download::graph::{CommitIndex, Node, PerCommit};
-use crate::report::Problem;
+use crate::sources::download::graph::{CommitIndex, Node, PerCommit};
 
 /// The maximum number of different versions of the code that are graded for one [`Group`].
 const VERSIONS_MAX: usize = 10;

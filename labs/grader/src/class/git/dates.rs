@@ -1,6 +1,6 @@
 //! Decides how late a commit is, and whether the evidence contradicts its date.
 
-use crate::time::Time;
+use crate::sources::time::Time;
 
 /// A time, with the late days that work from then has for the student.
 #[derive(Clone, Copy, Debug, PartialEq)]

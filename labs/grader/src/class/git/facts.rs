@@ -8,13 +8,13 @@ use super::authorship::Origin;
 use super::candidates::PartHistory;
 use super::dates::{Dates, Moment};
 use super::test_result::TestResult;
+use crate::class::actions::Problem;
 use crate::class::choice::{Choice, Submissions};
 use crate::class::index::{RepositoryIndex, StudentIndex, SubmissionIndex};
 use crate::class::policy::OVERRIDES;
 use crate::class::schedule::Schedule;
-use crate::download::graph::{Graph, PerCommit};
-use crate::report::Problem;
-use crate::time::Time;
+use crate::sources::download::graph::{Graph, PerCommit};
+use crate::sources::time::Time;
 
 const NOT_GRADED: &str =
     "it is not graded yet: run `grade-all` again, on the folder into which it was collected";

@@ -6,7 +6,6 @@
 //!
 //! | file | question | section of the guide |
 //! |---|---|---|
-//! | `../rosters` | Which roster decides, and which others are compared with it? | Whose repository counts |
 //! | `dates` | How late is a commit, and is its date in doubt? | When a commit arrived |
 //! | `authorship` | Is a commit plainly the student's submission? | Whose work a commit is |
 //! | `candidates` | Which commits are tried? | Which commits are tried |

@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use super::caveats::{self, Caveat};
 use super::commits::{self, Selection};
 use super::facts::{Context, Repository};
+use crate::class::actions::Problem;
 use crate::class::choice::Choice;
 use crate::class::memberships::{Alternative, Repositories};
 use crate::class::policy::{SETTINGS, SUBMISSIONS};
-use crate::download::graph::Node;
-use crate::report::Problem;
+use crate::sources::download::graph::Node;
 
 /// The best commit in some repositories.
 pub struct Outcome<'a> {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use grader::download::Download;
+use grader::sources::download::Download;
 
 use crate::classes::{folder, write, zipped};
 

@@ -93,9 +93,12 @@ impl Term {
     /// Does what `make collect` does, as if the time were `seconds`. Returns its exit status.
     pub fn collect(&self, seconds: i64) -> u8 {
         let pattern = self.path("server/{login}.git").display().to_string();
-        let status =
-            grader::collection::collect(&self.path("roster.csv"), Some(&pattern), &self.path("repos"))
-                .unwrap();
+        let status = grader::sources::collection::collect(
+            &self.path("roster.csv"),
+            Some(&pattern),
+            &self.path("repos"),
+        )
+        .unwrap();
         let records = std::fs::read_dir(self.path("repos")).unwrap().map(|entry| entry.unwrap().path());
         for file in records.filter(|file| file.is_file()) {
             let mut record: toml::Table = std::fs::read_to_string(&file).unwrap().parse().unwrap();

@@ -4,10 +4,10 @@
 use std::fs;
 
 use grader::class;
-use grader::download::Download;
-use grader::gradebook::Gradebook;
-use grader::key::{Key, Seeds};
-use grader::roster::Roster;
+use grader::commands::gradebook::rewrite;
+use grader::results::store::ResultStore;
+use grader::sources::download::Download;
+use grader::submission::key::{Key, Seeds};
 use labs::config::CourseConfig;
 use labs::grade::Graded;
 use labs::grade::build::CompileErrors;
@@ -46,7 +46,7 @@ impl OutputFolder {
         let (target, parts) = COURSE.target(target).unwrap();
         assert_eq!(download.with_code().count(), outcomes.len());
         let mut outcomes = outcomes.iter();
-        let run = class::record_run(self.0.path(), &target, &download, None, |gradebook, submission, _| {
+        let run = class::record_run(self.0.path(), &target, &download, None, |results, submission, _| {
             let mut graded = Graded { max: 90, ..Graded::new(&target) };
             let mut earned = Vec::new();
             match outcomes.next().unwrap() {
@@ -62,7 +62,7 @@ impl OutputFolder {
                 ["review", "ignored"].map(|e| json!({ "effect": e, "at": "", "message": format!("<{e}>") }));
             let result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 90,
                 "status": 1, "whole": true, "base": 1, "tests": [], "parts": earned, "notes": notes });
-            gradebook.add(&submission.name, &target, &graded, &result.to_string(), &seeds()).unwrap();
+            results.add(&submission.name, &target, &graded, &result.to_string(), &seeds()).unwrap();
             Ok(true)
         });
         run.unwrap();
@@ -74,8 +74,9 @@ impl OutputFolder {
         let weights = [("2aa".to_owned(), 10.0), ("2ab".to_owned(), 20.0)].into();
         let config =
             CourseConfig { parts: Some(vec!["2aa".into(), "2ab".into()]), weights, ..Default::default() };
-        let roster = roster.map(|text| Roster::parse(text.as_bytes()).unwrap());
-        class::rewrite(self.0.path(), roster, &COURSE, &config).unwrap();
+        let file = self.0.path().join("roster.csv");
+        let roster = roster.map(|text| std::fs::write(&file, text).map(|()| &*file).unwrap());
+        rewrite(self.0.path(), roster, None, &COURSE, &config).unwrap();
         self.read("gradebook.csv").lines().skip(1).map(Into::into).collect()
     }
 
@@ -212,10 +213,10 @@ fn a_folder_of_release_50af263_opens_and_keeps_its_signatures() {
     assert_eq!(out.rows(None), ["alice,,,,,10,10,", "\"bob, jr\",,,,,3.33,3.33,"]);
     out.grade("2ab", &folder(&["alice.zip"]), &[Points(45)]);
     assert_eq!(out.rows(None)[0], "alice,,,,,10,10,20,");
-    let gradebook = Gradebook::open(out.0.path()).unwrap();
-    assert_eq!((gradebook.grades().count(), gradebook.grade("alice.zip").unwrap().points), (3, 90));
-    for grade in gradebook.grades() {
-        assert_eq!(grade.sealed(&seeds(), &gradebook.result(grade).unwrap()), grade.seal);
+    let results = ResultStore::open(out.0.path()).unwrap();
+    assert_eq!((results.grades().count(), results.grade("alice.zip").unwrap().points), (3, 90));
+    for grade in results.grades() {
+        assert_eq!(grade.signature(&seeds(), &results.result(grade).unwrap()), grade.seal);
     }
 }
 
@@ -233,11 +234,11 @@ fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
     assert!(
         out.read("class.toml").starts_with("version = 6") && out.read("index.html").contains("teams = true")
     );
-    let gradebook = Gradebook::open(out.0.path()).unwrap();
+    let results = ResultStore::open(out.0.path()).unwrap();
     assert!(
-        gradebook
+        results
             .grades()
-            .all(|grade| grade.sealed(&seeds(), &gradebook.result(grade).unwrap()) == grade.seal)
+            .all(|grade| grade.signature(&seeds(), &results.result(grade).unwrap()) == grade.seal)
     );
 }
 

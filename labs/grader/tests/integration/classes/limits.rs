@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use grader::class;
-use grader::download::{Download, Origin, Submission};
-use grader::roster::Roster;
+use grader::sources::download::{Download, Origin, Submission};
+use grader::sources::roster::Roster;
 
 use crate::classes::stub::{Term, archive, handin};
 
@@ -47,15 +47,8 @@ fn the_largest_class_is_matched_and_a_larger_one_is_rejected() {
     };
     download.submissions = (0..20_000).step_by(2).map(submission).collect();
     let roster = Roster::parse(roster(20_000).as_bytes()).unwrap();
-    let (gradebook, ledger) =
-        class::record_run(&term.path("out"), "project2aa", &download, Some(roster), |_, _, _| Ok(true))
-            .unwrap();
-    let scores = class::scores::Scores::compute(
-        &gradebook,
-        &ledger,
-        &crate::classes::stub::COURSE,
-        &Default::default(),
-    );
+    class::record_run(&term.path("out"), "project2aa", &download, Some(roster), |_, _, _| Ok(true)).unwrap();
+    let scores = term.rewrite().unwrap();
     assert!(scores.rows.iter().all(|row| row.remarks[0].contains("contains no code")));
 }
 

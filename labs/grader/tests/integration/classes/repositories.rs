@@ -189,11 +189,11 @@ fn collect_errors_name_their_cause() {
         (Some("server/{name}.git"), &folder, "unknown field {name}"),
         (Some("server/{login}.git"), &term.path("out"), "holds other files"),
     ] {
-        let error = grader::collection::collect(&roster, pattern, folder).unwrap_err().to_string();
+        let error = grader::sources::collection::collect(&roster, pattern, folder).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
     }
     assert!(!folder.exists());
     term.put("repos/collection.toml", "version = 4");
-    let error = grader::collection::Collection::open(&folder).err().unwrap().to_string();
+    let error = grader::sources::collection::Collection::open(&folder).err().unwrap().to_string();
     assert!(error.contains("use a newer grader"), "{error}");
 }

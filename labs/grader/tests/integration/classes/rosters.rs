@@ -1,7 +1,7 @@
 //! Reading rosters, and finding submitters in them.
 
-use grader::download::{Download, Platform, Submitter};
-use grader::roster::Roster;
+use grader::sources::download::{Download, Platform, Submitter};
+use grader::sources::roster::Roster;
 
 use crate::classes::stub::{Term, handin};
 

@@ -4,8 +4,8 @@
 use std::os::unix::fs::symlink;
 
 use grader::class;
-use grader::collection::Collection;
-use grader::download::Download;
+use grader::sources::collection::Collection;
+use grader::sources::download::Download;
 
 use crate::classes::git::{after, noon};
 use crate::classes::repositories::{class, graded};

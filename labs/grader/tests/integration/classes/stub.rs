@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use grader::class::actions::{Action, Problem};
 use grader::class::{self, scores::Scores};
-use grader::collection::Collection;
-use grader::download::{Download, Submission};
-use grader::gradebook::Gradebook;
-use grader::intake;
-use grader::key::Seeds;
-use grader::roster::Roster;
+use grader::commands::gradebook::{read_roster, rewrite};
+use grader::results::store::ResultStore;
+use grader::sources::collection::Collection;
+use grader::sources::download::{Download, Submission};
+use grader::sources::roster::Roster;
+use grader::submission::intake;
+use grader::submission::key::Seeds;
 use labs::config::CourseConfig;
 use labs::grade::Graded;
 use labs::grade::build::CompileErrors;
@@ -113,7 +115,7 @@ impl Term {
     /// Grades the download `from`, without writing the gradebook.
     pub fn record(&self, target: &str, from: &str) {
         let (out, file) = (self.path("out"), self.path("roster.csv"));
-        let roster = class::read_roster(&file, &out).unwrap();
+        let roster = read_roster(&file, &out).unwrap();
         let mut download = Download::open(&self.path(from), &[]).unwrap();
         download.read_times(&file).unwrap();
         self.record_download(&COURSE.target(target).unwrap().0, &download, Some(roster)).unwrap();
@@ -126,28 +128,27 @@ impl Term {
         roster: Option<Roster>,
     ) -> anyhow::Result<()> {
         let corrections = self.corrections.borrow().get(target).copied().unwrap_or(0);
-        let grade = |gradebook: &mut _, submission: &_, path: &_| {
-            grade(gradebook, target, corrections, submission, path)
-        };
-        class::record_run(&self.path("out"), target, download, roster, grade).map(drop)
+        let grade =
+            |results: &mut _, submission: &_, path: &_| grade(results, target, corrections, submission, path);
+        class::record_run(&self.path("out"), target, download, roster, grade)
     }
 
     /// Does what `grade-all` does for the collected repositories in `repos`. Returns the number of graded commits.
     pub fn grade_commits(&self, target: &str) -> usize {
         let (out, target) = (self.path("out"), COURSE.target(target).unwrap().0);
-        let (mut roster, mut graded) = (Some(class::read_roster(&self.path("roster.csv"), &out).unwrap()), 0);
+        let (mut roster, mut graded) = (Some(read_roster(&self.path("roster.csv"), &out).unwrap()), 0);
         let collection = Collection::open(&self.path("repos")).unwrap().unwrap();
         let grade = |commits: &Download| {
             graded += commits.with_code().count();
             self.record_download(&target, commits, roster.take())
         };
-        collection.grade_in_rounds(&out, &target, (&COURSE, &config()), grade).unwrap();
+        class::rounds::grade_in_rounds(&collection, &out, &target, (&COURSE, &config()), grade).unwrap();
         graded
     }
 
     /// Does what `make gradebook` does.
     pub fn rewrite(&self) -> anyhow::Result<Scores> {
-        class::rewrite(&self.path("out"), None, &COURSE, &config())
+        rewrite(&self.path("out"), None, None, &COURSE, &config())
     }
 
     /// Rewrites the gradebook, and returns its entries under "Needs action", each as `who: what`.
@@ -162,9 +163,8 @@ impl Term {
         let scores = self.rewrite().unwrap();
         let actions: Vec<_> = scores.targets.iter().flat_map(|sheet| &sheet.actions).collect();
         for row in scores.rows.iter().filter(|row| row.total().is_none()) {
-            let is_listed = |action: &&grader::report::Action| {
-                action.who == row.student.title() || action.problem == grader::report::Problem::NotGraded
-            };
+            let is_listed =
+                |action: &&Action| action.who == row.student.title() || action.problem == Problem::NotGraded;
             assert!(actions.iter().any(is_listed), "{} needs no action: {actions:?}", row.student.title());
         }
         self.exported_cells()
@@ -193,7 +193,7 @@ fn config() -> CourseConfig {
 }
 
 fn grade(
-    gradebook: &mut Gradebook,
+    results: &mut ResultStore,
     target: &str,
     corrections: u32,
     submission: &Submission,
@@ -233,6 +233,6 @@ fn grade(
     }
     // Until a correction, the results are like those of a release that recorded no version of the tests.
     let digest = if corrections == 0 { target.to_owned() } else { format!("{target}-tests-0-{corrections}") };
-    gradebook.add(&submission.name, &digest, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
+    results.add(&submission.name, &digest, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
     Ok(true)
 }

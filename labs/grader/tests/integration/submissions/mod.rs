@@ -14,7 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use grader::prepare::{Prepared, Preparer};
+use grader::submission::prepare::{Prepared, Preparer};
 use labs::stamp::tree::{self, Files};
 use labs::stamp::{Open, Stamper};
 use labs::submission::{Effect, handout};

@@ -5,8 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use grader::build_dir::BuildDir;
-use grader::prepare::Preparer;
+use grader::submission::build_dir::BuildDir;
+use grader::submission::prepare::Preparer;
 use labs::manifest::Course;
 use labs::stamp::tree;
 use labs::stamp::{Level, Open, Stamper, seal};

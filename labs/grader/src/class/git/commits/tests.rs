@@ -13,9 +13,9 @@ use crate::class::git::dates::tests::at;
 use crate::class::git::facts::{CommitFacts, Penalty, Repository};
 use crate::class::git::test_result::TestResult;
 use crate::class::index::SubmissionIndex;
-use crate::download::graph::Graph;
-use crate::download::timeline::{Commit, Sighting, Timeline};
-use crate::time::Time;
+use crate::sources::download::graph::Graph;
+use crate::sources::download::timeline::{Commit, Sighting, Timeline};
+use crate::sources::time::Time;
 
 static COURSE: LazyLock<Course> =
     LazyLock::new(|| Course::load(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap());

@@ -6,7 +6,7 @@ mod git;
 mod histories;
 mod model;
 
-use grader::report::{Action, Problem};
+use grader::class::actions::{Action, Problem};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;

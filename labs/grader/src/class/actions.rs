@@ -1,0 +1,73 @@
+//! The kinds of entries under "Needs action", and the entries that a result causes by itself.
+
+use super::entry::Entry;
+use crate::results::store::Standing;
+
+/// A kind of problem with a submission that needs the instructor's attention. The HTML report on the class
+/// lists the kinds in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Problem {
+    /// The grader produced no result.
+    NotGraded,
+    /// The grader rejected the submission.
+    Rejected,
+    /// The submission does not compile.
+    DoesNotCompile,
+    /// A student submitted no code.
+    Missing,
+    /// A submitter matches no student in the roster, or several.
+    Unmatched,
+    /// A student or team has several submissions that differ, and it is unknown which is the latest.
+    Conflict,
+    /// The grader found something that the instructor should look at.
+    Review,
+}
+
+impl Problem {
+    /// Returns the heading under which the HTML report lists problems of this kind.
+    pub fn title(self) -> &'static str {
+        match self {
+            Problem::NotGraded => "Not graded",
+            Problem::Rejected => "Rejected",
+            Problem::DoesNotCompile => "Does not compile",
+            Problem::Missing => "Missing",
+            Problem::Unmatched => "Unmatched",
+            Problem::Conflict => "Conflicting submissions",
+            Problem::Review => "To review",
+        }
+    }
+}
+
+/// A problem that the instructor should look at.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Action {
+    /// The kind of problem.
+    pub problem: Problem,
+    /// The name of the submission or the student.
+    pub who: String,
+    /// A description of the problem for the instructor.
+    pub what: String,
+}
+
+/// Returns the problem that kept a submission's tests from running, if any: a grader failure, a rejection or
+/// a compile error.
+pub fn blocking_problem(entry: &Entry) -> Option<(Problem, String)> {
+    let (grade, report) = match &entry.graded {
+        Ok(graded) => graded,
+        Err(reason) => return Some((Problem::NotGraded, reason.clone())),
+    };
+    let first =
+        report.errors.first().map(|error| format!("{} {}", error.at, error.message).trim().to_owned());
+    match grade.status {
+        Standing::Rejected => Some((Problem::Rejected, first.unwrap_or_default())),
+        Standing::Broken => Some((Problem::DoesNotCompile, first.unwrap_or_default())),
+        Standing::Full | Standing::Partial => None,
+    }
+}
+
+/// Returns the notes in a result that ask the instructor for a review.
+pub fn review_notes(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
+    let notes = entry.grade().into_iter().flat_map(|(_, report)| &report.notes);
+    let reviews = notes.filter(|note| note.effect == "review");
+    reviews.map(|note| (Problem::Review, format!("{} {}", note.at, note.message).trim().to_owned()))
+}

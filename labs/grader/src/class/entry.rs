@@ -1,0 +1,29 @@
+//! One submission with its result.
+
+use crate::results::report::Report;
+use crate::results::store::Grade;
+
+/// One submission and its result, as shown in the instructor's HTML report on a class.
+pub struct Entry {
+    /// The submission's name.
+    pub name: String,
+    /// The submission's gradebook record and result, or the reason why it has no result.
+    pub graded: Result<(Grade, Report), String>,
+}
+
+impl Entry {
+    /// Returns the gradebook record and the result, if the submission was graded.
+    pub fn grade(&self) -> Option<&(Grade, Report)> {
+        self.graded.as_ref().ok()
+    }
+
+    /// Returns the percentage of the points that the submission earned.
+    pub(crate) fn percent(&self) -> Option<u32> {
+        self.grade().map(|(grade, _)| percent(grade.points, grade.max))
+    }
+}
+
+/// Returns `part` as a percentage of `total`. It rounds down, so that only a full score is shown as 100.
+pub fn percent(part: u32, total: u32) -> u32 {
+    (u64::from(part) * 100).checked_div(u64::from(total)).unwrap_or(0) as u32
+}

@@ -1,0 +1,116 @@
+//! The class page: an HTML report on one assignment for the instructor. It opens from disk, loads nothing and runs no
+//! scripts.
+//!
+//! | file | section of the page |
+//! |---|---|
+//! | `needs_action` | the problems that need action |
+//! | `students` | each student's cells and remarks |
+//! | `overview` | the outcomes of all submissions, the median and a histogram |
+//! | `heat` | the outcome of each test for each submission |
+//! | [`causes`] | the causes of failures, and how many submissions have each |
+//! | `similar_pairs` | pairs of similar submissions |
+//!
+//! `page.css` has the styles. The template escapes all text, because results contain the output of student code.
+
+pub mod causes;
+mod heat;
+mod links;
+mod needs_action;
+mod overview;
+mod similar_pairs;
+mod students;
+
+use std::collections::{BTreeSet, HashMap};
+
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+
+use crate::class::entry::Entry;
+use crate::class::scores::{Scores, Sheet};
+use crate::results::store::TABLES;
+use links::href;
+
+const CSS: &str = include_str!("page.css");
+
+/// The content security policy, with which the browser stops the page from loading resources or running
+/// scripts.
+pub(crate) const POLICY: &str =
+    "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
+
+/// Renders the page of the assignment in `sheet`. The statistics leave out the `unused_commits`, which are only
+/// listed. `cell` returns the text for the index of a row and that of a part.
+pub fn render(
+    scores: &Scores,
+    sheet: &Sheet,
+    unused_commits: &BTreeSet<String>,
+    cell: &dyn Fn(usize, usize) -> String,
+) -> String {
+    let files: HashMap<&str, &String> =
+        sheet.entries.iter().map(|entry| &*entry.name).zip(&sheet.files).collect();
+    let file = |name: &str| files.get(name).map_or(String::new(), |file| (*file).clone());
+    let copies =
+        sheet.entries.iter().map(|entry| Entry { name: entry.name.clone(), graded: entry.graded.clone() });
+    let (unused, entries): (Vec<_>, Vec<_>) = copies.partition(|entry| unused_commits.contains(&entry.name));
+    let causes = causes::causes(&entries);
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta http-equiv="Content-Security-Policy" content=(POLICY);
+                title { (sheet.target) ": " (entries.len()) " submissions" }
+                style { (PreEscaped(CSS)) }
+            }
+            body {
+                header { h1 { (sheet.target) } }
+                main {
+                    (render_links(scores, sheet))
+                    (needs_action::render(&sheet.actions))
+                    (students::render(scores, sheet, cell))
+                    (render_unused_commits(&unused, &file))
+                    section { h2 { "Submissions" } (overview::render(&entries)) }
+                    (heat::table(&entries, &causes, &file))
+                    (causes::render(&causes, entries.len()))
+                    (similar_pairs::render(&sheet.similar))
+                }
+            }
+        }
+    };
+    page.into_string()
+}
+
+/// Returns the file name of the HTML report for the assignment `target`.
+pub(super) fn page_of(target: &str) -> String {
+    format!("{}.html", target.replace('/', "_"))
+}
+
+/// Renders the links to the HTML reports of all graded assignments, and to the CSV files.
+fn render_links(scores: &Scores, current: &Sheet) -> Markup {
+    html! {
+        nav {
+            @for sheet in &scores.targets {
+                @if sheet.target == current.target { strong { (sheet.target) } }
+                @else { a href=(href(&page_of(&sheet.target))) { (sheet.target) } }
+            }
+            @for file in TABLES { a href=(file) { (file) } }
+        }
+    }
+}
+
+/// Lists the graded commits that count for no student. `file` returns the path of a commit's result file.
+fn render_unused_commits(unused: &[Entry], file: &dyn Fn(&str) -> String) -> Markup {
+    html! {
+        @if !unused.is_empty() {
+            details.skipped {
+                summary { "Graded commits that do not count (" (unused.len()) ")" }
+                dl { @for Entry { name, graded } in unused {
+                    dt { (name) }
+                    dd { @match graded {
+                        Ok((grade, _)) => a href=(href(&file(name))) { (grade.points) "/" (grade.max) },
+                        Err(why) => (why),
+                    } }
+                } }
+            }
+        }
+    }
+}

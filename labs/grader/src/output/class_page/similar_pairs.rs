@@ -1,0 +1,47 @@
+//! The section "Similar submissions" of the class page.
+
+use maud::{Markup, html};
+
+use crate::similarity::winnowing::{self, SimilarPair, Source};
+
+/// Renders the pairs of similar submissions.
+pub fn render(similar_pairs: &[SimilarPair]) -> Markup {
+    let solved_trees = winnowing::matched_with(similar_pairs, Source::SolvedTree);
+    let similar_pairs =
+        Vec::from_iter(similar_pairs.iter().filter(|pair| pair.source() != Source::SolvedTree));
+    html! {
+        section {
+            h2 { "Similar submissions" }
+            p.faint {
+                "Each submission is compared with the reference solution and with the others, without its \
+                 names, numbers and comments. Between submissions, the course's code and code that many \
+                 students share are ignored. "
+                "Independent solutions can look alike: use this list to decide what to review, not as proof \
+                 of plagiarism."
+            }
+            @if !solved_trees.is_empty() {
+                p {
+                    strong { "Handed out solved. " }
+                    "These trees were generated with the reference solution of a graded part, as by "
+                    code { "make lab" } ". Check that they came from you: "
+                    (Vec::from_iter(solved_trees).join(", "))
+                }
+            }
+            @if similar_pairs.is_empty() { p.fine { "No submissions are similar." } }
+            @else {
+                table.alike {
+                    thead { tr { th { "share" } th { "who" } th { "longest match" } } }
+                    tbody {
+                        @for SimilarPair { names: [one, other], percent, places: [here, there] } in similar_pairs {
+                            tr {
+                                td { span.share style=(format!("--share: {percent}%")) { (percent) " %" } }
+                                td { (one) br; (other) }
+                                td { code { (here) } br; code { (there) } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Writes a feedback page for each student, and packs the pages for upload to Moodle, Canvas or Brightspace.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use labs::stamp::tree::{Content, Files};
+use labs::submission::handout;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+
+use super::class_page::POLICY;
+use crate::class::scores::{Class, number};
+use crate::files::put;
+use crate::results::report::{Report, Status};
+use crate::sources::download::names::{self, Site};
+
+/// The folder below the output folder that holds the feedback.
+const FOLDER: &str = "feedback";
+
+const CSS: &str = "body { font: 15px/1.45 system-ui, sans-serif; max-width: 60rem; margin: auto; padding: \
+                   1rem } table { border-collapse: collapse } h3 { overflow-wrap: anywhere } \
+                   th, td { text-align: left; padding: .2rem .6rem; border-bottom: 1px solid #ccc } \
+                   pre { white-space: pre-wrap; overflow-wrap: anywhere; background: #f4f4f2; \
+                   padding: .6rem }";
+
+/// Writes the feedback for the assignment with the index `target` below `out`. A student whose points are not
+/// known yet gets none.
+pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<()> {
+    let (scores, sheet) = (&class.scores, &class.scores.targets[target]);
+    let folder = out.join(FOLDER).join(sheet.target.replace(['/', '.'], "_"));
+    clear(&folder, &sheet.target).with_context(|| format!("cannot write to {}", folder.display()))?;
+    let columns: Vec<usize> =
+        (0..class.columns.len()).filter(|n| class.columns[*n].targets.contains(&target)).collect();
+    let (mut used, mut uploads) = (BTreeSet::new(), BTreeMap::<_, Vec<Option<String>>>::new());
+    for (n, (row, counted)) in scores.rows.iter().zip(&sheet.counted).enumerate() {
+        let cells = || columns.iter().map(|column| (&class.columns[*column], &class.cells[n][*column]));
+        let report = counted.and_then(|entry| sheet.entries[entry].grade()).map(|(_, report)| report);
+        let points = html! {
+            table {
+                tr { th { "part" } th { "raw points" } th { "penalty" } th { "result" } th {} }
+                @for (column, cell) in cells() { tr {
+                    td { (column.part) } td { (number(cell.raw_points)) } td { (number(cell.penalty)) }
+                    td { strong { (cell.result("excused")) } " of " (column.weight) }
+                    td { (cell.adjustment.as_deref().unwrap_or_default()) }
+                } }
+            }
+            @for (column, cell) in cells() {
+                @if let Some(commit) = &cell.commit {
+                    p { (column.part) " was graded at " (commit.description) "." }
+                }
+            }
+        };
+        let is_final = !columns.is_empty() && cells().all(|(_, cell)| cell.final_points.is_some());
+        let page = is_final
+            .then(|| render_page(&format!("{}: {}", sheet.target, row.student.title()), &points, report));
+        if let Some(page) = &page {
+            let name = file_stem(row.student.title());
+            // Some file systems ignore case.
+            let name = if used.insert(name.to_lowercase()) { name } else { format!("{name}-{}", n + 1) };
+            put(&folder.join(format!("{}.html", names::shorten(&name))), page)?;
+        }
+        if let Some(entry) = counted {
+            uploads.entry(*entry).or_default().push(page);
+        }
+    }
+    let mut archives = BTreeMap::<Site, Files>::new();
+    for (entry, mut pages) in uploads {
+        let Some((site, path)) = &class.uploads[target][entry] else { continue };
+        let report = sheet.entries[entry].grade().map(|(_, report)| report);
+        // All members of a team may see its upload, which must not show one member's extension or override.
+        let shared =
+            html! { p { "These are the team's results, without late penalties and individual changes." } };
+        let for_team =
+            || pages.iter().any(Option::is_some).then(|| render_page(&sheet.target, &shared, report));
+        let Some(page) = (if pages.len() > 1 { for_team() } else { pages.pop().flatten() }) else { continue };
+        let mut content = Content::new(page);
+        if path.ends_with(".zip") {
+            content = Content::new(handout::zip(&Files::from([("feedback.html".into(), content)]))?);
+        }
+        archives.entry(*site).or_default().insert(PathBuf::from(path), content);
+    }
+    archives.iter().try_for_each(|(site, files)| {
+        let file = folder.join(archive_name(*site));
+        std::fs::write(&file, handout::zip(files)?)
+            .with_context(|| format!("cannot write {}", file.display()))
+    })
+}
+
+fn file_stem(student: &str) -> String {
+    student.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect()
+}
+
+fn archive_name(site: Site) -> String {
+    format!("{site:?}.zip").to_lowercase()
+}
+
+/// Creates `folder`, or deletes the pages and archives for `target` in it, which may be outdated. Other files
+/// stay.
+fn clear(folder: &Path, target: &str) -> std::io::Result<()> {
+    std::fs::create_dir_all(folder)?;
+    let archives = [Site::Canvas, Site::Moodle, Site::Brightspace].map(archive_name);
+    for entry in std::fs::read_dir(folder)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_generated = match name.strip_suffix(".html") {
+            Some(stem) => is_page(stem, &String::from_utf8_lossy(&std::fs::read(entry.path())?), target),
+            None => archives.contains(&name),
+        };
+        if is_generated {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether `html` is a student's page for `target`, and `stem` the file name that the grader gives to
+/// that page.
+fn is_page(stem: &str, html: &str, target: &str) -> bool {
+    let title =
+        html.split_once(&format!("<title>{target}: ")).and_then(|(_, rest)| rest.split_once("</title>"));
+    let Some((escaped, _)) = title else { return false };
+    let name = file_stem(
+        &["&lt;", "&gt;", "&quot;", "&amp;"]
+            .iter()
+            .fold(escaped.to_owned(), |text, entity| text.replace(entity, "_")),
+    );
+    let row = stem.rsplit_once('-').map(|(_, row)| row).filter(|row| row.parse::<usize>().is_ok());
+    stem == names::shorten(&row.map_or(name.clone(), |row| format!("{name}-{row}")))
+}
+
+fn render_page(title: &str, points: &Markup, report: Option<&Report>) -> String {
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta http-equiv="Content-Security-Policy" content=(POLICY);
+                title { (title) }
+                style { (PreEscaped(CSS)) }
+            }
+            body {
+                h1 { (title) }
+                (points)
+                @if let Some(report) = report { (render_tests(report)) } @else { p { "No submission was graded." } }
+            }
+        }
+    };
+    page.into_string()
+}
+
+fn render_tests(report: &Report) -> Markup {
+    html! {
+        h2 { "Tests: " (report.points) " of " (report.max) " test points" }
+        @if !report.notes.is_empty() { pre { (report.remarks()) } }
+        @if !report.errors.is_empty() {
+            p { "No tests were run, for this reason:" }
+            pre { (report.refusal()) }
+        }
+        table {
+            @for test in &report.tests { tr {
+                td { code { (test.name) } } td { (test.points) "/" (test.max) } td { (test.about) }
+            } }
+        }
+        @for test in report.tests.iter().filter(|test| test.status != Status::Passed) {
+            h3 { code { (test.name) } }
+            pre { (test.explanation(report.base)) }
+        }
+    }
+}

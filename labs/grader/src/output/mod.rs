@@ -1,0 +1,43 @@
+//! Writes what instructors, students and platforms read.
+//!
+//! | file | what it writes |
+//! |---|---|
+//! | `tables` | `gradebook.csv`, and the import files for Canvas, Moodle, Blackboard and Brightspace |
+//! | [`class_page`] | the instructor's HTML report on an assignment |
+//! | `feedback` | an HTML page for each student |
+//! | [`platforms`] | the result of one submission for Gradescope, Classroom 50, GitHub and GitLab |
+
+pub mod class_page;
+mod feedback;
+pub mod platforms;
+mod tables;
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::class::scores::Class;
+use crate::files::put;
+use crate::results::store::TABLES;
+
+/// Writes the tables, the class pages and the feedback of `class` into the folder `out`. `index.html` shows the
+/// assignment that was graded last. If `selected_parts` is given, the import files have only those parts.
+pub(crate) fn write(out: &Path, class: &Class, selected_parts: Option<&[String]>) -> Result<()> {
+    if let Some(warning) = tables::moodle_warning(class) {
+        anstream::eprintln!("grader: warning: {warning}");
+    }
+    for (file, text) in TABLES.iter().zip(tables::export_files(class, selected_parts)?) {
+        put(&out.join(file), &text)?;
+    }
+    for (n, sheet) in class.scores.targets.iter().enumerate() {
+        let page = class_page::render(&class.scores, sheet, &class.unused_commits[n], &|row, part| {
+            class.cells[row][part].result("excused")
+        });
+        put(&out.join(class_page::page_of(&sheet.target)), &page)?;
+        if sheet.target == class.latest {
+            put(&out.join("index.html"), &page)?;
+        }
+        feedback::write_feedback(out, class, n)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,192 @@
+//! Formats the gradebook as CSV: `gradebook.csv`, and the import files for Canvas, Moodle, Blackboard and Brightspace.
+
+use anyhow::Result;
+use csv::QuoteStyle;
+
+use crate::class::cells::Cell;
+use crate::class::scores::{Class, Row, number};
+use crate::sources::download::names::Site;
+use crate::text::plain;
+
+type Table = Vec<Vec<String>>;
+
+/// The highest grade that Moodle accepts by default.
+const MOODLE_GRADE_MAX: f64 = 100.0;
+
+/// The parts of the gradebook that the import files hold.
+struct Import<'a> {
+    /// The parts with their weights.
+    parts: Vec<(String, f64)>,
+    rows: Vec<(&'a Row, Vec<&'a Cell>)>,
+    /// Whether all parts are included.
+    has_all_parts: bool,
+}
+
+impl<'a> Import<'a> {
+    fn new(class: &'a Class, selected_parts: Option<&[String]>) -> Import<'a> {
+        let Class { scores, cells, columns, .. } = class;
+        let included = || {
+            (0..columns.len())
+                .filter(|n| selected_parts.is_none_or(|parts| parts.contains(&columns[*n].part)))
+        };
+        let cells = cells.iter().map(|row| included().map(|n| &row[n]).collect());
+        Import {
+            parts: included().map(|n| scores.parts[n].clone()).collect(),
+            rows: scores.rows.iter().zip(cells).collect(),
+            has_all_parts: selected_parts.is_none(),
+        }
+    }
+}
+
+/// Returns a warning if the class uses Moodle, and a part weighs more than Moodle accepts.
+pub fn moodle_warning(class: &Class) -> Option<String> {
+    class.uploads.iter().flatten().flatten().find(|(site, _)| *site == Site::Moodle)?;
+    let (part, weight) = class.scores.parts.iter().find(|(_, weight)| *weight > MOODLE_GRADE_MAX)?;
+    Some(format!(
+        "Moodle rejects grades above {MOODLE_GRADE_MAX} by default, and {part} weighs {weight}: raise the \
+         maximum in Moodle, or set `weights` in course.toml"
+    ))
+}
+
+/// Returns the contents of each of [`TABLES`](crate::results::store::TABLES). If `selected_parts` is given, the import
+/// files have only those parts.
+pub fn export_files(class: &Class, selected_parts: Option<&[String]>) -> Result<[String; 5]> {
+    let import = &Import::new(class, selected_parts);
+    // Excel reads a file as UTF-8 only if it has a byte order mark. Canvas and Moodle accept one.
+    let for_excel = |rows: Table| {
+        let text = to_safe_csv(&rows, QuoteStyle::Necessary)?;
+        anyhow::Ok(if text.is_ascii() { text } else { format!("\u{feff}{text}") })
+    };
+    Ok([
+        for_excel(gradebook_rows(class))?,
+        for_excel(canvas_rows(import))?,
+        for_excel(moodle_rows(import))?,
+        to_safe_csv(&blackboard_rows(import), QuoteStyle::Always)?,
+        to_safe_csv(&brightspace_rows(import), QuoteStyle::Necessary)?,
+    ])
+}
+
+/// Returns the rows of `gradebook.csv`. A part in which a result differs from the raw points has three
+/// columns.
+fn gradebook_rows(class: &Class) -> Table {
+    let is_adjusted = |n: usize| {
+        class.cells.iter().any(|row| row[n].adjustment.is_some() || row[n].raw_points != row[n].final_points)
+    };
+    let skipped: Vec<usize> = (0..class.columns.len()).map(|n| if is_adjusted(n) { 0 } else { 2 }).collect();
+    let parts = class.columns.iter().zip(&skipped).flat_map(|(column, skipped)| {
+        [" raw", " penalty", ""].map(|suffix| format!("{}{suffix}", column.part)).into_iter().skip(*skipped)
+    });
+    let header = join_cells(
+        ["name", "id", "login", "email", "section"],
+        parts.chain(["total".into(), "remarks".into()]),
+    );
+    let rows = class.scores.rows.iter().zip(&class.cells).map(|(row, cells)| {
+        let student = &row.student;
+        let id = first_non_empty([&student.id, &student.canvas_id, &student.moodle_id]);
+        let student_cells = [
+            student.title(),
+            id,
+            first_non_empty([&student.login, &student.github]),
+            &student.email,
+            &student.section,
+        ];
+        let values = cells.iter().zip(&skipped).flat_map(|(cell, skipped)| {
+            [number(cell.raw_points), number(cell.penalty), cell.result("excused")].into_iter().skip(*skipped)
+        });
+        join_cells(student_cells, values.chain([number(row.total()), row.remarks.join("; ")]))
+    });
+    [header].into_iter().chain(rows).collect()
+}
+
+/// Returns the rows of `canvas.csv`. There is no total, because Canvas would import it as an assignment.
+fn canvas_rows(import: &Import<'_>) -> Table {
+    let header = join_cells(["Student", "ID", "SIS User ID", "SIS Login ID", "Section"], part_titles(import));
+    let weights = import.parts.iter().map(|(_, weight)| number(Some(*weight)));
+    let rows = import.rows.iter().map(|(row, cells)| {
+        let student = &row.student;
+        let login = first_non_empty([&student.login, &student.email]);
+        join_cells(
+            [student.title(), &student.canvas_id, &student.id, login, &student.section],
+            results(cells, "EX"),
+        )
+    });
+    [header, join_cells(["Points Possible", "", "", "", ""], weights)].into_iter().chain(rows).collect()
+}
+
+/// Returns the rows of `moodle.csv`. The instructor maps its columns to grade items during the import.
+fn moodle_rows(import: &Import<'_>) -> Table {
+    let identity_titles = ["Full name", "ID number", "Username", "Email address"];
+    let if_all_parts = |cells: [String; 2]| cells.into_iter().filter(|_| import.has_all_parts);
+    let header = join_cells(
+        identity_titles,
+        part_titles(import).chain(if_all_parts(["Total".into(), "Feedback".into()])),
+    );
+    let rows = import.rows.iter().map(|(row, cells)| {
+        let student = &row.student;
+        let identity_cells = [student.title(), &student.id, &student.login, &student.email];
+        // Moodle would take the total of an excused student for one of all parts.
+        let total = row.total().filter(|_| cells.iter().all(|cell| !cell.is_excused));
+        join_cells(
+            identity_cells,
+            results(cells, "").chain(if_all_parts([number(total), row.remarks.join("; ")])),
+        )
+    });
+    [header].into_iter().chain(rows).collect()
+}
+
+/// Returns the rows of `blackboard.csv`. Blackboard identifies students only by their usernames.
+fn blackboard_rows(import: &Import<'_>) -> Table {
+    let title = |(part, weight): &(String, f64)| {
+        format!("TinyKV {part} [Total Pts: {} Score]", number(Some(*weight)))
+    };
+    let rows = import.rows.iter().filter(|(row, _)| !row.student.login.is_empty());
+    let rows = rows.map(|(row, cells)| join_cells([&row.student.login, &row.student.id], results(cells, "")));
+    [join_cells(["Username", "Student ID"], import.parts.iter().map(title))].into_iter().chain(rows).collect()
+}
+
+/// Returns the rows of `brightspace.csv`. Brightspace needs an id or a username, and a `#` at the end of each
+/// row.
+fn brightspace_rows(import: &Import<'_>) -> Table {
+    let title = |(part, weight): &(String, f64)| {
+        format!("TinyKV {part} Points Grade <Numeric MaxPoints:{}>", number(Some(*weight)))
+    };
+    let header = join_cells(
+        ["OrgDefinedId", "Username"],
+        import.parts.iter().map(title).chain(["End-of-Line Indicator".into()]),
+    );
+    let rows = import
+        .rows
+        .iter()
+        .filter(|(row, _)| !first_non_empty([&row.student.id, &row.student.login]).is_empty());
+    let rows = rows.map(|(row, cells)| {
+        let [id, login] = [&row.student.id, &row.student.login]
+            .map(|key| if key.is_empty() { String::new() } else { format!("#{key}") });
+        join_cells([&id, &login], results(cells, "").chain(["#".into()]))
+    });
+    [header].into_iter().chain(rows).collect()
+}
+
+/// Formats `rows` so that no spreadsheet evaluates a cell as a formula.
+fn to_safe_csv(rows: &Table, quotes: QuoteStyle) -> Result<String> {
+    let mut writer = csv::WriterBuilder::new().quote_style(quotes).from_writer(Vec::new());
+    for row in rows {
+        writer.write_record(row.iter().map(|cell| plain(plain(cell).trim())))?;
+    }
+    Ok(String::from_utf8(writer.into_inner()?)?)
+}
+
+fn join_cells<const N: usize>(start: [&str; N], rest: impl Iterator<Item = String>) -> Vec<String> {
+    start.into_iter().map(str::to_owned).chain(rest).collect()
+}
+
+fn first_non_empty<const N: usize>(texts: [&String; N]) -> &str {
+    texts.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
+}
+
+fn part_titles(import: &Import<'_>) -> impl Iterator<Item = String> {
+    import.parts.iter().map(|(part, _)| format!("TinyKV {part}"))
+}
+
+fn results(cells: &[&Cell], excused: &str) -> impl Iterator<Item = String> {
+    cells.iter().map(move |cell| cell.result(excused))
+}

@@ -1,0 +1,199 @@
+//! The local copy of a student's repository.
+//!
+//! The copy is a bare repository that the grader has created, so it has none of the student's configuration or
+//! hooks. Nothing is ever checked out, and an address is only ever one argument of git.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+use super::git::{self, Failure};
+use super::remote::Remote;
+use crate::files;
+use crate::sources::download::timeline::Sighting;
+use crate::sources::time::Time;
+
+/// The reference that receives the default branch of the student's repository.
+const DEFAULT_BRANCH: &str = "refs/default";
+/// The prefix under which all references of the server are copied, so that none of them can replace one of
+/// ours.
+const SERVER_REFS_PREFIX: &str = "refs/offered/";
+
+/// The path of a mirror.
+pub struct Mirror(PathBuf);
+
+impl Mirror {
+    /// Returns the mirror of the repository `name` in the collection `folder`.
+    pub fn of(folder: &Path, name: &str) -> Mirror {
+        Mirror(folder.join(format!("{name}.git")))
+    }
+
+    pub fn exists(&self) -> Result<bool> {
+        files::exists(&self.0.join("HEAD"))
+    }
+
+    /// Fetches the repository at `address`. `previous` is the last head of its default branch, and `report` receives
+    /// messages for the instructor.
+    pub fn fetch(
+        &self,
+        remote: &Remote,
+        address: &str,
+        previous: Option<&str>,
+        report: &dyn Fn(&str),
+    ) -> Result<Sighting> {
+        let time = Time::now();
+        let has_default = self.fetch_references(remote, address, report)?;
+        let branches = self.branches()?;
+        let head = if has_default {
+            Some(self.git(&["rev-parse", &format!("{DEFAULT_BRANCH}^{{commit}}")])?)
+        } else {
+            branches.get("main").or(branches.get("master")).or(branches.values().next()).cloned()
+        };
+        let is_rewritten = match (previous, head.as_deref()) {
+            (Some(old), Some(new)) => {
+                old != new && self.git(&["rev-list", "--count", old, "--not", new])? != "0"
+            }
+            (old, _) => old.is_some(),
+        };
+        let mut sighting = Sighting { head, is_rewritten, branches, ..Sighting::at(time) };
+        for (name, commit) in self.offered_commits()? {
+            if let Some(tag) = name.strip_prefix("tags/") {
+                sighting.tags.insert(tag.to_owned(), commit);
+            } else if !name.starts_with("heads/") {
+                sighting.other_references.insert(format!("refs/{name}"), commit);
+            }
+        }
+        self.keep(&sighting)?;
+        Ok(sighting)
+    }
+
+    /// Fetches all references from `address`. Returns whether there is a default branch.
+    fn fetch_references(&self, remote: &Remote, address: &str, report: &dyn Fn(&str)) -> Result<bool> {
+        if !self.exists()? {
+            self.create("sha1")?;
+        }
+        let fetch = |has_default: bool, may_retry: bool| {
+            let (all_refspec, default_refspec) =
+                (format!("+refs/*:{SERVER_REFS_PREFIX}*"), format!("+HEAD:{DEFAULT_BRANCH}"));
+            let mut arguments =
+                vec!["fetch", "--quiet", "--no-tags", "--prune", "--no-recurse-submodules", "--", address];
+            arguments.extend(
+                ["+refs/heads/*:refs/heads/*", &all_refspec]
+                    .into_iter()
+                    .chain(has_default.then_some(&*default_refspec)),
+            );
+            remote.git(&self.0, address, &arguments, may_retry, report).map(|_| has_default)
+        };
+        // Over ssh, git also reports the failures below as a hang-up, so they cannot be told from throttling.
+        match fetch(true, false) {
+            Err(error) if error.is::<Failure>() => {}
+            fetched => return fetched,
+        }
+        // The repository may use the other hash function, or name a default branch that was never pushed.
+        let references = remote.git(&self.0, address, &["ls-remote", "--", address], true, report)?;
+        // An empty repository does not show its hash function, and a fetch with the wrong one fails.
+        if references.is_empty() && self.branches()?.is_empty() {
+            return Ok(false);
+        }
+        if let Some((id, _)) = references.split_once('\t')
+            && self.git(&["rev-parse", "--show-object-format"])? != hash_function(id)
+        {
+            ensure!(
+                self.git(&["cat-file", "--batch-all-objects", "--batch-check"])?.is_empty(),
+                "it now uses {}, unlike its collected commits: collect it into a new folder",
+                hash_function(id)
+            );
+            // A repository without objects differs only in these settings, so nothing has to be deleted.
+            self.git(&["config", "core.repositoryFormatVersion", "1"])?;
+            self.git(&["config", "extensions.objectFormat", hash_function(id)])?;
+        }
+        fetch(references.lines().any(|line| line.ends_with("\tHEAD")), true)
+    }
+
+    /// Returns the last commit of each branch at the last fetch.
+    pub fn branches(&self) -> Result<BTreeMap<String, String>> {
+        let lines = self.git(&["for-each-ref", "--format=%(refname:strip=2) %(objectname)", "refs/heads"])?;
+        Ok(lines
+            .lines()
+            .filter_map(|line| line.split_once(' '))
+            .map(|(name, id)| (name.into(), id.into()))
+            .collect())
+    }
+
+    /// Returns the name below `refs/` and the commit of each reference that the server offered at the last
+    /// fetch. A tag of a file or folder has no commit, and is left out.
+    fn offered_commits(&self) -> Result<Vec<(String, String)>> {
+        let objects = self.git(&[
+            "for-each-ref",
+            "--format=%(objectname)^{commit} %(refname:strip=2)",
+            SERVER_REFS_PREFIX,
+        ])?;
+        let batch_check = ["cat-file", "--batch-check=%(objectname) %(objecttype) %(rest)"];
+        let lines = git::text(self.command().args(batch_check), &objects)?;
+        let commits = lines.lines().filter_map(|line| line.split_once(" commit "));
+        Ok(commits.map(|(commit, name)| (name.to_owned(), commit.to_owned())).collect())
+    }
+
+    /// Returns the number of commits that `sighting` has, and the `earlier` ones lack.
+    pub fn count_new(&self, sighting: &Sighting, earlier: &[Sighting]) -> Result<usize> {
+        let old = earlier.iter().flat_map(Sighting::tips).map(|id| format!("^{id}\n"));
+        let range = String::from_iter(sighting.tips().map(|id| format!("{id}\n")).chain(old));
+        Ok(git::text(self.command().args(["rev-list", "--ignore-missing", "--stdin"]), &range)?
+            .lines()
+            .count())
+    }
+
+    /// Keeps the commits of `sighting`, even if the student later deletes or rewrites their references.
+    pub fn keep(&self, sighting: &Sighting) -> Result<()> {
+        let updates =
+            BTreeSet::from_iter(sighting.tips().map(|id| format!("update refs/collected/{id} {id}\n")));
+        git::text(self.command().args(["update-ref", "--stdin"]), &String::from_iter(updates)).map(drop)
+    }
+
+    /// Writes the files of `commit` to the tar archive `file`, exactly as they were committed.
+    pub fn export(&self, commit: &str, file: &Path) -> Result<()> {
+        // Only the mirror's objects are used. The attributes here overrule those in the commit, which could
+        // otherwise omit files, or pass them through a filter that the instructor has configured.
+        let empty = tempfile::tempdir()?;
+        Mirror(empty.path().to_owned()).create(hash_function(commit))?;
+        std::fs::create_dir_all(empty.path().join("info"))?;
+        let attributes = "* -export-ignore -export-subst -filter -ident -text -working-tree-encoding\n";
+        std::fs::write(empty.path().join("info/attributes"), attributes)?;
+        let mut git = git::command(empty.path());
+        git.env("GIT_OBJECT_DIRECTORY", self.0.join("objects"));
+        git.args([
+            "archive",
+            "--format=tar",
+            "--end-of-options",
+            commit,
+            ":(exclude)target",
+            ":(exclude)book",
+        ]);
+        git::run(&mut git, "", &File::create(file)?)
+    }
+
+    /// Returns a git command for this mirror.
+    pub fn command(&self) -> Command {
+        git::command(&self.0)
+    }
+
+    fn create(&self, hash_function: &str) -> Result<()> {
+        let init = ["init", "--quiet", "--bare", "--template="];
+        // The other format of references depends on the hash function.
+        let formats = [("GIT_DEFAULT_HASH", hash_function), ("GIT_DEFAULT_REF_FORMAT", "files")];
+        git::text(self.command().envs(formats).args(init), "").map(drop)
+    }
+
+    /// Runs git in this mirror, and returns its output.
+    fn git(&self, arguments: &[&str]) -> Result<String> {
+        git::text(self.command().args(arguments), "")
+    }
+}
+
+/// Returns git's name for the hash function that has given the object `id`.
+fn hash_function(id: &str) -> &'static str {
+    if id.len() == 64 { "sha256" } else { "sha1" }
+}

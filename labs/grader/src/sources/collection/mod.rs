@@ -1,0 +1,152 @@
+//! A class on git: the folder into which `make collect` fetches the students' repositories.
+//!
+//! ```text
+//!   collection.toml   the version of the folder's format
+//!   jdoe.toml         the address of one repository, and the references and students that each collection saw
+//!   jdoe.git/         its commits, including those that a rewritten history has dropped
+//! ```
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `record` | the contents of `jdoe.toml` |
+//! | `git`, `remote` | run git, locally and against a server |
+//! | `mirror` | fetches into `jdoe.git`, and exports its commits |
+//! | `commits` | finds the parts that each commit works on, or has received solved |
+//! | `fetch` | `make collect` |
+//!
+//! [`Collection`] offers `grade-all` the commits that the gradebook needs.
+
+mod commits;
+mod fetch;
+mod git;
+mod mirror;
+mod record;
+mod remote;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use labs::manifest::Course;
+
+use crate::files;
+use crate::sources::download::graph::Graph;
+use crate::sources::download::timeline::Timeline;
+use crate::sources::download::{COLLECTION_FILE, Download};
+use crate::sources::roster::Roster;
+use crate::text::plain;
+use commits::CommitReader;
+pub use fetch::collect;
+use mirror::Mirror;
+use record::Record;
+
+/// The collected repositories of a class.
+pub struct Collection {
+    folder: PathBuf,
+    /// The record of each repository, by its name.
+    records: BTreeMap<String, Record>,
+}
+
+/// A repository of the collection, with all that the gradebook knows about it.
+#[derive(Default)]
+pub(crate) struct Repository<'a> {
+    timeline: Timeline,
+    /// The name of the mirror that has each commit. Other commits were collected into another folder.
+    mirrors: BTreeMap<String, &'a str>,
+}
+
+impl Collection {
+    /// Opens the collection in `folder`. Returns `None` if `make collect` has not written that folder.
+    ///
+    /// # Errors
+    /// A record is damaged, or a newer grader wrote the folder.
+    pub fn open(folder: &Path) -> Result<Option<Collection>> {
+        if !files::exists(&folder.join(COLLECTION_FILE))? {
+            return Ok(None);
+        }
+        Ok(Some(Collection { records: record::read_all(folder)?, folder: folder.canonicalize()? }))
+    }
+
+    /// Warns of each collected student whose address in the file `roster` has not been collected for that student.
+    ///
+    /// # Errors
+    /// The roster is invalid.
+    pub fn check_addresses(&self, roster: &Path) -> Result<()> {
+        let (Roster { students }, addresses) = Roster::read_with_addresses(roster)?;
+        for (student, address) in students.iter().zip(addresses).filter(|(_, address)| !address.is_empty()) {
+            let submitter = fetch::submitter(student);
+            let student_records = self.records.values().filter(|record| record.has_had(&submitter));
+            let known_identities =
+                Vec::from_iter(student_records.map(|record| remote::identity(&record.address)));
+            if !known_identities.is_empty() && !known_identities.contains(&remote::identity(&address)) {
+                let name = plain(student.title());
+                anstream::eprintln!(
+                    "grader: warning: the new address of {name} counts only after `make collect`"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the repositories, and returns them by name. `merge` gets the name and the evidence of each in this
+    /// collection, and returns them combined with what earlier collections have shown.
+    pub(crate) fn repositories(
+        &self,
+        course: &Course,
+        mut merge: impl FnMut(&str, Timeline) -> (String, Timeline),
+    ) -> Result<BTreeMap<String, Repository<'_>>> {
+        let last = record::last_collection(&self.records)
+            .with_context(|| format!("{} has no repositories: run `make collect`", self.folder.display()))?;
+        let (mut reader, mut repositories) =
+            (CommitReader::new(course), BTreeMap::<_, Repository<'_>>::new());
+        let progress = progress::Progress::new("reading repositories", self.records.len() as u64);
+        for (stem, record) in &self.records {
+            progress.update(repositories.len() as u64, stem.clone());
+            let Record { address, collections, failures, error, .. } = record.clone();
+            let address = remote::identity(&address);
+            let mut timeline =
+                Timeline { address, collections, failures, error, graded: vec![last], ..Timeline::default() };
+            if timeline.latest().is_none() {
+                continue;
+            }
+            match reader.read(&Mirror::of(&self.folder, stem), &timeline.collections) {
+                Ok(commits) => timeline.commits = commits,
+                Err(error) => timeline.damage = Some(format!("{error:#}")),
+            }
+            let mirrors = Vec::from_iter(timeline.commits.iter().map(|commit| (commit.id.clone(), &**stem)));
+            let (name, timeline) = merge(stem, timeline);
+            let repository = repositories.entry(name).or_default();
+            repository.timeline = timeline;
+            repository.mirrors.extend(mirrors);
+        }
+        Ok(repositories)
+    }
+
+    /// Returns a download that lists all `repositories`, and has the files of the commits with the names
+    /// `needed_commits`.
+    pub(crate) fn download(
+        &self,
+        repositories: &BTreeMap<String, Repository<'_>>,
+        needed_commits: &BTreeSet<String>,
+    ) -> Result<Download> {
+        let mut download = Download::of_repositories(&self.folder);
+        let folder = download.temporary_folder()?;
+        let progress = progress::Progress::new("reading commits", needed_commits.len() as u64);
+        for (name, Repository { timeline, mirrors }) in repositories {
+            let students = timeline.students();
+            for node in Graph::new(timeline).nodes.iter() {
+                let (id, commit) = (&node.commit.id, node.commit.name(name));
+                let Some(mirror) = mirrors.get(id).filter(|_| needed_commits.contains(&commit)) else {
+                    continue;
+                };
+                let file = folder.join(format!("{commit}.tar"));
+                progress.update(download.with_code().count() as u64, commit);
+                let exported =
+                    Mirror::of(&self.folder, mirror).export(id, &file).context("cannot read the commit");
+                download.add_commit(name, &students, node, file, exported.err());
+            }
+            download.add_repository(name, &students, timeline.clone());
+        }
+        Ok(download)
+    }
+}
