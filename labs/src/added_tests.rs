@@ -47,7 +47,7 @@ impl AddedTest {
     }
 
     /// Returns the test's name within its part, such as `hidden::stale_leader`.
-    pub fn name_in_part(&self) -> String {
+    pub(crate) fn name_in_part(&self) -> String {
         format!("{}::{}", if self.hidden { "hidden" } else { "added" }, self.name)
     }
 

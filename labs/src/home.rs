@@ -56,7 +56,7 @@ impl StudentTree {
     }
 
     /// Returns whether a source file below `folder` differs from the version that the student received.
-    pub fn has_changes_in(&self, folder: &Path) -> bool {
+    pub(crate) fn has_changes_in(&self, folder: &Path) -> bool {
         let mut files = self.sources.iter().filter(|(file, _)| file.starts_with(folder));
         files.any(|(file, bytes)| self.handout.get(file).is_none_or(|original| original.bytes != bytes))
     }

@@ -114,25 +114,17 @@ fn task_results(tasks: &Tasks, tests: &BTreeMap<String, Option<&TestResult>>) ->
     tasks.numbered().filter_map(|(number, _)| result(number)).collect()
 }
 
-/// Returns the lines that end a run of only some tests or seeds: what it covered of `parts`, and the next step.
-/// For a complete run, returns only the next step.
-///
-/// # Errors
-/// The tree cannot be read.
-pub fn partial_run(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<Vec<String>> {
-    Ok(run_summary(root, course, parts, graded)?.lines)
-}
-
 /// The coverage of a run, and the student's next step.
 #[derive(Default)]
 pub(crate) struct RunSummary {
-    /// The lines of [`partial_run`], of which there are at most two.
+    /// The lines that end the run, of which there are at most two.
     pub lines: Vec<String>,
     /// The path of the unwritten function that the next step names.
     pub unwritten: Option<String>,
 }
 
-/// Does the work of [`partial_run`].
+/// Summarizes a run of only some tests or seeds: what it covered of `parts`, and the next step. For a complete run,
+/// returns only the next step.
 pub(crate) fn run_summary(
     root: &Path,
     course: &Course,
@@ -360,7 +352,7 @@ mod tests {
         let check = |number, change: fn(&mut Graded), covered: &str, next: &str| {
             let mut graded = run_of(part, number);
             change(&mut graded);
-            let lines = partial_run(root(), &course, &[part], &graded).unwrap();
+            let lines = run_summary(root(), &course, &[part], &graded).unwrap().lines;
             assert!(lines[0].contains(covered) && lines[1].contains(next), "{lines:?}");
         };
         check(1, |_| (), "task 1 of 2", "TEST=task2`");
@@ -380,7 +372,7 @@ mod tests {
                 run_of(part, number).tests.into_iter().map(move |test| TestResult { status, ..test })
             });
             let graded = Graded { tests: tests.collect(), whole: true, ..Graded::default() };
-            partial_run(tree.path(), stamper.course(), &[part], &graded).unwrap().concat()
+            run_summary(tree.path(), stamper.course(), &[part], &graded).unwrap().lines.concat()
         };
         assert_eq!(
             next("2aa", [Status::NotImplemented, Status::Failed]),

@@ -183,7 +183,9 @@ pub fn submodule_folder(file: &Path) -> PathBuf {
 
 /// Returns the source folder of each crate of a workspace, by crate name. `read` parses a manifest of the
 /// workspace.
-pub fn crate_folders(read: &dyn Fn(&Path) -> Result<toml::Table>) -> Result<BTreeMap<String, PathBuf>> {
+pub(crate) fn crate_folders(
+    read: &dyn Fn(&Path) -> Result<toml::Table>,
+) -> Result<BTreeMap<String, PathBuf>> {
     let manifest = read(Path::new("Cargo.toml"))?;
     let members = manifest
         .get("workspace")

@@ -165,7 +165,7 @@ pub(super) fn is_named(info: &TestInfo, names: &str) -> bool {
 impl TestResult {
     /// Returns the command that reruns the failing seed, which reproduces the failure as it was before it was
     /// minimized. Returns `None` if the run did not come from a seed.
-    pub fn replay_seed(&self, options: &Options) -> Option<String> {
+    pub(crate) fn replay_seed(&self, options: &Options) -> Option<String> {
         let base =
             if options.base_seed == 1 { String::new() } else { format!(" BASE={}", options.base_seed) };
         self.seed.map(|seed| format!("{} SEED={seed}{base}", self.again()))

@@ -94,35 +94,35 @@ impl<'a> Queue<'a> {
     }
 
     /// Returns the tests that have not run yet, each with its part.
-    pub fn remaining(&self) -> Vec<(&'a Part, &TestInfo)> {
+    pub(crate) fn remaining(&self) -> Vec<(&'a Part, &TestInfo)> {
         self.tests[self.results.len()..].iter().map(|test| (test.part, &test.info)).collect()
     }
 
     /// Returns whether every remaining test of `part` reaches a `todo!` in its first run.
-    pub fn stops_at_todo(&self, part: &Part) -> bool {
+    pub(crate) fn stops_at_todo(&self, part: &Part) -> bool {
         let mut remaining = self.tests[self.results.len()..].iter().filter(|test| test.part.id == part.id);
         remaining.all(|test| self.parts[test.part_index].runner.stops_at_todo(&test.info))
     }
 
     /// Runs the remaining tests of `part` with `program`.
-    pub fn set_program(&mut self, part: &Part, program: Program) {
+    pub(crate) fn set_program(&mut self, part: &Part, program: Program) {
         if let Some(test) = self.tests.iter().find(|test| test.part.id == part.id) {
             self.parts[test.part_index].runner.program = program;
         }
     }
 
     /// Makes the first hang end the run with an explanation. The parts' executables must be unoptimised.
-    pub fn enable_hang_detection(&mut self) {
+    pub(crate) fn enable_hang_detection(&mut self) {
         self.parts.iter_mut().for_each(|part| part.runner.enable_hang_detection());
     }
 
     /// Returns whether a hang has ended the run. The tests that had not finished are then dropped.
-    pub fn has_hung(&self) -> bool {
+    pub(crate) fn has_hung(&self) -> bool {
         self.parts.iter().any(|part| part.runner.has_hung())
     }
 
     /// Runs the unit tests.
-    pub fn run_unit_tests(&mut self) -> Result<()> {
+    pub(crate) fn run_unit_tests(&mut self) -> Result<()> {
         self.run_until(self.unit_test_count())
     }
 
@@ -132,7 +132,7 @@ impl<'a> Queue<'a> {
     }
 
     /// Tells the observer what comes next. Call it before each of the `run_` methods.
-    pub fn announce_next(&self) {
+    pub(crate) fn announce_next(&self) {
         self.announce_phase(&self.results);
     }
 

@@ -159,7 +159,7 @@ impl TestResult {
     }
 
     /// Returns whether the failure is a bug in the course's checkers, and not in the student's code.
-    pub fn is_ours(&self) -> bool {
+    pub(crate) fn is_ours(&self) -> bool {
         self.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Harness)
     }
 }

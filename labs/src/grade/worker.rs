@@ -185,10 +185,10 @@ fn wait_for_worker(
         match events.recv_timeout(Duration::from_millis(50)) {
             Ok(WorkerEvent::Record(record)) => match *record {
                 Record::End => return Ending::Done,
-                Record::Advice(advice) => on_record(Record::Advice(verdict::tame_findings(advice))),
-                Record::Failed(failure) => on_record(Record::Failed(Box::new(failure.tamed()))),
+                Record::Advice(advice) => on_record(Record::Advice(verdict::sanitize_findings(advice))),
+                Record::Failed(failure) => on_record(Record::Failed(Box::new(failure.sanitized()))),
                 Record::NotImplemented(mut label) => {
-                    verdict::tame(&mut label);
+                    verdict::sanitize(&mut label);
                     on_record(Record::NotImplemented(label));
                 }
                 record => on_record(record),

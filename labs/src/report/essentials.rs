@@ -3,7 +3,7 @@
 
 use verdict::{FailureKind, Finding};
 
-use super::text::tame;
+use super::text::sanitize;
 use crate::grade::TestResult;
 use crate::manifest::{Course, Hole};
 use crate::tasks::Tasks;
@@ -19,8 +19,8 @@ pub(super) fn of(result: &TestResult, course: Option<&Course>) -> Vec<Item> {
     let cause = result.failure.as_ref().and_then(|failure| failure.findings.first());
     match cause {
         Some(cause) => items.extend([
-            ("promised", tame(&cause.promised)),
-            ("seen", tame(&cause.seen)),
+            ("promised", sanitize(&cause.promised)),
+            ("seen", sanitize(&cause.seen)),
             ("why", cause.why.clone()),
         ]),
         None => items.extend(crash(result)),

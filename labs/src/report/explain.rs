@@ -5,7 +5,7 @@ use verdict::{Finding, Strength, TestKind};
 
 pub use super::essentials::reading_list;
 use super::summary::{self, Space, heading, report_heading, write_event};
-use super::text::{BAD, NARROWEST, Page, count, paint, rows, short, tame, wrap};
+use super::text::{BAD, NARROWEST, Page, count, paint, rows, sanitize, short, wrap};
 use super::{causes, essentials};
 use crate::grade::build::CompileErrors;
 use crate::grade::{Graded, Options, Size, TestResult};
@@ -216,7 +216,7 @@ pub fn compile_errors(errors: &CompileErrors, is_student_crate: bool, width: usi
     };
     let mut page = Page::new(width);
     for error in errors.errors.iter().take(8) {
-        page.line(&format!("{}\n", tame(error.rendered.trim_end())));
+        page.line(&format!("{}\n", sanitize(error.rendered.trim_end())));
     }
     if errors.errors.len() > 8 {
         page.line(&format!("… and {} more\n", errors.errors.len() - 8));

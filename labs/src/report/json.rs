@@ -12,7 +12,7 @@ use crate::grade::{Graded, Missing, Options, Status, TestResult};
 use crate::submission::Note;
 
 /// The name and version of the JSON format.
-pub const SCHEMA: &str = "tinykv/result/2";
+pub(crate) const SCHEMA: &str = "tinykv/result/2";
 
 #[derive(Serialize)]
 struct Report<'a> {

@@ -302,7 +302,7 @@ impl Watch for Scorecard {
 }
 
 /// Returns the message for a test that called an unimplemented function.
-pub fn not_implemented(missing: &Missing) -> String {
+pub(crate) fn not_implemented(missing: &Missing) -> String {
     let reference =
         if missing.handout.is_empty() { String::new() } else { format!(", see {}", missing.handout) };
     format!("not implemented yet: {}{reference}", missing.path)

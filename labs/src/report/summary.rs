@@ -4,7 +4,7 @@ use verdict::Strength;
 
 use super::essentials::{self, Item};
 use super::screen::{self, ROWS};
-use super::text::{BAD, FAINT, LABEL, Page, STRONG, count, paint, rows, tame, wrap};
+use super::text::{BAD, FAINT, LABEL, Page, STRONG, count, paint, rows, sanitize, wrap};
 use crate::grade::build::CompileErrors;
 use crate::grade::{Options, TestResult};
 use crate::manifest::Course;
@@ -97,7 +97,7 @@ pub(crate) fn of_unwritten(
 /// Returns the start of the first of `errors`, or an empty string if it stays on the screen.
 pub(crate) fn of_compile_errors(errors: &CompileErrors, space: &Space) -> String {
     let Some(first) = errors.errors.first() else { return String::new() };
-    let rendered = tame(first.rendered.trim_end());
+    let rendered = sanitize(first.rendered.trim_end());
     let lines = Vec::from_iter(rendered.lines().take(ROWS));
     // The second line has the location, which distinguishes errors with the same message.
     if space.stays_visible(&lines[..lines.len().min(2)].join("\n")) {
@@ -118,7 +118,7 @@ fn replay_line(result: &TestResult, options: &Options) -> String {
 pub(super) fn write_event(page: &mut Page, event: &str) {
     // Indent continuation lines past the time and the peer's name, if the line has them.
     let hanging_indent = event.find("  n").filter(|at| *at < 20).map_or(4, |at| at + 6);
-    page.hanging(4, hanging_indent, &tame(event));
+    page.hanging(4, hanging_indent, &sanitize(event));
 }
 
 struct Summary {

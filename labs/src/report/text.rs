@@ -8,13 +8,13 @@ use super::screen;
 pub use crate::grade::WIDEST;
 
 /// The style of a passed test.
-pub const GOOD: Style = AnsiColor::Green.on_default();
+pub(crate) const GOOD: Style = AnsiColor::Green.on_default();
 /// The style of a failed test.
-pub const BAD: Style = AnsiColor::Red.on_default();
+pub(crate) const BAD: Style = AnsiColor::Red.on_default();
 /// The style of headings.
-pub const STRONG: Style = Style::new().effects(Effects::BOLD);
+pub(crate) const STRONG: Style = Style::new().effects(Effects::BOLD);
 /// The style of secondary information.
-pub const FAINT: Style = Style::new().effects(Effects::DIMMED);
+pub(crate) const FAINT: Style = Style::new().effects(Effects::DIMMED);
 
 /// The width, in characters, of the report's left column, which holds the label of each paragraph or command.
 pub(super) const LABEL: usize = 12;
@@ -80,7 +80,7 @@ fn to_ascii(text: &str) -> String {
 }
 
 /// Returns `text` wrapped in the escape sequences of `style`.
-pub fn paint(style: Style, text: impl std::fmt::Display) -> String {
+pub(crate) fn paint(style: Style, text: impl std::fmt::Display) -> String {
     format!("{style}{text}{style:#}")
 }
 
@@ -165,7 +165,7 @@ pub fn count(n: usize, singular: &str, plural: &str) -> String {
 
 /// Sanitizes output of student code or of the compiler: removes control sequences that could manipulate a
 /// terminal, but keeps colours.
-pub fn tame(text: &str) -> String {
+pub fn sanitize(text: &str) -> String {
     text.chars().filter(|c| *c == '\n' || *c == '\x1b' || !c.is_control()).collect()
 }
 

@@ -13,7 +13,7 @@ use super::tree::left_out;
 /// Fails if a doc comment in `text` links to one of the `dropped` items, which student trees do not contain.
 /// `removals` lists the edits that remove code from `text`. Doc comments in that removed code are not
 /// checked.
-pub fn check_docs(file: &Path, text: &str, removals: &[Edit], dropped: &[&str]) -> Result<()> {
+pub(crate) fn check_docs(file: &Path, text: &str, removals: &[Edit], dropped: &[&str]) -> Result<()> {
     let mut docs = Docs(Vec::new());
     docs.visit_file(&syn::parse_file(text)?);
     for (at, line) in docs.0 {
@@ -85,7 +85,7 @@ pub(super) fn may_refer_to(link: &str, path: &str) -> bool {
 
 /// Replaces the links to pages in `leave_out` with their plain text. A paragraph that consists only of such a
 /// link is removed, and so is the link's line in the book's table of contents.
-pub fn unlink(file: &Path, text: &str, leave_out: &[String]) -> String {
+pub(crate) fn unlink(file: &Path, text: &str, leave_out: &[String]) -> String {
     let is_summary = file.ends_with("SUMMARY.md");
     let mut result = String::with_capacity(text.len());
     let mut lines = text.split_inclusive('\n').peekable();

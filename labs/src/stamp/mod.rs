@@ -162,14 +162,6 @@ impl Stamper {
         Ok(self)
     }
 
-    /// Makes the open level keep the helpers and hints of `parts`, on which existing solutions may depend.
-    pub fn with_guided_parts(mut self, parts: &[String]) -> Stamper {
-        if let Some(level) = &mut self.level {
-            level.guided.extend_from_slice(parts);
-        }
-        self
-    }
-
     /// Makes the generated trees contain the solved parts in obfuscated (encoded) form, so that students do
     /// not read them by accident.
     pub fn sealed(self) -> Stamper {

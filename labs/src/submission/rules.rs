@@ -115,7 +115,7 @@ impl Rules {
     }
 
     /// Returns the source folder of the crate `name`, if students edit it.
-    pub fn folder_of(&self, name: &str) -> Option<&Path> {
+    pub(crate) fn folder_of(&self, name: &str) -> Option<&Path> {
         self.folders.get(name).map(PathBuf::as_path)
     }
 

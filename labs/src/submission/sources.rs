@@ -158,7 +158,7 @@ pub fn is_relevant(file: &Path) -> bool {
 }
 
 /// Removes a byte order mark and the carriage returns of Windows line endings, as the compiler does.
-pub fn normalize(bytes: Vec<u8>) -> Vec<u8> {
+pub(crate) fn normalize(bytes: Vec<u8>) -> Vec<u8> {
     match String::from_utf8(bytes) {
         Ok(text) => text.trim_start_matches('\u{feff}').replace("\r\n", "\n").into_bytes(),
         Err(error) => error.into_bytes(),

@@ -82,7 +82,7 @@ fn unlisted_files(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
 
 /// Generates a student tree, puts the reference solution back into its unsolved functions, and reports files
 /// that then differ from the reference.
-pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<String>> {
+pub(crate) fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<String>> {
     let out = root.join("target/stamped/check");
     stamper.stamp(open, &out, true)?;
     let parts = stamper.open_parts(open)?;

@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::selftest::{Checkpoints, Examined, examine, examine_some};
+use super::selftest::{Examined, examine};
 use labs::stamp::{Level, Open, Stamper, tree};
 
 /// The folder of alternative solutions (*cores*), which show that the tests accept designs other
@@ -36,22 +36,20 @@ struct Core {
     /// Whether the solution is for the guided level.
     #[serde(default)]
     guided: bool,
-    /// The parts in which a solution for the open level uses the guided level's helpers.
-    #[serde(default)]
-    guided_parts: Vec<String>,
 }
 
 /// Checks the starter code of the harder ("open") difficulty level, at which students design the internals.
 ///
 /// There is one edition of the starter code for each course part, with all earlier parts already solved. Each
 /// edition must build without warnings, pass the solved parts and score 0 in the others. The reference
-/// solution and the alternative solutions must get full points when they are copied in.
-pub fn open(root: &Path, selection: &Checkpoints<'_>) -> Result<u8> {
+/// solution and the alternative solutions must get full points when they are copied in. `only` selects one
+/// part or solution, and `seeds` sets the number of seeds for each simulation.
+pub fn open(root: &Path, only: Option<&str>, seeds: Option<u64>) -> Result<u8> {
     let (guided, stamper) = (Stamper::new(root)?, Stamper::new(root)?.open_level()?.in_one_place("stamped"));
     let parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     let cores = cores(root)?;
     let names: Vec<&str> = parts.iter().chain(&cores).map(String::as_str).chain([REFERENCE]).collect();
-    if let Some(only) = selection.only {
+    if let Some(only) = only {
         ensure!(
             names.contains(&only),
             "there is no part or alternative solution named `{only}`: give a part's id, the name of a \
@@ -59,26 +57,25 @@ pub fn open(root: &Path, selection: &Checkpoints<'_>) -> Result<u8> {
         );
     }
     let out = root.join("target/stamped/tree");
-    let tree =
-        Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds: selection.seeds };
+    let tree = Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds };
     let mut problems = 0;
     for (n, name) in names.into_iter().enumerate() {
-        if !selection.shard.contains(n) || selection.only.is_some_and(|only| only != name) {
+        if only.is_some_and(|only| only != name) {
             continue;
         }
         problems += if n < parts.len() {
             stamper.stamp(&Open::From(name.into()), &out, true)?;
             let name = &format!("unsolved from part {name}");
-            examine(&Examined { name, ..tree }, |part| parts[..n].contains(&part.id))?
+            examine(&Examined { name, ..tree }, |part| Some(parts[..n].contains(&part.id)))?
         } else if name == REFERENCE {
             // One check is enough, because all trees are identical once the reference's files are in them.
             stamper.stamp(&Open::From(parts[0].clone()), &out, true)?;
             restore_reference_files(root, &guided, &out)?;
-            examine(&tree, |_| true)?
+            examine(&tree, |_| Some(true))?
         } else {
             let (stamper, tested) = &write_core_tree(root, name, &out)?;
             let tree = Examined { name: &format!("core `{name}`"), stamper, ..tree };
-            examine_some(&tree, |part| tested.contains(&part.id).then_some(true))?
+            examine(&tree, |part| tested.contains(&part.id).then_some(true))?
         };
     }
     println!("open level: {}", if problems == 0 { "passed".into() } else { format!("{problems} problems") });
@@ -121,7 +118,7 @@ pub fn write_core_tree(root: &Path, name: &str, out: &Path) -> Result<(Stamper, 
     let core: Core = toml::from_str(&labs::read_text(folder.join(CORE_MANIFEST))?)
         .with_context(|| format!("in {CORES}/{name}/{CORE_MANIFEST}"))?;
     let level = if core.guided { Level::Guided } else { Level::Open };
-    let stamper = level.stamper(root)?.with_guided_parts(&core.guided_parts).in_one_place("stamped");
+    let stamper = level.stamper(root)?.in_one_place("stamped");
     let mut parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     if let Some(last) = parts.iter().rposition(|part| core.parts.contains(part)).filter(|_| core.stops) {
         parts.truncate(last + 1);

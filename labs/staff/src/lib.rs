@@ -6,14 +6,14 @@
 //! | [`check`] | checks that the manifests, planted bugs and variants match the source |
 //! | [`text`] | checks that the text of each student tree states the tests' requirements, and names only code that the tree has |
 //! | [`switchable`], [`planted`] | one build that can switch on a deliberate ("planted") bug, an alternative correct solution ("variant"), or a `todo!` in place of a function that students write |
-//! | [`selftest`], [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
+//! | `selftest`, [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
 //! | [`feedback`] | checks that each task makes tests pass, and that reports lead to the planted bugs |
 //! | [`sample`] | short forms of the self-tests |
-//! | [`shrinking`] | tests that the reference solution passes the shrunk failing runs of planted bugs |
+//! | `shrinking` | tests that the reference solution passes the shrunk failing runs of planted bugs |
 //! | [`check_off`] | `make check-off`: question pages and an answer sheet, from the planted bugs |
-//! | [`matrix`] | the kill matrix: which check catches which planted bug |
+//! | `matrix` | the kill matrix: which check catches which planted bug |
 //! | [`mutants`] | mutation testing of the functions that students write |
-//! | [`soak`] | long simulations of the reference solution |
+//! | `soak` | long simulations of the reference solution |
 //! | [`wait`] | a benchmark of the time from a student's edit to the test results |
 
 pub mod check;
@@ -22,14 +22,14 @@ pub mod checks;
 mod checksum;
 pub mod feedback;
 pub mod levels;
-pub mod matrix;
+mod matrix;
 pub mod mutants;
 pub mod planted;
 pub mod sample;
-pub mod selftest;
+mod selftest;
 pub mod shard;
-pub mod shrinking;
-pub mod soak;
+mod shrinking;
+mod soak;
 pub mod switchable;
 pub mod text;
 pub mod wait;
@@ -40,7 +40,6 @@ use anyhow::{Result, ensure};
 use clap::Subcommand;
 
 use labs::stamp::{Level, Open, Stamper};
-use selftest::Checkpoints;
 use shard::Shard;
 
 /// The commands of `lab-staff`.
@@ -164,30 +163,12 @@ pub enum Selftest {
         #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: u64,
     },
-    /// Check each student tree (starter repository). It must build without warnings, pass the tests of the
-    /// parts that come solved, and fail the tests of the parts left to students.
-    Parts {
-        /// Check only the starter repository for students who begin at this part.
-        part: Option<String>,
-        /// Run only shard `i` of `n`, such as `2/3`.
-        #[arg(long, default_value = "0/1")]
-        shard: Shard,
-        /// Obfuscate the already solved parts in each starter repository that is checked.
-        #[arg(long)]
-        sealed: bool,
-        /// The number of seeds for each simulation.
-        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
-        seeds: Option<u64>,
-    },
     /// Check the starter repositories of the open level, where students design the internals. They are tested
     /// as handed out, with the reference solution, and with the alternative solutions in labs/cores.
     Open {
         /// A part, a solution in labs/cores, or `reference`. Check only the starter repository that begins at
         /// that part, or only that solution.
         name: Option<String>,
-        /// Run only shard `i` of `n`, such as `2/9`.
-        #[arg(long, default_value = "0/1")]
-        shard: Shard,
         /// The number of seeds for each simulation.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
@@ -226,12 +207,7 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
             Selftest::Shrinking { only, part, seeds } => {
                 shrinking::check(root, &only, part.as_deref(), seeds)
             }
-            Selftest::Parts { part, shard, sealed, seeds } => {
-                selftest::parts(root, &Checkpoints { only: part.as_deref(), shard, seeds }, sealed)
-            }
-            Selftest::Open { name, shard, seeds } => {
-                levels::open(root, &Checkpoints { only: name.as_deref(), shard, seeds })
-            }
+            Selftest::Open { name, seeds } => levels::open(root, name.as_deref(), seeds),
         },
         Staff::Bugs { missing: true, quick, .. } => matrix::add_missing(root, !quick),
         Staff::Bugs { only, quick, .. } => matrix::run(root, only.as_deref(), !quick),

@@ -26,13 +26,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Returns the number of the code change, such as a planted bug, that `TINYKV_PLANTED` switches on in this
 /// process. Returns 0 if none is on, so that the unchanged reference solution runs.
-pub fn active() -> u16 {
+pub(crate) fn active() -> u16 {
     static ACTIVE: OnceLock<u16> = OnceLock::new();
     *ACTIVE.get_or_init(|| std::env::var("TINYKV_PLANTED").ok().and_then(|n| n.parse().ok()).unwrap_or(0))
 }
 
 /// Returns whether `hole` is among the ascending, comma-separated numbers in `TINYKV_UNWRITTEN`.
-pub fn is_unwritten(hole: u16) -> bool {
+pub(crate) fn is_unwritten(hole: u16) -> bool {
     static UNWRITTEN: OnceLock<Vec<u16>> = OnceLock::new();
     let read = || std::env::var("TINYKV_UNWRITTEN").unwrap_or_default().split(',').flat_map(str::parse).collect();
     UNWRITTEN.get_or_init(read).binary_search(&hole).is_ok()
@@ -40,7 +40,7 @@ pub fn is_unwritten(hole: u16) -> bool {
 
 /// Records that execution has reached the code coverage point with the number `place`. On the first call for
 /// each point, appends that number to the file named by the environment variable `TINYKV_ENTERED`.
-pub fn enter(place: usize) {
+pub(crate) fn enter(place: usize) {
     static ENTERED: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
     if !ENTERED[place].swap(true, Ordering::Relaxed)
         && let Some(file) = std::env::var_os("TINYKV_ENTERED")
@@ -54,7 +54,7 @@ pub fn enter(place: usize) {
 /// Returns the test command `program`, set up to run with one planted bug, mutant or other code change
 /// switched on. All such changes are compiled into the test executable and numbered. `number` selects one,
 /// through the environment variable `TINYKV_PLANTED`.
-pub fn alive(mut program: Program, number: u16) -> Program {
+pub(crate) fn alive(mut program: Program, number: u16) -> Program {
     program.env.push(("TINYKV_PLANTED".into(), number.to_string()));
     program
 }
@@ -75,7 +75,7 @@ pub fn body(stamper: &Stamper, path: &str) -> Result<String> {
 /// `arms` holds the changed implementations, such as planted bugs, each with a number. The body is a `match`
 /// on the number in the environment variable `TINYKV_PLANTED`, and runs `original` if no arm has that number.
 /// Each arm starts a new line with its number.
-pub fn choice(original: &str, arms: &[(u16, String)]) -> String {
+pub(crate) fn choice(original: &str, arms: &[(u16, String)]) -> String {
     let mut body = String::from("{ match crate::planted::active() {\n");
     for (number, arm) in arms {
         body.push_str(&format!("{number} => {arm}\n"));
@@ -173,7 +173,7 @@ fn manifest_without_lints(manifest: &str) -> Result<String> {
 /// Finds the planted bug or mutant that a source line belongs to. In `text`, [`choice`] has turned function
 /// bodies into a `match` with one numbered arm for each alternative body. Returns the number of the arm that
 /// contains `line` (counted from 1), or `None` if no numbered arm does.
-pub fn arm_at(text: &str, line: usize) -> Option<u16> {
+pub(crate) fn arm_at(text: &str, line: usize) -> Option<u16> {
     let lines: Vec<&str> = text.lines().take(line).collect();
     // Only the first line of an arm starts in column 0. The lines inside a function are indented.
     let starts_arm = |line: &&&str| !line.starts_with(char::is_whitespace) && line.contains(" => ");

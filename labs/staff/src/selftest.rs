@@ -19,7 +19,7 @@ use labs::grade::{self, Options, Silent, Status, TestResult, run_part};
 use labs::manifest::{Course, Part};
 use labs::parallel;
 use labs::report::scorecard::short;
-use labs::stamp::{Open, Stamper};
+use labs::stamp::Stamper;
 
 /// A summary of grading one part.
 pub struct Verdict {
@@ -92,7 +92,7 @@ pub fn cause(result: &TestResult) -> String {
 
 /// Returns the CPU time after which a test of this kind is assumed to be in an endless loop. A long unit
 /// test needs more, so reaching this limit does not show that a test catches a bug.
-pub fn patience(kind: TestKind) -> Duration {
+pub fn time_limit(kind: TestKind) -> Duration {
     Duration::from_secs(if kind == TestKind::Unit { 1 } else { 30 })
 }
 
@@ -285,7 +285,7 @@ pub fn judges(root: &Path) -> Result<u8> {
 /// Returns whether the tests of `part` can run a function that `injection`, such as a variant, changes.
 ///
 /// They cannot if their executable does not link the function's crate. They also cannot if students write the
-/// function in a later part, because [`parts`] checks that the tests pass without it.
+/// function in a later part, because `sample checkpoints` checks that the tests pass without it.
 pub(crate) fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, part: &Part) -> Result<bool> {
     let manifest: toml::Table =
         toml::from_str(&labs::read_text(root.join(build::suite_manifest(&part.suite)))?)?;
@@ -298,7 +298,7 @@ pub(crate) fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, 
 }
 
 /// Checks that each part's tests fail when any one of the functions that students write in it is left
-/// unimplemented. A separate check, [`parts`], makes sure that the tests of earlier parts pass without that
+/// unimplemented. A separate check, `sample checkpoints`, makes sure that the tests of earlier parts pass without that
 /// function.
 pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
@@ -325,46 +325,6 @@ pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     Ok(u8::from(missed > 0))
 }
 
-/// The options that select which editions of the starter code a maintainer's check generates and grades.
-/// There is one edition for each course part at which a student can begin.
-pub struct Checkpoints<'a> {
-    /// The id of a course part. If set, only one version of the starter code is checked: the one for students
-    /// who begin at this part, with all earlier parts solved.
-    pub only: Option<&'a str>,
-    /// The share of the student trees to check, when the work is divided between several machines.
-    pub shard: Shard,
-    /// The number of seeds for each simulation, or `None` for the default.
-    pub seeds: Option<u64>,
-}
-
-/// Checks that each student tree builds without warnings, passes its solved parts and fails its unsolved
-/// parts.
-pub fn parts(root: &Path, selection: &Checkpoints<'_>, is_sealed: bool) -> Result<u8> {
-    let stamper = Stamper::new(root)?.in_one_place("stamped");
-    let stamper = if is_sealed { stamper.sealed() } else { stamper };
-    let mut problems = 0;
-    let ids: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
-    if let Some(only) = selection.only {
-        ensure!(ids.iter().any(|id| id == only), "there is no part `{only}`. `lab parts` lists the parts");
-    }
-    let out = &root.join("target/stamped/tree");
-    let checkpoint = |name: &str, open: &Open, solved: &[String]| {
-        stamper.stamp(open, out, true)?;
-        let tree = Examined { root, stamper: &stamper, out, name, seeds: selection.seeds };
-        examine(&tree, |part| solved.contains(&part.id))
-    };
-    for (n, id) in ids.iter().enumerate() {
-        if selection.shard.contains(n) && selection.only.is_none_or(|only| only == id) {
-            problems += checkpoint(id, &Open::From(id.clone()), &ids[..n])?;
-        }
-    }
-    if selection.shard.contains(ids.len()) && selection.only.is_none() {
-        problems += checkpoint("all solved", &Open::AllBut(ids.clone()), &ids)?;
-    }
-    println!("checkpoints: {}", if problems == 0 { "passed".into() } else { format!("{problems} problems") });
-    Ok(u8::from(problems > 0))
-}
-
 /// A generated student tree that a self-test builds and grades.
 #[derive(Clone, Copy)]
 pub struct Examined<'a> {
@@ -380,15 +340,10 @@ pub struct Examined<'a> {
     pub seeds: Option<u64>,
 }
 
-/// Builds and grades a generated student tree, prints its problems, and returns their number. The callback
-/// `solved` says which course parts are solved in that tree. A problem is a compiler warning, a solved part
-/// without full points, or an unsolved part with any result other than *not implemented yet*.
-pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<usize> {
-    examine_some(tree, |part| Some(solved(part)))
-}
-
-/// Works like [`examine`], but skips the parts for which `solved` returns `None`.
-pub(crate) fn examine_some(tree: &Examined<'_>, solved: impl Fn(&Part) -> Option<bool>) -> Result<usize> {
+/// Builds and grades a generated student tree, prints its problems, and returns their number. `solved` says whether a
+/// part is solved in that tree, or returns `None` to skip it. A problem is a compiler warning, a solved part without
+/// full points, or an unsolved part with any result other than *not implemented yet*.
+pub(crate) fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> Option<bool>) -> Result<usize> {
     let Examined { root, stamper, out, name, seeds } = *tree;
     let (workers, warnings) = build_suites(root, stamper, out, Effort::Usual)
         .with_context(|| format!("cannot build the student tree `{name}`"))?;

@@ -22,7 +22,7 @@ impl Shard {
 
     /// Returns whether the check is not split between machines: there is only one shard (`1/1`), which runs
     /// everything.
-    pub fn is_all(self) -> bool {
+    pub(crate) fn is_all(self) -> bool {
         self.count == 1
     }
 }

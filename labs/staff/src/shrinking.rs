@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use verdict::{Plan, TestKind};
 
-use super::selftest::{cause, judge, patience, say};
+use super::selftest::{cause, judge, say, time_limit};
 use super::switchable::{Injection, Kind, SwitchableBuild};
 use labs::grade::Options;
 use labs::parallel;
@@ -37,7 +37,7 @@ pub(crate) fn check_bugs(
     let find_and_shrink = Options {
         kinds: vec![TestKind::Simulation],
         seeds: Some(seeds),
-        limit: Some(patience(TestKind::Simulation)),
+        limit: Some(time_limit(TestKind::Simulation)),
         stop_early: true,
         save: false,
         jobs: 1,

@@ -269,18 +269,18 @@ impl SwitchableBuild {
     /// The instructor's grader detects faked passes by replaying a recording of each test in a program
     /// without student code. The programs returned here stand in for that program. If a replay passes in one
     /// of them, the replay did not need student code.
-    pub fn judges(&self) -> BTreeMap<String, Program> {
+    pub(crate) fn judges(&self) -> BTreeMap<String, Program> {
         let verifier = |worker: &PathBuf| planted::alive(program(worker.clone()), VERIFIER_NUMBER);
         self.programs.iter().map(|(suite, worker)| (suite.clone(), verifier(worker))).collect()
     }
 
     /// Returns the command that runs the tests of `part` against the unchanged reference solution.
-    pub fn reference(&self, part: &Part) -> Program {
+    pub(crate) fn reference(&self, part: &Part) -> Program {
         program(self.programs[&part.suite].clone())
     }
 
     /// Returns one hash of all the test executables, which identifies this build.
-    pub fn digest(&self) -> Result<String> {
+    pub(crate) fn digest(&self) -> Result<String> {
         let mut hasher = blake3::Hasher::new();
         for program in self.programs.values() {
             hasher.update(
@@ -364,7 +364,7 @@ pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder
 
 /// Reports planted bugs and alternative solutions whose edits no longer apply to the reference solution's
 /// source.
-pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
+pub(crate) fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let problem = |injection: &Injection| {
         let list = match injection.kind {
             Kind::Bug => format!("labs/bugs/{}.toml", injection.part),

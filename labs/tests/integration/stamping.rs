@@ -118,22 +118,6 @@ fn student_trees_are_formatted_and_list_the_rules() {
 }
 
 #[test]
-fn an_open_level_tree_records_which_parts_keep_their_helpers() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    for kept in [vec!["5".to_owned()], vec!["3b".to_owned(), "5".to_owned()]] {
-        let stamper = Stamper::new(&root).unwrap().open_level().unwrap().with_guided_parts(&kept);
-        let tree = stamp(&stamper, &from("3a"));
-        let read = |file: &str| std::fs::read_to_string(tree.path().join(file)).unwrap();
-        let mark = labs::stamp::handout::Mark::parse(read(labs::stamp::MARK).as_bytes()).unwrap();
-        assert_eq!(labs::stamp::level::guided_parts(tree.path(), &mark), kept);
-        for file in ["kv/src/raftstore/operation/change_peer.rs", "docs/src/3b-regions.md"] {
-            assert_eq!(read(file).contains("check_goes_on"), kept.len() == 2, "{file}");
-        }
-        assert!(!read("raft/src/leader_transfer.rs").contains("hup_for_transfer"));
-    }
-}
-
-#[test]
 fn a_student_tree_can_start_at_a_group_of_parts() {
     let stamper = Stamper::new(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
     let first = |name: &str| stamper.open_parts(&from(name)).map(|parts| parts[0].id.clone());

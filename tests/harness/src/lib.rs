@@ -38,7 +38,7 @@ mod calls;
 pub mod convention;
 pub mod evidence;
 pub mod exact;
-pub mod hunt;
+mod hunt;
 pub mod isolation;
 pub mod judge;
 pub mod links;

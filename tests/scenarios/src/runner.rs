@@ -8,7 +8,7 @@ use std::sync::Once;
 use harness::judge::{self, Verdict};
 use harness::simulation::{Played, Simulation};
 use harness::story;
-use labs::report::text::{Page, tame, width};
+use labs::report::text::{Page, sanitize, width};
 use verdict::{Failure, Knobs, Layers, Operation, PLAN_VERSION, Plan, Trace};
 
 /// The default number of seeds.
@@ -96,7 +96,7 @@ fn number(variable: &str) -> Option<u64> {
 fn report(failure: &Failure, replay: &str) -> String {
     let (mut page, cause) = (Page::new(width()), &failure.findings[0]);
     page.item("promised", &cause.promised);
-    page.item("seen", &tame(&cause.seen));
+    page.item("seen", &sanitize(&cause.seen));
     page.item("why", &cause.why);
     page.item("read", &cause.section);
     if cause.layer != "exact" && cause.layer != "panic" {
@@ -108,7 +108,7 @@ fn report(failure: &Failure, replay: &str) -> String {
     page.item("steps", "the last steps of your test");
     story::take_last(STEPS_SHOWN, "").0.iter().for_each(|line| page.hanging(4, 14, line));
     page.item("story", "events before the failure, oldest first");
-    failure.story.iter().for_each(|line| page.hanging(4, 18, &tame(line)));
+    failure.story.iter().for_each(|line| page.hanging(4, 18, &sanitize(line)));
     page.command("replay", replay);
     page.command("picture", &format!("TRACE=1 {replay}"));
     anstream::adapter::strip_str(&page.text).to_string()

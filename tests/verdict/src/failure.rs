@@ -46,26 +46,26 @@ impl Failure {
 
     /// Sanitizes and truncates the failure's texts. They come from a process that runs untrusted code, which
     /// could try to mislead a reader or fill a disk.
-    pub fn tamed(mut self) -> Failure {
-        self.findings = tame_findings(self.findings);
+    pub fn sanitized(mut self) -> Failure {
+        self.findings = sanitize_findings(self.findings);
         self.story.truncate(LINES_MAX);
-        self.story.iter_mut().for_each(tame);
+        self.story.iter_mut().for_each(sanitize);
         self
     }
 }
 
 /// Sanitizes and truncates `findings`, which come from a process that runs untrusted code.
-pub fn tame_findings(mut findings: Vec<Finding>) -> Vec<Finding> {
+pub fn sanitize_findings(mut findings: Vec<Finding>) -> Vec<Finding> {
     findings.truncate(LINES_MAX);
     for finding in &mut findings {
         let Finding { rule, title, layer, section, promised, seen, why, strength: _, node: _ } = finding;
-        [rule, title, layer, section, promised, seen, why].into_iter().for_each(tame);
+        [rule, title, layer, section, promised, seen, why].into_iter().for_each(sanitize);
     }
     findings
 }
 
 /// Removes control characters other than newlines from `text`, and truncates it if it is too long.
-pub fn tame(text: &mut String) {
+pub fn sanitize(text: &mut String) {
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     text.retain(|c| c == '\n' || !c.is_control());
 }

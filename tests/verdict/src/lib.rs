@@ -25,7 +25,7 @@ mod trace;
 mod txn;
 
 pub use extra::{Demand, ExtraKnobs};
-pub use failure::{Failure, FailureKind, Finding, Strength, tame, tame_findings};
+pub use failure::{Failure, FailureKind, Finding, Strength, sanitize, sanitize_findings};
 pub use hang::{Hang, Watchdog};
 pub use plan::{Fault, Knobs, Operation, PLAN_VERSION, Plan, Step};
 pub use regions::{RegionAct, RegionChange, RegionKnobs, SplitPlace};

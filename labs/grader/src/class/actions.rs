@@ -51,7 +51,7 @@ pub struct Action {
 
 /// Returns the problem that kept a submission's tests from running, if any: a grader failure, a rejection or
 /// a compile error.
-pub fn blocking_problem(entry: &Entry) -> Option<(Problem, String)> {
+pub(crate) fn blocking_problem(entry: &Entry) -> Option<(Problem, String)> {
     let (grade, report) = match &entry.graded {
         Ok(graded) => graded,
         Err(reason) => return Some((Problem::NotGraded, reason.clone())),
@@ -66,7 +66,7 @@ pub fn blocking_problem(entry: &Entry) -> Option<(Problem, String)> {
 }
 
 /// Returns the notes in a result that ask the instructor for a review.
-pub fn review_notes(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
+pub(crate) fn review_notes(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
     let notes = entry.grade().into_iter().flat_map(|(_, report)| &report.notes);
     let reviews = notes.filter(|note| note.effect == "review");
     reviews.map(|note| (Problem::Review, format!("{} {}", note.at, note.message).trim().to_owned()))

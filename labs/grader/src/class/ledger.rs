@@ -106,7 +106,7 @@ impl Record {
 
     /// Returns whether this submission is later than `other` by the rule of format 1, in which the order of
     /// runs decides unless the platform gives an order. The gradebook applies it only to runs of that format.
-    pub fn is_later_than(&self, other: &Record) -> bool {
+    pub(crate) fn is_later_than(&self, other: &Record) -> bool {
         let [first, second] = [&self.origin, &other.origin];
         let is_comparable =
             first.platform == second.platform && first.position.is_some() && second.position.is_some();
@@ -324,7 +324,7 @@ impl Ledger {
 
     /// Records the start of a `grade-all` run for the assignment `target`. `download` holds the submissions
     /// that the instructor downloaded for this run. Adds a record for each one that is new.
-    pub fn begin(&mut self, target: &str, download: &Download) {
+    pub(crate) fn begin(&mut self, target: &str, download: &Download) {
         self.runs += 1;
         self.latest = target.to_owned();
         self.use_new_teams();

@@ -27,7 +27,6 @@ use anyhow::{Context, Result, ensure};
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 use labs::report::text::say;
-use labs::stamp::level::guided_parts;
 use labs::stamp::tree::{self, Content, Files};
 use labs::stamp::{Level, MARK, Open, Secrets};
 use labs::submission::handout::{self, Mark};
@@ -68,7 +67,7 @@ impl Release {
 /// The tree has no solutions, the part or a test does not exist, a file for students holds a solution, or the
 /// folder is not empty.
 pub fn init(root: &Path, part: &str, level: Level, out: &Path, with_book: bool) -> Result<()> {
-    let mut release = student_and_grader_trees(root, part, level, &[])?;
+    let mut release = student_and_grader_trees(root, part, level)?;
     if with_book {
         book::add_book_to(root, &mut release.students);
     }
@@ -155,7 +154,7 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<Releas
     let level = if mark.is_open_level() { Level::Open } else { Level::Guided };
     let mut release = if is_course_folder {
         let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
-        student_and_grader_trees(root, &part, level, &guided_parts(&students, &mark))?
+        student_and_grader_trees(root, &part, level)?
     } else {
         regenerate_student_tree(root, level, &mark, out)?
     };
@@ -173,7 +172,7 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<Releas
 /// current course at `root`, with the options that `make lab` originally used: the difficulty level, the
 /// parts whose solutions are included, and whether those solutions are obfuscated.
 fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Release> {
-    let stamper = level.stamper(root)?.with_guided_parts(&guided_parts(folder, mark)).for_students()?;
+    let stamper = level.stamper(root)?.for_students()?;
     // A `labs/stamped.toml` without a format version does not record whether solved parts are obfuscated.
     let has_seals = || anyhow::Ok(!labs::stamp::seal::parts(folder, stamper.course())?.is_empty());
     let is_sealed = mark.sealed || mark.format == 0 && has_seals()?;
@@ -189,15 +188,14 @@ fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path
 }
 
 /// Generates two copies of the course: the one that students receive, and the one that grades
-/// submissions on a server. The parts `guided` keep their helpers at the open level.
-fn student_and_grader_trees(root: &Path, part: &str, level: Level, guided: &[String]) -> Result<Release> {
+/// submissions on a server.
+fn student_and_grader_trees(root: &Path, part: &str, level: Level) -> Result<Release> {
     ensure!(
         root.join(PLATFORMS).is_dir(),
         "{} is not the course's own tree: use the instructor's copy, which has labs/grader/platforms",
         root.display()
     );
-    let (stamper, no_open_parts) =
-        (level.stamper(root)?.with_guided_parts(guided).for_students()?, Open::AllBut(Vec::new()));
+    let (stamper, no_open_parts) = (level.stamper(root)?.for_students()?, Open::AllBut(Vec::new()));
     CourseConfig::load(root, stamper.course())?.target(stamper.course(), part)?;
     let mut students = stamper.files(&no_open_parts)?.0;
     let mut secrets = stamper.secrets(&no_open_parts, &students)?;

@@ -185,7 +185,7 @@ impl Report {
     }
 
     /// Returns the reason why this result is not a final grade, or an empty string if it is one.
-    pub fn caveat(&self) -> &'static str {
+    pub(crate) fn caveat(&self) -> &'static str {
         match (self.status, self.whole) {
             (3, _) => {
                 "A checker failed with an internal error, so this result is not a grade. Please report it \
@@ -206,7 +206,7 @@ impl Report {
 
     /// Returns the text that explains why no test ran: the submission's compile errors, or the reasons why
     /// the grader rejected the submission. Returns an empty string if there are none.
-    pub fn refusal(&self) -> String {
+    pub(crate) fn refusal(&self) -> String {
         let texts: Vec<&str> = self.errors.iter().map(|error| error.rendered.trim_end()).collect();
         cut(&texts.join("\n\n"), TEXT_MAX)
     }
@@ -247,7 +247,7 @@ impl Test {
 
     /// Returns the text that tells the student why this test lost points, or an empty string if it passed.
     /// `base` is the seed from which the grading run derived the random seeds of all its tests.
-    pub fn explanation(&self, base: u64) -> String {
+    pub(crate) fn explanation(&self, base: u64) -> String {
         if self.status == Status::Passed {
             return String::new();
         }
@@ -285,7 +285,7 @@ impl Test {
 
     /// Returns the `make` command with which the student can reproduce this test's failure. `base` is the
     /// seed from which the grader derived the seeds of all simulation runs.
-    pub fn replay(&self, base: u64) -> String {
+    pub(crate) fn replay(&self, base: u64) -> String {
         let base = if base == 1 { String::new() } else { format!(" BASE={base}") };
         let seed = self.seed.map_or(String::new(), |seed| format!(" SEED={seed}{base}"));
         format!("make project{} TEST={}{seed}", self.part(), self.short())

@@ -278,7 +278,7 @@ fn subfolder_file(grade: &Grade) -> String {
 }
 
 /// Returns the file name of a submission's result.
-pub fn file_of(submission: &str) -> String {
+pub(crate) fn file_of(submission: &str) -> String {
     format!("{}.json", submission.replace('/', "_"))
 }
 

@@ -86,7 +86,7 @@ impl Check {
     }
 
     /// Returns whether submissions are compared with the reference solution.
-    pub fn has_references(&self) -> bool {
+    pub(crate) fn has_references(&self) -> bool {
         !self.references.is_empty()
     }
 

@@ -167,7 +167,7 @@ impl Grader {
     ///
     /// # Errors
     /// The operating system cannot read the submission.
-    pub fn select_submission(&mut self, submission: &Path) -> Result<String> {
+    pub(crate) fn select_submission(&mut self, submission: &Path) -> Result<String> {
         let prepared = self.prepare(submission)?;
         let Digests { source, all } = self.build_dir.digests(&prepared);
         self.options.base_seed = self.seeds.base(&source);
@@ -211,7 +211,7 @@ impl Grader {
     ///
     /// # Errors
     /// The submission is rejected, or the tree cannot be written.
-    pub fn lay_out(&self, submission: &Path) -> Result<PathBuf> {
+    pub(crate) fn lay_out(&self, submission: &Path) -> Result<PathBuf> {
         let prepared = self.prepare(submission)?;
         ensure!(
             !prepared.assembly.is_rejected(),

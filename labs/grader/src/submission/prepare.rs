@@ -17,10 +17,10 @@ use crate::submission::release::Origin;
 /// The path of an archive with the unsolved student tree of the open level, at which students design the
 /// internals themselves. A grader that has no reference solution cannot generate that tree, and reads this
 /// file instead.
-pub const OPEN_LEVEL_FILE: &str = "labs/grader/open-level.zip";
+pub(crate) const OPEN_LEVEL_FILE: &str = "labs/grader/open-level.zip";
 
 /// The message that tells students how to update their copy of the course to the current release.
-pub const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no such target, run `git fetch URL && git show \
+pub(crate) const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no such target, run `git fetch URL && git show \
     FETCH_HEAD:labs/update | sh -s URL` with the address of the course's repository.";
 
 /// The start of the rejection of a submission whose code the grader could not find or unpack.
@@ -58,7 +58,7 @@ pub struct Preparer {
 }
 
 /// Returns whether the tree at `root` is the course's own, with its solutions.
-pub fn has_solutions(root: &Path) -> bool {
+pub(crate) fn has_solutions(root: &Path) -> bool {
     root.join("labs/stamp.toml").is_file()
 }
 

@@ -48,7 +48,7 @@ pub enum LimitMethod {
 
 impl LimitMethod {
     /// The method of enforcing resource limits that this operating system supports.
-    pub const NATIVE: LimitMethod =
+    pub(crate) const NATIVE: LimitMethod =
         if cfg!(target_os = "linux") { LimitMethod::Prlimit } else { LimitMethod::Portable };
 
     /// Returns the command that starts `program`. The caller adds the program's arguments. With the
@@ -90,7 +90,7 @@ pub struct MemoryWatch {
 impl MemoryWatch {
     /// Returns whether the test process uses more resident memory than its limit. Returns `false` without
     /// measuring if the polling interval has not elapsed.
-    pub fn is_exceeded(&mut self) -> bool {
+    pub(crate) fn is_exceeded(&mut self) -> bool {
         let Some(bytes_max) = self.bytes_max.filter(|_| self.measured_at.elapsed() >= POLL_INTERVAL) else {
             return false;
         };

@@ -46,7 +46,6 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
-use super::handout::Mark;
 use super::tree::{Content, Files};
 use crate::manifest::{Course, Hole, Part, hole_body};
 use crate::syntax::Crates;
@@ -60,8 +59,6 @@ use remains::KeptItems;
 const FILE: &str = "labs/levels/open.toml";
 /// The folder with extra files for students who design the internals themselves (the open level).
 pub const OVERLAY: &str = "labs/levels/open";
-/// The words with which every release marks the manifest of a part whose helpers it has removed.
-const OPEN_LEVEL_MARKER: &str = "as the open level has it";
 
 /// The configuration of the harder ("open") difficulty level, at which students design the internals
 /// themselves. It says which files students write from scratch, and which items the starter code must keep.
@@ -147,7 +144,7 @@ impl OpenLevel {
             let part = student_manifest(part, &domain, &student_holes, files);
             self.rewrite_chapter(&part, files)?;
             let text = toml::to_string(&part).with_context(|| format!("part {}", part.id))?;
-            let text = format!("# Part {}: {}, {OPEN_LEVEL_MARKER}.\n{text}", part.id, part.title);
+            let text = format!("# Part {}: {}, as the open level has it.\n{text}", part.id, part.title);
             files.insert(format!("labs/parts/{}.toml", part.id).into(), Content::new(text));
             parts.push(part);
         }
@@ -244,16 +241,6 @@ impl OpenLevel {
             chapter::open_level_chapter(text, &section_text.replace("{{part}}", &part.id)).into_bytes();
         Ok(())
     }
-}
-
-/// Returns the ids of the unsolved parts that have their guided code in the student tree at `tree`, whose mark
-/// is `mark`.
-pub fn guided_parts(tree: &Path, mark: &Mark) -> Vec<String> {
-    let is_guided = |id: &&String| {
-        let manifest = std::fs::read_to_string(tree.join(format!("labs/parts/{id}.toml")));
-        manifest.is_ok_and(|text| !text.contains(OPEN_LEVEL_MARKER))
-    };
-    mark.open.iter().filter(is_guided).cloned().collect()
 }
 
 /// Negates the boolean constant at `path`.

@@ -7,7 +7,7 @@
 mod inputs;
 pub mod passed;
 mod position;
-pub mod runner;
+pub(crate) mod runner;
 pub mod steps;
 mod tally;
 
@@ -84,7 +84,7 @@ fn run_tier(runner: &Runner, builds: Vec<Step>, tests: Vec<Step>, concurrent: Ve
 
 /// Runs the steps of `make test-full` that have not yet passed with their current inputs, and returns the
 /// exit status.
-pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
+pub(crate) fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
     let chosen = select_steps(steps::full(root)?, options)?;
     let passed = Passed::open(root)?;
     if options.list {

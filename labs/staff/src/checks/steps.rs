@@ -37,14 +37,14 @@ pub fn builds() -> Vec<Step> {
 }
 
 /// Returns the step of `make test` that runs the tests of the core packages.
-pub fn workspace_tests() -> Vec<Step> {
+pub(crate) fn workspace_tests() -> Vec<Step> {
     let command =
         format!("cargo test --no-fail-fast {CORE_PACKAGES} --lib --test integration -- --skip sick_stores::");
     vec![Step::new("tests", command)]
 }
 
 /// Returns the steps of `make test` that run concurrently with the workspace's tests.
-pub fn course_checks() -> Vec<Step> {
+pub(crate) fn course_checks() -> Vec<Step> {
     vec![
         at_low_priority("pages", &format!("{QUICK_DIR}/lab-staff pages --check")),
         Step::new("course-sample", format!("{QUICK_DIR}/lab-staff sample few-seeds {QUICK_DIR}")),
@@ -112,7 +112,7 @@ fn raft_rs() -> Step {
 }
 
 /// Returns the steps of `make test-full`, with the quicker kinds first. The slowest take samples.
-pub fn full(root: &Path) -> Result<Vec<Step>> {
+pub(crate) fn full(root: &Path) -> Result<Vec<Step>> {
     let parts: Vec<String> = Course::load(root)?.parts.into_iter().map(|part| part.id).collect();
     // The variables in `sample` narrow the target.
     let make =

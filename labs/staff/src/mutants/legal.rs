@@ -28,7 +28,7 @@ use crate::switchable::replace;
 
 /// The folder with one TOML file per part, which lists the mutants that the part's tests are not expected to
 /// catch.
-pub const FOLDER: &str = "labs/mutants";
+pub(crate) const FOLDER: &str = "labs/mutants";
 
 /// The contents of `labs/mutants/<part>.toml`: the mutants and the code that one part's tests are not
 /// expected to catch or reach.
@@ -110,7 +110,7 @@ impl Later {
     ///
     /// # Errors
     /// Fails if `self.find` no longer matches `body`, because the code has changed.
-    pub fn covers(&self, body: &str, changed: &str) -> Result<bool> {
+    pub(crate) fn covers(&self, body: &str, changed: &str) -> Result<bool> {
         if self.find.is_empty() {
             return Ok(true);
         }
@@ -125,7 +125,7 @@ impl Later {
 }
 
 /// Returns `text` without whitespace.
-pub fn bare(text: &str) -> String {
+pub(crate) fn bare(text: &str) -> String {
     text.split_whitespace().collect()
 }
 

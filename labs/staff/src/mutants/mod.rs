@@ -15,14 +15,14 @@
 //! | [`legal`] | reads `labs/mutants`, which lists the mutants that are still correct code |
 //! | [`table`] | the table of results in the book |
 
-pub mod build;
-pub mod coverage;
-pub mod fate;
+pub(crate) mod build;
+pub(crate) mod coverage;
+pub(crate) mod fate;
 pub mod legal;
 pub mod mutant;
-pub mod operators;
+pub(crate) mod operators;
 pub mod owned;
-pub mod table;
+pub(crate) mod table;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -139,7 +139,7 @@ pub fn run(root: &Path, options: &Wanted) -> Result<u8> {
 }
 
 /// Reports entries in `labs/mutants` that match no mutant of the reference, and a table that is not current.
-pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
+pub(crate) fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let (_, mut problems) = read_legal_mutants(root, stamper, &mutant::all(root, stamper)?)?;
     problems.extend(table::staleness_error(root)?);
     Ok(problems)

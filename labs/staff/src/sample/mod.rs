@@ -1,5 +1,4 @@
-//! Short forms of the self-tests. Each makes the same kind of check as its full form in [`crate::selftest`],
-//! without the runs that mostly repeat others.
+//! Short forms of the self-tests. They leave out the runs that mostly repeat others.
 
 mod part;
 mod raft_rs;

@@ -71,7 +71,7 @@ pub struct Penalty {
 
 impl Penalty {
     /// Returns the percentage of the points that remains after `late_days`.
-    pub fn remaining_percent(self, late_days: u32) -> f64 {
+    pub(crate) fn remaining_percent(self, late_days: u32) -> f64 {
         100.0 - (f64::from(late_days.saturating_sub(self.free_days)) * self.percent_per_day).min(100.0)
     }
 }
@@ -81,12 +81,12 @@ impl<'a> Context<'a, '_> {
         self.submissions.attempts[repository.0].name
     }
 
-    pub fn graph(&self, repository: RepositoryIndex) -> &'a Graph<'a> {
+    pub(crate) fn graph(&self, repository: RepositoryIndex) -> &'a Graph<'a> {
         &self.submissions.graphs[&repository]
     }
 
     /// Returns whether `time` may be after the student's deadline.
-    pub fn is_late(&self, time: Time) -> bool {
+    pub(crate) fn is_late(&self, time: Time) -> bool {
         self.schedule.late_days_at(time) != Ok(0)
     }
 

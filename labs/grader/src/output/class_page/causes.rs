@@ -38,7 +38,7 @@ pub struct Cause {
 impl Cause {
     /// Returns the most common descriptions of what the students' code did wrong, among the test failures
     /// that are grouped under this `Cause`. Each description comes with the number of times that it occurred.
-    pub fn most_seen(&self) -> Vec<(&str, usize)> {
+    pub(crate) fn most_seen(&self) -> Vec<(&str, usize)> {
         let mut observations: Vec<_> = self
             .observation_counts
             .iter()

@@ -91,7 +91,7 @@ impl FromStr for Output {
 
 impl Output {
     /// Returns whether this output goes to standard output.
-    pub fn is_printed(&self) -> bool {
+    pub(crate) fn is_printed(&self) -> bool {
         self.file == Path::new("-")
     }
 

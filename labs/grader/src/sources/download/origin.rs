@@ -75,7 +75,7 @@ pub struct Details {
 
 impl Details {
     /// Returns the number of the first version of the download `source` that had these files.
-    pub fn version_in(&self, source: &str) -> usize {
+    pub(crate) fn version_in(&self, source: &str) -> usize {
         self.versions.get(source).copied().unwrap_or(0)
     }
 

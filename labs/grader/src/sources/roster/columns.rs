@@ -174,7 +174,7 @@ impl Header {
     }
 
     /// Takes each [`Column::PossiblePartner`] for a column of partners if a cell of it `names_student`.
-    pub fn confirm_partners(&mut self, rows: &[&Row], names_student: impl Fn(&str) -> bool) {
+    pub(crate) fn confirm_partners(&mut self, rows: &[&Row], names_student: impl Fn(&str) -> bool) {
         let may_be_points =
             |cell: &str| cell.replace(',', ".").parse().is_ok_and(|number: f64| number <= 1000.0);
         for (n, column) in self.columns.iter_mut().enumerate() {
@@ -201,7 +201,7 @@ impl Header {
 
     /// Parses a roster row as a student. Returns `None` for rows in a platform's export that do not describe
     /// a student.
-    pub fn parse_student(&self, row: &Row) -> Result<Option<Student>> {
+    pub(crate) fn parse_student(&self, row: &Row) -> Result<Option<Student>> {
         let cell = |column| self.cells(row, column).next().unwrap_or_default().to_owned();
         row.check_width(self.columns.len())?;
         ensure!(

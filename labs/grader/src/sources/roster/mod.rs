@@ -3,7 +3,7 @@
 mod columns;
 pub(crate) mod identity;
 pub(crate) mod index;
-pub mod matching;
+pub(crate) mod matching;
 mod student;
 
 use std::collections::HashMap;
@@ -97,14 +97,9 @@ impl Roster {
         matching::Matcher::new(&self.students, []).match_person(platform, submitter).into()
     }
 
-    /// Returns the roster indices of a team's members, if `submitter` is named after that team.
-    pub fn find_team(&self, submitter: &Submitter) -> Vec<usize> {
-        matching::Matcher::new(&self.students, []).match_team(submitter)
-    }
-
     /// Copies each student's Moodle participant numbers from the previous roster `former`, so that
     /// submissions to earlier assignments still match their students.
-    pub fn inherit(&mut self, former: &Roster) {
+    pub(crate) fn inherit(&mut self, former: &Roster) {
         let positions = self.positions_in(former);
         for (student, position) in self.students.iter_mut().zip(positions) {
             let Some(old) = position.map(|n| &former.students[n]) else { continue };

@@ -53,7 +53,7 @@ pub(crate) fn has_rust(path: &Path) -> Result<bool> {
 }
 
 /// Returns whether the operating system caused `error`. Such an error is not the student's fault.
-pub fn is_system_error(error: &anyhow::Error) -> bool {
+pub(crate) fn is_system_error(error: &anyhow::Error) -> bool {
     error
         .chain()
         .filter_map(|cause| cause.downcast_ref::<std::io::Error>())

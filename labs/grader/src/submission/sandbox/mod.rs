@@ -106,7 +106,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// The path of this program is unknown.
-    pub fn build_prefix(&self, scratch: &Path, tree: &Path) -> Result<Vec<String>> {
+    pub(crate) fn build_prefix(&self, scratch: &Path, tree: &Path) -> Result<Vec<String>> {
         self.command_prefix(BUILD_ARGUMENT, &[scratch, tree])
     }
 
@@ -148,14 +148,14 @@ pub fn check() -> Result<()> {
 }
 
 /// Enters the sandbox and executes a test program; see [`ARGUMENT`]. Returns only if that fails.
-pub fn enter(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
+pub(crate) fn enter(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
     let mut arguments = arguments.peekable();
     let Err(error) = take_level(&mut arguments).and_then(|level| launch::exec_worker(level, arguments));
     error
 }
 
 /// Enters the compiler's sandbox and executes a program; see [`BUILD_ARGUMENT`]. Returns only if that fails.
-pub fn enter_build(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
+pub(crate) fn enter_build(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
     let mut arguments = arguments.peekable();
     let Err(error) = take_level(&mut arguments).and_then(|level| launch::exec_compiler(level, arguments));
     error
