@@ -27,8 +27,7 @@ const ALERTED_MESSAGES: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const OTHER_MESSAGES: &[(&str, &[&str])] = &[
     ("the server stops", &[
-        "program.rs", "program.rs", "status/board.rs", "raftstore/context.rs", "server/src/election.rs",
-        "kv/server/src/server.rs",
+        "program.rs", "program.rs", "status/board.rs", "raftstore/context.rs", "kv/server/src/server.rs",
     ]),
     ("a read fails, which stops the store if its data is the cause", &[
         "raft/src/election.rs", "raft/src/raft.rs", "raft/src/replication.rs", "operation/life.rs", "compaction.rs",
