@@ -1,4 +1,4 @@
-//! One submission with its result.
+//! One submission with its stored result, as the rules and the class page see it.
 
 use crate::results::report::Report;
 use crate::results::store::Grade;

@@ -9,7 +9,7 @@ use crate::sources::roster::Roster;
 impl Ledger {
     /// Replaces the list of students that is kept in `class.toml` with `roster`. Does nothing if `roster` is
     /// `None`. Students keep the submissions that the old list has matched to them, even if they have
-    /// dropped. Each assignment keeps its teams until [`Ledger::begin`] is called for it after this function.
+    /// dropped. Each assignment keeps its teams until `Ledger::begin` is called for it after this function.
     pub fn update_roster(&mut self, roster: Option<Roster>) {
         let Some(mut roster) = roster else { return };
         self.remember_matches();

@@ -1,4 +1,4 @@
-//! `grader audit`: verifies stored results: their signatures, and that grading a sample again gives the same results.
+//! `grader audit`: checks the signatures of stored results, and that grading a sample again gives the same results.
 
 use std::collections::BTreeMap;
 use std::path::Path;

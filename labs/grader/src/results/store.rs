@@ -50,7 +50,7 @@ pub(crate) fn check_version(folder: &Path) -> Result<()> {
 /// A line of `grades.csv`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grade {
-    /// The submission's name, made safe for terminals and spreadsheets by [`plain`].
+    /// The submission's name, made safe for terminals and spreadsheets by `plain`.
     pub submission: String,
     /// The assignment that was graded, such as `project2aa`.
     pub target: String,

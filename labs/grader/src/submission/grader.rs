@@ -1,4 +1,4 @@
-//! Grades one submission at a time.
+//! Grades one submission at a time: builds it, runs its tests within the time limits, and explains a failed build.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -181,7 +181,7 @@ impl Grader {
             .append_to(&format!("{digest}-{}-{}{sandbox_suffix}", self.target, self.options.base_seed)))
     }
 
-    /// Builds and tests `submission`, and returns its result. Call [`Grader::select_submission`] with the submission
+    /// Builds and tests `submission`, and returns its result. Call `select_submission` with the submission
     /// first, because that selects the random seeds for the tests.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! The course key: a secret file that only the grading staff has.
+//! The course key: a secret file of the grading staff, from which seeds and signatures are derived.
 //!
 //! The key has two uses:
 //!

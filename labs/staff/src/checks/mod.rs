@@ -1,6 +1,6 @@
 //! `make test`, `make ci` and `make test-full`.
 //!
-//! A *step* is a named shell command. [`steps`] lists the steps of each target, [`runner`] runs them, and
+//! A *step* is a named shell command. [`steps`] lists the steps of each target, `runner` runs them, and
 //! [`passed`] records which steps of `make test-full` have passed, so that an interrupted run can resume.
 //! `inputs` says which files each step depends on.
 

@@ -7,13 +7,13 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`owned`] | decides which functions belong to each part |
-//! | [`operators`] | the mutation operators |
+//! | `operators` | the mutation operators |
 //! | [`mutant`] | generates the mutants |
-//! | [`build`] | builds one test executable that contains many mutants |
-//! | [`coverage`] | finds code in these functions that no graded test reaches |
-//! | [`fate`] | runs the tests against a mutant, and saves the result |
+//! | `build` | builds one test executable that contains many mutants |
+//! | `coverage` | finds code in these functions that no graded test reaches |
+//! | `fate` | runs the tests against a mutant, and saves the result |
 //! | [`legal`] | reads `labs/mutants`, which lists the mutants that are still correct code |
-//! | [`table`] | the table of results in the book |
+//! | `table` | the table of results in the book |
 
 pub(crate) mod build;
 pub(crate) mod coverage;

@@ -27,7 +27,7 @@ const ARCHIVES_MAX: usize = 200;
 ///
 /// # Errors
 /// The submission is damaged, ambiguous or has no source files, or the operating system cannot read it.
-/// [`is_system_error`] tells the last case from the others.
+/// `is_system_error` tells the last case from the others.
 pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
     let listing = Listing::read(path, &|sources| locate::candidate_roots(sources, rules))?;
     match (locate::find_course_tree(&listing.sources, rules)?, listing.failure) {
