@@ -33,10 +33,10 @@ const OUTAGE_DURATION: Duration = Duration::from_secs(30);
 const CAUGHT_UP_SECONDS: f64 = 120.0;
 /// The limit on each store's peak memory while the follower catches up, in MB.
 const MEMORY_MB: f64 = 600.0;
-/// The limit on the size of the follower's directory, as a multiple of the size of the data.
-const SPACE_AMPLIFICATION_MAX: f64 = 3.0;
-/// The fraction of the target write rate that must be achieved while the follower is down or catching up. See
-/// "Check resource limits" in `docs/src/HACKING.md`.
+/// The limit on the size of the follower's directory, in MB: three times the full region. Like the other limits,
+/// it does not shrink with `--scale`, because the log and the journals do not.
+const DIRECTORY_MB: f64 = 3.0 * REGION_BYTES as f64 / 1e6;
+/// The fraction of the target write rate that must be achieved while the follower is down or catching up.
 const WRITE_RATE_FRACTION_MIN: f64 = 0.6;
 
 /// The maximum time to wait for the follower to catch up.
@@ -67,7 +67,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     };
     for outage in [Outage::Killed, Outage::Stopped] {
         let writers = OpenLoopClients::start(&cluster, &[pace]).await?;
-        let result = check_follower_returns(&mut cluster, outage, keys * VALUE_BYTES as u64, rows).await;
+        let result = check_follower_returns(&mut cluster, outage, rows).await;
         let time = writers.now();
         let written = megabytes(writers.stop().await.between(Duration::ZERO, time).bytes_written());
         result?;
@@ -82,12 +82,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-async fn check_follower_returns(
-    cluster: &mut Cluster,
-    outage: Outage,
-    data: u64,
-    rows: &mut Rows,
-) -> Result<()> {
+async fn check_follower_returns(cluster: &mut Cluster, outage: Outage, rows: &mut Rows) -> Result<()> {
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % STORES;
     let name = outage.name();
@@ -108,7 +103,6 @@ async fn check_follower_returns(
         }
     }
     let (elapsed, directory) = wait_for_catch_up(cluster, follower, started_at).await?;
-    let amplification = directory as f64 / data as f64;
     rows.check_at_most(&format!("{name}: time to catch up"), CAUGHT_UP_SECONDS, elapsed.as_secs_f64(), "s");
     let follower_mb = megabytes(peak_memory_bytes(cluster.pid(follower)?)?);
     rows.check_at_most(&format!("{name}: peak memory of the follower"), MEMORY_MB, follower_mb, "MB");
@@ -119,9 +113,9 @@ async fn check_follower_returns(
     rows.check_at_most(&format!("{name}: peak memory of the other stores"), MEMORY_MB, others_mb, "MB");
     rows.check_at_most(
         &format!("{name}: size of the follower's directory"),
-        SPACE_AMPLIFICATION_MAX,
-        amplification,
-        "times the data",
+        DIRECTORY_MB,
+        megabytes(directory),
+        "MB",
     );
     Ok(())
 }
