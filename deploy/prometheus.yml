@@ -1,4 +1,5 @@
 # A Prometheus configuration for the cluster of `tinykv-ctl playground`. Replace the targets with your own.
+# Servers with TLS need a `scheme` and a `tls_config` in each job: see docs/src/security.md.
 global:
   # An outage raises an alert after 10 s without a heartbeat, one scrape, and one evaluation of the rules.
   scrape_interval: 5s

@@ -14,9 +14,9 @@ pub enum ReadMode {
     /// Every read is an entry of the Raft log: the plainest way, and the one that the course starts from.
     Log,
     /// The leader asks a quorum whether it still leads (§6.4 of Ongaro's thesis), then reads locally.
+    #[default]
     Index,
     /// The leader reads locally while its lease lasts, and asks a quorum otherwise.
-    #[default]
     Lease,
 }
 
@@ -119,7 +119,8 @@ pub struct RaftStoreConfig {
     pub region_heartbeat_ticks: u32,
     /// The protocol for linearizable reads. With `"log"`, every read is a Raft entry. With `"index"`, the
     /// leader confirms its leadership with a quorum and then reads locally. With `"lease"`, it skips that
-    /// confirmation while its lease is valid, which assumes that clock rates differ by at most 10 %.
+    /// confirmation while its lease is valid, which assumes that clock rates differ by at most 10 %, and that
+    /// no hypervisor stops a clock.
     pub read_mode: ReadMode,
     /// The maximum number of messages that one FSM handles in a round of its poller.
     pub messages_per_round: usize,
@@ -187,7 +188,7 @@ impl Default for RaftStoreConfig {
             compaction_garbage_percent: 50,
             store_heartbeat_ticks: 20,
             region_heartbeat_ticks: 100,
-            read_mode: ReadMode::Lease,
+            read_mode: ReadMode::default(),
             messages_per_round: 256,
             batch_size_max: 256,
             mailbox_capacity: 4096,

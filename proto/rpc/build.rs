@@ -27,22 +27,21 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = ["tikvpb.proto", "pdpb.proto", "controlpb.proto", "recoverypb.proto", "etcd.proto"];
     builder().compile_fds(protox::compile(files, &include)?)?;
 
-    compile_store_service("served", "Decoded", &include)?;
-    compile_store_service("checked", "Checked", &include)
+    compile_store_service(&include)
 }
 
-/// Generates the store's service again in `module`, with the requests of clients wrapped in the type
-/// `wrapper`, and with the full response to a prewrite.
-fn compile_store_service(module: &str, wrapper: &str, include: &[String]) -> Result<(), Box<dyn Error>> {
+/// Generates the store's service again in the folder `served`, with the requests of clients wrapped in `Decoded`,
+/// and with the full response to a prewrite.
+fn compile_store_service(include: &[String]) -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(["tikvpb.proto"], include)?;
     let services = descriptors.file.iter().flat_map(|file| &file.service);
     let inputs = services.flat_map(|service| &service.method).map(|method| method.input_type());
-    let out_dir = Path::new(&std::env::var("OUT_DIR")?).join(module);
+    let out_dir = Path::new(&std::env::var("OUT_DIR")?).join("served");
     std::fs::create_dir_all(&out_dir)?;
     let mut server = builder().build_client(false).codec_path("crate::codec::ExactCodec").out_dir(out_dir);
     for input in inputs.filter(|input| input.ends_with("Request")) {
         let path = input.replace('.', "::").replace("CAS", "Cas");
-        server = server.extern_path(input, format!("crate::fields::{wrapper}<::proto{path}>"));
+        server = server.extern_path(input, format!("crate::fields::Decoded<::proto{path}>"));
     }
     server = server.extern_path(".kvrpcpb.PrewriteResponse", "::proto::kvrpcpb::FullPrewriteResponse");
     Ok(server.compile_fds(descriptors)?)

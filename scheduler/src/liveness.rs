@@ -77,6 +77,11 @@ impl Liveness {
         store.count += 1;
     }
 
+    /// Returns the time of the last heartbeat of store `id`, if it has sent one since the scheduler started.
+    pub fn last_heartbeat_ms(&self, id: u64) -> Option<u64> {
+        self.stores.get(&id)?.at_ms
+    }
+
     /// Records that store `id` has been restarted.
     pub fn record_restart(&mut self, id: u64, now_ms: u64) {
         self.stores.entry(id).or_default().restarted_ms = Some(now_ms);

@@ -12,7 +12,7 @@ def batches(client):
     pairs = {f"py-batch-{n:02}".encode(): f"v{n}".encode() for n in range(20)}
     client.batch_put(pairs)
     check("batch_put, batch_get", dict(client.batch_get(list(pairs))), pairs)
-    found = client.scan(b"py-batch-", end=b"py-batch-~", limit=20, include_start=True, include_end=False)
+    found = client.scan(b"py-batch-", end=b"py-batch-~", limit=100, include_start=True, include_end=False)
     check("scan", [(bytes(key), bytes(value)) for key, value in found], sorted(pairs.items()))
     client.batch_delete(list(pairs))
     check("batch_delete", list(client.batch_get(list(pairs))), [])

@@ -1,4 +1,4 @@
-"""Tests that the Python client keeps working after a restart of the whole cluster.
+"""Tests that the Python client keeps working after a restart of the whole cluster, although one store stays down.
 
 It starts a cluster of its own, from the programs beside TINYKV_CTL.
 """
@@ -45,14 +45,17 @@ def main(stack):
         stack.callback(process.kill)
         return process
 
-    def start_stores():
-        return [start("tinykv-server", store, "--scheduler", scheduler, "--status-addr=") for store in stores]
+    def start_store(store):
+        return start("tinykv-server", store, "--scheduler", scheduler, "--status-addr=")
 
     def wait_for_ctl(*args):
         command = [PROGRAMS / "tinykv-ctl", "--scheduler", scheduler, *args]
         until(lambda: subprocess.run(command, check=True, capture_output=True))
 
-    processes = [start("tinyscheduler-server", scheduler), *start_stores()]
+    processes = [start("tinyscheduler-server", scheduler), start_store(stores[0])]
+    # The first store to register has the region's first voter.
+    wait_for_ctl("store", "1")
+    processes += [start_store(store) for store in stores[1:]]
     wait_for_ctl("status")
     client = RawClient.connect([scheduler])
     until(lambda: client.put(b"key", b"value"))
@@ -66,7 +69,8 @@ def main(stack):
     for client in clients.values():
         with contextlib.suppress(Exception):
             client.get(b"key")
-    start_stores()
+    for store in stores[1:]:
+        start_store(store)
     for name, client in clients.items():
         check(f"{name} client reads after the restart", until(client.get, b"key"), b"value")
 

@@ -30,6 +30,7 @@ use futures_util::future::join_all;
 use kv::client::{Call, Failure, Link, Retry, RpcError, backoff};
 use proto::kvrpcpb::*;
 use proto::metapb::Region;
+use rpc::Caller;
 use runtime::tls::Security;
 use tokio::sync::Semaphore;
 
@@ -53,14 +54,15 @@ pub struct Options {
     /// The timeout for a single attempt. The default is an hour, so that a slow request can use all of
     /// `timeout`. An attempt also ends when its connection fails, or its region has a new leader.
     pub attempt_timeout: Duration,
-    /// Whether to retry a put or delete whose outcome is unknown. The write may then be applied twice, which
-    /// is harmless if no other client writes the key.
+    /// Whether to retry a put or delete whose outcome is unknown, instead of returning [`Error::Unknown`]. The
+    /// write may then be applied twice, and overwrite a later one. Turn this on only if no other client writes
+    /// the same keys.
     pub repeat_unknown: bool,
 }
 
 impl Default for Options {
     fn default() -> Options {
-        Options { timeout: Duration::from_secs(15), attempt_timeout: ATTEMPT_TIME_MAX, repeat_unknown: true }
+        Options { timeout: Duration::from_secs(15), attempt_timeout: ATTEMPT_TIME_MAX, repeat_unknown: false }
     }
 }
 
@@ -144,7 +146,12 @@ impl Client {
     pub fn new(pd: Pd, options: Options) -> Client {
         let pd = pd.for_timeout(options.timeout);
         Client {
-            router: Arc::new(Router::new(pd.clone(), options.timeout, options.attempt_timeout)),
+            router: Arc::new(Router::new(
+                pd.clone(),
+                options.timeout,
+                options.attempt_timeout,
+                Caller::Client,
+            )),
             pd,
             created: Instant::now(),
             first_attempt: Instant::now(),
@@ -154,6 +161,12 @@ impl Client {
             last_region: None,
             cleanups: Arc::new(Semaphore::new(transaction::CLEANUPS_MAX as usize)),
         }
+    }
+
+    /// Returns this client with new connections, on which it introduces itself to the stores as `caller`.
+    pub fn with_caller(self, caller: Caller) -> Client {
+        let router = Router::new(self.pd.clone(), self.options.timeout, self.options.attempt_timeout, caller);
+        Client { router: Arc::new(router), ..self }
     }
 
     /// Returns the client's connection to the scheduler.

@@ -450,7 +450,8 @@ impl Heartbeats {
 fn region_of(response: Response<GetRegionResponse>) -> Result<RegionInfo> {
     let is_leader_known = !response.metadata().contains_key(rpc::GUESSED_LEADER);
     let response = response.into_inner();
-    check(response.header)?;
+    // Without a leader, an error is meant for clients that cannot find one themselves.
+    check(response.header.filter(|_| is_leader_known))?;
     let region = response
         .region
         .ok_or_else(|| Error::Refused("the scheduler's response contains no region".to_owned()))?;

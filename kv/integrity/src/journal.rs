@@ -28,6 +28,8 @@ static ZEROS: [u8; 64 << 10] = [0; _];
 /// A journal, divided at its first invalid batch.
 pub(crate) struct Journal {
     pub intact_bytes: usize,
+    /// The sequence numbers of the intact batches.
+    pub seqnos: Vec<u64>,
     /// The sequence number of the last intact batch, or 0 before a database's first. It is `None` if that batch
     /// was in an earlier journal.
     pub last_seqno: Option<u64>,
@@ -38,15 +40,16 @@ pub(crate) struct Journal {
 impl Journal {
     pub fn read(id: u64, path: &Path) -> io::Result<Journal> {
         let mut bytes = read_without_padding(path)?;
-        let (mut intact_bytes, mut last_seqno) = (0, None);
+        let (mut intact_bytes, mut seqnos) = (0, Vec::new());
         while let Ok((seqno, length)) = parse_batch(&bytes[intact_bytes..])
-            && Some(seqno) > last_seqno
+            && Some(&seqno) > seqnos.last()
             && seqno < SEQNO_LIMIT
         {
-            (intact_bytes, last_seqno) = (intact_bytes + length, Some(seqno));
+            intact_bytes += length;
+            seqnos.push(seqno);
         }
-        let last_seqno = last_seqno.or((id == 0).then_some(0));
-        Ok(Journal { intact_bytes, last_seqno, tail: bytes.split_off(intact_bytes) })
+        let last_seqno = seqnos.last().copied().or((id == 0).then_some(0));
+        Ok(Journal { intact_bytes, seqnos, last_seqno, tail: bytes.split_off(intact_bytes) })
     }
 
     pub fn has_tail(&self) -> bool {

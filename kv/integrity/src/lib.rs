@@ -3,12 +3,14 @@
 //! fjall takes most damage for the remains of a crash, and deletes it: the rest of a *journal* (its write-ahead log)
 //! after a record that it cannot parse, or a whole keyspace that lacks one file. The journal alone cannot show the
 //! difference, because a power failure also leaves holes in its unsynced tail. The [`SyncMark`] says where that tail
-//! begins.
+//! begins, and which older journals are still needed.
 
 mod journal;
 mod paths;
 mod sync_mark;
+mod unflushed;
 
+use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -17,6 +19,27 @@ use journal::Journal;
 use paths::{check_names, unexpected};
 pub use paths::{exists, name_denied_file};
 pub use sync_mark::{Overwritten, SyncMark};
+pub use unflushed::Commits;
+use unflushed::{Requirement, Unflushed};
+
+/// The cause of an error of [`check`] if the journals are intact, but lack batches that were synced.
+#[derive(Debug)]
+pub struct LostWrites(String);
+
+impl LostWrites {
+    /// Returns whether this is the cause of `error`.
+    pub fn is_cause_of(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|cause| cause.is::<LostWrites>())
+    }
+}
+
+impl fmt::Display for LostWrites {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "it has lost writes, because {}, or it was copied from a running server", self.0)
+    }
+}
+
+impl std::error::Error for LostWrites {}
 
 /// Checks the closed database in the directory `db`, and removes the torn tail of its journal. The caller must
 /// hold the directory's lock.
@@ -24,34 +47,40 @@ pub use sync_mark::{Overwritten, SyncMark};
 /// # Errors
 /// [`ErrorKind::InvalidData`] if a file is missing or damaged, and [`ErrorKind::InvalidInput`] if another program's
 /// file is in the way. The database is then left as it is.
-pub fn check(db: &Path) -> io::Result<SyncMark> {
+pub fn check(db: &Path) -> io::Result<(SyncMark, Commits)> {
     check_keyspaces(db)?;
     let mut journals = list_journals(db)?;
     let (id, path) = journals.pop().ok_or_else(|| corrupt("the database's journal is missing".to_owned()))?;
-    let mut last_sealed = None;
+    let (mut seqnos, mut last_of_previous) = (Vec::new(), None);
     // fjall fills and syncs a journal before it starts the next one.
-    for (id, path) in journals {
-        let sealed = Journal::read(id, &path)?;
+    for (sealed_id, path) in journals {
+        let sealed = Journal::read(sealed_id, &path)?;
         if sealed.has_tail() || sealed.intact_bytes == 0 {
-            return Err(damaged(id, &sealed));
+            return Err(damaged(sealed_id, &sealed));
         }
-        last_sealed = sealed.last_seqno;
+        // A power failure may bring back a deleted journal without its successor.
+        last_of_previous = sealed.last_seqno.filter(|_| sealed_id + 1 == id);
+        seqnos.extend(sealed.seqnos);
     }
     let active = Journal::read(id, &path)?;
+    seqnos.extend(&active.seqnos);
     let synced = match sync_mark::read(db) {
-        // The file may belong to root, after `sudo tinykv-ctl inspect`. Without a tail, it decides nothing.
+        // The file may belong to root, after `sudo tinykv-ctl inspect`. Without a tail, it is not needed.
         Err(error) if error.kind() == ErrorKind::PermissionDenied && !active.has_tail() => None,
         synced => synced?,
     };
     if active.is_damaged(synced) {
         return Err(damaged(id, &active));
     }
-    if active.last_seqno.or(last_sealed).zip(synced).is_some_and(|(last, synced)| last < synced) {
-        log::warn!(
-            "the journal in {} ends before its last synced write, so writes are lost. Either it was copied \
-             from a running server, or its end was deleted",
-            db.display()
-        );
+    if active.last_seqno.or(last_of_previous).zip(synced).is_some_and(|(last, synced)| last < synced) {
+        return Err(lost(format!("its newest journal was deleted, or the end of {id}.jnl")));
+    }
+    let requirements = unflushed::read(db)?;
+    let missing_batches = |requirement: &Requirement| requirement.missing_batches(&seqnos);
+    if let Some(count @ 1..) = requirements.iter().map(missing_batches).max() {
+        return Err(lost(format!(
+            "a journal (N.jnl) was deleted or shortened (missing write batches: {count})"
+        )));
     }
     let file = File::options().write(true).open(&path)?;
     // fjall rejects a tail in which only the middle of a value is missing.
@@ -61,17 +90,26 @@ pub fn check(db: &Path) -> io::Result<SyncMark> {
     file.sync_all()?;
     // fjall requires this empty file, which copies often leave out.
     File::options().append(true).create(true).open(db.join("lock"))?;
-    SyncMark::create(db, active.last_seqno.unwrap_or(0))
+    let commits = Commits::of_journals(&seqnos, active.seqnos.len());
+    let mark = SyncMark::open(db, commits.last_seqnos.start, Unflushed::open(db, &requirements, &seqnos))?;
+    Ok((mark, commits))
 }
 
-/// Returns whether the first journal of the database in `db` has lost all of its batches, although some were synced.
-/// [`check`] only warns about that, as it does about any journal that is cut short.
+/// Lets the closed database in `db` open without the writes that it has lost. Returns whether it had lost any. The
+/// caller must hold the directory's lock.
 ///
 /// # Errors
-/// A file cannot be read.
-pub fn has_lost_all_batches(db: &Path) -> io::Result<bool> {
-    let first = db.join("0.jnl");
-    Ok(exists(&first)? && Journal::read(0, &first)?.intact_bytes == 0 && sync_mark::read(db)? > Some(0))
+/// The errors of [`check`], except for [`LostWrites`].
+pub fn accept_loss(db: &Path) -> io::Result<bool> {
+    match check(db) {
+        Err(error) if LostWrites::is_cause_of(&error) => {}
+        checked => return checked.map(|_| false),
+    }
+    if exists(&db.join(unflushed::FILE))? {
+        fs::remove_file(db.join(unflushed::FILE))?;
+    }
+    SyncMark::create(db)?;
+    check(db).map(|_| true)
 }
 
 /// Returns whether the database in `db` has a journal that was written to. A half-created database has none.
@@ -144,6 +182,10 @@ fn damaged(id: u64, journal: &Journal) -> io::Error {
          --checksum`)",
         journal.intact_bytes
     ))
+}
+
+fn lost(cause: String) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, LostWrites(cause))
 }
 
 fn corrupt(message: String) -> io::Error {

@@ -6,7 +6,10 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use fjall::Keyspace;
+
 use crate::paths::exists;
+use crate::unflushed::{Commits, Unflushed};
 
 const FILE: &str = "synced";
 
@@ -19,6 +22,7 @@ pub struct SyncMark {
     file: Option<File>,
     /// The number in the file, if the last write has succeeded.
     written: Option<u64>,
+    unflushed: Unflushed,
 }
 
 /// The error for a mark that another program has changed, as `cp` does when it restores a copy of the database.
@@ -35,29 +39,40 @@ impl fmt::Display for Overwritten {
 impl std::error::Error for Overwritten {}
 
 impl SyncMark {
-    /// Starts the mark of the database in the directory `db` at `seqno`, which is 0 for a new database.
+    /// Starts the mark of the new database in the directory `db`.
     ///
     /// # Errors
     /// An existing mark cannot be replaced.
-    pub fn create(db: &Path, seqno: u64) -> io::Result<SyncMark> {
+    pub fn create(db: &Path) -> io::Result<SyncMark> {
+        SyncMark::open(db, 0, Unflushed::open(db, &[], &[]))
+    }
+
+    pub(crate) fn open(db: &Path, seqno: u64, unflushed: Unflushed) -> io::Result<SyncMark> {
         let path = db.join(FILE);
         // The old file may belong to root, after `sudo tinykv-ctl inspect`. Its value must not return after a power
         // failure, because fjall may use the numbers above `seqno` again.
         if exists(&path)? {
             fs::remove_file(&path).and_then(|()| File::open(db)?.sync_all())?;
         }
-        let mut mark = SyncMark { file: File::create_new(path).ok(), written: None };
+        let mut mark = SyncMark { file: File::create_new(path).ok(), written: None, unflushed };
         mark.write(seqno);
         _ = mark.file.as_ref().map(File::sync_all);
         Ok(mark)
     }
 
-    /// Records that a batch is synced. `seqno` is the database's next sequence number from just before its commit.
+    /// Records that the commits `synced` are on the disk, and which of them the database's `keyspaces` still need.
     ///
     /// # Errors
     /// As [`SyncMark::check`].
-    pub fn advance(&mut self, seqno: u64) -> Result<(), Overwritten> {
-        self.check().map(|()| self.write(seqno))
+    pub fn advance<'a>(
+        &mut self,
+        synced: &Commits,
+        keyspaces: impl IntoIterator<Item = &'a Keyspace>,
+    ) -> Result<(), Overwritten> {
+        self.check()?;
+        self.write(synced.last_seqnos.start);
+        self.unflushed.write(synced, keyspaces);
+        Ok(())
     }
 
     /// Checks that the file still has the last value that was written.

@@ -23,7 +23,7 @@ mod explain;
 mod monitor;
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -113,15 +113,29 @@ impl Security {
         }
     }
 
-    /// Returns a warning if other machines could connect to a listener at `addr` without a certificate.
-    pub fn exposure_warning(&self, addr: SocketAddr) -> Option<String> {
-        (!self.is_tls() && !addr.ip().to_canonical().is_loopback()).then(|| {
-            format!(
-                "listening on {addr} without TLS: traffic is not encrypted, and every program that can reach \
-                 this port has full access to it. Pass --cacert, --cert and --key, or restrict the port to \
-                 trusted machines"
-            )
-        })
+    /// Checks that other machines could not connect to a listener at `addr` without a certificate, unless the
+    /// administrator has declared the server `is_insecure`.
+    ///
+    /// # Errors
+    /// `addr` resolves to an address beyond loopback, and TLS is off.
+    pub fn check_exposure(&self, addr: impl ToSocketAddrs, is_insecure: bool) -> Result<()> {
+        if self.is_tls() || is_insecure {
+            return Ok(());
+        }
+        // No server can listen on a name that does not resolve.
+        match addr
+            .to_socket_addrs()
+            .into_iter()
+            .flatten()
+            .find(|addr| !addr.ip().to_canonical().is_loopback())
+        {
+            None => Ok(()),
+            Some(exposed) => bail!(
+                "refusing to listen on {exposed} without TLS: every program that can reach this port could read, \
+                 change and delete all data. Pass --cacert, --cert and --key (docs/src/security.md), or \
+                 --insecure if only trusted machines can reach it"
+            ),
+        }
     }
 }
 
@@ -137,13 +151,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_listener_beyond_loopback_causes_a_warning() {
-        let warning = |addr: &str| Security::default().exposure_warning(addr.parse().unwrap());
-        for addr in ["127.0.0.1:1", "127.8.9.10:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
-            assert_eq!(warning(addr), None, "{addr}");
+    fn plain_text_beyond_loopback_needs_the_flag_insecure() {
+        let check = |addr: &str, is_insecure| Security::default().check_exposure(addr, is_insecure);
+        for addr in ["127.0.0.1:1", "127.8.9.10:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "localhost:1"] {
+            check(addr, false).unwrap();
         }
         for addr in ["0.0.0.0:1", "[::]:1", "192.0.2.1:1", "[2001:db8::1]:1"] {
-            assert!(warning(addr).is_some_and(|text| text.contains(addr) && text.contains("--cacert")));
+            let error = check(addr, false).unwrap_err().to_string();
+            assert!([addr, "--cacert", "--insecure"].iter().all(|part| error.contains(part)), "{error}");
+            check(addr, true).unwrap();
         }
     }
 

@@ -102,12 +102,6 @@ impl Backend {
         self.node().map(Node::streams)
     }
 
-    /// Returns the garbage collection safe point that the store learned at start-up, or 0 if there is none.
-    /// The store rejects transactions whose start timestamp is at or below the safe point.
-    pub fn safe_point(&self) -> u64 {
-        self.node().map_or(0, Node::safe_point)
-    }
-
     /// Returns the service for region administration, or `None` for a standalone store.
     pub fn control(&self) -> Option<Arc<Control>> {
         self.node().map(Node::control)
@@ -137,7 +131,7 @@ impl Backend {
     pub(crate) fn admission(&self, stopping: Stopping) -> Admission {
         match self.control() {
             None => Admission::standalone(KeyFormats::standalone(self.storage())),
-            Some(control) => Admission::of_cluster(control.formats.clone(), control.pd(), stopping),
+            Some(control) => Admission::of_cluster(&control, stopping),
         }
     }
 

@@ -41,6 +41,7 @@ impl Monitor {
             () = stopping.wait() => {}
             never = self.check_periodically() => match never {},
             never = self.transfer_leaders_while_expired() => match never {},
+            never = self.update_restore_gate() => match never {},
             never = self.recheck_mismatches() => match never {},
         }
     }
@@ -54,6 +55,16 @@ impl Monitor {
                 self.board.set_has_restore_marker(marker.is_some());
             }
             sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn update_restore_gate(&self) -> Infallible {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if self.board.has_restore_marker() || self.control.restore_gate.is_closed() {
+                // After an error, the gate stays as it is.
+                _ = self.control.restore_gate.read_marker().await;
+            }
         }
     }
 

@@ -63,8 +63,9 @@ pub struct ServerConfig {
     /// The maximum size of one request, or of one message from another store. A larger one is rejected with
     /// the gRPC status `OutOfRange`.
     pub request_bytes_max: usize,
-    /// The memory for all requests that are still being received. Further requests are rejected with the gRPC
-    /// status `ResourceExhausted`, have no effect, and can be retried.
+    /// The memory for all requests that are being received, and for decoded ones of 256 KiB or more until they are
+    /// served. Further requests are rejected with the gRPC status `ResourceExhausted`, have no effect, and can be
+    /// retried.
     pub requests_bytes_max: u64,
     /// The maximum size of the keys and values in one response to a scan or a batch get. A larger response is
     /// rejected with an error that says how many key-value pairs fit. A response with a single pair is always
@@ -341,23 +342,22 @@ mod tests {
 
     #[test]
     fn config_file_overrides_only_the_options_it_sets() {
-        let text = "[server]\npath = \"x\"\n[raftstore]\nread_mode = \"index\"\nraft_heartbeat_ticks = 3\n";
+        let text = "[server]\npath = \"x\"\n[raftstore]\nread_mode = \"log\"\nraft_heartbeat_ticks = 3\n";
         let config = Config::parse(text).unwrap();
         assert_eq!(config.server.path, Path::new("x"));
         assert_eq!(config.raftstore.raft_heartbeat_ticks, 3);
-        assert_eq!(config.raftstore.read_mode, ReadMode::Index);
+        assert_eq!(config.raftstore.read_mode, ReadMode::Log);
         assert_eq!(config.server.addr, ServerConfig::default().addr);
     }
 
     #[test]
-    fn lease_reads_are_the_default_unless_the_election_timeout_is_too_short() {
+    fn reads_use_a_lease_only_on_request() {
         let read_mode = |keys: &str| {
             let raftstore = Config::parse(&format!("[raftstore]\n{keys}")).unwrap().raftstore;
             raftstore.validate().map(|()| raftstore.read_mode).ok()
         };
-        assert_eq!(read_mode(""), Some(ReadMode::Lease));
-        assert_eq!(read_mode("raft_election_timeout_ticks = 5"), Some(ReadMode::Lease));
-        assert_eq!(read_mode("raft_election_timeout_ticks = 4"), Some(ReadMode::Index));
+        assert_eq!(read_mode(""), Some(ReadMode::Index));
+        assert_eq!(read_mode("raft_election_timeout_ticks = 5\nread_mode = 'lease'"), Some(ReadMode::Lease));
         assert_eq!(read_mode("raft_election_timeout_ticks = 4\nread_mode = 'lease'"), None);
     }
 

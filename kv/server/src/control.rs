@@ -35,6 +35,7 @@ use tonic::{Request, Response, Status};
 
 use crate::key_format::KeyFormats;
 use crate::reporter::Reporter;
+use crate::restore_gate::RestoreGate;
 use crate::status::Board;
 
 /// The timeout of an admin command. A region that takes longer has no leader or lags far behind.
@@ -52,12 +53,13 @@ pub struct Control {
     router: OnceLock<RaftRouter>,
     reporter: OnceLock<Arc<Reporter>>,
     pub(crate) formats: KeyFormats,
+    pub(crate) restore_gate: Arc<RestoreGate>,
 }
 
 impl Control {
     /// Creates the service for region administration of a store that is about to start. Must be called on a
     /// Tokio runtime, on which the requests to the scheduler will run.
-    pub fn new(pd: Pd, board: Arc<Board>) -> Control {
+    pub(crate) fn new(pd: Pd, board: Arc<Board>, restore_gate: RestoreGate) -> Control {
         let formats = KeyFormats::of_cluster(pd.clone());
         Control {
             pd,
@@ -66,6 +68,7 @@ impl Control {
             router: OnceLock::new(),
             reporter: OnceLock::new(),
             formats,
+            restore_gate: Arc::new(restore_gate),
         }
     }
 

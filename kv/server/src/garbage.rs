@@ -10,9 +10,7 @@
 //! | every store | at least ten times as often | fetches the safe point, and rejects older transactions |
 //! | every store | after it learns of a new safe point | collects garbage up to the previous safe point, in the regions that it leads |
 //!
-//! The three tasks run concurrently, because deleting can take long and must not delay fetching the safe
-//! point. A store with an outdated safe point would serve transactions whose versions other stores have
-//! already deleted.
+//! The three tasks run concurrently, because deleting can take long and must not delay fetching the safe point.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +22,7 @@ use kv::client::resolve_locks;
 use kv::service::KvService;
 use kv::txn::time;
 use proto::recoverypb::KeyFormat;
+use rpc::Caller;
 use tokio::sync::{oneshot, watch};
 
 use crate::service::View;
@@ -138,7 +137,7 @@ impl Collector {
         {
             return;
         }
-        let mut client = Client::new(self.pd.clone(), Options::default());
+        let mut client = Client::new(self.pd.clone(), Options::default()).with_caller(Caller::Store);
         let advanced = match resolve_locks(&mut client, target_ts).await {
             Ok(resolved_ts) => {
                 if resolved_ts < target_ts {

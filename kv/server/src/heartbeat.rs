@@ -237,6 +237,9 @@ impl Sources {
         let response = self.pd.exchange_conditions(conditions).await?;
         self.board.mismatches().merge(response.mismatches);
         self.control.wake_peers(response.leaderless);
+        if response.has_unfinished_restore {
+            self.control.restore_gate.close().await;
+        }
         Ok(())
     }
 

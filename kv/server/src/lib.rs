@@ -15,6 +15,7 @@
 //! | `space` | rejects writes when the disk is nearly full |
 //! | `stall` | takes the store out of its cluster while a thread makes no progress |
 //! | `conditions` | watches for an expired certificate and an unfinished restore |
+//! | `restore_gate` | rejects clients during a restore |
 //! | `compaction` | returns the disk space of deleted data |
 //! | `garbage` | garbage collection of old MVCC versions |
 //! | [`service`] | the service `tikvpb.Tikv`: requests of clients, streams of other stores |
@@ -47,6 +48,7 @@ mod periodic;
 mod recovery;
 mod reporter;
 pub mod resolver;
+mod restore_gate;
 pub mod server;
 pub mod service;
 mod space;

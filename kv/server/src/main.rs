@@ -55,6 +55,9 @@ struct Flags {
     /// PEM file with the certificate's private key
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
+    /// Allow listening beyond loopback without TLS, which gives the whole network full access
+    #[arg(long)]
+    insecure: bool,
     /// Log level: error, warn, info, debug or trace
     #[arg(long, env = "LOG_LEVEL")]
     loglevel: Option<String>,
@@ -70,6 +73,7 @@ impl Flags {
         let (server, tls) = (&mut config.server, &mut config.security);
         server.advertise_addr = self.advertise_addr.or(server.advertise_addr.take());
         server.standalone |= self.standalone;
+        tls.insecure |= self.insecure;
         for (flag, option) in [
             (self.addr, &mut server.addr),
             (self.status_addr, &mut server.status_addr),
@@ -96,7 +100,10 @@ impl Flags {
             config.warnings().iter().for_each(|warning| log::warn!("{}: {warning}", path.display()));
         }
         config.validate()?;
-        config.security.load()?;
+        let security = config.security.load()?;
+        for addr in [&config.server.addr, &config.server.status_addr] {
+            security.check_exposure(addr, config.security.insecure)?;
+        }
         Ok(config)
     }
 }

@@ -51,6 +51,7 @@ use crate::periodic::Periodic;
 use crate::recovery::RecoveryService;
 use crate::reporter::Reporter;
 use crate::resolver::Resolver;
+use crate::restore_gate::RestoreGate;
 use crate::service::RaftStreams;
 use crate::status::{Board, Identity};
 use crate::stopping::Stopping;
@@ -71,7 +72,6 @@ pub struct Node {
     recovery: Arc<RecoveryService>,
     board: Arc<Board>,
     store: ThreadStore,
-    safe_point: u64,
     ticks: Periodic,
     raft: Database,
     kv: Database,
@@ -98,18 +98,17 @@ impl Node {
         let pd =
             retry_until_available(&board, || Pd::connect_with(&config.server.scheduler, security.clone()))
                 .await?;
-        let (store, reporter, safe_point) =
-            join_cluster(&engines, addresses, &pd, &board, times.raft.clone())
-                .await
-                .with_context(|| directory_error_context(config))?;
+        let (store, reporter) = join_cluster(&engines, addresses, &pd, &board, times.raft.clone())
+            .await
+            .with_context(|| directory_error_context(config))?;
         let store_id = store.id;
         create_first_region(&engines, store_id, &pd, &board).await?;
 
-        let (cluster_id, resolver) = (pd.cluster_id(), Resolver::new(pd.clone()));
-        let transport = ServerTransport::new(cluster_id, (&config.server).into(), resolver, metrics.clone())?;
-        let ident = StoreIdent { cluster_id, store_id };
-        let transport = Arc::new(transport.with_vote_delay(config.raftstore.vote_delay_ms()));
-        let control = Arc::new(Control::new(pd.clone(), board.clone()));
+        let (ident, safe_point) =
+            (StoreIdent { cluster_id: pd.cluster_id(), store_id }, board.safe_point.clone());
+        let transport = start_transport(config, &pd, &board, metrics.clone())?;
+        let restore_gate = RestoreGate::load(path, pd.clone(), &*engines.kv)?;
+        let control = Arc::new(Control::new(pd.clone(), board.clone(), restore_gate));
         control.set_reporter(reporter.clone());
         let raftstore =
             RaftStoreConfig { disk_reserve_bytes: config.server.reserve_bytes, ..config.raftstore.clone() };
@@ -129,7 +128,7 @@ impl Node {
         control.attach(router.clone());
         let inbox: Arc<dyn RaftInbox> = Arc::new(Inbox(router.clone(), reporter.clone()));
         transport.attach(inbox.clone(), snapshots.clone());
-        let streams = RaftStreams::new(ident, inbox, snapshots, metrics, stopping.clone());
+        let streams = RaftStreams::new(ident, inbox, snapshots, safe_point, metrics, stopping.clone());
         let streams = streams.with_lease_gate(LeaseGate::new(&raftstore));
         let (stats, kvdb) = (store.stats().clone(), Arc::downgrade(&engines.kv));
         tokio::spawn(
@@ -155,7 +154,6 @@ impl Node {
             board,
             raft,
             kv,
-            safe_point,
             ticks: start_ticks(router, &config.raftstore)?,
             store,
         })
@@ -174,11 +172,6 @@ impl Node {
     /// Returns raftdb and kvdb.
     pub(crate) fn databases(&self) -> [&Database; 2] {
         [&self.raft, &self.kv]
-    }
-
-    /// Returns the GC safe point as of start-up. Transactions that started at or before it are rejected.
-    pub fn safe_point(&self) -> u64 {
-        self.safe_point
     }
 
     /// Returns the service for region administration.
@@ -227,6 +220,18 @@ impl Node {
         }
         Ok(())
     }
+}
+
+fn start_transport(
+    config: &Config,
+    pd: &Pd,
+    board: &Board,
+    metrics: Arc<Metrics>,
+) -> Result<Arc<ServerTransport>> {
+    let (resolver, safe_point) = (Resolver::new(pd.clone()), board.safe_point.clone());
+    let transport =
+        ServerTransport::new(pd.cluster_id(), (&config.server).into(), resolver, safe_point, metrics)?;
+    Ok(Arc::new(transport.with_vote_delay(config.raftstore.vote_delay_ms())))
 }
 
 /// Opens raftdb and kvdb. Records the current format version in the directory before any data is written in
@@ -285,18 +290,15 @@ async fn load_or_allocate_store_id(engines: &Engines, pd: &Pd, board: &Board) ->
 }
 
 /// Obtains the store's id, registers the store with the scheduler, and checks that its data directory was not
-/// restored from an old copy. Returns three things:
-///
-/// - The store's metadata.
-/// - The `Reporter`, which repeats the check for an old copy while the store runs.
-/// - The GC safe point.
+/// restored from an old copy. Sets the GC safe point of `board`. Returns the store's metadata, and the `Reporter`,
+/// which repeats the check for an old copy while the store runs.
 async fn join_cluster(
     engines: &Engines,
     addresses: &Addresses,
     pd: &Pd,
     board: &Arc<Board>,
     raftdb: Arc<DatabaseTimes>,
-) -> Result<(Store, Arc<Reporter>, u64)> {
+) -> Result<(Store, Arc<Reporter>)> {
     let store = Store {
         id: load_or_allocate_store_id(engines, pd, board).await?,
         address: addresses.store.clone(),
@@ -316,8 +318,8 @@ async fn join_cluster(
         reports.report(&mut pd, true).await?;
         pd.gc_safe_point().await
     };
-    let safe_point = retry_until_available(board, || register(pd.clone())).await?;
-    Ok((store, reporter, safe_point))
+    board.safe_point.advance(retry_until_available(board, || register(pd.clone())).await?);
+    Ok((store, reporter))
 }
 
 /// Calls `request`, which sends one request to the scheduler, and retries while the scheduler is unavailable

@@ -103,7 +103,7 @@ pub fn start(config: Config) -> impl Future<Output = Result<Running>> {
 async fn launch(config: Config) -> Result<Running> {
     config.validate()?;
     let security = config.security.load().map_err(permanent)?;
-    let listener = bind(&config.server.addr, "addr", &security).await?;
+    let listener = bind(&config.server.addr, "addr").await?;
     let addr = listener.local_addr()?;
     let store = config.server.advertise_addr.clone().unwrap_or_else(|| addr.to_string());
     let security = security.for_server(&store).map_err(permanent)?;
@@ -147,12 +147,10 @@ async fn monitor_certificates(security: Security, closing: Stopping) {
     }
 }
 
-async fn bind(addr: &str, option: &str, security: &Security) -> Result<TcpListener> {
-    let listener = TcpListener::bind(addr).await.with_context(|| {
+async fn bind(addr: &str, option: &str) -> Result<TcpListener> {
+    TcpListener::bind(addr).await.with_context(|| {
         format!("cannot listen on {addr}: choose another {option}, or stop the process that uses it")
-    })?;
-    security.exposure_warning(listener.local_addr()?).inspect(|warning| log::warn!("{warning}"));
-    Ok(listener)
+    })
 }
 
 async fn serve_status(
@@ -165,7 +163,7 @@ async fn serve_status(
     if config.server.status_addr.is_empty() {
         return Ok(None);
     }
-    let listener = bind(&config.server.status_addr, "status_addr", security).await?;
+    let listener = bind(&config.server.status_addr, "status_addr").await?;
     let addr = listener.local_addr()?;
     let disk = Disk { path: config.server.path.clone(), reserve_bytes: config.server.reserve_bytes };
     let status = Status {
@@ -296,7 +294,7 @@ impl StoreContext {
     fn build_kv_service(&self, backend: &Backend) -> KvService {
         let storage = Arc::new(OffThread::new(backend.storage()));
         let requests = KvService::with_limits(storage, self.config.service_limits());
-        requests.set_safe_point(backend.safe_point());
+        let requests = requests.with_safe_point(self.board.safe_point.clone());
         match backend.control() {
             Some(control) => requests.with_oracle(Arc::new(SchedulerOracle::new(control.pd()))),
             None => requests,

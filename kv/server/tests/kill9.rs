@@ -1,4 +1,4 @@
-//! Kills store processes with SIGKILL under load, and checks the clients' histories.
+//! Kills and freezes store processes under load, and checks the clients' histories.
 //!
 //! `make kill9` kills a hundred times (see `support/killing.rs`). The cluster must keep responding, and at
 //! the end:
@@ -28,7 +28,7 @@ use kv::client::{Transaction, resolve_locks};
 use kv::codec::encode_key;
 use scheduler_server::server::placement::Options as Placement;
 use support::Rng;
-use support::killing::{KillTest, Shared, variable, wait_for};
+use support::killing::{self, KillTest, Shared, variable, wait_for};
 use support::wait::TIMEOUT;
 use tools::bank::Bank;
 use tools::regions::Regions;
@@ -48,6 +48,7 @@ async fn killed_stores_lose_no_acknowledged_write() {
     for id in 0..CLIENTS {
         clients.push(tokio::spawn(run_client(id, test.client().await, test.shared.clone(), started_at)));
     }
+    clients.push(tokio::spawn(run_after_failovers(test.scheduler(), test.shared.clone(), started_at)));
     let kills = test.kill(120).await;
     let mut operations = Vec::new();
     for client in clients {
@@ -209,23 +210,44 @@ async fn run_client(id: u64, mut client: Client, shared: Arc<Shared>, started_at
             7 => Call::Delete { key },
             _ => Call::Cas { key, expected: last_read.clone(), value },
         };
-        let invoked = started_at.elapsed().as_micros() as u64;
-        let outcome = execute(&mut client, &call).await;
-        if let Outcome::Ok(response) = &outcome {
+        let operation = execute(id, &mut client, call, started_at).await;
+        if let Outcome::Ok(response) = &operation.outcome {
             shared.completed.fetch_add(1, Ordering::SeqCst);
             last_read = match response {
                 Answer::Value(value) => value.clone(),
                 _ => last_read,
             };
         }
-        let returned = started_at.elapsed().as_micros() as u64;
-        operations.push(Operation { client: id, call, invoked, returned, outcome });
+        operations.push(operation);
     }
     operations
 }
 
-async fn execute(client: &mut Client, call: &Call) -> Outcome {
-    let result = match call {
+/// Runs a new client after each freeze, which replaces every value by compare-and-swap at the new leader while the
+/// other clients still wait for the frozen one. If they repeat a write, a replaced value comes back.
+async fn run_after_failovers(scheduler: String, shared: Arc<Shared>, started_at: Instant) -> Vec<Operation> {
+    let (id, mut operations) = (CLIENTS + 1, Vec::new());
+    while !shared.done.load(Ordering::SeqCst) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        if !shared.has_failed_over.swap(false, Ordering::SeqCst) {
+            continue;
+        }
+        let (mut client, round) = (killing::client(&scheduler).await, shared.round.load(Ordering::SeqCst));
+        for key in (0..KEYS).map(|number| key(round, number)) {
+            let read = execute(id, &mut client, Call::Get { key: key.clone() }, started_at).await;
+            if let Outcome::Ok(Answer::Value(expected)) = read.outcome.clone() {
+                let replace = Call::Cas { key, expected, value: format!("{id}.{}", operations.len()).into() };
+                operations.extend([read, execute(id, &mut client, replace, started_at).await]);
+            }
+        }
+    }
+    operations
+}
+
+/// Runs `call` as the client `id`, and returns its entry for the history. Times are measured from `started_at`.
+async fn execute(id: u64, client: &mut Client, call: Call, started_at: Instant) -> Operation {
+    let invoked = started_at.elapsed().as_micros() as u64;
+    let result = match &call {
         Call::Get { key } => client.get("", &key.key).await.map(Answer::Value),
         Call::Put { key, value } => client.put("", &key.key, value).await.map(|()| Answer::Done),
         Call::Delete { key } => client.delete("", &key.key).await.map(|()| Answer::Done),
@@ -235,12 +257,13 @@ async fn execute(client: &mut Client, call: &Call) -> Outcome {
             .map(|(done, previous)| Answer::Swapped { done, previous }),
         Call::Scan(range) => panic!("no client scans {range:?}"),
     };
-    match result {
+    let outcome = match result {
         Ok(result) => Outcome::Ok(result),
         Err(Error::Timeout { .. }) => Outcome::Failed,
         Err(Error::Unknown(_)) => Outcome::Unknown,
         Err(Error::Refused(reason)) => panic!("{call:?} was refused: {reason}"),
-    }
+    };
+    Operation { client: id, call, invoked, returned: started_at.elapsed().as_micros() as u64, outcome }
 }
 
 /// Reads every key that the clients may have used, after they have stopped, and returns these reads for the
@@ -249,12 +272,9 @@ async fn execute(client: &mut Client, call: &Call) -> Outcome {
 async fn read_everything(client: &mut Client, kills: u64, started_at: Instant) -> Vec<Operation> {
     let mut operations = Vec::new();
     for (round, number) in (0..=kills).flat_map(|round| (0..KEYS).map(move |number| (round, number))) {
-        let call = Call::Get { key: key(round, number) };
-        let invoked = started_at.elapsed().as_micros() as u64;
-        let outcome = execute(client, &call).await;
-        assert!(matches!(outcome, Outcome::Ok(_)), "{call:?} cannot be read: {outcome:?}");
-        let returned = started_at.elapsed().as_micros() as u64;
-        operations.push(Operation { client: CLIENTS, call, invoked, returned, outcome });
+        let read = execute(CLIENTS, client, Call::Get { key: key(round, number) }, started_at).await;
+        assert!(matches!(read.outcome, Outcome::Ok(_)), "{read:?}");
+        operations.push(read);
     }
     operations
 }

@@ -25,13 +25,12 @@ use std::iter;
 use std::ops::Bound;
 use std::panic;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
 use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, SeqNo};
-use integrity::SyncMark;
+use integrity::{Commits, LostWrites, SyncMark};
 
 use self::arena::Arena;
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
@@ -98,8 +97,8 @@ struct EngineInner {
     /// batch. There is only one slot for that snapshot, the field `before_commit`. Without this lock, a
     /// second commit could overwrite the slot.
     commit_lock: Mutex<()>,
-    /// The value for `sync_mark` once the latest commit is synced.
-    committed_seqno: AtomicU64,
+    /// The commits so far, which `sync_mark` records once they are synced.
+    commits: Mutex<Commits>,
     /// The record of how far the journal is synced. Its lock also serializes syncs, so that each sync sees the
     /// failure of the previous one.
     sync_mark: Mutex<SyncMark>,
@@ -142,10 +141,22 @@ impl FjallEngine {
         };
         Ok(FjallEngine(Arc::new(open(directory, options.worker_threads.max(1))?)))
     }
+
+    /// Lets the closed engine at `path` open without the synced writes that it has lost. Returns whether it had lost
+    /// any.
+    ///
+    /// # Errors
+    /// As [`FjallEngine::open`], if the engine is in use or has other damage.
+    pub fn accept_loss(path: &Path, cfs: &[Cf]) -> Result<bool> {
+        let create_db = |db: &Path| create_database(path, db, cfs, &FjallOptions::default()).map(drop);
+        let (directory, _) = Directory::open_or_create(path, cfs, create_db)?;
+        integrity::accept_loss(&directory.db()).map_err(|error| convert_check_error(path, error))
+    }
 }
 
 impl EngineInner {
-    fn new(directory: Directory, (db, keyspaces, sync_mark): Opened, options: &FjallOptions) -> EngineInner {
+    fn new(directory: Directory, opened: Opened, options: &FjallOptions) -> EngineInner {
+        let (db, keyspaces, sync_mark, commits) = opened;
         // An empty database reopens at sequence number 0. While a snapshot with that number is open, fjall
         // miscalculates the oldest open snapshot and discards versions that other snapshots need.
         db.supervisor.snapshot_tracker.publish(db.supervisor.seqno.next());
@@ -159,7 +170,7 @@ impl EngineInner {
             arenas: Default::default(),
             cf_locks: Default::default(),
             commit_lock: Mutex::default(),
-            committed_seqno: AtomicU64::new(0),
+            commits: Mutex::new(commits),
             sync_mark: Mutex::new(sync_mark),
             directory,
         }
@@ -172,7 +183,7 @@ impl EngineInner {
 }
 
 type Keyspaces = [Option<Keyspace>; Cf::ALL.len()];
-type Opened = (Database, Keyspaces, SyncMark);
+type Opened = (Database, Keyspaces, SyncMark, Commits);
 
 /// Creates a database and its keyspaces at `db`. `path` is the engine's directory, for error messages.
 ///
@@ -183,8 +194,8 @@ fn create_database(path: &Path, db: &Path, cfs: &[Cf], options: &FjallOptions) -
     let opened = builder(db, options, options.worker_threads.max(1)).open();
     let database = opened.map_err(|error| convert_error(path, error))?;
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
-    let sync_mark = SyncMark::create(db, 0).map_err(|error| convert_io_error(path, error))?;
-    Ok((database, keyspaces, sync_mark))
+    let sync_mark = SyncMark::create(db).map_err(|error| convert_io_error(path, error))?;
+    Ok((database, keyspaces, sync_mark, Commits::default()))
 }
 
 /// Opens the existing database at `db` with `threads` background threads. `path` is the engine's directory,
@@ -197,10 +208,8 @@ fn open_database(
     threads: usize,
 ) -> Result<Opened> {
     let corrupt = |problem: String| Error::Corrupt { place: path.display().to_string(), what: problem };
-    let sync_mark = integrity::check(db).map_err(|error| match error.kind() {
-        ErrorKind::InvalidData => corrupt(error.to_string()),
-        _ => convert_io_error(path, error),
-    })?;
+    let (mut sync_mark, mut commits) =
+        integrity::check(db).map_err(|error| convert_check_error(path, error))?;
     // fjall reports most corruption as an error, but panics on some.
     let opened = panic::catch_unwind(|| builder(db, options, threads).open());
     let opened = opened
@@ -211,7 +220,21 @@ fn open_database(
         return Err(corrupt(format!("the column family {} is missing", missing_cf.name())));
     }
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
-    Ok((database, keyspaces, sync_mark))
+    commits.record_recovery(keyspaces.iter().flatten());
+    sync_mark.advance(&commits, keyspaces.iter().flatten()).map_err(|error| corrupt(error.to_string()))?;
+    Ok((database, keyspaces, sync_mark, commits))
+}
+
+/// Converts an error of [`integrity::check`] into an engine error for the directory `path`.
+fn convert_check_error(path: &Path, error: io::Error) -> Error {
+    if error.kind() != ErrorKind::InvalidData {
+        return convert_io_error(path, error);
+    }
+    let remedy = match LostWrites::is_cause_of(&error) {
+        true => " (a standalone store starts without them after `tinykv-ctl accept-loss` on its directory)",
+        false => "",
+    };
+    Error::Corrupt { place: path.display().to_string(), what: format!("{error}{remedy}") }
 }
 
 /// Maximum total size of a database's journals, in bytes. A journal is deleted once all of its data is
@@ -289,7 +312,8 @@ impl Engine for FjallEngine {
             cf_guards[cf as usize] = Some(self.0.cf_locks[cf as usize].lock().map_err(|_| Error::Poisoned)?);
             self.0.throttle(self.0.keyspace(cf)?, cf_bytes[cf as usize])?;
         }
-        self.0.commit(written)
+        let keyspaces = self.0.column_families().filter(|(cf, _)| cf_bytes[*cf as usize] > 0);
+        self.0.commit(written, keyspaces.map(|(_, keyspace)| keyspace))
     }
 
     fn sync(&self) -> Result<()> {
@@ -351,14 +375,18 @@ impl FjallEngine {
 }
 
 impl EngineInner {
-    /// Commits `batch`, which is not empty, and hides it from readers until all of it is in the memtables.
+    /// Commits `batch`, which writes to `keyspaces`, and hides it from readers until all of it is in the memtables.
     ///
     /// fjall alone does not guarantee this. Its snapshots show all writes up to a global sequence number. A
     /// background flush or compaction can advance that number while the batch is still being inserted. A
     /// snapshot from that moment would show half of the batch.
     ///
     /// So this function takes a snapshot before the commit, and all readers use it until the commit ends.
-    fn commit(&self, batch: fjall::OwnedWriteBatch) -> Result<()> {
+    fn commit<'a>(
+        &self,
+        batch: fjall::OwnedWriteBatch,
+        keyspaces: impl IntoIterator<Item = &'a Keyspace>,
+    ) -> Result<()> {
         // After a panic in a commit, readers keep the snapshot from before it and writes fail.
         let _commit = self.commit_lock.lock().map_err(|_| Error::Poisoned)?;
         self.check_usable()?;
@@ -367,7 +395,7 @@ impl EngineInner {
         let seqno = self.db.supervisor.seqno.get();
         let committed = self.poison_if_failed(batch.commit());
         if committed.is_ok() {
-            self.committed_seqno.store(seqno, Ordering::Release);
+            self.commits().record(seqno..self.db.supervisor.seqno.get(), keyspaces);
         }
         // Dropping a snapshot can run fjall's garbage collection, so it happens after the lock is released.
         let snapshot = before_commit().take();
@@ -384,12 +412,17 @@ impl EngineInner {
         let _watched = watch();
         let mut sync_mark = self.sync_mark.lock().map_err(|_| Error::Poisoned)?;
         self.check_usable()?;
-        let seqno = self.committed_seqno.load(Ordering::Acquire);
+        let commits = self.commits().clone();
         // SyncData is enough: it also covers a file's new length, and leaves out only its times.
         self.poison_if_failed(self.db.persist(PersistMode::SyncData))?;
         // The background thread syncs too. This call writes nothing, and fails if that thread has failed.
         self.poison_if_failed(self.db.persist(PersistMode::Buffer))?;
-        self.poison_if_failed(sync_mark.advance(seqno).map_err(|error| io::Error::other(error).into()))
+        let advanced = sync_mark.advance(&commits, self.keyspaces.iter().flatten());
+        self.poison_if_failed(advanced.map_err(|error| io::Error::other(error).into()))
+    }
+
+    fn commits(&self) -> MutexGuard<'_, Commits> {
+        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the sequence number below which no snapshot reads a replaced entry or table.

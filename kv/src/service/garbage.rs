@@ -21,9 +21,9 @@
 //! ```
 //!
 //! A store fetches the safe point before it starts serving, and periodically afterwards
-//! (`kv/server/src/garbage.rs`). By the time a version is deleted, all stores have been rejecting the
-//! transactions that could read it for a while, and those transactions are committed or rolled back on all of
-//! their keys.
+//! (`kv/server/src/garbage.rs`). It also learns it from each store that sends it Raft messages, before it handles
+//! them. So a store that is cut off from the scheduler still knows of a safe point before it applies any deletion that
+//! this safe point has allowed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,16 +44,26 @@ use crate::txn::mvcc::MvccReader;
 const GC_BATCH_LIMITS: GarbageMax = GarbageMax { looks: 16_384, removals: 1_024, bytes: 4 << 20 };
 
 /// The latest GC safe point that this store has learned, or 0 if there is none yet. Clones share the value.
-#[derive(Clone, Default)]
-pub(super) struct SafePoint(Arc<AtomicU64>);
+#[derive(Clone, Debug, Default)]
+pub struct SafePoint(Arc<AtomicU64>);
 
 impl SafePoint {
+    /// Returns the safe point.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::SeqCst)
+    }
+
+    /// Advances the safe point to `safe_point`; a lower value is ignored.
+    pub fn advance(&self, safe_point: u64) {
+        self.0.fetch_max(safe_point, Ordering::SeqCst);
+    }
+
     /// Checks that a transaction's start timestamp `ts` is after the safe point.
     ///
     /// # Errors
     /// [`Error::Invalid`] if `ts` is at or before the safe point.
     pub fn check(&self, ts: u64) -> Result<()> {
-        let safe_point = self.0.load(Ordering::SeqCst);
+        let safe_point = self.get();
         if ts > safe_point || safe_point == 0 {
             return Ok(());
         }
@@ -69,7 +79,7 @@ impl SafePoint {
     /// # Errors
     /// [`Error::Invalid`] if `ts` is before the safe point.
     pub fn check_read(&self, ts: u64) -> Result<()> {
-        if ts == self.0.load(Ordering::SeqCst) { Ok(()) } else { self.check(ts) }
+        if ts == self.get() { Ok(()) } else { self.check(ts) }
     }
 }
 
@@ -77,7 +87,12 @@ impl KvService {
     /// Advances the GC safe point to the scheduler's `safe_point`; a lower value is ignored. Transactions
     /// that started at or before the safe point are rejected.
     pub fn set_safe_point(&self, safe_point: u64) {
-        self.safe_point.0.fetch_max(safe_point, Ordering::SeqCst);
+        self.safe_point.advance(safe_point);
+    }
+
+    /// Returns this service with a GC safe point that other parts of the store share.
+    pub fn with_safe_point(self, safe_point: SafePoint) -> KvService {
+        KvService { safe_point, ..self }
     }
 
     /// Garbage-collects one region: deletes the versions that no transaction started after `safe_point` can

@@ -44,11 +44,13 @@ mod write;
 pub use bounded::{BoundedReader, Projection, ResponseLimits, ResponseMeter};
 pub use budget::{MemoryBudget, Reservation};
 pub use caller::CancelGuard;
+pub use garbage::SafePoint;
 pub use latches::{CommandId, LatchGuard, LatchLimits, LatchSet, LatchTableFull, Latches};
 pub use limits::ServiceLimits;
 pub use lock_hints::LockHints;
 pub use message::{Request, Response, TxnResponse, into_response};
 pub use one_phase::TimestampOracle;
+pub use txn_requests::finished_txns;
 
 use std::sync::Arc;
 
@@ -65,7 +67,6 @@ use bounded::busy;
 use caller::{RequestState, cancellable, cancelled_error};
 use committing::CommittingKeys;
 use delete_range::deletions;
-use garbage::SafePoint;
 use pieces::{BatchLimits, RangeTask};
 use write::Admitted;
 

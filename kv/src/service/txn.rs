@@ -216,6 +216,17 @@ impl KvService {
     /// Commits or rolls back the locks of finished transactions. See [`commands::resolve_lock`]. If the
     /// request lists no keys, resolves all locks that its transactions hold in the region, in batches.
     pub fn kv_resolve_lock(&self, request: ResolveLockRequest, respond: Callback<ResolveLockResponse>) {
+        self.kv_resolve_settled_locks(request, BTreeSet::new(), respond);
+    }
+
+    /// Works like [`KvService::kv_resolve_lock`], but keeps the prewritten locks of the transactions `unsettled`, which
+    /// may still commit.
+    pub fn kv_resolve_settled_locks(
+        &self,
+        request: ResolveLockRequest,
+        unsettled: BTreeSet<u64>,
+        respond: Callback<ResolveLockResponse>,
+    ) {
         if !request.keys.is_empty() {
             return self.txn_write(request, resolve_keys, respond);
         }
@@ -223,6 +234,7 @@ impl KvService {
         let resolve = move |txn: &mut MvccTxn<'_>, key: Bytes, lock: &Lock| {
             finished_txns
                 .get(&lock.ts)
+                .filter(|_| lock.for_update_ts().is_some() || !unsettled.contains(&lock.ts))
                 .map_or(Ok(()), |commit_ts| commands::resolve_lock(txn, &[key], *commit_ts))
         };
         self.in_batches(

@@ -241,7 +241,7 @@ impl TxnWrite for ResolveLockRequest {
 
 /// Returns the finished transactions that `request` names, as (start timestamp, commit timestamp). A commit
 /// timestamp of 0 means rolled back.
-pub(super) fn finished_txns(request: &ResolveLockRequest) -> Vec<(u64, u64)> {
+pub fn finished_txns(request: &ResolveLockRequest) -> Vec<(u64, u64)> {
     if request.txn_infos.is_empty() {
         return vec![(request.start_version, request.commit_version)];
     }

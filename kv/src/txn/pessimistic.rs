@@ -23,7 +23,6 @@ use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::*;
 
 use super::mvcc::{Kind, Lock, MvccTxn, SHORT_VALUE_BYTES_MAX, Write};
-use super::time::physical_ms;
 use super::{Error, Result, commands, last_change};
 use crate::codec::encode_version;
 use crate::engine::Cf;
@@ -239,6 +238,10 @@ pub fn release(txn: &mut MvccTxn<'_>, key: &[u8], lock: &Lock, for_update_ts: u6
 /// `TtlExpirePessimisticRollback` or `LockNotExistDoNothing`. TiKV's Go client does not cache these two
 /// results as the transaction's final status.
 ///
+/// The key that the lock names still gets a rollback record. If that is the primary key, the transaction can then
+/// neither lock it again nor commit. Otherwise it could take its lost locks again unawares, and overwrite what
+/// another transaction has written meanwhile.
+///
 /// # Errors
 /// - A key error with `primary_mismatch` if the key's lock names another primary, and `verify_is_primary` is
 ///   set.
@@ -251,29 +254,26 @@ pub fn check_txn_status(
     if !is_resolving && !request.verify_is_primary {
         return commands::check_txn_status(txn, request);
     }
-    let response_with =
-        |action: Action| Ok(CheckTxnStatusResponse { action: action.into(), ..Default::default() });
-    let has_expired =
-        |lock: &Lock| physical_ms(request.current_ts) >= physical_ms(lock.ts).saturating_add(lock.ttl_ms);
-    match txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts) {
-        // A prewritten lock names the real primary key, whatever a pessimistic lock on that key says.
-        Some(lock) if lock.primary != key && (is_resolving || lock.for_update_ts().is_none()) => {
-            if !request.verify_is_primary {
-                return response_with(Action::LockNotExistDoNothing);
-            }
-            let primary_mismatch = Some(PrimaryMismatch { lock_info: Some(lock.info(key)) });
-            Err(Error::of(KeyError { primary_mismatch, ..KeyError::default() }))
+    let own_lock = txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts);
+    let is_prewritten = own_lock.as_ref().is_some_and(|lock| lock.for_update_ts().is_none());
+    // A prewritten lock names the real primary key, whatever a pessimistic lock on that key says.
+    if let Some(lock) = own_lock.filter(|lock| lock.primary != key && (is_resolving || is_prewritten)) {
+        if !request.verify_is_primary {
+            return Ok(CheckTxnStatusResponse {
+                action: Action::LockNotExistDoNothing.into(),
+                ..Default::default()
+            });
         }
-        Some(lock) if is_resolving && lock.for_update_ts().is_some() && has_expired(&lock) => {
-            txn.delete_lock(key);
-            response_with(Action::TtlExpirePessimisticRollback)
-        }
-        None if is_resolving
-            && request.rollback_if_not_exist
-            && txn.reader.current_write(key, txn.start_ts)?.is_none() =>
-        {
-            response_with(Action::LockNotExistDoNothing)
-        }
-        _ => commands::check_txn_status(txn, request),
+        let primary_mismatch = Some(PrimaryMismatch { lock_info: Some(lock.info(key)) });
+        return Err(Error::of(KeyError { primary_mismatch, ..KeyError::default() }));
     }
+    let mut response = commands::check_txn_status(txn, request)?;
+    let is_rolled_back = response.commit_version == 0 && response.lock_info.is_none();
+    if is_resolving && !is_prewritten && is_rolled_back {
+        response.set_action(match response.action() {
+            Action::TtlExpireRollback => Action::TtlExpirePessimisticRollback,
+            _ => Action::LockNotExistDoNothing,
+        });
+    }
+    Ok(response)
 }

@@ -21,7 +21,8 @@ use client::{Client, Options};
 use runtime::tls::{Expiry, Security};
 use runtime::units::Unit;
 
-use crate::inspect::{clear_corruption_mark, inspect};
+use crate::input::InputLimit;
+use crate::inspect::{accept_loss, clear_corruption_mark, inspect};
 use crate::key_format::show_or_set;
 use crate::show::{Printer, is_broken_pipe};
 use crate::tuning;
@@ -80,7 +81,7 @@ enum Command {
     #[command(flatten)]
     Key(keys::Command),
     /// Run transactions at a prompt, or from a script on standard input, which fails at its first error
-    Txn,
+    Txn(InputLimit),
     /// List and resolve the locks of transactions
     #[command(subcommand)]
     Locks(locks::Command),
@@ -122,19 +123,20 @@ enum Command {
         /// The region's id
         region: u64,
     },
+    /// Let a stopped standalone store start without the writes that it has lost. Copy its directory first
+    AcceptLoss {
+        /// The store's directory
+        path: PathBuf,
+    },
 }
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
     let mut flags = cli::parse::<Flags>();
     flags.scheduler = flags.standalone.clone().unwrap_or(flags.scheduler);
-    if matches!(flags.command, Command::Inspect { .. } | Command::Unhalt { .. }) {
-        // Only the first program that opens a database can warn that the end of its journal is lost.
-        runtime::program::init_log(log::LevelFilter::Warn);
-    }
     runtime::disk::create_files_privately();
     // These commands handle a closed pipe themselves, or must not act unseen.
-    let needs_reader = matches!(flags.command, Command::Txn | Command::Recover(_));
+    let needs_reader = matches!(flags.command, Command::Txn(_) | Command::Recover(_));
     let outcome = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -170,18 +172,13 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             printer
                 .done(&format!("the replica of region {region} rejoins its region when the store starts"))?;
         }
+        Command::AcceptLoss { path } => printer.done(match accept_loss(&path)? {
+            true => "the store can start, without the writes that it has lost",
+            false => "the store has lost no writes",
+        })?,
         Command::Playground(args) => {
-            let default_scheduler =
-                std::env::var("TINYKV_SCHEDULER").unwrap_or_else(|_| DEFAULT_SCHEDULER.to_owned());
-            if flags.scheduler != default_scheduler {
-                bail!("a playground starts its own scheduler: use --port instead of --scheduler");
-            }
-            if security()?.is_tls() {
-                bail!(
-                    "a playground runs without TLS: omit --cacert, --cert and --key, and unset their variables"
-                );
-            }
-            crate::playground::run(args, &default_scheduler, flags.json).await?;
+            crate::playground::run(args, &playground_scheduler(&flags.scheduler, &security()?)?, flags.json)
+                .await?
         }
         Command::Backup(command) => {
             let summary = command.run(&flags.scheduler, security()?, timeout, flags.json).await?;
@@ -203,9 +200,9 @@ async fn run(flags: Flags) -> Result<ExitCode> {
                 connect_raw(&flags.scheduler, flags.standalone.is_some(), options, security()?).await?;
             return keys::run(command, &mut client, &flags.cf, &mut printer).await;
         }
-        Command::Txn => {
+        Command::Txn(limit) => {
             let (client, is_script) = (connect().await?, !io::stdin().is_terminal());
-            crate::prompt::run(&client, &mut io::stdin().lock(), printer.out(), is_script).await?
+            crate::prompt::run(&client, &mut io::stdin().lock(), limit, printer.out(), is_script).await?
         }
         Command::Store(command) => stores::run(command, connect().await?.pd(), &mut printer).await?,
         Command::Locks(command) => return locks::run(command, &mut connect().await?, &mut printer).await,
@@ -220,6 +217,19 @@ async fn run(flags: Flags) -> Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Checks that no flag contradicts a playground, and returns the default address of the scheduler.
+fn playground_scheduler(scheduler: &str, security: &Security) -> Result<String> {
+    let default_scheduler =
+        std::env::var("TINYKV_SCHEDULER").unwrap_or_else(|_| DEFAULT_SCHEDULER.to_owned());
+    if scheduler != default_scheduler {
+        bail!("a playground starts its own scheduler: use --port instead of --scheduler");
+    }
+    if security.is_tls() {
+        bail!("a playground runs without TLS: omit --cacert, --cert and --key, and unset their variables");
+    }
+    Ok(default_scheduler)
 }
 
 /// Connects for a raw command. `is_standalone` says that the user expects a standalone store at `address`.

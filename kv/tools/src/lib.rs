@@ -28,6 +28,7 @@ pub mod backup;
 pub mod bank;
 pub mod ctl;
 pub mod demo;
+mod input;
 pub mod inspect;
 mod key_format;
 pub mod local;

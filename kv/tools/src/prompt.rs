@@ -3,12 +3,14 @@
 mod words;
 
 use std::io::{BufRead, Write};
+use std::iter;
 use std::ops::ControlFlow;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use client::{Client, Transaction};
 use runtime::text::readable;
 
+use crate::input::InputLimit;
 use crate::show::is_broken_pipe;
 
 /// The maximum number of pairs that one scan prints.
@@ -40,16 +42,19 @@ struct Session {
 pub(crate) async fn run(
     client: &Client,
     input: &mut impl BufRead,
+    limit: InputLimit,
     out: &mut impl Write,
     is_script: bool,
 ) -> Result<()> {
     let mut session = Session::default();
-    let result = run_session(client, &mut session, input, out, is_script).await;
+    let result = run_session(client, &mut session, input, limit, out, is_script).await;
     // A reader such as `head` may end a script early, unless that loses a write.
     let only_reads = |line: String| !words::may_write(&line);
     match result {
         Err(error) if is_script && is_broken_pipe(&error) => {
-            let loses_nothing = !session.has_writes && input.lines().all(|line| line.is_ok_and(only_reads));
+            let loses_nothing = !session.has_writes
+                && iter::from_fn(|| limit.read_line(input).transpose())
+                    .all(|line| line.is_ok_and(only_reads));
             ensure!(
                 loses_nothing,
                 "{error:#}: the script has stopped, and its remaining writes are not committed"
@@ -64,6 +69,7 @@ async fn run_session(
     client: &Client,
     session: &mut Session,
     input: &mut impl BufRead,
+    limit: InputLimit,
     out: &mut impl Write,
     is_script: bool,
 ) -> Result<()> {
@@ -74,11 +80,10 @@ async fn run_session(
     for number in 1u64.. {
         write!(out, "{}> ", if session.open.is_some() { "txn" } else { "" })?;
         out.flush()?;
-        let mut line = String::new();
-        if input.read_line(&mut line).with_context(|| format!("cannot read line {number}"))? == 0 {
+        let Some(line) = limit.read_line(input).with_context(|| format!("cannot read line {number}"))? else {
             writeln!(out)?;
             break;
-        }
+        };
         match run_command(client, session, line.trim_start_matches('\u{feff}'), out).await {
             Ok(ControlFlow::Continue(())) => {}
             Ok(ControlFlow::Break(())) => break,

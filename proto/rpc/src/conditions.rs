@@ -10,12 +10,15 @@ use crate::controlpb::{CertificateExpiry, Mismatch};
 /// cluster until the restore is complete.
 pub const RESTORE_MARKER: &str = "tinykv-ctl/unfinished-restore";
 
+/// The reason why a store rejects the requests of a restore if there is no [`RESTORE_MARKER`].
+pub const NO_RESTORE: &str = "this restore was abandoned, or another `tinykv-ctl restore` has finished it";
+
 /// Returns the problem of a cluster that holds [`RESTORE_MARKER`], and its remedy.
 pub fn unfinished_restore() -> String {
     format!(
-        "A restore is running or was interrupted, so the cluster holds only part of the backup. If it has \
-         stopped, run the same `tinykv-ctl restore` again. To keep the partial data instead, run `tinykv-ctl \
-         delete {RESTORE_MARKER}`."
+        "A restore is running or was interrupted, so the cluster holds only part of the backup, and serves \
+         no other client. If it has stopped, run the same `tinykv-ctl restore` again. To abandon it and keep the \
+         partial data, run `tinykv-ctl delete {RESTORE_MARKER}`."
     )
 }
 

@@ -17,6 +17,8 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint};
 use prost::{DecodeError, Message};
 use proto::tikvpb::BatchCommandsRequest;
 
+use crate::items::{Counted, decoded_bytes};
+
 /// A protobuf request whose encoded bytes can be checked for fields that the client has set but TinyKV does
 /// not support. [`REQUESTS`] lists which fields are supported.
 pub trait Request: Message + Default {
@@ -63,64 +65,11 @@ pub struct Decoded<T> {
     /// The extra fields of each request that has any, by its index. The index is 0 unless `message` is a
     /// batch.
     pub extra_fields: BTreeMap<usize, ExtraFields>,
+    /// An upper bound on the memory of `message`, in bytes.
+    pub bytes: u64,
 }
 
-impl<T> From<Checked<T>> for Decoded<T> {
-    fn from(Checked { message, rejections }: Checked<T>) -> Decoded<T> {
-        let extra = |(index, reason)| (index, ExtraFields { rejection: Some(reason), lock_hints: None });
-        Decoded { message, extra_fields: rejections.into_iter().map(extra).collect() }
-    }
-}
-
-/// A decoded request, together with the result of checking it for fields that TinyKV does not support.
-#[derive(Debug, Default)]
-pub struct Checked<T> {
-    /// The decoded gRPC request, as the client sent it. It may be a batch of several requests.
-    pub message: T,
-    /// The index and the error message of each request in `message` that sets an unsupported field. The index
-    /// is 0 unless `message` is a batch. See [`Request::rejections`].
-    pub rejections: Vec<(usize, String)>,
-}
-
-/// Defines the methods of `Message` that a wrapper passes on to its field `message`.
-macro_rules! forward_to_message {
-    () => {
-        fn merge_field(
-            &mut self,
-            number: u32,
-            wire_type: WireType,
-            buf: &mut impl Buf,
-            context: DecodeContext,
-        ) -> Result<(), DecodeError> {
-            self.message.merge_field(number, wire_type, buf, context)
-        }
-
-        fn encode_raw(&self, buf: &mut impl BufMut) {
-            self.message.encode_raw(buf);
-        }
-
-        fn encoded_len(&self) -> usize {
-            self.message.encoded_len()
-        }
-
-        fn clear(&mut self) {
-            *self = Self::default();
-        }
-    };
-}
-
-impl<T: Request> Message for Checked<T> {
-    fn merge(&mut self, mut buf: impl Buf) -> Result<(), DecodeError> {
-        let encoded = buf.copy_to_bytes(buf.remaining());
-        self.message.merge(encoded.clone())?;
-        self.rejections = T::rejections(&encoded);
-        Ok(())
-    }
-
-    forward_to_message!();
-}
-
-impl<T: Request> Message for Decoded<T> {
+impl<T: Request + Counted> Message for Decoded<T> {
     fn merge(&mut self, mut buf: impl Buf) -> Result<(), DecodeError> {
         let encoded = buf.copy_to_bytes(buf.remaining());
         self.message.merge(encoded.clone())?;
@@ -130,10 +79,31 @@ impl<T: Request> Message for Decoded<T> {
         for (index, hints) in T::lock_hints(&encoded) {
             self.extra_fields.entry(index).or_default().lock_hints = Some(hints);
         }
+        self.bytes = decoded_bytes::<T>(&encoded);
         Ok(())
     }
 
-    forward_to_message!();
+    fn merge_field(
+        &mut self,
+        number: u32,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        self.message.merge_field(number, wire_type, buf, context)
+    }
+
+    fn encode_raw(&self, buf: &mut impl BufMut) {
+        self.message.encode_raw(buf);
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.message.encoded_len()
+    }
+
+    fn clear(&mut self) {
+        *self = Self::default();
+    }
 }
 
 impl<T: Listed + Message + Default> Request for T {
@@ -200,7 +170,7 @@ impl Fields {
 }
 
 /// Returns the number and the encoded value of each field of a message, up to the first malformed one.
-fn each_field(mut encoded: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+pub(crate) fn each_field(mut encoded: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     std::iter::from_fn(move || {
         if encoded.is_empty() {
             return None;

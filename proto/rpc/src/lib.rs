@@ -15,19 +15,23 @@
 //! | [`etcdserverpb`] | `KV` and `Lease`: shared state and leader election for schedulers | etcd, and partly the scheduler |
 //!
 //! [`streams`] has the metadata that the streams between stores carry. [`fields`] and [`unsupported`] say
-//! what happens to the parts of kvproto that are left out.
+//! what happens to the parts of kvproto that are left out, and [`items`] bounds the memory of a request.
 //!
 //! The names match kvproto, so that the official TiKV clients find the services. `tinykvpb` and
 //! `schedulerpb`, which the handouts use, are aliases.
 
+mod caller;
 mod codec;
 pub mod conditions;
 pub mod fields;
+pub mod items;
 pub mod streams;
 pub mod unsupported;
 
-/// The metadata key that marks a `GetRegionResponse` whose `leader` is only the peer to try first, because the
-/// scheduler knows no leader.
+pub use caller::Caller;
+
+/// The metadata key that marks a `GetRegionResponse` for whose region the scheduler knows no leader. Its `leader` is
+/// only the peer to try first. If there is none, its header has an error.
 pub const GUESSED_LEADER: &str = "tinykv-guessed-leader";
 
 /// The store's service: `Tikv`.
@@ -42,12 +46,6 @@ pub mod tikvpb {
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod served {
     include!(concat!(env!("OUT_DIR"), "/served/tikvpb.rs"));
-}
-
-/// Like [`served`], but decodes each request as a [`fields::Checked`], which has no lock hints.
-#[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
-pub mod checked {
-    include!(concat!(env!("OUT_DIR"), "/checked/tikvpb.rs"));
 }
 
 /// The administration services: `Control` on a store, and `Placement` and `Monitoring` on the scheduler.

@@ -76,7 +76,16 @@ impl Reports {
         ReportConditionsResponse {
             leaderless: self.leaderless.clone(),
             mismatches: self.mismatches.entries(),
+            has_unfinished_restore: self.has_unfinished_restore(cluster),
         }
+    }
+
+    fn has_unfinished_restore(&self, cluster: &Cluster) -> bool {
+        // Only the leader's copy of the marker is current.
+        let leader = cluster.region_at(RESTORE_MARKER.as_bytes()).ok().and_then(|info| info.leader);
+        leader
+            .and_then(|leader| self.stores.get(&leader.store_id))
+            .is_some_and(|report| report.has_restore_marker)
     }
 
     /// Adds the reported conditions to `health`, and those of this scheduler: the expiries of its own
@@ -111,11 +120,7 @@ impl Reports {
         let mut certificates: Vec<(u64, String)> = certificates.collect();
         certificates.sort();
 
-        // Only the leader's copy of the marker is current.
-        let leader = cluster.region_at(RESTORE_MARKER.as_bytes()).ok().and_then(|info| info.leader);
-        let report = leader.and_then(|leader| self.stores.get(&leader.store_id));
-        let has_unfinished_restore = report.is_some_and(|report| report.has_restore_marker);
-
+        let has_unfinished_restore = self.has_unfinished_restore(cluster);
         let mut mismatched = self.mismatches.region_ids();
         mismatched.retain(|region_id| cluster.region(*region_id).is_ok());
         let mismatches =
@@ -124,7 +129,7 @@ impl Reports {
         problems.extend(has_unfinished_restore.then(unfinished_restore));
         let certificates = certificates.into_iter().map(|(_, problem)| problem).collect();
         problems.extend(shortened(certificates, "certificates need to be renewed"));
-        if is_locked_out || storage.is_stalled() {
+        if is_locked_out || has_unfinished_restore || storage.is_stalled() {
             health.state = ClusterState::Unavailable;
         } else if health.state == ClusterState::Healthy && !problems.is_empty() {
             health.state = ClusterState::Degraded;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use integrity::{SyncMark, exists, name_denied_file};
+use integrity::{Commits, SyncMark, exists, name_denied_file};
 use runtime::disk::{capacity, check_access, deny_other_users, replace_file};
 use runtime::open_directory::OpenDirectory;
 use scheduler::Change;
@@ -25,6 +25,7 @@ pub struct Disk {
     database: Database,
     state: Keyspace,
     sync_mark: SyncMark,
+    commits: Commits,
     path: PathBuf,
     directory: OpenDirectory,
     /// The directory lock. It is the last field, so that it is released after the database has closed.
@@ -80,8 +81,10 @@ impl Disk {
             Ok(error) => name_denied_file(path, error).into(),
             Err(error) => error,
         });
-        let (database, sync_mark) = opened.with_context(open_context)?;
+        let (database, mut sync_mark, mut commits) = opened.with_context(open_context)?;
         let state = database.keyspace(KEYSPACE, KeyspaceCreateOptions::default)?;
+        commits.record_recovery([&state]);
+        sync_mark.advance(&commits, [&state])?;
         if is_new {
             database.persist(PersistMode::SyncAll)?;
             fs::remove_file(&marker)
@@ -89,7 +92,8 @@ impl Disk {
                 .with_context(open_context)?;
         }
         let directory = OpenDirectory::of_database(path)?;
-        let mut disk = Disk { database, state, sync_mark, path: path.to_owned(), directory, _lock: lock };
+        let mut disk =
+            Disk { database, state, sync_mark, commits, path: path.to_owned(), directory, _lock: lock };
         if is_new || recorded < FORMAT_VERSION {
             check_format(change::format_of(&disk.read()?)?).with_context(open_context)?;
             replace_file(path, FORMAT_FILE, "format.tmp", format!("{FORMAT_VERSION}\n"))
@@ -102,7 +106,7 @@ impl Disk {
 }
 
 /// Checks and opens the database in `path`. Creates it instead if `is_new` is set.
-fn open_database(path: &Path, is_new: bool) -> Result<(Database, SyncMark)> {
+fn open_database(path: &Path, is_new: bool) -> Result<(Database, SyncMark, Commits)> {
     let corrupt = |cause: &dyn Display| {
         anyhow!(
             "the scheduler's state is corrupt: {cause}; keep the directory, and see docs/src/recover-scheduler.md"
@@ -122,16 +126,15 @@ fn open_database(path: &Path, is_new: bool) -> Result<(Database, SyncMark)> {
         Err(error) => Err(corrupt(&error)),
     };
     if is_new {
-        return Ok((open()?, SyncMark::create(path, 0)?));
+        return Ok((open()?, SyncMark::create(path)?, Commits::default()));
     }
-    ensure!(!integrity::has_lost_all_batches(path)?, corrupt(&"its journal is empty"));
-    let sync_mark = match integrity::check(path) {
+    let (sync_mark, commits) = match integrity::check(path) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(corrupt(&error)),
         checked => checked?,
     };
     let database = open()?;
     ensure!(database.keyspace_exists(KEYSPACE), corrupt(&"its keyspace is missing"));
-    Ok((database, sync_mark))
+    Ok((database, sync_mark, commits))
 }
 
 /// Returns the format version of the state directory `path`, as recorded in [`FORMAT_FILE`]. Returns 1 if
@@ -207,8 +210,10 @@ impl Durable for Disk {
             }
         }
         let seqno = self.database.supervisor.seqno.get();
-        let committed =
-            batch.commit().map_err(anyhow::Error::from).and_then(|()| Ok(self.sync_mark.advance(seqno)?));
+        let committed = batch.commit().map_err(anyhow::Error::from).and_then(|()| {
+            self.commits.record(seqno..self.database.supervisor.seqno.get(), [&self.state]);
+            Ok(self.sync_mark.advance(&self.commits, [&self.state])?)
+        });
         committed.with_context(|| format!("cannot write to {}", self.path.display()))
     }
 
@@ -292,6 +297,8 @@ mod tests {
             ": >keyspaces/1/current",
             "rm 0.jnl",
             ": >0.jnl",
+            "dd if=/dev/null of=0.jnl bs=512 seek=1",
+            "rm 0.jnl; : >1.jnl",
             "rm -r 0.jnl keyspaces version",
             "dd if=/dev/zero of=0.jnl bs=512 seek=1 count=1 conv=notrunc",
         ] {

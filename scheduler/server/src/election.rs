@@ -9,12 +9,10 @@
 //! ```
 //!
 //! The leader holds an etcd lease, which it renews several times per lease period. If renewal fails, the
-//! leader considers the lease expired earlier than etcd does. The old leader has therefore stopped responding
-//! before a new one is elected. As a result, all ids and timestamps of the new leader are higher than the old
-//! leader's.
+//! leader considers the lease expired earlier than etcd does, and so stops responding before a new one is elected.
 //!
-//! This assumes that clock rates differ by less than 10 %, and that no clock stops while its machine is
-//! suspended.
+//! Safety does not depend on that, because a clock can stop. etcd rejects a deposed leader's writes, so its ids are
+//! from a range that it had reserved, and it sends timestamps only after etcd has confirmed that it still leads.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -158,22 +156,34 @@ impl Candidate {
         log::info!("cluster {}: this scheduler is now the leader", cluster.config().cluster_id);
         let leadership = Leadership::new(cluster, Box::new(storage), lease);
         self.service.lead(leadership.clone(), self.etcd.members().await?);
-        self.refresh_members(&leadership).await
+        self.refresh_members(&leadership, revision).await
     }
 
-    /// Periodically refreshes from etcd the list of schedulers that clients see, for as long as this
-    /// scheduler is the leader.
-    async fn refresh_members(&self, leadership: &Arc<Leadership>) -> Result<()> {
+    /// Reads the list of schedulers from etcd periodically, and whenever timestamps wait for a confirmation of the
+    /// `leadership` that began at `revision`. Returns when that ends.
+    async fn refresh_members(&self, leadership: &Arc<Leadership>, revision: i64) -> Result<()> {
         let ended = leadership.ended();
         tokio::pin!(ended);
+        let mut is_confirmed = true;
         loop {
             tokio::select! {
                 reason = &mut ended => return Err(anyhow!(reason)),
+                () = leadership.confirmation_requested(), if is_confirmed => {}
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
-            if let Ok(members) = self.etcd.members().await {
-                self.service.set_members(members);
-            }
+            let is_leader = async {
+                let Ok(members) = self.etcd.members().await else { return false };
+                let is_leader =
+                    members.leader.as_ref().is_some_and(|leader| leader.id == revision.unsigned_abs());
+                match is_leader {
+                    true => self.service.set_members(members),
+                    false => {
+                        leadership.end("this scheduler is no longer the leader: its etcd lease has expired")
+                    }
+                }
+                is_leader
+            };
+            is_confirmed = leadership.confirm(is_leader).await;
         }
     }
 }

@@ -58,13 +58,18 @@ pub struct CommandLine {
     /// The PEM file with the certificate's private key
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
+    /// Allows listening beyond loopback without TLS, so that every program that can reach the scheduler has full
+    /// access
+    #[arg(long)]
+    insecure: bool,
 }
 
 impl CommandLine {
     /// Checks the addresses, and loads the certificates if there are any.
     ///
     /// # Errors
-    /// An address or a certificate is invalid, or the scheme of an etcd URL contradicts the TLS flags.
+    /// An address or a certificate is invalid, the scheme of an etcd URL contradicts the TLS flags, or the scheduler
+    /// would be exposed without them.
     pub fn check(&self) -> Result<Security> {
         let flags = &self.flags;
         address::check_server(&flags.addr, flags.advertise_addr.as_deref())
@@ -78,6 +83,7 @@ impl CommandLine {
         let [ca, cert, key] =
             [&self.cacert, &self.cert, &self.key].map(|path| path.clone().unwrap_or_default());
         let security = Security::from_options([("--cacert", &ca), ("--cert", &cert), ("--key", &key)])?;
+        security.check_exposure(&flags.addr, self.insecure)?;
         for url in &flags.etcd {
             security.endpoint(url).context("invalid --etcd")?;
         }
@@ -167,6 +173,15 @@ impl Flags {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn plain_text_beyond_loopback_needs_the_flag_insecure() {
+        let check =
+            |flags: &str| CommandLine::parse_from(format!("{NAME} --path p {flags}").split(' ')).check();
+        let exposed = "--addr 0.0.0.0:2379 --advertise-addr scheduler:2379";
+        assert!(check(exposed).unwrap_err().to_string().contains("--insecure"));
+        check(&format!("{exposed} --insecure")).unwrap();
+    }
 
     #[test]
     fn no_flag_takes_a_bare_port() {

@@ -12,6 +12,9 @@
 //! | timestamps | an upper bound on all timestamps so far, from which a restarted scheduler continues |
 //! | all others | all earlier changes to allocated ids, stores and options |
 //!
+//! With etcd, timestamps also wait for a read of etcd that began after their allocation, and confirms the leadership.
+//! The lease alone would let a deposed leader whose clock was stopped hand out timestamps from the past.
+//!
 //! No response waits for the data of region heartbeats, because leaders send that again if it is lost.
 //!
 //! A leadership ends permanently when a write fails, when its lease expires, or when [`Leadership::end`] is
@@ -41,6 +44,11 @@ impl Lease {
     /// Moves the end of the lease to `end`.
     pub fn renew(&self, end: Instant) {
         self.0.send_replace(Some(end));
+    }
+
+    /// Returns whether another scheduler can take over.
+    fn can_end(&self) -> bool {
+        self.0.borrow().is_some()
     }
 
     /// Returns whether the lease has ended.
@@ -115,6 +123,10 @@ type Batch = (u64, Vec<Change>);
 struct Shared {
     /// The sequence number of the latest batch of state changes that has been persisted.
     durable_batch: watch::Sender<u64>,
+    /// The number of responses that have asked for a confirmation of the leadership.
+    requested_confirmations: watch::Sender<u64>,
+    /// The number of those responses that have got it.
+    confirmations: watch::Sender<u64>,
     /// The reason why the leadership ended, if it has.
     ended: watch::Sender<Option<String>>,
     storage: Mutex<StorageHealth>,
@@ -126,6 +138,8 @@ struct Shared {
 pub struct Decided<T> {
     result: T,
     depends_on: u64,
+    /// The number of confirmations that the response waits for.
+    confirmations: u64,
     leadership: Arc<Leadership>,
 }
 
@@ -188,15 +202,38 @@ impl Leadership {
         }
         let last =
             if depends_on == DependsOn::Time { core.last_timestamp_batch } else { core.last_decision_batch };
+        let mut confirmations = 0;
+        if depends_on == DependsOn::Time && self.lease.can_end() {
+            self.shared.requested_confirmations.send_modify(|requested| {
+                *requested += 1;
+                confirmations = *requested;
+            });
+        }
         let depends_on = last.max(core.last_batch.saturating_sub(BACKLOG_MAX));
         drop(core);
-        // Check the lease after the decision. If it is still valid now, no other leader can have decided
-        // anything earlier.
         if self.lease.has_ended() {
             self.end("this scheduler is no longer the leader: its etcd lease has expired");
         }
         self.check_not_ended()?;
-        Ok(Decided { result, depends_on, leadership: self.clone() })
+        Ok(Decided { result, depends_on, confirmations, leadership: self.clone() })
+    }
+
+    /// Waits until a response needs a confirmation of the leadership.
+    pub async fn confirmation_requested(&self) {
+        let confirmations = *self.shared.confirmations.borrow();
+        // `wait_for` cannot fail, because `shared` holds the sender.
+        drop(self.shared.requested_confirmations.subscribe().wait_for(|count| *count > confirmations).await);
+    }
+
+    /// Releases the responses that have asked for a confirmation so far, if `is_leader` then returns `true`. Returns
+    /// its result.
+    pub async fn confirm(&self, is_leader: impl Future<Output = bool>) -> bool {
+        let requested = *self.shared.requested_confirmations.borrow();
+        let is_confirmed = is_leader.await;
+        if is_confirmed {
+            self.shared.confirmations.send_replace(requested);
+        }
+        is_confirmed
     }
 
     /// Tells the core if this process has been unable to receive heartbeats, because it was paused or its
@@ -269,8 +306,8 @@ impl<T> Decided<T> {
     /// Applies the function `tell` to the RPC response that this value holds back. The converted response is
     /// still held back until the scheduler state that it depends on is on disk.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Decided<U> {
-        let Decided { result, depends_on, leadership } = self;
-        Decided { result: convert(result), depends_on, leadership }
+        let Decided { result, depends_on, confirmations, leadership } = self;
+        Decided { result: convert(result), depends_on, confirmations, leadership }
     }
 
     /// Returns the RPC response that this value holds back, after waiting until the scheduler state that it
@@ -288,6 +325,12 @@ impl<T> Decided<T> {
             }
             // `changed` cannot fail, because `shared` holds the sender.
             drop(tokio::time::timeout(STALL_TIMEOUT, durable_batch.changed()).await);
+        }
+        let mut confirmations = shared.confirmations.subscribe();
+        tokio::select! {
+            biased;
+            _ = confirmations.wait_for(|count| *count >= self.confirmations) => {}
+            reason = self.leadership.ended() => return Err(reason),
         }
         self.leadership.check_not_ended()?;
         Ok(self.result)

@@ -129,7 +129,6 @@ async fn launch(options: Options) -> Result<Running> {
         .with_context(|| format!("cannot listen on {}: choose another --addr", options.addr))?;
     let addr = listener.local_addr()?;
     let address = options.advertise_addr.unwrap_or_else(|| addr.to_string());
-    security.exposure_warning(addr).inspect(|warning| log::warn!("{warning}"));
     let security = security.for_server(&address).map_err(permanent)?;
     let hosts = AllowedHosts::new(&[&options.addr, &address]);
     let service = Service::new(security.clone(), address.clone(), options.store_dead_after);

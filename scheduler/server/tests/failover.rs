@@ -295,3 +295,27 @@ async fn a_write_of_a_deposed_leader_changes_nothing() {
     let found = pairs.iter().find(|(key, _)| key == b"gc").unwrap();
     assert_eq!(found.1, b"of the second");
 }
+
+/// To a leader whose clock was stopped, its lease looks valid although etcd has deleted its key.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deposed_leader_allocates_no_timestamp_while_its_lease_lasts() {
+    if !launcher::Etcd::is_installed_or_skip() {
+        return;
+    }
+    use rpc::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest, kv_client::KvClient, request_op};
+    let schedulers = Schedulers::start().await;
+    let mut leader = Leader::find(&schedulers.addresses).await.unwrap();
+    let (requests, queue) = tokio::sync::mpsc::unbounded_channel();
+    let request = TsoRequest { header: leader.header, count: 1 };
+    let stream = tokio_stream::wrappers::UnboundedReceiverStream::new(queue);
+    let mut responses = leader.pd.tso(stream).await.unwrap().into_inner();
+    requests.send(request).unwrap();
+    responses.message().await.unwrap().unwrap();
+
+    let delete = DeleteRangeRequest { key: "tinykv/leader".into(), ..Default::default() };
+    let success = vec![RequestOp { request: Some(request_op::Request::RequestDeleteRange(delete)) }];
+    let mut etcd = KvClient::connect(schedulers.etcd.url.clone()).await.unwrap();
+    etcd.txn(TxnRequest { compare: Vec::new(), success }).await.unwrap();
+    _ = requests.send(request);
+    assert_eq!(responses.message().await.unwrap_err().code(), Code::Unavailable);
+}

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use proto::metapb::{Peer, Region};
 use proto::recoverypb::Replica;
 
 use super::Cluster;
@@ -38,6 +39,15 @@ impl Cluster {
     /// itself.
     pub fn leaderless_ranges(&self, now_ms: u64, timeout_ms: u64) -> Vec<(Bytes, Bytes)> {
         self.assessor(now_ms, timeout_ms).leaderless_ranges()
+    }
+
+    /// Returns the voter of `region` that a client should try first while no leader is known: the one whose store has
+    /// reported last. Returns `None` if none has reported since the scheduler started.
+    pub fn guess_leader(&self, region: &Region) -> Option<Peer> {
+        let voters = region.peers.iter().filter(|peer| !peer.is_learner());
+        let reported =
+            voters.filter_map(|peer| Some((self.liveness.last_heartbeat_ms(peer.store_id)?, *peer)));
+        reported.max_by_key(|(reported_ms, _)| *reported_ms).map(|(_, peer)| peer)
     }
 
     /// Assesses the health of all stores and regions. A heartbeat that is missing for `timeout_ms`

@@ -55,6 +55,9 @@ async fn raw(scheduler: String) -> Result<()> {
     println!("  checking that batch requests and scans work when their keys span four regions");
     batches(&client).await?;
     scans(&client).await?;
+    ctl(&["region", "split", "--txn", r"\xff"])?;
+    let found = client.scan("rust-z".to_owned().."rust-~".to_owned(), 100).await?;
+    check("with a region after all keys, a scan of an empty range returns no keys", found.len(), 0)?;
     check_during_region_changes(&client).await?;
     limits::raw(&client).await
 }

@@ -16,6 +16,7 @@ pub async fn run(client: &TransactionClient) -> Result<()> {
     ctl(&["region", "split", "--txn", "lock-m"])?;
     insert(client).await?;
     deadlock(client).await?;
+    expired_lock(client).await?;
     counter(client).await
 }
 
@@ -57,6 +58,19 @@ async fn deadlock(client: &TransactionClient) -> Result<()> {
     outcomes.sort_unstable();
     check("a deadlock aborts one transaction, and the other commits", outcomes, ["committed", "deadlock"])?;
     check("the deadlock ends before the locks expire", started_at.elapsed() < Duration::from_secs(15), true)
+}
+
+/// Tests that a transaction does not overwrite a write that followed the expiry of its lock.
+async fn expired_lock(client: &TransactionClient) -> Result<()> {
+    let (mut late_txn, key) = (begin(client).await?, || "lock-late".to_owned());
+    // The crate's locks expire 20 s after the start of their transaction.
+    tokio::time::sleep(Duration::from_secs(21)).await;
+    late_txn.get_for_update(key()).await?;
+    let mut other_txn = begin(client).await?;
+    other_txn.put(key(), "other").await?;
+    other_txn.commit().await?;
+    let has_committed = late_txn.put(key(), "late").await.is_ok() && late_txn.commit().await.is_ok();
+    check("a transaction that has lost its lock does not commit", has_committed, false)
 }
 
 async fn counter(client: &TransactionClient) -> Result<()> {

@@ -15,6 +15,7 @@ use kv::client::Failure;
 use proto::tikvpb::batch_commands_request::{Request as Command, request::Cmd};
 use proto::tikvpb::batch_commands_response::Response as BatchedResponse;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
+use rpc::Caller;
 use rpc::tikvpb::tikv_client::TikvClient;
 use runtime::tls::Security;
 use tokio::sync::{mpsc, oneshot};
@@ -41,6 +42,7 @@ const IDLE_AFTER: Duration = Duration::from_millis(100);
 /// A connection to a store.
 pub(super) struct Connection {
     grpc: Grpc<Channel>,
+    caller: Caller,
     commands: mpsc::UnboundedSender<QueuedRequest>,
     in_flight: InFlight,
 }
@@ -64,6 +66,7 @@ impl Connection {
         address: &str,
         security: &Security,
         keepalive: Keepalive,
+        caller: Caller,
     ) -> Result<Connection, Failure> {
         let endpoint = security.endpoint(address).map_err(|error| Failure::Rejected(error.to_string()))?;
         let endpoint = keepalive.configure(endpoint).tcp_nodelay(true);
@@ -73,13 +76,16 @@ impl Connection {
         let in_flight = InFlight::default();
         let request_stream = RequestStream { queue, batch: Vec::new(), in_flight: in_flight.clone() };
         let mut client = TikvClient::new(channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
-        let responses = tokio::time::timeout(keepalive.timeout, client.batch_commands(request_stream)).await;
+        let responses =
+            tokio::time::timeout(keepalive.timeout, client.batch_commands(caller.request(request_stream)))
+                .await;
         let responses =
             responses.unwrap_or_else(|_| Err(Status::unavailable("opening the request stream timed out")));
         let responses = responses.map_err(|status| Failure::NoEffect(describe(&status)))?;
         tokio::spawn(in_flight.clone().receive_responses(responses.into_inner()));
         Ok(Connection {
             grpc: Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX),
+            caller,
             commands,
             in_flight,
         })
@@ -112,7 +118,7 @@ impl Connection {
         message: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, Status> {
-        let (mut grpc, mut request) = (self.grpc.clone(), tonic::Request::new(message));
+        let (mut grpc, mut request) = (self.grpc.clone(), self.caller.request(message));
         request.set_timeout(timeout);
         // A response that is not read would use up the connection's flow-control window, so a task reads it.
         // Dropping the set cancels the request.

@@ -21,6 +21,7 @@ use kv::engine::Cf;
 use proto::errorpb;
 use proto::kvrpcpb::RawGetRequest;
 use proto::metapb::Region;
+use rpc::Caller;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::connection::Connection;
@@ -45,6 +46,7 @@ type ConnectionKey = (u64, Keepalive);
 /// The routing state that all clones of a client share.
 pub(super) struct Router {
     pub(super) pd: Pd,
+    caller: Caller,
     attempt_timeout: Duration,
     /// The time between two searches for a new leader, and the timeout of each step of a search.
     probe_interval: Duration,
@@ -56,9 +58,15 @@ pub(super) struct Router {
 
 impl Router {
     /// Creates a router for a client whose operations time out after `operation_timeout`.
-    pub(super) fn new(pd: Pd, operation_timeout: Duration, attempt_timeout: Duration) -> Router {
+    pub(super) fn new(
+        pd: Pd,
+        operation_timeout: Duration,
+        attempt_timeout: Duration,
+        caller: Caller,
+    ) -> Router {
         Router {
             pd,
+            caller,
             attempt_timeout: attempt_timeout.min(operation_timeout.max(ATTEMPT_TIME_MIN)),
             probe_interval: (operation_timeout / 8).clamp(Duration::from_millis(50), PROBE_INTERVAL_MAX),
             keepalive: Keepalive::STORE.within(operation_timeout),
@@ -201,11 +209,11 @@ impl Router {
     /// Starts a task that connects to a store. No request has been sent yet, so none has had an effect if
     /// this fails.
     fn connect(&self, (store_id, keepalive): ConnectionKey) -> SharedConnection {
-        let mut pd = self.pd.clone();
+        let (mut pd, caller) = (self.pd.clone(), self.caller);
         let connecting = async move {
             let store = pd.store(store_id).await;
             let address = store.map_err(|error| Failure::NoEffect(error.to_string()))?.address;
-            let connection = Connection::connect(&address, pd.security(), keepalive).await;
+            let connection = Connection::connect(&address, pd.security(), keepalive, caller).await;
             connection.map(Arc::new).map_err(|failure| failure.of_store(store_id))
         };
         let shared = connecting.boxed().shared();

@@ -3,17 +3,21 @@
 //! Each entry is rewritten as one line `section.key = value`, with a plain number in place of a value with a
 //! unit. The derived `Deserialize` implementations then read those lines, so the fields stay plain integers.
 
-use std::fs;
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, bail};
-use kv::config::{RaftStoreConfig, ReadMode};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use kv::config::RaftStoreConfig;
 use runtime::units::Unit;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::keys::{Keys, fields};
 use super::{Config, SecurityConfig, ServerConfig};
+
+/// The maximum size of a configuration file.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 impl Config {
     pub(super) fn keys() -> Keys {
@@ -38,8 +42,14 @@ impl Config {
     /// # Errors
     /// The file cannot be read, or [`Config::parse`] rejects it.
     pub fn read(path: &Path) -> Result<Config> {
-        let bytes =
-            fs::read(path).with_context(|| format!("cannot read the configuration {}", path.display()))?;
+        let mut bytes = Vec::new();
+        let length = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+        let length = length.with_context(|| format!("cannot read the configuration {}", path.display()))?;
+        ensure!(
+            length as u64 <= FILE_BYTES_MAX,
+            "{} has more than 1 MiB, so it is not a configuration",
+            path.display()
+        );
         let config = decode(&bytes).and_then(|text| Config::parse(&text));
         config.with_context(|| format!("in the configuration {}", path.display()))
     }
@@ -53,12 +63,7 @@ impl Config {
         let document = DeTable::parse(text).map_err(|error| syntax_error(text, &error))?;
         let mut reader = Reader { text, keys: Config::keys(), lines: String::new(), errors: Vec::new() };
         reader.read_table("", document.get_ref());
-        let mut config: Config = toml::from_str(&reader.lines)?;
-        // A file that does not ask for lease reads stays valid if its election timeout is too short for them.
-        let names_read_mode = reader.lines.lines().any(|line| line.starts_with("raftstore.read_mode "));
-        if !names_read_mode && !config.raftstore.allows_lease() {
-            config.raftstore.read_mode = ReadMode::Index;
-        }
+        let config: Config = toml::from_str(&reader.lines)?;
         reader.errors.sort_by_key(|config_error| config_error.line);
         let tick_ms = config.raftstore.raft_base_tick_ms;
         let errors: Vec<String> =

@@ -22,6 +22,9 @@ pub struct SecurityConfig {
     /// The PEM file with the certificate's private key. The flag `--key` overrides it.
     #[serde(alias = "key-path")]
     pub key_path: PathBuf,
+    /// Lets the store listen beyond loopback without TLS, so that every program that can reach it has full access.
+    /// The flag `--insecure` also sets it.
+    pub insecure: bool,
 }
 
 impl SecurityConfig {

@@ -92,7 +92,8 @@ async fn sample_all_regions(pd: &Pd, findings: &mut Findings) -> Result<()> {
     bounds.push(Bytes::new());
     let ranges: Vec<(Bytes, Bytes)> = bounds.iter().cloned().zip(bounds.iter().skip(1).cloned()).collect();
 
-    let mut client = Client::new(pd.clone(), Options { timeout: TIMEOUT, ..Options::default() });
+    let mut client = Client::new(pd.clone(), Options { timeout: TIMEOUT, ..Options::default() })
+        .with_caller(rpc::Caller::Store);
     // Each range is read by a clone of this client, and clones share the connections that exist already.
     client.connect_to_stores().await;
     let samples = stream::iter(ranges).map(move |(start, end)| sample_range(client.clone(), start, end));

@@ -1,44 +1,49 @@
-//! Checks each request before it is executed: the cluster must allow its kind (raw or transactional), and its
-//! timestamps and TTLs must be within bounds.
+//! Checks each request before it is executed: no restore may exclude its sender, the cluster must allow its kind (raw
+//! or transactional), and its timestamps and TTLs must be within bounds.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::pd::Pd;
 use kv::engine::Cf;
 use kv::service::check::check_key;
 use kv::storage::Error;
 use proto::errorpb;
 use proto::kvrpcpb::*;
+use rpc::Caller;
+use rpc::conditions::RESTORE_MARKER;
 
 use super::bounds::{ClusterTime, check_ttl};
+use crate::control::Control;
 use crate::key_format::{KeyFormats, Rejection, conflicts_with_transactions};
+use crate::restore_gate::RestoreGate;
 use crate::stopping::Stopping;
 
 /// How often a store fetches the scheduler's time and the cluster's key format, which says whether raw
 /// requests, transactions or both are allowed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The checks that a request must pass before it is executed: the cluster's key format must allow its kind
-/// (raw or transactional), and its timestamps and TTLs must be within bounds.
+/// The checks that a request must pass before it is executed.
 pub(crate) struct Admission {
     pub(super) formats: KeyFormats,
     /// The estimate of the scheduler's time. It is `None` for a standalone store, which has no scheduler and
     /// whose clients choose their own timestamps.
     time: Option<ClusterTime>,
+    restore_gate: Option<Arc<RestoreGate>>,
 }
 
 impl Admission {
     pub(crate) fn standalone(formats: KeyFormats) -> Admission {
-        Admission { formats, time: None }
+        Admission { formats, time: None, restore_gate: None }
     }
 
     /// Creates the admission checks for a store in a cluster, which test requests against the cluster's key
     /// format (raw or transactional) and their timestamps against the scheduler's time. A background task
     /// fetches both from the scheduler periodically, until `stopping` fires.
-    pub(crate) fn of_cluster(formats: KeyFormats, pd: Pd, stopping: Stopping) -> Admission {
-        let time = ClusterTime::new(pd);
-        let admission = Admission { formats: formats.clone(), time: Some(time.clone()) };
+    pub(crate) fn of_cluster(control: &Control, stopping: Stopping) -> Admission {
+        let (formats, time) = (control.formats.clone(), ClusterTime::new(control.pd()));
+        let restore_gate = Some(control.restore_gate.clone());
+        let admission = Admission { formats: formats.clone(), time: Some(time.clone()), restore_gate };
         let refresh_loop = async move {
             loop {
                 formats.refresh().await;
@@ -56,14 +61,17 @@ impl Admission {
         admission
     }
 
-    /// Checks whether the store may execute a request. `access` describes what the request reads or writes.
+    /// Checks whether the store may execute a request of `caller`. `access` describes what the request reads or writes.
     ///
     /// The request's timestamps and TTLs are validated first. Then comes the check that the cluster allows
     /// this kind of request (raw or transactional). The order matters: a first request can decide which kind
     /// the cluster allows, and an invalid request must not make that decision.
-    pub(super) async fn admit(&self, access: Access<'_>) -> Result<(), Rejection> {
+    pub(super) async fn admit(&self, caller: Caller, access: Access<'_>) -> Result<(), Rejection> {
+        if let Some(gate) = self.restore_gate.as_ref().filter(|_| !matches!(access, Access::RestoreMarker)) {
+            gate.admit(caller).await?;
+        }
         match access {
-            Access::Unchecked => return Ok(()),
+            Access::Unchecked | Access::RestoreMarker => return Ok(()),
             Access::RawWrite(cf) => return self.formats.admit_raw_write(cf).await,
             Access::Read => return self.formats.admit_transactional_read().await,
             Access::Lock { start_ts, for_update_ts, ttl_ms } => {
@@ -121,8 +129,10 @@ impl From<Rejection> for Error {
 #[derive(Clone, Copy)]
 pub(super) enum Access<'a> {
     /// A raw (non-transactional) request that cannot overwrite any data of transactions, such as a read. It
-    /// needs no check.
+    /// is allowed in every key format.
     Unchecked,
+    /// A raw request for only the key [`RESTORE_MARKER`]. It is allowed during a restore too.
+    RestoreMarker,
     /// A raw write whose keys could damage the data of transactions. The field is the column family that it
     /// writes to.
     RawWrite(Cf),
@@ -153,7 +163,7 @@ impl Access<'_> {
     }
 
     pub(super) fn is_transactional(self) -> bool {
-        !matches!(self, Access::Unchecked | Access::RawWrite(_))
+        !matches!(self, Access::Unchecked | Access::RestoreMarker | Access::RawWrite(_))
     }
 }
 
@@ -164,7 +174,7 @@ pub(super) trait HasAccess {
 }
 
 /// Classifies a raw write of `keys` to the column family `cf`. Returns `Access::RawWrite` if the write could
-/// damage the data of transactions, and otherwise `Access::Unchecked`, which needs no check.
+/// damage the data of transactions, and otherwise `Access::Unchecked`.
 ///
 /// A write with an invalid column family or key is `Unchecked` too, because it will fail anyway. As a
 /// `RawWrite`, it could make a new cluster decide to serve only raw requests and reject all transactions.
@@ -174,6 +184,11 @@ fn raw_write<'a>(cf: &str, mut keys: impl Iterator<Item = &'a Bytes> + Clone) ->
         Some(cf) if keys.all(|key| check_key(key).is_ok()) => Access::RawWrite(cf),
         _ => Access::Unchecked,
     }
+}
+
+fn restore_marker(cf: &str, key: &[u8]) -> Option<Access<'static>> {
+    (key == RESTORE_MARKER.as_bytes() && Cf::of_client(cf) == Some(Cf::Default))
+        .then_some(Access::RestoreMarker)
 }
 
 macro_rules! accesses {
@@ -188,9 +203,11 @@ macro_rules! accesses {
 }
 
 accesses! {
-    RawGetRequest | RawBatchGetRequest | RawScanRequest | RawBatchScanRequest => |_| Access::Unchecked;
+    RawGetRequest => |request| restore_marker(&request.cf, &request.key).unwrap_or(Access::Unchecked);
+    RawBatchGetRequest | RawScanRequest | RawBatchScanRequest => |_| Access::Unchecked;
     RawPutRequest | RawDeleteRequest | RawCasRequest => |request| {
-        raw_write(&request.cf, [&request.key].into_iter())
+        restore_marker(&request.cf, &request.key)
+            .unwrap_or_else(|| raw_write(&request.cf, [&request.key].into_iter()))
     };
     RawBatchPutRequest => |request| raw_write(&request.cf, request.pairs.iter().map(|pair| &pair.key));
     RawBatchDeleteRequest => |request| raw_write(&request.cf, request.keys.iter());

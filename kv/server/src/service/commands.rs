@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{StreamExt, TryStreamExt};
-use kv::service::Reservation;
+use kv::service::{MemoryBudget, Reservation};
 use proto::errorpb;
 use proto::tikvpb::batch_commands_request::Request as Command;
 use proto::tikvpb::batch_commands_response::{Response as BatchedResponse, response::Cmd};
@@ -24,6 +24,7 @@ use tonic::{Code, Request, Response, Status};
 use super::Service;
 use super::chunks::encode_batch;
 use super::gate::{InFlightGuard, RequestTracker};
+use super::request_memory::reserve_decoded;
 use super::response_memory::with_reservations;
 
 /// The size in bytes at which a `BatchCommands` message of responses is full. The store adds responses to the
@@ -42,6 +43,7 @@ pub struct Commands {
     messages: BoxStream<'static, Result<Decoded<BatchCommandsRequest>, Status>>,
     /// The memory that is reserved for the request message that is being received.
     receive_reservation: Option<Arc<Reservation>>,
+    request_budget: Option<MemoryBudget>,
     tracker: Option<RequestTracker>,
     stopping: BoxFuture<'static, ()>,
     /// Whether the stream has stopped reading requests.
@@ -77,6 +79,7 @@ impl Commands {
         let extensions = request.extensions_mut();
         Commands {
             receive_reservation: extensions.remove(),
+            request_budget: extensions.remove(),
             tracker: extensions.remove(),
             messages: request.into_inner().boxed(),
             service,
@@ -117,7 +120,7 @@ impl Commands {
     }
 
     fn start_batch(&mut self, batch: Decoded<BatchCommandsRequest>) -> Result<(), Status> {
-        let Decoded { message, mut extra_fields, .. } = batch;
+        let Decoded { message, mut extra_fields, bytes, .. } = batch;
         if let Some(receive_reservation) = &self.receive_reservation {
             receive_reservation.clear();
         }
@@ -132,10 +135,12 @@ impl Commands {
                 "a BatchCommands message may have at most {max} requests"
             )));
         }
+        let reservation = reserve_decoded(self.request_budget.as_ref(), bytes)?.map(Arc::new);
         let in_flight_guard = self.tracker.as_ref().map(|tracker| Arc::new(tracker.begin()));
         for (index, (id, command)) in message.request_ids.into_iter().zip(requests).enumerate() {
             let (service, extra) = (self.service.clone(), extra_fields.remove(&index).unwrap_or_default());
-            self.in_flight.push(Box::pin(serve_one(service, id, command, extra, in_flight_guard.clone())));
+            let served = serve_one(service, id, command, extra, in_flight_guard.clone(), reservation.clone());
+            self.in_flight.push(Box::pin(served));
         }
         Ok(())
     }
@@ -147,6 +152,7 @@ async fn serve_one(
     command: Command,
     extra: ExtraFields,
     in_flight_guard: Option<Arc<InFlightGuard>>,
+    _request_reservation: Option<Arc<Reservation>>,
 ) -> Completed {
     let Outcome { response: cmd, status, reservation } = match command.cmd {
         Some(command) => service.serve_command(command, extra).await,

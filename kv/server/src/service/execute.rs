@@ -38,7 +38,7 @@ pub(super) async fn execute<R: HasAccess, A: MeteredResponse>(
     let execution = async {
         let access = request.access();
         if let Some(admission) = &service.admission
-            && let Err(rejection) = admission.admit(access).await
+            && let Err(rejection) = admission.admit(service.caller, access).await
         {
             return Ok(into_response(Err(rejection.into())));
         }

@@ -2,11 +2,11 @@
 //!
 //! | file | purpose |
 //! |---|---|
-//! | `admission.rs` | checks a request against the key format and the bounds |
+//! | `admission.rs` | checks a request against a restore, the key format and the bounds |
 //! | `bounds.rs` | the bounds on timestamps and lock TTLs |
 //! | `views.rs` | how raw requests and transactions skip each other's records |
 //! | `execute.rs` | runs one request and builds its response; request metrics and timeouts |
-//! | `request_memory.rs` | limits the memory of requests that are being received |
+//! | `request_memory.rs` | limits the memory of requests |
 //! | `response_memory.rs` | counts the memory of a response until its last byte is sent |
 //! | `frames.rs` | intercepts body frames for those two files |
 //! | `chunks.rs` | encodes large responses in chunks |
@@ -14,12 +14,12 @@
 //! | `lock_waits.rs` | waiting for locks, and deadlock detection |
 //! | `oracle.rs` | the timestamps of one-phase commits |
 //! | `ranges.rs` | range deletions that take several steps |
+//! | `rollbacks.rs` | checks a rollback of a whole region against the primary key |
 //! | `streams.rs` | Raft messages and snapshots from other stores |
 //! | `off_thread.rs` | moves reads and responses off the raftstore's threads |
 //! | `read_pools.rs` | chooses the threads for each kind of request |
 //! | `gate.rs` | counts requests in flight, and abandons stalled ones |
 //! | `tikv.rs` | the table of RPC methods |
-//! | `adapters.rs` | the service's two other generated interfaces, which delegate to `tikv.rs` |
 //! | `mod.rs` | the state that all requests share |
 //!
 //! An error is returned in the response if kvproto has a field for it. Other errors become a gRPC status:
@@ -29,7 +29,6 @@
 //! - `DeadlineExceeded`: the request timed out. A write may or may not take effect.
 //! - `Unavailable`: the store is shutting down.
 
-mod adapters;
 mod admission;
 mod bounds;
 mod chunks;
@@ -44,6 +43,7 @@ mod ranges;
 mod read_pools;
 mod request_memory;
 mod response_memory;
+mod rollbacks;
 mod streams;
 mod tikv;
 mod views;
@@ -64,6 +64,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv::service::LockHints;
+use rpc::Caller;
 
 use self::lock_waits::LockWaits;
 use crate::control::Control;
@@ -85,6 +86,8 @@ pub struct Service {
     one_phase_commits: Arc<Counter>,
     /// The lock hints of a request. Only the clone that serves that request has them.
     lock_hints: Option<Arc<LockHints>>,
+    /// The sender of a request, in the clone that serves it.
+    caller: Caller,
 }
 
 /// The settings of all `BatchCommands` streams.
@@ -122,6 +125,7 @@ impl Service {
             lock_waits,
             one_phase_commits: Arc::default(),
             lock_hints: None,
+            caller: Caller::Client,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kv::raftstore::peer_message::PeerMessage;
+use kv::service::SafePoint;
 use kv::snap::SnapManager;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk, StoreIdent};
 use tonic::{Request, Response, Status, Streaming};
@@ -18,23 +19,26 @@ pub struct RaftStreams {
     leases: LeaseGate,
     inbox: Arc<dyn RaftInbox>,
     snapshots: SnapManager,
+    safe_point: SafePoint,
     metrics: Arc<Metrics>,
     stopping: Stopping,
 }
 
 impl RaftStreams {
     /// Creates the endpoint at which the store `ident` receives streams from other stores. Until `stopping`
-    /// fires, it passes Raft messages to `inbox` and snapshot files to `snapshots`.
+    /// fires, it passes Raft messages to `inbox` and snapshot files to `snapshots`, and advances `safe_point` to those
+    /// of the senders.
     pub fn new(
         ident: StoreIdent,
         inbox: Arc<dyn RaftInbox>,
         snapshots: SnapManager,
+        safe_point: SafePoint,
         metrics: Arc<Metrics>,
         stopping: Stopping,
     ) -> RaftStreams {
         let StoreIdent { cluster_id, store_id } = ident;
         let (gate, leases) = (ClusterGate::new(cluster_id), LeaseGate::default());
-        RaftStreams { store_id, gate, leases, inbox, snapshots, metrics, stopping }
+        RaftStreams { store_id, gate, leases, inbox, snapshots, safe_point, metrics, stopping }
     }
 
     /// Adds the lease safety check `gate` to this receiver of Raft streams.
@@ -70,7 +74,7 @@ impl RaftStreams {
     async fn receive_messages(&self, stream: Request<Streaming<RaftMessage>>) -> Result<(), Status> {
         let mut lease_problem = self.leases.problem_of(&stream);
         let withholds_leases = lease_problem.is_some();
-        let mut messages = self.gate.admit(stream)?;
+        let mut messages = self.admit(stream)?;
         while let Some(mut message) = messages.message().await? {
             if let Some(problem) = lease_problem.take() {
                 let sender = message.from_peer.unwrap_or_default().store_id;
@@ -85,6 +89,12 @@ impl RaftStreams {
             self.deliver(message)?;
         }
         Ok(())
+    }
+
+    /// Checks the sender of `stream`, and adopts its GC safe point, because its messages may delete old versions.
+    fn admit<S>(&self, stream: Request<S>) -> Result<S, Status> {
+        let safe_point = rpc::streams::safe_point_of(&stream);
+        self.gate.admit(stream).inspect(|_| self.safe_point.advance(safe_point))
     }
 
     fn deliver(&self, message: RaftMessage) -> Result<(), Status> {
@@ -105,7 +115,7 @@ impl RaftStreams {
         &self,
         stream: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<Done>, Status> {
-        let chunks = self.gate.admit(stream)?;
+        let chunks = self.admit(stream)?;
         let message = tokio::select! {
             biased;
             status = self.closed() => return Err(status),

@@ -6,8 +6,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt};
 use kv::service::{KvService, LockHints};
 use proto::kvrpcpb::*;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
@@ -16,6 +16,7 @@ use proto::tikvpb::batch_commands_response::response::Cmd as BatchedResponse;
 use proto::tikvpb::{
     BatchCommandsRequest, BatchCommandsResponse, CoprocessorRejection, KeyRejection, TextRejection,
 };
+use rpc::Caller;
 use rpc::fields::{Decoded, ExtraFields};
 use rpc::served::tikv_server::Tikv;
 use tonic::{Request, Response, Status, Streaming};
@@ -24,6 +25,7 @@ use super::Service;
 use super::chunks::{AcceptsChunks, ChunkableResponse, ChunkedBody};
 use super::commands::{Commands, Outcome, outcome, rejection};
 use super::execute::{execute, execute_batch_get, status};
+use super::request_memory::reserve_decoded;
 use super::streams::RaftStreams;
 
 pub(super) type Reply<T> = Result<Response<T>, Status>;
@@ -71,7 +73,7 @@ macro_rules! with_methods {
             kv_check_txn_status(CheckTxnStatusRequest) -> CheckTxnStatusResponse
                 { metric: "KvCheckTxnStatus", pool: inline } batched CheckTxnStatus;
             kv_resolve_lock(ResolveLockRequest) -> ResolveLockResponse
-                { metric: "KvResolveLock", pool: by_key_count } batched ResolveLock;
+                { handler: resolve_lock } batched ResolveLock;
             kv_scan_lock(ScanLockRequest) -> ScanLockResponse { metric: "KvScanLock", pool: scan } batched ScanLock;
             kv_txn_heart_beat(TxnHeartBeatRequest) -> TxnHeartBeatResponse
                 { metric: "KvTxnHeartBeat", pool: inline } batched TxnHeartBeat;
@@ -83,7 +85,6 @@ macro_rules! with_methods {
         }
     };
 }
-pub(super) use with_methods;
 
 /// Expands to the call that serves one request, as the braces in its row of the table say.
 macro_rules! serve {
@@ -110,7 +111,7 @@ macro_rules! define_service {
             })*
 
             async fn kv_prewrite(&self, request: Request<Decoded<PrewriteRequest>>) -> Reply<FullPrewriteResponse> {
-                self.serve_unary(request, |_, request| self.prewrite(request)).await
+                self.serve_unary(request, |service, request| async move { service.prewrite(request).await }).await
             }
 
             async fn split_region(&self, request: Request<Decoded<SplitRegionRequest>>) -> Reply<SplitRegionResponse> {
@@ -120,7 +121,7 @@ macro_rules! define_service {
             type BatchCommandsStream = Batches;
 
             async fn batch_commands(&self, request: Request<Streaming<Decoded<BatchCommandsRequest>>>) -> Reply<Batches> {
-                Ok(self.serve_batches(request))
+                Ok(self.serve_batches(request).await)
             }
 
             async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Reply<Done> {
@@ -135,7 +136,7 @@ macro_rules! define_service {
         impl Service {
             /// Serves one request of a `BatchCommands` stream like a unary call.
             pub(super) async fn serve_command(&self, command: Command, extra: ExtraFields) -> Outcome {
-                let service = self.for_request(extra);
+                let service = self.for_request(self.caller, extra);
                 match command {
                     $($(Command::$variant(request) => match (service, *request) {
                         (Ok(service), request) => outcome(serve!(service, request, $method, $how).await, BatchedResponse::$variant),
@@ -187,9 +188,10 @@ impl Service {
         request: Request<Decoded<Q>>,
         serve: impl FnOnce(Cow<'a, Service>, Q) -> F,
     ) -> Reply<A> {
-        let chunks = AcceptsChunks::of(&request);
+        let (chunks, caller) = (AcceptsChunks::of(&request), Caller::of(&request));
+        let _reservation = reserve_decoded(request.extensions().get(), request.get_ref().bytes)?;
         let Decoded { message, mut extra_fields, .. } = request.into_inner();
-        let response = match self.for_request(extra_fields.remove(&0).unwrap_or_default()) {
+        let response = match self.for_request(caller, extra_fields.remove(&0).unwrap_or_default()) {
             Ok(service) => serve(service, message).await,
             Err(reason) => A::of_invalid(reason).map(Response::new).map_err(|error| status(&error)),
         };
@@ -200,12 +202,17 @@ impl Service {
     }
 
     /// Serves a `BatchCommands` stream.
-    pub(super) fn serve_batches(
+    async fn serve_batches(
         &self,
-        request: Request<impl Stream<Item = Result<Decoded<BatchCommandsRequest>, Status>> + Send + 'static>,
+        request: Request<Streaming<Decoded<BatchCommandsRequest>>>,
     ) -> Response<Batches> {
-        let chunks = AcceptsChunks::of(&request);
-        let commands = Commands::new(self.clone(), request);
+        let (chunks, caller) = (AcceptsChunks::of(&request), Caller::of(&request));
+        if caller == Caller::Restore
+            && let Some(control) = &self.control
+        {
+            control.restore_gate.close().await;
+        }
+        let commands = Commands::new(Service { caller, ..self.clone() }, request);
         if chunks.is_none() {
             return Response::new(commands.boxed());
         }
@@ -214,14 +221,15 @@ impl Service {
         response
     }
 
-    /// Returns the service that executes a request with the fields `extra`, or the reason to reject it.
-    fn for_request(&self, extra: ExtraFields) -> Result<Cow<'_, Service>, String> {
+    /// Returns the service that executes a request of `caller` with the fields `extra`, or the reason to reject it.
+    fn for_request(&self, caller: Caller, extra: ExtraFields) -> Result<Cow<'_, Service>, String> {
         match (extra.rejection, extra.lock_hints) {
             (Some(reason), _) => Err(reason),
-            (None, None) => Ok(Cow::Borrowed(self)),
-            (None, Some(hints)) => {
-                let hints = LockHints::new(hints.resolved_locks, hints.committed_locks);
-                Ok(Cow::Owned(Service { lock_hints: Some(Arc::new(hints)), ..self.clone() }))
+            (None, None) if caller == self.caller => Ok(Cow::Borrowed(self)),
+            (None, hints) => {
+                let hints =
+                    hints.map(|hints| Arc::new(LockHints::new(hints.resolved_locks, hints.committed_locks)));
+                Ok(Cow::Owned(Service { lock_hints: hints, caller, ..self.clone() }))
             }
         }
     }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use kv::raftstore::context::{Observer, PeerStatus, StoreEvent};
 use kv::raftstore::restore_guard::ID_MAX;
+use kv::service::SafePoint;
 use proto::metapb::{Region, Store};
 use rpc::conditions::Mismatches;
 use runtime::tls::Security;
@@ -102,6 +103,8 @@ pub struct Board {
     /// compaction).
     pub(crate) merges: Arc<MergeSpace>,
     pub(crate) stall: Stall,
+    /// The latest GC safe point that the scheduler or another store has sent.
+    pub(crate) safe_point: SafePoint,
     /// The store's certificates.
     pub security: Security,
     has_restore_marker: AtomicBool,

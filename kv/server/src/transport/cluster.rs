@@ -97,8 +97,8 @@ mod tests {
     #[test]
     fn only_streams_with_the_local_cluster_id_are_admitted() {
         let gate = ClusterGate::new(7);
-        assert_eq!(gate.admit(stream_of(7, "messages")).unwrap(), "messages");
-        let status = gate.admit(stream_of(8, "messages")).unwrap_err();
+        assert_eq!(gate.admit(stream_of(7, 0, "messages")).unwrap(), "messages");
+        let status = gate.admit(stream_of(8, 0, "messages")).unwrap_err();
         assert_eq!(status.code(), tonic::Code::FailedPrecondition);
         assert_eq!(status.message(), "this store belongs to cluster 7, and the stream to cluster 8");
         let status = gate.admit(Request::new("messages")).unwrap_err();
@@ -121,7 +121,7 @@ mod tests {
             version.map(|version| request.metadata_mut().insert("tinykv-protocol", version.parse().unwrap()));
             ClusterGate::new(7).admit(request)
         };
-        assert_eq!(stream_of(7, ()).metadata().get("tinykv-protocol").unwrap(), "2");
+        assert_eq!(stream_of(7, 0, ()).metadata().get("tinykv-protocol").unwrap(), "2");
         assert!(stream(None).is_ok() && stream(Some("2")).is_ok());
         for version in ["3", "4294967296", "two", ""] {
             let rejected = stream(Some(version)).unwrap_err();

@@ -3,9 +3,10 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use kv::service::SafePoint;
 use proto::raft_serverpb::RaftMessage;
 use rpc::tikvpb::tikv_client::TikvClient;
 use tokio_stream::Stream;
@@ -91,21 +92,29 @@ async fn stream(
 ) -> (Receiver, DisconnectReason) {
     let source = Arc::new(Mutex::new(Source { first: Some(first), queue: Some(queue) }));
     let mut client = TikvClient::new(channel).max_encoding_message_size(shared.config.message_bytes_max);
-    let mut messages = rpc::streams::stream_of(shared.cluster_id, Outgoing(source.clone()));
-    if let Some(delay_ms) = shared.vote_delay_ms.get() {
-        messages.metadata_mut().insert(rpc::streams::VOTE_DELAY_MS, (*delay_ms).into());
-    }
-    let call = client.raft(messages);
-    tokio::pin!(call);
-    let result = match tokio::time::timeout(shared.config.reconnect_max, &mut call).await {
-        Ok(result) => result,
-        // The stream has stayed open for a while, so the other store has accepted it.
-        Err(_) => {
-            shared.failures.on_store_reachable(store_id);
-            call.await
+    // A stream's metadata cannot change, so each new safe point needs a new stream.
+    let broken = loop {
+        let announced = shared.safe_point.get();
+        let outgoing = Outgoing { source: source.clone(), safe_point: shared.safe_point.clone(), announced };
+        let mut messages = rpc::streams::stream_of(shared.cluster_id, announced, outgoing);
+        if let Some(delay_ms) = shared.vote_delay_ms.get() {
+            messages.metadata_mut().insert(rpc::streams::VOTE_DELAY_MS, (*delay_ms).into());
         }
+        let call = client.raft(messages);
+        tokio::pin!(call);
+        let result = match tokio::time::timeout(shared.config.reconnect_max, &mut call).await {
+            Ok(result) => result,
+            // The stream has stayed open for a while, so the other store has accepted it.
+            Err(_) => {
+                shared.failures.on_store_reachable(store_id);
+                call.await
+            }
+        };
+        if result.is_err() || lock(&source).first.is_none() || shared.safe_point.get() == announced {
+            break disconnect_reason(result);
+        }
+        shared.failures.on_store_reachable(store_id);
     };
-    let broken = disconnect_reason(result);
     let queue = lock(&source).queue.take();
     (queue.expect("the message queue is still there, because no other task takes it"), broken)
 }
@@ -113,7 +122,12 @@ async fn stream(
 /// The stream of outgoing messages. The task that writes to the socket polls the queue directly, since an
 /// intermediate task would cost a thread switch per message. This also provides backpressure: while HTTP/2
 /// flow control blocks the connection, no message is taken, and the queue fills up.
-struct Outgoing(Arc<Mutex<Source>>);
+struct Outgoing {
+    source: Arc<Mutex<Source>>,
+    safe_point: SafePoint,
+    /// The safe point in the stream's metadata. The stream ends before a message that may depend on a later one.
+    announced: u64,
+}
 
 struct Source {
     first: Option<RaftMessage>,
@@ -126,12 +140,17 @@ impl Stream for Outgoing {
     type Item = RaftMessage;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<RaftMessage>> {
-        let mut source = lock(&self.0);
-        match (source.first.take(), &mut source.queue) {
-            (Some(first), _) => Poll::Ready(Some(first)),
-            (None, Some(queue)) => queue.poll_recv(context),
-            (None, None) => Poll::Ready(None),
+        let mut source = lock(&self.source);
+        let message = match (source.first.take(), &mut source.queue) {
+            (Some(first), _) => Some(first),
+            (None, Some(queue)) => ready!(queue.poll_recv(context)),
+            (None, None) => None,
+        };
+        if self.safe_point.get() == self.announced {
+            return Poll::Ready(message);
         }
+        source.first = message;
+        Poll::Ready(None)
     }
 }
 

@@ -95,15 +95,15 @@ mod tests {
 
     #[test]
     fn leases_depend_only_on_stores_that_announce_a_long_enough_vote_delay() {
-        let gate = LeaseGate::new(&RaftStoreConfig::default());
+        let gate =
+            LeaseGate::new(&RaftStoreConfig { read_mode: ReadMode::Lease, ..RaftStoreConfig::default() });
         for long_delay in ["900", "5000"] {
             assert_eq!(gate.problem_of(&stream(Some(long_delay))), None);
         }
         for insufficient_delay in [Some("899"), Some("soon"), None] {
             assert!(gate.problem_of(&stream(insufficient_delay)).is_some(), "{insufficient_delay:?}");
         }
-        let index = RaftStoreConfig { read_mode: ReadMode::Index, ..RaftStoreConfig::default() };
-        assert_eq!(LeaseGate::new(&index).problem_of(&stream(None)), None);
+        assert_eq!(LeaseGate::new(&RaftStoreConfig::default()).problem_of(&stream(None)), None);
     }
 
     #[test]

@@ -36,6 +36,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::time::Duration;
 
 use kv::raftstore::context::Transport;
+use kv::service::SafePoint;
 use kv::snap::SnapManager;
 use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
@@ -109,12 +110,22 @@ impl ServerTransport {
         cluster_id: u64,
         config: TransportConfig,
         resolver: Resolver,
+        safe_point: SafePoint,
         metrics: Arc<Metrics>,
     ) -> io::Result<ServerTransport> {
         let runtime = Handle::current();
         let (failures, store, vote_delay_ms) = (FailureTracker::default(), OnceLock::new(), OnceLock::new());
-        let shared =
-            Shared { cluster_id, config, resolver, metrics, failures, store, vote_delay_ms, runtime };
+        let shared = Shared {
+            cluster_id,
+            config,
+            resolver,
+            safe_point,
+            metrics,
+            failures,
+            store,
+            vote_delay_ms,
+            runtime,
+        };
         Ok(ServerTransport {
             shared: Arc::new(shared),
             queues: Mutex::default(),

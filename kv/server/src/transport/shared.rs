@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use kv::service::SafePoint;
 use kv::snap::SnapManager;
 use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
@@ -62,6 +63,8 @@ pub(super) struct Shared {
     pub(super) cluster_id: u64,
     pub(super) config: TransportConfig,
     pub(super) resolver: Resolver,
+    /// The store's GC safe point, which each outgoing stream announces.
+    pub(super) safe_point: SafePoint,
     pub(super) metrics: Arc<Metrics>,
     pub(super) failures: FailureTracker,
     pub(super) store: OnceLock<AttachedStore>,

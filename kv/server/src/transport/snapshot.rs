@@ -79,7 +79,8 @@ async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> 
         move || read_chunks(file, first, chunk_bytes, &send_chunk, &metrics)
     });
     let mut client = TikvClient::new(channel).max_encoding_message_size(shared.config.message_bytes_max);
-    let chunks = rpc::streams::stream_of(shared.cluster_id, ReceiverStream::new(receiver));
+    let chunks =
+        rpc::streams::stream_of(shared.cluster_id, shared.safe_point.get(), ReceiverStream::new(receiver));
     let sent = client.snapshot(chunks);
     tokio::pin!(sent, reader_task);
     let (sent, read) = tokio::select! {

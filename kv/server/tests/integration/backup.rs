@@ -1,5 +1,6 @@
 //! `tinykv-ctl backup`, `restore` and `verify-backup` as processes, against stores that are processes too.
 
+mod exclusive;
 mod full_disks;
 mod processes;
 mod settings;
@@ -17,6 +18,7 @@ use kv::codec::{encode_key, encode_version};
 use kv::engine::KEY_BYTES_MAX;
 use processes::{Cluster, Ctl, Pairs};
 use proto::recoverypb::KeyFormat;
+use rpc::Caller;
 use rustix::process::Signal;
 use serde_json::Value;
 use tools::bank::Bank;
@@ -135,7 +137,7 @@ async fn backup_contains_exactly_the_committed_transactions() {
     txn.put("secondary", vec![7; 1000]);
     // The client dies after the commit of the primary key, so the new key has only a lock.
     txn.commit().await.unwrap();
-    source.abandon_lock(&"kept".into(), vec![8; 1000].into()).await;
+    source.abandon_lock(Caller::Client, &"kept".into(), vec![8; 1000].into()).await;
 
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(key_counts(&source.ctl("backup", dir.path(), &[]).succeeds().0), (3, 0));
@@ -162,10 +164,14 @@ async fn a_backup_ignores_pessimistic_locks_and_a_restore_removes_expired_ones()
     running.commit().await.expect("the backup leaves the locks in place");
 
     let restore = target.ctl("restore", dir.path(), &["--rate-limit", "1"]);
-    poll("the start of the restore", async || target.marker().await).await;
+    poll("the start of the restore", async || {
+        target.marker().await.filter(|marker| marker["is_starting"] == false)
+    })
+    .await;
     drop(restore);
-    // A client locks one key that the backup has and one that it lacks, and then dies.
-    let mut abandoned = Transaction::begin(&mut target.client).await.unwrap();
+    // During a restore of an earlier release, a client locks one key that the backup has and one that it lacks.
+    let mut client = target.client.clone().with_caller(Caller::Restore);
+    let mut abandoned = Transaction::begin(&mut client).await.unwrap();
     abandoned.set_lock_ttl(500);
     abandoned.get_for_update(&data[10].0).await.unwrap();
     abandoned.get_for_update(b"not in the backup").await.unwrap();
@@ -257,7 +263,7 @@ async fn a_killed_restore_resumes_from_a_read_only_directory_despite_failures() 
     poll("chunks", async || target.marker().await.filter(|marker| marker["chunks"].as_u64() >= Some(2)))
         .await;
     drop(restore);
-    target.abandon_lock(&txn[900].0, "of a killed restore".into()).await;
+    target.abandon_lock(Caller::Restore, &txn[900].0, "of a killed restore".into()).await;
     target.ctl("restore", &fixture(), &[]).fails_with("unfinished restore of another backup");
     target.ctl("backup", tempfile::tempdir().unwrap().path(), &[]).fails_with("restore into this cluster");
 

@@ -120,7 +120,7 @@ async fn connection_loss_after_a_write_reports_an_unknown_outcome() {
         }
     });
     // A long timeout ensures that the reported error is the closed connection, even on a slow machine.
-    let options = Options { repeat_unknown: false, ..crate::support::wait::client_options() };
+    let options = crate::support::wait::client_options();
     let codes = (0..CODES).flat_map(|code| {
         [Disconnect::Reset(code), Disconnect::GoAway(code), Disconnect::GoAwayFromAll(code)]
     });

@@ -135,7 +135,7 @@ async fn invalid_batch_closes_the_stream() {
     stream.running.stop().await.unwrap();
 
     let mut stream = Stream::open(dir.path()).await;
-    stream.send((0..100_000).map(|id| (id, None)).collect()).await;
+    stream.send((0..10_000).map(|id| (id, None)).collect()).await;
     let status = stream.next().await.unwrap_err();
     assert!(status.message().contains("at most 1024 requests"), "{status}");
     stream.running.stop().await.unwrap();

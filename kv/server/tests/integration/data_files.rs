@@ -1,4 +1,4 @@
-//! Tests how the servers start on intact data that has a foreign, unreachable or inaccessible file.
+//! Tests how the servers start on data that has a foreign, unreachable, inaccessible or shortened file.
 
 use crate::support::assert_contains;
 use crate::support::site::{Site, until};
@@ -151,4 +151,36 @@ fn a_half_copied_journal_is_reported_with_the_remedy() {
     assert_contains(&server.start("").unwrap_err(), &["0.jnl", "copied in several passes", "--delete"]);
     server.run("rm $db/0.jnl");
     server.start("").unwrap();
+}
+
+/// Cuts the last batch off the journal of the database `$db`, whose file has zeros after its batches.
+const CUT_JOURNAL: &str = r"truncate -s $(grep -abo FJL $db/0.jnl | tail -1 | cut -d: -f1) $db/0.jnl";
+
+#[test]
+fn a_server_that_has_lost_writes_starts_only_after_the_owner_of_a_standalone_store_accepts_that() {
+    let mut server = Server::store();
+    server.check = format!("{STORE_CTL} get key && {STORE_CTL} put last value");
+    server.start("").unwrap();
+    server.run(CUT_JOURNAL);
+    for _ in 0..2 {
+        assert_contains(
+            &server.start("").unwrap_err(),
+            &["lost writes", "accept-loss", "replace this store"],
+        );
+        assert_contains(&server.site.run("tinykv-ctl inspect store").unwrap_err(), &["lost writes"]);
+    }
+    assert_contains(&server.site.run("tinykv-ctl accept-loss store").unwrap(), &["can start"]);
+    server.check = format!("{STORE_CTL} get key && ! {STORE_CTL} get last");
+    server.start("").unwrap();
+
+    let mut server = Server::scheduler();
+    server.run(CUT_JOURNAL);
+    assert_contains(&server.start("").unwrap_err(), &["lost writes", "recover-scheduler"]);
+    server.run(&format!("db=data/store1/raft/data/db; {CUT_JOURNAL}"));
+    assert_contains(
+        &server.site.run("tinykv-ctl accept-loss data/store1").unwrap_err(),
+        &["replace the store"],
+    );
+    server.site.spawn_store(1);
+    server.site.expect_failure("store1", "lost writes");
 }

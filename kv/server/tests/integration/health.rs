@@ -204,7 +204,7 @@ fn an_interrupted_restore_is_shown_until_it_is_completed() {
     let problem = "run the same `tinykv-ctl restore` again";
     site::until("status shows the restore", || {
         let status = site.status();
-        let is_shown = status["state"] == "degraded" && status["problems"].to_string().contains(problem);
+        let is_shown = status["state"] == "unavailable" && status["problems"].to_string().contains(problem);
         if is_shown { Ok(()) } else { Err(status.to_string()) }
     });
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -1,4 +1,4 @@
-//! Tests lease reads and hibernation on real processes, by counting Raft messages.
+//! Tests the modes of reading and hibernation on real processes, by counting Raft messages.
 
 use std::time::{Duration, Instant};
 
@@ -11,6 +11,7 @@ use crate::support::wait::{client_options, leader_at};
 
 /// The number of consecutive reads over which messages are counted.
 const READS: u64 = 50;
+const LEASE: &str = "read_mode = 'lease'";
 
 fn messages_sent_by(processes: &Processes, store_id: usize) -> u64 {
     processes.cluster.stores()[store_id - 1].metric_sum("tinykv_raft_messages_sent_total").unwrap()
@@ -28,8 +29,17 @@ fn messages_for_reads(processes: &Processes, client: &Client) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn by_default_reads_and_idle_regions_need_no_messages_and_a_dead_leader_is_replaced() {
-    let mut processes = Processes::start("").await;
+async fn by_default_a_quorum_confirms_each_read() {
+    let processes = Processes::start("").await;
+    let client = Client::connect(&processes.cluster.scheduler, client_options()).await.unwrap();
+    // Each read takes at least a heartbeat and its response. Under a lease, only the first would.
+    let messages = tokio::task::block_in_place(|| messages_for_reads(&processes, &client));
+    assert!(messages >= READS, "{messages}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_leases_reads_and_idle_regions_need_no_messages_and_a_dead_leader_is_replaced() {
+    let mut processes = Processes::start(LEASE).await;
     let client = Client::connect(&processes.cluster.scheduler, client_options()).await.unwrap();
     processes.until("reads use the lease", |processes| {
         let (started_at, config) = (Instant::now(), RaftStoreConfig::default());
@@ -55,8 +65,8 @@ async fn by_default_reads_and_idle_regions_need_no_messages_and_a_dead_leader_is
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_has_no_lease_if_its_followers_have_a_shorter_election_timeout() {
-    let mut processes = Processes::start("").await;
-    processes.reconfigure(1, "raft_election_timeout_ticks = 100");
+    let mut processes = Processes::start(LEASE).await;
+    processes.reconfigure(1, &format!("{LEASE}\nraft_election_timeout_ticks = 100"));
     let client = Client::connect(&processes.cluster.scheduler, client_options()).await.unwrap();
     let transfer = format!("region transfer {} 1", processes.region_id);
     // A read that a quorum confirms takes a heartbeat to each follower, and at least one response.

@@ -167,6 +167,12 @@ async fn startup_errors_include_advice() {
     expect_usage_error(&[], &["--path", "--scheduler"]);
     let cluster = ["--path", &path, "--scheduler", "127.0.0.1:1"];
     expect_usage_error(&[&cluster[..], &["--addr", "0.0.0.0:0"]].concat(), &["--advertise-addr"]);
+    // With `--print-config`, no store binds these addresses.
+    for option in ["--addr", "--status-addr"] {
+        let exposed = ["--path", &path, "--standalone", "--print-config", option, "0.0.0.0:0"];
+        expect_usage_error(&exposed, &["refusing to listen on 0.0.0.0:0", "--insecure"]);
+        expect_exit(0, &[&exposed[..], &["--insecure"]].concat(), &["insecure = true"]);
+    }
     expect_usage_error(&["--path", &path, "--scheduler", "127.0.0.1:0"], &["cannot connect to port 0"]);
     expect_usage_error(
         &["--path", &path, "--standalone", "--addr", "nowhere"],

@@ -9,20 +9,28 @@ use crate::support::site::Site;
 use crate::support::{assert_contains, channel};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restarted_scheduler_guesses_a_leader_only_for_third_party_clients() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.stop_store(0).await;
+async fn a_restarted_scheduler_guesses_a_running_leader_only_for_third_party_clients() {
+    let mut cluster = Cluster::start(3).await;
+    let last_address = cluster.stores[2].as_ref().unwrap().addr.to_string();
+    for index in 0..3 {
+        cluster.stop_store(index).await;
+    }
     cluster.stop_scheduler().await;
-    cluster.start_scheduler(1).await;
+    cluster.start_scheduler(3).await;
     let mut pd = Pd::connect(&cluster.scheduler_addr()).await.unwrap();
     let info = pd.region_at(b"k").await.unwrap();
     assert_eq!([info.leader, pd.region(info.region.id).await.unwrap().leader], [None, None]);
 
     let header = Some(RequestHeader { cluster_id: pd.cluster_id() });
     let mut plain_client = PdClient::new(channel(cluster.scheduler_addr()).await);
-    let response =
-        plain_client.get_region(GetRegionRequest { header, region_key: "k".into() }).await.unwrap();
-    assert_eq!(response.into_inner().leader, Some(info.region.peers[0]));
+    let request = GetRegionRequest { header, region_key: "k".into() };
+    let response = plain_client.get_region(request.clone()).await.unwrap().into_inner();
+    assert_eq!((response.leader, response.header.unwrap().error.is_some()), (None, true));
+    // One store of three elects no leader.
+    cluster.start_store_with(2, |config| config.server.addr = last_address.clone()).await;
+    let guess = plain_client.get_region(request).await.unwrap().into_inner().leader.unwrap();
+    assert_eq!(pd.store(guess.store_id).await.unwrap().address, last_address);
+    assert_eq!(pd.region_at(b"k").await.unwrap().leader, None);
     cluster.stop().await;
 }
 

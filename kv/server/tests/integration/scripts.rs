@@ -124,3 +124,16 @@ fn region_takes_a_key_without_a_subcommand() {
     // A key that is also the name of a subcommand follows `--`.
     assert_eq!(id("region -- show"), right);
 }
+
+#[test]
+fn endless_input_is_rejected_at_a_limit() {
+    let site = start();
+    for command in ["put key", "txn"] {
+        // Only a reader that stops at the limit leaves something for `wc`.
+        let script = format!("head -c 40000000 /dev/zero | {{ tinykv-ctl {command}; [ $(wc -c) = 0 ]; }}");
+        assert_contains(&site.run(&script).unwrap_err(), &["larger than 32MiB", "--input-bytes-max"]);
+    }
+    site.run("printf 12345 | tinykv-ctl put key --input-bytes-max 5").unwrap();
+    site.run("printf 123456 | tinykv-ctl put key --input-bytes-max 5").unwrap_err();
+    assert_eq!(site.ctl("get key"), "12345\n");
+}

@@ -270,3 +270,41 @@ async fn a_deadlock_is_detected_without_a_scheduler() {
     drop(client);
     running.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_with_too_many_items_is_rejected_before_it_is_decoded() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    let field = |number: u32, value: &[u8]| {
+        let mut encoded = Vec::new();
+        prost::encoding::bytes::encode(number, &value.to_vec(), &mut encoded);
+        encoded
+    };
+    let (count, empty) = ((1 << 20) + 1, |number| field(number, b""));
+    let (items, numbers) = (|number| empty(number).repeat(count), vec![1; count]);
+    for (method, request) in [
+        ("RawBatchPut", items(2)),
+        ("RawBatchPut", field(2, &empty(1)).repeat(count / 16)),
+        ("RawBatchScan", items(2)),
+        ("KvCommit", items(3)),
+        ("KvResolveLock", items(4)),
+        ("KvPrewrite", field(7, &numbers)),
+        ("KvGet", field(1, &field(13, &numbers))),
+        ("SplitRegion", items(3)),
+        ("BatchCommands", items(1)),
+        ("BatchCommands", field(2, &numbers)),
+        ("BatchCommands", field(1, &field(18, &empty(2).repeat(count / 2)).repeat(2))),
+    ] {
+        // The malformed end would fail a request that is decoded.
+        let request = [request, vec![0xff]].concat();
+        let response =
+            support::raw_codec::call(channel(running.addr).await, &format!("/tikvpb.Tikv/{method}"), request)
+                .await;
+        let status = response.unwrap_err();
+        assert!(
+            status.code() == Code::OutOfRange && status.message().contains("1048576"),
+            "{method}: {status}"
+        );
+    }
+    running.stop().await.unwrap();
+}

@@ -49,7 +49,7 @@ async fn write(id: u64, scheduler: String, shared: Arc<Shared>, started_at: Inst
 
 /// Returns a client that reports unknown outcomes as errors, and retries all other failures.
 async fn client(scheduler: &str) -> Client {
-    let options = Options { repeat_unknown: false, timeout: TIMEOUT, attempt_timeout: TIMEOUT };
+    let options = Options { timeout: TIMEOUT, ..Options::default() };
     Client::connect(scheduler, options).await.unwrap()
 }
 

@@ -17,8 +17,8 @@ use proto::kvrpcpb::Context;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::raft_serverpb::{RaftMessage, RaftSnapshotData, SnapshotChunk, SnapshotMeta, StoreIdent};
 use raft::SnapshotStatus;
+use rpc::served::tikv_server::TikvServer;
 use rpc::tikvpb::tikv_client::TikvClient;
-use rpc::tikvpb::tikv_server::TikvServer;
 use scheduler_server::server as scheduler;
 use server::config::ServerConfig;
 use server::metrics::Metrics;
@@ -158,16 +158,28 @@ impl Pair {
         let (stop, stopping) = stopping::channel();
         let receiving = snap_manager();
         let ident = StoreIdent { cluster_id: pd.cluster_id(), store_id: to };
-        let streams = RaftStreams::new(ident, receiver.clone(), receiving.clone(), Arc::default(), stopping);
+        let streams = RaftStreams::new(
+            ident,
+            receiver.clone(),
+            receiving.clone(),
+            Default::default(),
+            Arc::default(),
+            stopping,
+        );
         serve(listener, streams);
 
         let mut config = ServerConfig::default();
         change(&mut config);
         let metrics = Arc::new(Metrics::default());
         let cluster_id = pd.cluster_id();
-        let transport =
-            ServerTransport::new(cluster_id, (&config).into(), Resolver::new(pd.clone()), metrics.clone())
-                .unwrap();
+        let transport = ServerTransport::new(
+            cluster_id,
+            (&config).into(),
+            Resolver::new(pd.clone()),
+            Default::default(),
+            metrics.clone(),
+        )
+        .unwrap();
         transport.attach(sender.clone(), snap_manager());
         Pair {
             _dir: dir,

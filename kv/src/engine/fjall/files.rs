@@ -149,7 +149,7 @@ impl EngineInner {
             let value = self.poison_if_failed(keyspace.get(&key))?;
             set(&mut batch, keyspace, key, value);
         }
-        self.commit(batch)?;
+        self.commit(batch, [keyspace])?;
         drop(writers);
         // A sync blocks all writers too, so the journal must not collect many batches.
         self.sync()
@@ -183,7 +183,7 @@ impl EngineInner {
         if !Overlap::of(range, &tables_of(tree)).inside.iter().map(Table::id).eq(ids.iter().copied()) {
             return Ok(false);
         }
-        self.commit(self.marker(keyspace, 0)?)?;
+        self.commit(self.marker(keyspace, 0)?, [keyspace])?;
         self.sync()?;
         self.poison_if_lsm_failed(tree.drop_range(range.min().clone()..=range.max().clone()))?;
         Ok(true)
@@ -196,7 +196,7 @@ impl EngineInner {
         let keyspace = self.keyspace(cf)?;
         let writers = self.lock_cf(cf)?;
         self.throttle(keyspace, padding_bytes)?;
-        self.commit(self.marker(keyspace, padding_bytes)?)?;
+        self.commit(self.marker(keyspace, padding_bytes)?, [keyspace])?;
         drop(writers);
         self.sync()
     }
@@ -210,7 +210,7 @@ impl EngineInner {
         let keyspace = self.keyspace(cf)?;
         let _writers = self.lock_cf(cf)?;
         self.throttle(keyspace, 0)?;
-        self.commit(self.marker(keyspace, 0)?)?;
+        self.commit(self.marker(keyspace, 0)?, [keyspace])?;
         self.seal(keyspace)
     }
 

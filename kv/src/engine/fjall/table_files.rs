@@ -108,7 +108,7 @@ impl EngineInner {
         Ok(())
     }
 
-    fn column_families(&self) -> impl Iterator<Item = (Cf, &Keyspace)> {
+    pub(super) fn column_families(&self) -> impl Iterator<Item = (Cf, &Keyspace)> {
         Cf::ALL.into_iter().filter_map(|cf| Some((cf, self.keyspaces[cf as usize].as_ref()?)))
     }
 

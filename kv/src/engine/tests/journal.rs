@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::ops::Bound::Unbounded;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::super::{Cf, Engine, Error, FjallEngine, Read, WriteBatch};
-use super::{copy_directory, journals, written_length};
+use super::{copy_directory, flush_and_compact, journals, wait_until, written_length};
 
 const SECTOR_BYTES: usize = 512;
 
@@ -145,9 +145,81 @@ fn journal_opens_with_any_subset_of_unsynced_sectors_lost() {
 }
 
 #[test]
-fn truncated_journal_opens() {
-    let image = Image::new(2, 2, b"value");
-    for length in 0..image.journal.len() {
-        assert_eq!(image.open("0.jnl", &image.journal[..length]), Some(length / image.batch_bytes));
+fn a_truncated_journal_opens_only_if_it_has_all_synced_batches() {
+    let image = Image::new(3, 2, b"value");
+    for name in ["0.jnl", "7.jnl"] {
+        for length in 0..image.journal.len() {
+            let batches = Some(length / image.batch_bytes).filter(|batches| *batches >= 2);
+            assert_eq!(image.open(name, &image.journal[..length]), batches, "{length} bytes of {name}");
+        }
     }
+}
+
+const CFS: [Cf; 2] = [Cf::Default, Cf::Lock];
+
+fn put(engine: &FjallEngine, cf: Cf, key: &'static str, value: Vec<u8>) {
+    let mut batch = WriteBatch::new();
+    batch.put(cf, key, value);
+    engine.write(batch).unwrap();
+    engine.sync().unwrap();
+}
+
+/// Returns an engine with two journals. The older one ends with the only copy of the key `old` of `Cf::Lock`.
+fn with_two_journals(path: &Path) -> FjallEngine {
+    let engine = FjallEngine::open(path, &CFS).unwrap();
+    // Of all these values, only the last stays in the memtable.
+    let mut batch = WriteBatch::new();
+    (0..62).for_each(|_| batch.put(Cf::Default, "filler", vec![1; 1 << 20]));
+    engine.write(batch).unwrap();
+    put(&engine, Cf::Lock, "old", vec![1]);
+    engine.keyspace_of(Cf::Default).rotate_memtable_and_wait().unwrap();
+    wait_until("fjall starts a new journal", || journals(path).len() == 2);
+    put(&engine, Cf::Lock, "new", vec![2]);
+    engine
+}
+
+#[test]
+fn a_needed_journal_is_missed_until_the_loss_is_accepted() {
+    let dir = super::directory();
+    let old_batch_bytes = 13 + 21 + "old".len() as u64 + 1 + 13;
+    let damages: [&dyn Fn(&Path); 2] = [&|journal| fs::remove_file(journal).unwrap(), &|journal| {
+        let file = fs::File::options().write(true).open(journal).unwrap();
+        file.set_len(written_length(journal) - old_batch_bytes).unwrap();
+    }];
+    for (number, damage) in damages.into_iter().enumerate() {
+        let path = dir.path().join(number.to_string());
+        drop(with_two_journals(&path));
+        damage(&journals(&path)[0]);
+        for _ in 0..2 {
+            let error = FjallEngine::open(&path, &CFS).err().expect("the engine has opened").to_string();
+            assert!(error.contains("missing write batches: 1") && error.contains("accept-loss"), "{error}");
+        }
+        assert!(FjallEngine::accept_loss(&path, &CFS).unwrap());
+        assert!(!FjallEngine::accept_loss(&path, &CFS).unwrap());
+        let engine = FjallEngine::open(&path, &CFS).unwrap();
+        assert_eq!(engine.get(Cf::Lock, b"old").unwrap(), None);
+        assert_eq!(engine.get(Cf::Lock, b"new").unwrap().unwrap(), [2][..]);
+        fs::remove_dir_all(path).unwrap();
+    }
+}
+
+#[test]
+fn a_journal_is_not_missed_after_a_crash_that_follows_its_flush() {
+    let dir = super::directory();
+    let engine = with_two_journals(dir.path());
+    let file = dir.path().join("data/db/unflushed");
+    let outdated = fs::read(&file).unwrap();
+    // The merge leaves no table, so nothing but the keyspace's version shows that it was flushed.
+    let mut batch = WriteBatch::new();
+    ["old", "new"].into_iter().for_each(|key| batch.delete(Cf::Lock, key));
+    engine.write(batch).unwrap();
+    engine.sync().unwrap();
+    flush_and_compact(&engine, Cf::Lock);
+    drop(engine);
+    if let [older, _] = &journals(dir.path())[..] {
+        fs::remove_file(older).unwrap();
+    }
+    fs::write(file, outdated).unwrap();
+    let engine = FjallEngine::open(dir.path(), &CFS).unwrap();
+    assert_eq!(engine.get(Cf::Default, b"filler").unwrap().unwrap().len(), 1 << 20);
 }

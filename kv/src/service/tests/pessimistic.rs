@@ -174,10 +174,10 @@ fn a_pessimistic_lock_with_an_outdated_primary_never_rolls_its_transaction_back(
     assert!(status("secondary", 100, true).error.unwrap().primary_mismatch.is_some());
     assert_eq!(
         all_records(&engine).len(),
-        1,
-        "the secondary's lock is left, and there is no rollback record"
+        2,
+        "the secondary's lock is left, and the primary's rollback record"
     );
-    // A prewritten lock names the real primary key, so its resolver may roll the transaction back.
-    assert_eq!(status("k", 100, false).action(), Action::LockNotExistRollback);
+    // A prewritten lock names the real primary key, so its resolver learns the final status.
+    assert_eq!(status("k", 100, false), CheckTxnStatusResponse::default());
     assert_eq!(status("secondary", 100, false).action(), Action::TtlExpireRollback);
 }

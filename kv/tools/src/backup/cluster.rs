@@ -47,7 +47,8 @@ impl Cluster {
         timeout: Duration,
         rate_limit: Option<NonZeroU64>,
     ) -> Result<Cluster> {
-        let options = Options { timeout, ..Options::default() };
+        // A backup writes no raw key, and a restore is the only writer.
+        let options = Options { timeout, repeat_unknown: true, ..Options::default() };
         let client = Client::connect_with(scheduler, options, security).await?;
         let allowed_at = Arc::new(Mutex::new(Instant::now()));
         Ok(Cluster { client, timeout, waits_for_space: true, rate_limit, allowed_at })

@@ -3,12 +3,12 @@
 //! The backup may be read-only, so the number of completed chunks is stored in the cluster, under the raw key
 //! [`RESTORE_MARKER`]. This key is created before the first write and deleted after the last. An interrupted
 //! restore resumes with the first chunk that was not completed. Writing part of that chunk a second time is
-//! harmless.
+//! harmless, because the stores serve no other client while the key exists, and no restore once it is deleted.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use indicatif::HumanBytes;
@@ -16,7 +16,8 @@ use kv::client::Transaction;
 use kv::engine::Cf;
 use progress::{Progress, note};
 use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
-use rpc::conditions::{RESTORE_MARKER, unfinished_restore};
+use rpc::Caller;
+use rpc::conditions::{NO_RESTORE, RESTORE_MARKER, unfinished_restore};
 use serde::{Deserialize, Serialize};
 
 use super::chunk::{Kind, Record};
@@ -45,11 +46,14 @@ struct Marker {
     /// that resumes the restore stores its own timestamp here. If an earlier process is still running, it
     /// notices the change and stops.
     run: u64,
+    /// Whether other clients may have written before the stores learned of the restore. It then has written no data.
+    #[serde(default)]
+    is_starting: bool,
 }
 
 /// Starts or resumes the restore of the backup in `directory`.
 pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &Manifest) -> Result<()> {
-    // The verification can take long. The first check reports a wrong cluster early; the second one counts.
+    // The verification can take long, so a wrong cluster is reported before it too.
     check_target(&mut cluster, manifest).await?;
     directory.verify(manifest).await?;
     let existing_marker = check_target(&mut cluster, manifest).await?;
@@ -59,11 +63,22 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
         snapshot_ts: manifest.snapshot_ts,
         chunks: existing_marker.as_ref().map_or(0, |(marker, _)| marker.chunks),
         run: cluster.call_scheduler(async |pd| pd.timestamp().await).await?,
+        is_starting: existing_marker.as_ref().is_none_or(|(marker, _)| marker.is_starting),
     };
     if existing_marker.is_some() {
         note(&format!("resuming the restore after {} of {} chunks", marker.chunks, manifest.chunks));
     }
     let mut stored = replace_marker(&mut cluster, existing_marker.map(|(_, stored)| stored), marker).await?;
+    cluster.client = cluster.client.with_caller(Caller::Restore);
+    cluster.client.connect_to_stores().await;
+    if marker.is_starting {
+        if let Some(problem) = find_data(&mut cluster).await? {
+            cluster.client.delete(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await?;
+            bail!(problem);
+        }
+        marker.is_starting = false;
+        stored = replace_marker(&mut cluster, Some(stored), marker).await?;
+    }
     let mut workers = vec![cluster.clone(); WORKERS];
     let progress = Progress::new("restoring", manifest.chunks);
     while marker.chunks < manifest.chunks {
@@ -114,14 +129,26 @@ async fn check_target(cluster: &mut Cluster, backup: &Manifest) -> Result<Option
         );
         return Ok(Some((marker, stored)));
     }
-    for cf in Cf::DATA {
-        if let Some(page) = Scan::range(cf, b"", b"").next(cluster).await? {
-            bail!(
-                "the cluster already has data, such as the key {} in the column family {}: restore into a \
-                 new cluster, and name it with --scheduler",
+    find_data(cluster).await?.map_or(Ok(None), |problem| Err(anyhow!(problem)))
+}
+
+/// Returns the error message for a cluster that has any key other than the marker.
+async fn find_data(cluster: &mut Cluster) -> Result<Option<String>> {
+    let marker = RESTORE_MARKER.as_bytes();
+    let scans = [
+        (Cf::Default, Scan::range(Cf::Default, b"", marker)),
+        (Cf::Default, Scan::after(Cf::Default, marker)),
+        (Cf::Lock, Scan::range(Cf::Lock, b"", b"")),
+        (Cf::Write, Scan::range(Cf::Write, b"", b"")),
+    ];
+    for (cf, mut scan) in scans {
+        if let Some(page) = scan.next(cluster).await? {
+            return Ok(Some(format!(
+                "the cluster already has data, such as the key {} in the column family {}: restore into a new \
+                 cluster, and name it with --scheduler",
                 page[0].key.escape_ascii(),
                 cf.name()
-            );
+            )));
         }
     }
     Ok(None)
@@ -139,6 +166,7 @@ async fn replace_marker(cluster: &mut Cluster, expected: Option<Bytes>, marker: 
             Ok((is_swapped, previous)) if is_swapped || previous.as_ref() == Some(&value) => {
                 return Ok(value);
             }
+            Ok((_, None)) => bail!(NO_RESTORE),
             Ok(_) => bail!(
                 "another `tinykv-ctl restore` has taken over the restore into this cluster: let that one \
                  finish"
@@ -188,7 +216,8 @@ async fn write_batch(cluster: &mut Cluster, mut remaining: &[Record]) -> Result<
             Kind::Raw(cf) => put_raw_prefix(cluster, cf, remaining).await,
         };
         let count = written.map_err(|error| match error.downcast::<Rejected>() {
-            Ok(Rejected(reason)) => anyhow::anyhow!(
+            Ok(Rejected(reason)) if reason.contains(NO_RESTORE) => anyhow!(NO_RESTORE),
+            Ok(Rejected(reason)) => anyhow!(
                 "the cluster rejects the key {} with its value of {} bytes ({reason}). Give the stores \
                  limits at least as high as in the original cluster, such as raft_entry_bytes_max, then \
                  run the same command again",

@@ -1,12 +1,13 @@
 //! The commands that read and write raw keys: `get`, `put`, `delete`, `cas` and `scan`.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use client::Client;
 use runtime::text::{parse, readable};
 
+use crate::input::InputLimit;
 use crate::show::Printer;
 
 #[derive(clap::Subcommand)]
@@ -27,6 +28,8 @@ pub(super) enum Command {
         key: String,
         /// The value; if omitted, it is read from standard input without processing escapes
         value: Option<String>,
+        #[command(flatten)]
+        limit: InputLimit,
         #[command(flatten)]
         text: Text,
     },
@@ -95,8 +98,8 @@ pub(super) async fn run<W: Write>(
                 return Ok(ExitCode::FAILURE);
             }
         },
-        Command::Put { key, value, text } => {
-            client.put(cf, &text.parse(&key)?, &value_of(value, text)?).await?
+        Command::Put { key, value, limit, text } => {
+            client.put(cf, &text.parse(&key)?, &value_of(value, limit, text)?).await?
         }
         Command::Delete { key, text } => client.delete(cf, &text.parse(&key)?).await?,
         Command::Cas { key, value, expect, text } => {
@@ -139,11 +142,9 @@ pub(super) async fn run<W: Write>(
 }
 
 /// Returns the value for `put`: the parsed `argument`, or else the raw bytes of standard input.
-fn value_of(argument: Option<String>, text: Text) -> Result<Vec<u8>> {
+fn value_of(argument: Option<String>, limit: InputLimit, text: Text) -> Result<Vec<u8>> {
     if let Some(value) = argument {
         return text.parse(&value);
     }
-    let mut value = Vec::new();
-    std::io::stdin().lock().read_to_end(&mut value).context("cannot read the value")?;
-    Ok(value)
+    limit.read_to_end(std::io::stdin().lock()).context("cannot read the value")
 }

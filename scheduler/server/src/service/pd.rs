@@ -81,14 +81,27 @@ impl Service {
         &self,
         action: impl FnOnce(&Cluster) -> scheduler::Result<&RegionInfo>,
     ) -> Reply<GetRegionResponse> {
-        let result = self.with_cluster(|cluster| action(cluster).cloned()).await?;
-        let header = self.header_for_result(&result);
-        let info = result.ok();
-        let leader = info.as_ref().and_then(|info| info.leader);
-        let region = info.map(|info| info.region);
-        // TiKV's Python client caches a region without a leader permanently, but any peer redirects it.
-        let guess = region.iter().flat_map(|region| &region.peers).find(|peer| !peer.is_learner()).copied();
-        let mut response = Response::new(GetRegionResponse { header, region, leader: leader.or(guess) });
+        let found = self.with_cluster(|cluster| {
+            action(cluster).map(|info| (info.region.clone(), info.leader, cluster.guess_leader(&info.region)))
+        });
+        let (region, leader, guess) = match found.await? {
+            Ok(found) => found,
+            Err(error) => {
+                return Ok(Response::new(GetRegionResponse {
+                    header: self.error_header(&error),
+                    ..Default::default()
+                }));
+            }
+        };
+        // TiKV's Python client never forgets a region without a leader, or with one that is down. Any running peer
+        // redirects it, and it does not cache an error.
+        let error = leader.or(guess).is_none().then(|| proto::pdpb::Error {
+            r#type: ErrorType::RegionNotFound.into(),
+            message: format!("no store of region {} has reported yet: retry later", region.id),
+        });
+        let header = Some(ResponseHeader { cluster_id: self.cluster_id(), error });
+        let mut response =
+            Response::new(GetRegionResponse { header, region: Some(region), leader: leader.or(guess) });
         if leader.is_none() {
             response.metadata_mut().insert(rpc::GUESSED_LEADER, 1.into());
         }

@@ -122,10 +122,7 @@ async fn expired_lease_ends_the_leadership_permanently() {
     let lease = Lease::until(Some(Instant::now() + Duration::from_secs(3600)));
     let leadership = Leadership::new(cluster, Box::new(SlowDisk { allowed, written }), lease.clone());
     (0..9).for_each(|_| allow.send(()).unwrap());
-    decide_durably(&leadership, DependsOn::Time, |cluster| cluster.timestamp(1, 5000))
-        .await
-        .unwrap()
-        .unwrap();
+    decide_durably(&leadership, DependsOn::Decisions, Cluster::alloc_id).await.unwrap();
     lease.renew(Instant::now());
     assert!(leadership.ended().await.contains("lease"));
     assert!(

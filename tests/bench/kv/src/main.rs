@@ -2,8 +2,8 @@
 //!
 //! `make bench-kv` prints a table, and then one line for each of six cases. `ratio put-64 1.8` means that
 //! with 64 clients, TinyKV has 1.8 times the put throughput of etcd. Operations that read are measured twice:
-//! under a lease, which is the default (`ours`), and with ReadIndex, as etcd reads (`ours-index`). The lines
-//! `ratio-index` compare the latter with etcd. A line `spread` has the lowest and the highest `ratio` of a
+//! with ReadIndex, which is the default and how etcd reads (`ours`), and under a lease (`ours-lease`). The lines
+//! `ratio-lease` compare the latter with etcd. A line `spread` has the lowest and the highest `ratio` of a
 //! single turn.
 //!
 //! # What is measured
@@ -72,9 +72,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The default numbers of concurrent clients.
 const CLIENTS: [usize; 3] = [1, 64, 256];
 
-/// The stores' configuration file for the benchmark runs in which TinyKV reads with ReadIndex instead of a
-/// lease. The results call these runs `ours-index`.
-const READ_INDEX: &str = "[raftstore]\nread_mode = \"index\"\n";
+/// The stores' configuration file for the benchmark runs in which TinyKV reads under a lease. The results
+/// call these runs `ours-lease`.
+const LEASE_READS: &str = "[raftstore]\nread_mode = \"lease\"\n";
 
 /// Benchmarks TinyKV against etcd.
 #[derive(Parser)]
@@ -123,15 +123,15 @@ async fn main() -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<()> {
-    let systems: Vec<_> = [System::Ours, System::OursIndex, System::Etcd]
+    let systems: Vec<_> = [System::Ours, System::OursLease, System::Etcd]
         .into_iter()
         .filter(|system| flags.only.is_none_or(|only| only == *system))
         .filter(|system| flags.operations.iter().any(|operation| system.runs(*operation)))
         .collect();
-    ensure!(!systems.is_empty(), "ours-index measures no raw puts: add an operation that reads");
+    ensure!(!systems.is_empty(), "ours-lease measures no raw puts: add an operation that reads");
     for system in &systems {
         match system {
-            System::Ours | System::OursIndex => ours::check(&flags.bin)?,
+            System::Ours | System::OursLease => ours::check(&flags.bin)?,
             System::Etcd => etcd::print_version(&flags.etcd)?,
         }
     }
@@ -146,8 +146,8 @@ async fn run(flags: &Flags) -> Result<()> {
                 directory.with_context(|| format!("cannot create a directory in {}", data.display()))?;
             report.disk.push(disk::raw_syncs_per_second(directory.path())?);
             match system {
-                System::Ours | System::OursIndex => {
-                    let config = if *system == System::Ours { "" } else { READ_INDEX };
+                System::Ours | System::OursLease => {
+                    let config = if *system == System::Ours { "" } else { LEASE_READS };
                     let cluster = ours::TinyKv::start(&flags.bin, directory.path(), config).await?;
                     measure(*system, &cluster, flags, &mut report).await?;
                 }

@@ -15,11 +15,11 @@ const PRINTED_MICROS_MIN: f64 = 0.1;
 /// The databases and configurations whose performance this benchmark compares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum System {
-    /// TinyKV with three stores and default settings. Leaders serve reads locally under a lease.
+    /// TinyKV with three stores and default settings. A majority confirms each read.
     Ours,
-    /// TinyKV with three stores and `read_mode = "index"`, so that a majority confirms each read. The raw put
+    /// TinyKV with three stores and `read_mode = "lease"`, so that leaders serve reads alone. The raw put
     /// benchmark is skipped, because it reads nothing.
-    OursIndex,
+    OursLease,
     /// Three members of etcd.
     Etcd,
 }
@@ -29,14 +29,14 @@ impl System {
     pub fn name(self) -> &'static str {
         match self {
             System::Ours => "ours",
-            System::OursIndex => "ours-index",
+            System::OursLease => "ours-lease",
             System::Etcd => "etcd",
         }
     }
 
     /// Returns whether `operation` is measured on this system.
     pub fn runs(self, operation: Operation) -> bool {
-        self != System::OursIndex || operation != Operation::Put
+        self != System::OursLease || operation != Operation::Put
     }
 }
 
@@ -83,7 +83,7 @@ impl Report {
             );
         }
         println!();
-        for (system, label) in [(System::Ours, "ratio"), (System::OursIndex, "ratio-index")] {
+        for (system, label) in [(System::Ours, "ratio"), (System::OursLease, "ratio-lease")] {
             for (case, ratio) in self.ratios(system) {
                 println!("{label} {case} {ratio:.2}");
             }

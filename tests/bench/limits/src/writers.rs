@@ -32,7 +32,6 @@ pub struct Writers {
 impl Writers {
     /// Starts `count` writers. Each writes new keys with values of `bytes` bytes.
     pub async fn start(cluster: &Cluster, count: usize, bytes: usize, options: Options) -> Result<Writers> {
-        let options = Options { repeat_unknown: false, ..options };
         let mut clients = Vec::with_capacity(count);
         for _ in 0..count {
             clients.push(cluster.client(options).await?);

@@ -11,6 +11,7 @@ use kv::client::{Link, Transaction};
 use kv::codec::encode_key;
 use launcher::{Process, Signal};
 use proto::kvrpcpb::{Mutation, PrewriteRequest};
+use rpc::Caller;
 use scheduler_server::server as scheduler;
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
@@ -57,6 +58,15 @@ impl Cluster {
         }
     }
 
+    pub fn add_store(&mut self) {
+        block_in_place(|| self.stores.add_store()).unwrap();
+    }
+
+    pub async fn store_id(&mut self, index: usize) -> u64 {
+        let address = self.stores.stores()[index].addr.to_string();
+        self.client.pd().stores().await.unwrap().iter().find(|store| store.address == address).unwrap().id
+    }
+
     pub async fn restart_scheduler(&mut self) {
         self.scheduler.take().unwrap().stop().await.unwrap();
         let (address, count) = (self.stores.scheduler.clone(), self.stores.stores().len());
@@ -97,8 +107,8 @@ impl Cluster {
         }
     }
 
-    /// Prewrites `key` with `value` and never commits it, which leaves a lock as a crashed client would.
-    pub async fn abandon_lock(&mut self, key: &Bytes, value: Bytes) {
+    /// Prewrites `key` with `value` and never commits it, which leaves a lock as a crashed `caller` would.
+    pub async fn abandon_lock(&mut self, caller: Caller, key: &Bytes, value: Bytes) {
         let request = PrewriteRequest {
             mutations: vec![Mutation { key: key.clone(), value, ..Mutation::default() }],
             primary_lock: key.clone(),
@@ -106,7 +116,7 @@ impl Cluster {
             lock_ttl: 1000,
             ..PrewriteRequest::default()
         };
-        let client = &mut self.client;
+        let mut client = self.client.clone().with_caller(caller);
         let response =
             poll("a lock", async || client.send(&encode_key(key), request.clone()).await.ok()).await;
         assert_eq!(response.errors, []);

@@ -1,9 +1,10 @@
-//! A cluster whose stores are killed with SIGKILL one at a time, while clients run and a background task
-//! splits regions, transfers their leadership and moves them.
+//! A cluster whose stores are killed with SIGKILL or frozen with SIGSTOP, one at a time, while clients run and a
+//! background task splits regions, transfers their leadership and moves them. The stores and clients have their
+//! default settings.
 //!
 //! | variable | meaning |
 //! |---|---|
-//! | `KILLS` | the number of kills; every second one hits the leader of the first region |
+//! | `KILLS` | the number of kills; every second one hits the leader of the first region, and every third follows a freeze |
 //! | `CHANGES` | the minimum number of splits, and of membership changes |
 //! | `RESTART_MS` | the time within which a restarted store must serve |
 //! | `REPAIR_MS` | the time within which all regions must regain their replicas after a permanent loss |
@@ -15,13 +16,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{Client, Options};
+use rustix::process::Signal;
 use scheduler_server::server as scheduler;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tools::local::LocalCluster;
 use tools::regions::Regions;
 
-use super::wait::TIMEOUT;
+use super::wait::{TIMEOUT, leader_at};
 use super::{Rng, scheduler_options};
 
 /// The number of stores. Each region has replicas on three of them.
@@ -30,6 +32,10 @@ const STORES: usize = 5;
 const REGIONS_MAX: usize = 40;
 /// The default time for a restarted store to serve, in milliseconds. It is generous, for loaded machines.
 const RESTART_MS: u64 = 30_000;
+/// The longest wait for the election after a freeze. A region that is being moved may lack a quorum.
+const ELECTION_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The time for which a store stays frozen after that election. Its clients give up on it meanwhile.
+const FROZEN_AFTER_ELECTION: Duration = Duration::from_secs(4);
 
 /// The state that the clients share with the task that kills stores.
 #[derive(Default)]
@@ -40,6 +46,8 @@ pub struct Shared {
     pub round: AtomicU64,
     /// The number of operations that have received a response.
     pub completed: AtomicU64,
+    /// Set when the region of a frozen leader has a new one.
+    pub has_failed_over: AtomicBool,
 }
 
 /// A cluster under test, and the task that splits and moves its regions.
@@ -50,20 +58,21 @@ pub struct KillTest {
     scheduler: scheduler::Running,
     cluster: LocalCluster,
     move_task: Option<JoinHandle<(u64, u64)>>,
+    choose_key: fn(u64, &mut Rng) -> Bytes,
 }
 
 impl KillTest {
     /// Starts a cluster for a test that repeatedly kills stores. A background task keeps splitting and moving
     /// its regions.
     ///
-    /// The task calls `choose_split_key` to choose each split key. `choose_split_key` receives the number of
-    /// times that the test has killed a store so far, and an RNG.
-    pub async fn start(choose_split_key: fn(u64, &mut Rng) -> Bytes) -> KillTest {
+    /// `choose_key` returns a key that the clients use, at which a region is split or whose leader is frozen. It
+    /// receives the number of times that the test has killed a store so far, and an RNG.
+    pub async fn start(choose_key: fn(u64, &mut Rng) -> Bytes) -> KillTest {
         // The test moves the regions, so the scheduler must not.
         let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };
         let mut test = KillTest::start_without_region_moves(placement).await;
-        let move_task = move_regions(test.scheduler.addr.to_string(), test.shared.clone(), choose_split_key);
-        test.move_task = Some(tokio::spawn(move_task));
+        let move_task = move_regions(test.scheduler.addr.to_string(), test.shared.clone(), choose_key);
+        (test.move_task, test.choose_key) = (Some(tokio::spawn(move_task)), choose_key);
         test
     }
 
@@ -74,7 +83,7 @@ impl KillTest {
         let scheduler = start_scheduler(dir.path(), placement).await;
         let cluster = super::start_stores(scheduler.addr, dir.path(), STORES, &[]);
         let shared = Arc::new(Shared::default());
-        KillTest { shared, dir, scheduler, cluster, move_task: None }
+        KillTest { shared, dir, scheduler, cluster, move_task: None, choose_key: |_, _| Bytes::new() }
     }
 
     /// Permanently kills the store that leads the first region. Returns its id.
@@ -87,10 +96,31 @@ impl KillTest {
         stores.into_iter().find(|store| store.address == address).unwrap().id
     }
 
-    /// Returns a client that never retries a write with an unknown outcome, since the history must show each
-    /// attempt.
+    /// Returns a new client.
     pub async fn client(&self) -> Client {
         client(&self.scheduler.addr.to_string()).await
+    }
+
+    /// Returns the scheduler's address.
+    pub fn scheduler(&self) -> String {
+        self.scheduler.addr.to_string()
+    }
+
+    /// Freezes the leader of a key that the clients use, until they have had to move to a new leader.
+    async fn freeze(&self, client: &mut Client, rng: &mut Rng) {
+        let key = (self.choose_key)(self.shared.round.load(Ordering::SeqCst), rng);
+        let frozen = leader_at(client.pd(), &key).await.store_id;
+        let index = self.cluster.index_of(&client.pd().store(frozen).await.unwrap().address).unwrap();
+        let pid = self.cluster.stores()[index].pid().unwrap();
+        launcher::signal(pid, Signal::STOP).unwrap();
+        let frozen_at = Instant::now();
+        while leader_at(client.pd(), &key).await.store_id == frozen && frozen_at.elapsed() < ELECTION_WAIT_MAX
+        {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        self.shared.has_failed_over.store(true, Ordering::SeqCst);
+        tokio::time::sleep(FROZEN_AFTER_ELECTION).await;
+        launcher::signal(pid, Signal::CONT).unwrap();
     }
 
     /// Kills and restarts stores one at a time, waiting for `progress` operations between kills. Then stops
@@ -101,6 +131,10 @@ impl KillTest {
         let (mut rng, mut slowest) = (Rng(7), Duration::ZERO);
         for kill in 0..kills {
             wait_for(&self.shared, progress).await;
+            if kill % 3 == 2 {
+                self.freeze(&mut pd, &mut rng).await;
+                wait_for(&self.shared, progress).await;
+            }
             let victim = victim(&mut pd, &self.cluster, kill, &mut rng).await;
             tokio::task::block_in_place(|| self.cluster.kill_store(victim)).unwrap();
             self.shared.round.fetch_add(1, Ordering::SeqCst);
@@ -114,7 +148,8 @@ impl KillTest {
         self.shared.done.store(true, Ordering::SeqCst);
         let (splits, changes) = self.move_task.take().unwrap().await.unwrap();
         println!(
-            "{kills} kills, slowest restart {slowest:?}; {splits} splits and {changes} changes of members were under way"
+            "{kills} kills and {} freezes, slowest restart {slowest:?}; {splits} splits, {changes} membership changes",
+            kills / 3
         );
         let expected = variable("CHANGES", 0);
         assert!(splits.min(changes) >= expected, "there should have been {expected} of each");
@@ -144,9 +179,9 @@ pub async fn start_scheduler(dir: &Path, placement: scheduler::placement::Option
     scheduler::start(options).await.unwrap()
 }
 
-async fn client(scheduler: &str) -> Client {
-    let options = Options { repeat_unknown: false, ..Options::default() };
-    Client::connect(scheduler, options).await.unwrap()
+/// Returns a new client of the scheduler at this address.
+pub async fn client(scheduler: &str) -> Client {
+    Client::connect(scheduler, Options::default()).await.unwrap()
 }
 
 /// Waits until `progress` more operations have completed. Panics if the cluster hangs.
@@ -179,7 +214,7 @@ async fn victim(pd: &mut Client, cluster: &LocalCluster, kill: u64, rng: &mut Rn
 async fn move_regions(
     scheduler: String,
     shared: Arc<Shared>,
-    choose_split_key: fn(u64, &mut Rng) -> Bytes,
+    choose_key: fn(u64, &mut Rng) -> Bytes,
 ) -> (u64, u64) {
     let pd = client(&scheduler).await.pd().clone();
     let (mut regions, mut rng) = (Regions::new(pd.clone(), Duration::from_secs(2)), Rng(55));
@@ -192,7 +227,7 @@ async fn move_regions(
         let is_member = region.peers.iter().any(|peer| peer.store_id == store);
         match rng.below(4) {
             0 if infos.len() < REGIONS_MAX => {
-                let key = choose_split_key(shared.round.load(Ordering::SeqCst), &mut rng);
+                let key = choose_key(shared.round.load(Ordering::SeqCst), &mut rng);
                 splits += u64::from(regions.split(&[key]).await.is_ok());
             }
             0 | 1 if is_member => drop(regions.transfer_leader(region.id, store).await),

@@ -23,7 +23,7 @@ use std::time::Duration;
 use kv::service::KvService;
 use kv::storage::Storage;
 use launcher::Process;
-use rpc::tikvpb::tikv_server::TikvServer;
+use rpc::served::tikv_server::TikvServer;
 use scheduler_server::server as scheduler;
 use server::config::Config;
 use server::service::{CommandStreams, ReadPools, Service};

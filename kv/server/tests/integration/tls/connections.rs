@@ -151,5 +151,5 @@ async fn a_client_gives_up_on_a_server_that_stalls_the_handshake() {
     let endpoint = client.endpoint(&silent_server.local_addr().unwrap().to_string()).unwrap();
     let error = client.connect(endpoint.connect_timeout(Duration::from_millis(100))).await.unwrap_err();
     assert!(!runtime::tls::is_tls_error(&error.to_string()), "a frozen server has no TLS error: {error}");
-    assert_eq!(client.exposure_warning("0.0.0.0:1".parse().unwrap()), None);
+    client.check_exposure("0.0.0.0:1", false).unwrap();
 }
