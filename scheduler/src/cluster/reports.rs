@@ -60,8 +60,8 @@ pub(super) struct Reports {
     /// The highest generation that each store has reported, by store id. The map is persisted.
     ///
     /// A generation is a counter on the store's disk that only increases. A store that reports less than the
-    /// value here must therefore have been restored from an old copy. The value is 0 for a store of an older
-    /// release that sends no generation.
+    /// value here must therefore have been restored from an old copy. The value is 0 for a store that has
+    /// not reported since the scheduler's state was upgraded from format 1.
     pub(super) generations: BTreeMap<u64, u64>,
     /// The ids of the stores from which this scheduler process has received a report. Each report names the
     /// highest ids and timestamps that its store has seen, so that the scheduler does not allocate them
@@ -144,15 +144,6 @@ impl Cluster {
              scheduler was restored from an old backup, it may allocate ids that those stores already use"
         );
         Ok(())
-    }
-
-    /// Records that the store `store_id` has contacted the scheduler. A scheduler that has just started waits
-    /// for each store to report which ids and timestamps are in use. A store of an older release never sends
-    /// that report, so this call counts such a store as having reported.
-    pub fn on_contact(&mut self, store_id: u64) {
-        if self.rebuild.is_none() && self.reports.generations.get(&store_id) == Some(&0) {
-            self.reports.reported.insert(store_id);
-        }
     }
 
     /// Updates the scheduler's state from a store's periodic report. Stores keep a backup of the scheduler's

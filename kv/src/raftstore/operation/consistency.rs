@@ -14,12 +14,10 @@
 //! replica that applies it and has a different checksum halts, even if it is the leader
 //! ([`Peer::on_verify_hash`]). Without a majority, no replica halts and the leader reports the mismatch.
 //!
-//! # Stores of older versions
-//! Older stores compute a checksum at a `ComputeHash` entry, and halt if a `VerifyHash` entry for that index
-//! carries a different one. Their leaders propose their own checksum, which may be the wrong one. Therefore
-//! this version neither logs nor executes `ComputeHash`. Both of its entries are `VerifyHash` entries for an
-//! index at which an older store has no checksum, and its reports look like wake-up messages to an older
-//! store.
+//! # Entries in old logs
+//! A log from release 0.1.0 may hold a `ComputeHash` entry, and a `VerifyHash` entry with its leader's own
+//! checksum, which may be the wrong one. Neither has an effect. Both of today's entries are `VerifyHash` entries
+//! with another encoding.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -194,8 +192,8 @@ impl Peer {
             }
             (None, false) => log::warn!(
                 "{tag} consistency check at entry {index} is inconclusive, because too few voters reported a \
-                 checksum: {checksums}. The other voters' stores are down, have reached their rate limit for \
-                 these checks, or run an older version"
+                 checksum: {checksums}. The other voters' stores are down, or have reached their rate limit \
+                 for these checks"
             ),
         }
     }

@@ -224,27 +224,6 @@ fn all_regions_are_checked_within_the_budget_of_each_store() {
     assert!(checks.len() == 6 && checks.values().all(|count| *count >= 3), "{checks:?}");
 }
 
-/// Checks that a consistency check never appends a `ComputeHash` entry to the Raft log.
-///
-/// This protects clusters in which some stores still run an older release. Such a store would compute a
-/// checksum when it applied the entry, and could then fail the check and stop. Without the entry, it skips
-/// the check and keeps running.
-#[test]
-fn consistency_check_appends_no_compute_hash_entry() {
-    let (mut cluster, _, followers) = start(3, config_with_checks(ReadMode::Index));
-    let entries = watch_admin_entries(&cluster);
-    cluster.admin(REGION, AdminCommand::ComputeHash).unwrap();
-    corrupt(&cluster, followers[0], "wrong");
-    assert_halts(&mut cluster, &[followers[0]]);
-    let entries = entries.lock().unwrap();
-    let kinds: Vec<_> =
-        entries.values().map(|request| request.admin_request.as_ref().unwrap().cmd_type()).collect();
-    assert!(
-        kinds.contains(&AdminCmdType::VerifyHash) && !kinds.contains(&AdminCmdType::ComputeHash),
-        "{kinds:?}"
-    );
-}
-
 #[test]
 fn the_checksum_of_an_older_leader_halts_no_follower() {
     let (mut cluster, leader, followers) = start(3, config(ReadMode::Index));

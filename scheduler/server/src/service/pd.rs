@@ -333,7 +333,6 @@ impl Pd for Service {
         // The version is not stored.
         let store = metapb::Store { version: String::new(), ..request.store.unwrap_or_default() };
         let dead_after = self.store_dead_after_ms();
-        self.with_cluster(|cluster| cluster.on_contact(store.id)).await?;
         let result = self.with_ready_cluster(|cluster, now| {
             cluster.reserve_ids_in_use(store.id, 0)?;
             let (id, address) = (store.id, store.address.clone());
@@ -375,7 +374,6 @@ impl Pd for Service {
         let result = self
             .with_cluster_and_time(|cluster, now| {
                 let store_id = stats.store_id;
-                cluster.on_contact(store_id);
                 if cluster.check_ready(now).is_ok() {
                     cluster.balance(now);
                 }
