@@ -121,7 +121,11 @@ pub(crate) fn read(db: &Path) -> io::Result<Vec<Requirement>> {
     }
     let mut requirements = Vec::new();
     for &[keyspace, version, first, end, batches] in fields.as_chunks().0 {
-        let current = fs::read(db.join(format!("keyspaces/{keyspace}/current")))?;
+        let current = match fs::read(db.join(format!("keyspaces/{keyspace}/current"))) {
+            // The database's owner reports a missing keyspace.
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            current => current?,
+        };
         if batches > 0 && current.starts_with(&version.to_le_bytes()) {
             requirements.push(Requirement { keyspace, version, seqnos: first..end, batches });
         }

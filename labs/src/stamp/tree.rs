@@ -17,11 +17,12 @@ pub const MARK: &str = "labs/stamped.toml";
 
 /// The files and folders at the repository's root that belong to the course. When the course is copied, only
 /// these and the folders of its crates are included.
-pub const TOP: [&str; 16] = [
+pub const TOP: [&str; 17] = [
     ".cargo",
     ".ci",
     ".gitattributes",
     ".gitignore",
+    "CHANGELOG.md",
     "CONTRIBUTING.md",
     "Cargo.lock",
     "Cargo.toml",

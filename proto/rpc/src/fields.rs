@@ -6,6 +6,7 @@
 //! decodes each request as a [`Decoded`] message, which also examines the encoded fields. [`REQUESTS`] says
 //! for each field whether it is supported, ignored or rejected.
 
+mod counts;
 mod table;
 
 pub use table::{CONTEXT, Fields, Listed, REQUESTS, Treatment};
@@ -170,7 +171,7 @@ impl Fields {
 }
 
 /// Returns the number and the encoded value of each field of a message, up to the first malformed one.
-pub(crate) fn each_field(mut encoded: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+fn each_field(mut encoded: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     std::iter::from_fn(move || {
         if encoded.is_empty() {
             return None;

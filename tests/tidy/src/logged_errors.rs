@@ -34,7 +34,7 @@ const OTHER_MESSAGES: &[(&str, &[&str])] = &[
     ]),
     ("a disk is slow or full", &[
         "stall.rs", "stall.rs", "fsm/handler.rs", "raftstore/disk.rs", "operation/room.rs", "compaction.rs",
-        "scheduler/server/src/server.rs",
+        "scheduler/server/src/server.rs", "restore_gate.rs",
     ]),
     ("a connection fails", &[
         "connections.rs", "tls/accept.rs", "tls/accept.rs", "src/heartbeat.rs", "transport/cluster.rs",
@@ -42,8 +42,8 @@ const OTHER_MESSAGES: &[(&str, &[&str])] = &[
     ]),
     ("a setting, a certificate or a clock is questionable", &[
         "runtime/src/descriptors.rs", "tls/credentials.rs", "tls/monitor.rs", "key_format.rs", "kv/server/src/main.rs",
-        "kv/server/src/server.rs", "kv/server/src/service/streams.rs", "durable.rs", "scheduler/server/src/main.rs",
-        "scheduler/server/src/server.rs", "src/service.rs", "cluster/stored.rs",
+        "kv/server/src/service/streams.rs", "durable.rs", "scheduler/server/src/main.rs",
+        "src/service.rs", "cluster/stored.rs",
     ]),
     ("a command or a check has had no effect", &[
         "kv/server/src/control.rs", "operation/live_quorum.rs", "operation/propose.rs", "operation/consistency.rs",

@@ -133,7 +133,7 @@ fn no_copy_of_a_solution_is_published() {
     assert_rejected(&shell, "a holds the solution");
     shell.run("course/students", "git push -q", "");
     shell.expect_failure(".", DRY_RUN, "in a pushed commit");
-    // These are the steps of upgrading.md.
+    // These are the steps of the changelog.
     shell.run(
         ".",
         &format!(

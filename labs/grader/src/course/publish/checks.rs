@@ -16,7 +16,7 @@ use crate::course::book;
 use crate::text::plain;
 
 /// The section of the book that explains how to remove a solution from a repository.
-const REMEDY: &str = "\"Check what you have published\" in docs/src/upgrading.md says what to do";
+const REMEDY: &str = "\"Check what you have published\" in CHANGELOG.md says what to do";
 
 impl Repository<'_> {
     /// Checks that the repository has no uncommitted changes, and that publishing sends none of the `secrets` from
