@@ -13,11 +13,8 @@ use crate::report::text::{BAD, GOOD, paint, say, width};
 use crate::report::{explain, notes};
 use crate::stamp::MARK;
 use crate::stamp::tree::{Content, Files};
+use crate::submission::unused::HANDIN;
 use crate::submission::{Note, handout};
-
-/// The file name of the archive that a student submits. `make handin` writes it to the top folder of the
-/// student's repository.
-pub const FILE: &str = "handin.zip";
 
 /// Checks whether the grader would accept the student's tree at `root`, and writes the archive to submit.
 /// `target` names the course parts to check, such as `2a`. By default, they are the parts in the crates that
@@ -52,10 +49,10 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
         }
         (accepted, rejected) = (accepted + accepted_parts.len(), rejected + rejected_parts.len());
     }
-    let file = root.join(FILE);
+    let file = root.join(HANDIN);
     if accepted == 0 {
         let stale_archive_note = if file.exists() {
-            format!(" The existing {FILE} holds older work and was not updated.")
+            format!(" The existing {HANDIN} holds older work and was not updated.")
         } else {
             String::new()
         };
@@ -69,7 +66,7 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
     std::fs::write(&file, handout::zip(&files)?)
         .with_context(|| format!("cannot write {}", file.display()))?;
     say(format!(
-        "Wrote {FILE}: submit this file. The tests were not run; `make progress` shows your last results."
+        "Wrote {HANDIN}: submit this file. The tests were not run; `make progress` shows your last results."
     ));
     Ok(if rejected == 0 { 0 } else { 2 })
 }

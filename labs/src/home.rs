@@ -13,7 +13,7 @@ use crate::report::text::say;
 use crate::stamp::MARK;
 use crate::stamp::tree::{self, Files};
 use crate::submission::sources::Sources;
-use crate::submission::{Assembly, Base, Effect, Note, Rules, additions, handout};
+use crate::submission::{Assembly, Base, Effect, Note, Rules, additions, handout, unused};
 
 /// The folder in which the student's code is compiled the way that the grader would compile it.
 const BUILD_FOLDER: &str = "target/submission";
@@ -51,7 +51,8 @@ impl StudentTree {
                 handout::FILE
             )
         })?;
-        let (rules, sources) = (Rules::new(handout.clone())?, Sources::read(root)?);
+        let (rules, mut sources) = (Rules::new(handout.clone())?, Sources::read(root)?);
+        unused::add_finished_files_of_handin(root, &mut sources)?;
         Ok(Some(StudentTree { root: root.to_owned(), handout, rules, sources }))
     }
 

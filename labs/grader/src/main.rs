@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
-use grader::class::{self, ledger::Ledger};
+use grader::class::{self, remembered};
 use grader::commands::{audit, grade, grade_all, gradebook, why};
 use grader::course;
 use grader::course::builtin::Builtin;
@@ -18,9 +18,10 @@ use grader::sources::collection::{self, Collection};
 use grader::sources::download::Download;
 use grader::submission::grader::Grader;
 use grader::submission::key::{Key, Seeds};
-use grader::submission::sandbox;
+use grader::submission::sandbox::{self, Sandbox};
 use labs::config::{self, CourseConfig};
 use labs::manifest::Course;
+use labs::report::text::say;
 use labs::stamp::Level;
 
 /// Grades submissions with the course's own tests. Only the student's source code is taken from a submission.
@@ -96,8 +97,7 @@ enum Command {
         /// folder.
         #[arg(long, value_name = "FILE")]
         roster: Option<PathBuf>,
-        /// Put only this part or group of parts into the import files, so that an import changes no other
-        /// grades on the platform.
+        /// The part or group of parts that the import files hold. The default is the one that was graded last.
         #[arg(long, value_name = "PART")]
         part: Option<String>,
         #[command(flatten)]
@@ -224,11 +224,12 @@ struct GraderFlags {
     target: String,
     #[command(flatten)]
     course: CourseFlag,
-    /// The base seed, from which all other seeds are derived.
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    base: u64,
-    /// The course's key file. With it, each submission gets its own unpredictable seeds, and results are
-    /// signed.
+    /// Give all submissions the seeds that follow from this number. Students' own runs use 1, and so does `grade` by
+    /// default.
+    #[arg(long, value_name = "N")]
+    base: Option<u64>,
+    /// The course's key file, which gives each submission secret seeds, and signs the results. Without it, `grade-all`
+    /// uses the key that the output folder remembers, or creates one there.
     #[arg(long, value_name = "FILE", conflicts_with = "base")]
     key: Option<PathBuf>,
     /// Maximum number of concurrent test processes. The default is the number of CPUs.
@@ -241,17 +242,37 @@ struct GraderFlags {
 }
 
 impl GraderFlags {
-    fn grader(&self) -> Result<Grader> {
-        self.grader_from(Grader::new)
+    /// Returns the seeds that the command line asks for, if it does.
+    fn seeds(&self) -> Result<Option<Seeds>> {
+        let Some(file) = &self.key else { return Ok(self.base.map(Seeds::Open)) };
+        self.sandbox()?.check_private("the key", [&**file])?;
+        Ok(Some(Seeds::Hidden(Key::read(file)?)))
     }
 
-    fn grader_from(&self, create: fn(&Path, &str, Seeds, bool) -> Result<Grader>) -> Result<Grader> {
-        let root = self.course.root()?;
-        let seeds = match &self.key {
-            Some(file) => Seeds::Hidden(Key::read(file)?),
-            None => Seeds::Open(self.base),
-        };
-        let mut grader = create(&root, &self.target, seeds, !self.no_jail)?;
+    fn sandbox(&self) -> Result<Sandbox> {
+        Sandbox::detect(!self.no_jail)
+    }
+
+    /// Returns the full name of the target, such as `project2b`, in the course at `root`.
+    fn target_name(&self, root: &Path) -> Result<String> {
+        let course = config::graded_course(root)?;
+        Ok(CourseConfig::load(root, &course)?.target(&course, &self.target)?.0)
+    }
+
+    /// Checks that no submission can read another one, or the output folder `out`.
+    fn check_class_is_private(&self, input: &Input, download: &Download, out: &Path) -> Result<()> {
+        let temp_dir = std::env::temp_dir();
+        let submissions = input.from.as_deref().into_iter().chain(download.with_code().map(|(_, path)| path));
+        self.sandbox()?.check_private("the work of the class", submissions.chain([out, &temp_dir]))
+    }
+
+    fn grader(
+        &self,
+        create: fn(&Path, &str, Seeds, bool) -> Result<Grader>,
+        root: &Path,
+        seeds: Seeds,
+    ) -> Result<Grader> {
+        let mut grader = create(root, &self.target, seeds, !self.no_jail)?;
         if let Some(jobs) = self.jobs {
             grader.set_jobs(jobs.into());
         }
@@ -275,6 +296,12 @@ impl CourseFlag {
                 .with_context(|| format!("cannot open the course folder {}: check --course", path.display())),
             None => Builtin::OWN.default_course(&std::env::current_dir()?),
         }
+    }
+
+    /// Does what [`CourseFlag::root`] does, but prefers the course that the output folder `out` remembers to the default.
+    fn root_for(&self, out: &Path) -> Result<PathBuf> {
+        let remembered = if self.course.is_none() { remembered::course(out)? } else { None };
+        remembered.map_or_else(|| self.root(), Ok)
     }
 }
 
@@ -327,8 +354,9 @@ fn run(command: Command) -> Result<u8> {
         Command::Grade { flags, submission, json, format, time_limit, unit_tests } => {
             must_exist(&submission)?;
             let deadline = time_limit.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
-            let mut grader =
-                flags.grader_from(if unit_tests { Grader::for_unit_tests } else { Grader::new })?;
+            let create = if unit_tests { Grader::for_unit_tests } else { Grader::new };
+            let seeds = flags.seeds()?.unwrap_or(Seeds::Open(1));
+            let mut grader = flags.grader(create, &flags.course.root()?, seeds)?;
             deadline.into_iter().for_each(|deadline| grader.set_deadline(deadline));
             grade::grade(&mut grader, &submission, json.as_deref(), &format)
         }
@@ -339,7 +367,7 @@ fn run(command: Command) -> Result<u8> {
             collection::collect(&roster, repository.as_deref(), &into)
         }
         Command::Gradebook { out, roster, part, course } => {
-            let root = course.root()?;
+            let root = course.root_for(&out)?;
             let course = config::graded_course(&root)?;
             let config = CourseConfig::load(&root, &course)?;
             class::record_current_tests(&out, &root, &course, &config)?;
@@ -388,17 +416,22 @@ fn grade_class(
     let mut download =
         if collection.is_some() { Download::default() } else { input.open(flags, out, roster)? };
     roster.iter().try_for_each(|file| download.read_times(file))?;
-    if out.exists() {
-        Ledger::open(out, &ResultStore::open(out)?)?;
-        let check = if collection.is_some() { class::check_time_zone } else { class::check_policy };
-        check(out, &Course::load(&flags.course.root()?)?)?;
+    let root = flags.course.root_for(out)?;
+    let check = if collection.is_some() { class::check_time_zone } else { class::check_policy };
+    check(out, &Course::load(&root)?)?;
+    if let Some((collection, file)) = collection.as_ref().zip(roster) {
+        collection.check_addresses(file)?;
+    }
+    flags.check_class_is_private(input, &download, out)?;
+    flags.sandbox()?.check_private("the key", flags.key.as_deref())?;
+    let seeds = remembered::keep_seeds(out, &flags.target_name(&root)?, flags.key.as_deref(), flags.base)?;
+    let mut grader = flags.grader(Grader::new, &root, seeds)?;
+    if flags.course.course.is_some() {
+        remembered::keep_course(out, &root)?;
     }
     match collection {
-        Some(collection) => {
-            roster.iter().try_for_each(|file| collection.check_addresses(file))?;
-            grade_all::grade_collection(&mut flags.grader()?, &collection, students, compare, out)
-        }
-        None => grade_all::grade_download(&mut flags.grader()?, &download, students, compare, out),
+        Some(collection) => grade_all::grade_collection(&mut grader, &collection, students, compare, out),
+        None => grade_all::grade_download(&mut grader, &download, students, compare, out),
     }
 }
 
@@ -406,16 +439,22 @@ fn audit_class(flags: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Re
     ensure!(out.is_dir(), "the folder {} holds no results: run `grade-all` first", out.display());
     // Creating the grader builds the course, so a folder that cannot be read is reported first.
     ResultStore::open(out)?;
-    let Some(collection) = input.collection()? else {
-        let download = input.open(flags, out, None)?;
-        return audit::audit(&mut flags.grader()?, &download, out, sample);
+    let root = flags.course.root_for(out)?;
+    let target = flags.target_name(&root)?;
+    let seeds = match flags.seeds()? {
+        Some(seeds) => seeds,
+        None => {
+            say("Without KEY, the audit cannot detect results that were signed again with another key.");
+            remembered::stored_seeds(out, &target)?
+        }
     };
-    let mut grader = flags.grader()?;
-    let commits = class::rounds::used_commits(
-        &collection,
-        out,
-        &grader.blank()?.target,
-        (&grader.course, &grader.config),
-    )?;
-    audit::audit(&mut grader, &commits, out, sample)
+    let collection = input.collection()?;
+    let mut download =
+        if collection.is_some() { Download::default() } else { input.open(flags, out, None)? };
+    flags.check_class_is_private(input, &download, out)?;
+    let mut grader = flags.grader(Grader::new, &root, seeds)?;
+    if let Some(collection) = collection {
+        download = class::rounds::used_commits(&collection, out, &target, (&grader.course, &grader.config))?;
+    }
+    audit::audit(&mut grader, &download, out, sample)
 }

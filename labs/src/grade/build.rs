@@ -378,7 +378,11 @@ pub(super) fn run_build(root: &Path, request: &BuildRequest<'_>) -> Result<Build
         let built = |line: &CargoMessage| line.reason == "compiler-artifact" && target_name(line) == worker;
         let artifact = lines.into_iter().find(built).and_then(|line| line.executable);
         let artifact = artifact.with_context(|| format!("cargo did not produce the program {worker}"))?;
-        return Ok(Build::Done { worker: save_executable(&artifact, root, effort)?, warnings });
+        let worker = save_executable(&artifact, root, effort)?;
+        if !prefix.is_empty() && added.iter().any(|test| test.hidden) {
+            remove_executable(&artifact).with_context(|| format!("cannot delete {}", artifact.display()))?;
+        }
+        return Ok(Build::Done { worker, warnings });
     }
     let errors = collect_errors(&lines, errors_max);
     // An error without a source location, such as a killed linker or a full disk, is not the student's fault.
@@ -496,6 +500,19 @@ fn save_executable(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf
     }
     copy_program(worker, &saved_path)?;
     Ok(saved_path)
+}
+
+/// Deletes an executable that cargo has built, and its original in `deps`. The next submission could otherwise include the
+/// hidden tests in it.
+fn remove_executable(artifact: &Path) -> std::io::Result<()> {
+    let start = artifact.file_name().unwrap_or_default().to_string_lossy().replace('-', "_") + "-";
+    for entry in std::fs::read_dir(artifact.with_file_name("deps"))? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(&start) && entry.file_type()?.is_file() {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    std::fs::remove_file(artifact)
 }
 
 /// Truncates a compiler message that may be very long.

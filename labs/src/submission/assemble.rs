@@ -11,7 +11,7 @@ use super::merge::{AddedFields, Versions};
 use super::rules::{Base, Rules, manifests};
 use super::scan::{self, MutableTypes};
 use super::sources::Sources;
-use super::{Effect, Note, additions, modules, moved, others};
+use super::{Effect, Note, additions, modules, moved, others, unused};
 use crate::stamp::seal;
 use crate::stamp::tree::{Content, Files};
 
@@ -116,6 +116,7 @@ impl<'a> Assembler<'a> {
         self.report_removed_files(roots);
         let Assembly { files, own, notes, .. } = &mut self.assembly;
         notes.extend(additions::complete_course_code(self.rules, files, own, roots));
+        notes.extend(unused::notes(self.rules, self.submitted, [files, self.base.files], roots));
         notes.sort();
         notes.dedup();
         if notes.len() > NOTES_MAX {

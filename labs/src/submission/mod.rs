@@ -31,6 +31,7 @@ mod rules;
 pub mod scan;
 mod seals;
 pub mod sources;
+pub mod unused;
 
 use std::fmt;
 use std::path::Path;

@@ -38,9 +38,9 @@ enum Command {
         /// The part, such as `2ab`. It must have simulations.
         #[arg(long)]
         part: String,
-        /// Chooses the planted bugs and their runs.
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
+        /// Chooses the planted bugs and their runs. The default is random, and the answer sheet records it.
+        #[arg(long)]
+        seed: Option<u64>,
         /// A new or empty folder to write to.
         out: PathBuf,
     },

@@ -12,9 +12,13 @@ fn root() -> PathBuf {
 }
 
 /// Returns the files that the command writes, or its error message.
-fn check_off(part: &str, seed: u64, out: &Path) -> Result<Files, String> {
+fn check_off(part: &str, seed: impl Into<Option<u64>>, out: &Path) -> Result<Files, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_lab-staff"));
-    command.args(["check-off", "--part", part, "--seed", &seed.to_string()]).arg(out).current_dir(root());
+    command
+        .args(["check-off", "--part", part])
+        .args(seed.into().map(|seed| format!("--seed={seed}")))
+        .arg(out)
+        .current_dir(root());
     let output = command.output().expect("lab-staff starts");
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into_owned());
@@ -41,11 +45,12 @@ fn check_off_rejects_unsuitable_output_folders_and_parts_without_simulations() {
 
 #[test]
 #[ignore = "builds the planted bugs"]
-fn check_off_questions_depend_only_on_the_seed() {
-    let [first, same_seed, other_seed] =
-        [1, 1, 2].map(|seed| check_off("2aa", seed, tempfile::tempdir().unwrap().path()).unwrap());
-    let page = Path::new("questions/1.html");
-    assert!(first == same_seed && first[page] != other_seed[page]);
+fn check_off_questions_depend_only_on_the_seed_which_is_random_by_default() {
+    let run = |seed: Option<u64>| check_off("2aa", seed, tempfile::tempdir().unwrap().path()).unwrap();
+    let (first, second, page) = (run(None), run(None), Path::new("questions/1.html"));
+    let sheet = String::from_utf8_lossy(&first[Path::new("answers.md")].bytes);
+    let seed = sheet.lines().next().unwrap().rsplit(' ').next().unwrap().parse().unwrap();
+    assert!(first == run(Some(seed)) && first[page] != second[page]);
 }
 
 /// `PART=2aa` narrows this test to one part.

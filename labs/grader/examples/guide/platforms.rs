@@ -134,8 +134,9 @@ fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
     container.take(instructor, "desk/tinykv/alice.zip", "alice.zip")?;
     container.expect("/", &format!("{entry} {PART} /alice.zip --json /result.json"), 1, "/120 points")?;
     container.take(instructor, "desk/alice", "autograder/submission")?;
-    let gradescope =
-        "ln -s /grader source && mkdir results && source/run_autograder && cat results/results.json";
+    container.take(instructor, "desk/course/gradescope.zip", "gradescope.zip")?;
+    let gradescope = "ln -s /grader source && unzip -q /gradescope.zip gradescope.key -d source && mkdir results && \
+                      source/run_autograder && cat results/results.json";
     container.expect("/autograder", gradescope, 0, r#""output": "project2aa: "#)?;
     container.expect("/autograder/submission", CLASSROOM_50, 0, r#""max-score": 90"#)?;
     container.read("result.json")

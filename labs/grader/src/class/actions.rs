@@ -47,6 +47,8 @@ pub struct Action {
     pub who: String,
     /// A description of the problem for the instructor.
     pub what: String,
+    /// The gradebook's row of the student whom the problem concerns, if that is known.
+    pub student: Option<usize>,
 }
 
 /// Returns the problem that kept a submission's tests from running, if any: a grader failure, a rejection or

@@ -4,9 +4,9 @@ use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
-use super::download_times::{dated, key, rows_for};
+use super::download_times::{dated, rows_for};
 use super::ledger::{Ledger, Record};
-use super::policy::{Correction, Policy, SUBMISSIONS};
+use super::policy::{Correction, Policy, SUBMISSIONS, key};
 use crate::sources::download::names::split_copy_number;
 use crate::sources::download::timeline::Timeline;
 use crate::sources::download::{Details, Platform, Submitter};
@@ -34,32 +34,32 @@ pub struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    /// Returns the submissions for `target`, without those that are withdrawn or ignored. Also returns a
-    /// message for each of the instructor's corrections that applies to none of them.
-    pub fn attempts_for(
-        ledger: &'a Ledger,
-        target: &'a str,
-        policy: &'a Policy,
-    ) -> (Vec<Attempt<'a>>, Vec<String>) {
+    /// Returns the submissions for `target`, without those that are withdrawn or ignored.
+    pub fn attempts_for(ledger: &'a Ledger, target: &'a str, policy: &'a Policy) -> Vec<Attempt<'a>> {
         let mut corrections = HashMap::<String, Vec<&Correction>>::new();
-        let target_rows = || policy.corrections.iter().filter(|row| row.scope.target == target);
-        target_rows().for_each(|row| corrections.entry(key(&row.submission)).or_default().push(row));
-        let (mut attempts, mut used, mut downloads) = (Vec::new(), BTreeSet::new(), HashMap::new());
+        let target_rows = policy.corrections.iter().filter(|row| row.scope.target == target);
+        target_rows.for_each(|row| corrections.entry(key(&row.submission)).or_default().push(row));
+        let (mut attempts, mut downloads) = (Vec::new(), HashMap::new());
         for (name, record) in &ledger.targets[target].submissions {
             let details = ledger.details(target, name);
             let rows = |name: &str| corrections.get(&key(name)).into_iter().flatten().copied();
             let mut collected = Vec::new();
             for source in details.into_iter().flat_map(|details| &details.sources).chain([&record.source]) {
                 let versions = downloads.entry(source).or_insert_with(|| {
-                    let rows = rows_for(policy, target, source);
-                    used.extend(rows.iter().map(|row| &row.at));
-                    dated(ledger.versions(target, source), &rows)
+                    dated(ledger.versions(target, source), &rows_for(policy, target, source))
                 });
                 let version = versions.get(details.map_or(0, |details| details.version_in(source)));
                 collected.extend(version.and_then(|version| version.time));
             }
-            used.extend(rows(name).map(|row| &row.at));
-            let mut names = details.and_then(|details| details.repository.as_ref()).into_iter().chain([name]);
+            let (timeline, repository) =
+                (ledger.timelines.get(target, name), details.and_then(|details| details.repository.as_ref()));
+            let correction = rows(name).find(|row| !row.students.is_empty());
+            let can_be_dated = timeline.is_none() && details.is_none_or(|details| !details.has_lost_mark);
+            let time_row = rows(name).rfind(|row| row.time.is_some()).filter(|_| can_be_dated);
+            // The rules for a repository decide whether a row that chooses a commit is used.
+            let used = correction.filter(|_| repository.is_none()).into_iter().chain(time_row);
+            used.for_each(|row| row.is_used.set(true));
+            let mut names = repository.into_iter().chain([name]);
             if details.is_some_and(|details| details.is_withdrawn)
                 || names.any(|name| rows(name).any(Correction::is_ignored))
             {
@@ -68,9 +68,7 @@ impl<'a> Attempt<'a> {
             // Canvas knows that a submission without its marker was on time, whenever it was downloaded.
             collected.retain(|_| details.is_none_or(|details| details.is_late != Some(false)));
             collected.sort_by_key(|time| time.seconds());
-            let given_time = rows(name)
-                .find_map(|row| row.time)
-                .filter(|_| details.is_none_or(|details| !details.has_lost_mark));
+            let given_time = time_row.and_then(|row| row.time);
             let (first, last) = details.map_or((None, None), |details| (details.time, details.last_time));
             attempts.push(Attempt {
                 target,
@@ -79,17 +77,13 @@ impl<'a> Attempt<'a> {
                 details,
                 time: given_time.or(first).or(collected.first().copied()),
                 given_time,
-                timeline: ledger.timelines.get(target, name),
+                timeline,
                 last_time: given_time.or(last).or(first).or(collected.last().copied()),
-                correction: rows(name).find(|row| !row.students.is_empty()),
+                correction,
                 is_ordered_by_run: ledger.is_ordered_by_run(record),
             });
         }
-        let unused = target_rows().filter(|row| !used.contains(&row.at));
-        (
-            attempts,
-            unused.map(|row| format!("{}: there is no submission `{}`", row.at, row.submission)).collect(),
-        )
+        attempts
     }
 
     /// Returns the key under which the match for `submitter` is remembered: the account if it has a

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use labs::submission::unused;
+
 use super::attempts::{Attempt, latest};
-use super::download_times::key;
 use super::index::RepositoryIndex;
 use super::memberships::Memberships;
 use super::owners::{Assignment, Owners};
-use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS};
+use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS, key};
 use crate::class::actions::{Action, Problem, blocking_problem, review_notes};
 use crate::class::entry::Entry;
 use crate::results::report::{Report, Status};
@@ -15,7 +16,7 @@ use crate::results::store::{Grade, ResultStore, Standing};
 use crate::sources::download::graph::Graph;
 use crate::sources::roster::Student;
 use crate::submission::intake::UNUSED_CODE;
-use crate::submission::prepare::UNREADABLE;
+use crate::submission::prepare::{UNREADABLE, solved_tree_message};
 
 /// The start of the error of a submission whose result comes from other tests than the current ones.
 const OUTDATED: &str = "its result comes from older tests";
@@ -152,6 +153,12 @@ impl<'a> Submissions<'a> {
         self.chosen_commits.get(commit).is_some_and(|students| students.contains(&student))
     }
 
+    /// Records that the row which chooses `commit` for `student` has taken effect, if there is one.
+    pub fn use_choice(&self, commit: &str, student: usize) {
+        let chosen = self.index_of(commit).filter(|_| self.is_chosen_for(commit, student));
+        chosen.and_then(|n| self.attempts[n].correction).into_iter().for_each(|row| row.is_used.set(true));
+    }
+
     /// Returns the students who get credit for the submission `n`, with their partners.
     pub fn team_of(&self, n: usize) -> BTreeSet<usize> {
         let owners = self.assignment.owners[n].students.iter();
@@ -199,9 +206,8 @@ impl<'a> Submissions<'a> {
                 format!("the unmatched submission {} may be this student's too", self.attempts[*n].name);
             return Choice::unknown(Problem::Conflict, remark);
         }
-        if let Some(doubt) = counted.iter().find_map(|n| self.why_may_deserve_more(*n)) {
-            let advice = format!("grade a corrected copy, or enter the points in {OVERRIDES}");
-            return Choice::unknown(Problem::Review, format!("{doubt}: {advice}"));
+        if let Some(entry) = counted.iter().find_map(|n| self.why_may_deserve_more(*n)) {
+            return Choice::unknown(Problem::Review, entry);
         }
         let remarks = [
             blocking_problem(&self.entries[first]).map(|(problem, _)| problem.title().to_lowercase()),
@@ -257,7 +263,7 @@ impl<'a> Submissions<'a> {
         }
     }
 
-    /// Returns the reason why the submission `n` may deserve more points than its result has.
+    /// Returns the entry for the submission `n`, if it may deserve more points than its result has.
     fn why_may_deserve_more(&self, n: usize) -> Option<String> {
         let (attempt, (_, report)) = (&self.attempts[n], self.entries[n].grade()?);
         let is_full = !report.parts.is_empty() && report.parts.iter().all(|part| part.points == part.max);
@@ -265,14 +271,41 @@ impl<'a> Submissions<'a> {
         if is_full || attempt.details.is_none() {
             return None;
         }
+        let advice = format!("grade a corrected copy, or enter the points in {OVERRIDES}");
         if report.errors.iter().any(|error| error.message.starts_with(UNREADABLE)) {
-            return Some(format!("{} cannot be read", attempt.name));
+            return Some(format!("{} cannot be read: {advice}", attempt.name));
         }
-        let unused = report.notes.iter().find(|note| note.message.starts_with(UNUSED_CODE));
-        let unused = unused
-            .map(|note| format!("{} is outside the submitted course tree, and was not graded", note.at));
-        let doubt = unused.or(Some(attempt.record.remark.clone()).filter(|remark| !remark.is_empty()));
-        doubt.filter(|_| attempt.correction.is_none())
+        let remark =
+            Some(&attempt.record.remark).filter(|remark| !remark.is_empty() && attempt.correction.is_none());
+        self.unused_code(n).or(remark.map(|remark| format!("{remark}: {advice}")))
+    }
+
+    /// *Unused code*: returns the entry for the submission `n`, if it has another version of a graded file, and the
+    /// instructor has not accepted its result.
+    pub fn unused_code(&self, n: usize) -> Option<String> {
+        let (attempt, (_, report)) = (&self.attempts[n], self.entries[n].grade()?);
+        let place = report.notes.iter().find_map(|note| match &note.message {
+            message if message.starts_with(UNUSED_CODE) => {
+                Some(format!("{} is outside the submitted course tree", note.at))
+            }
+            message if message.starts_with(unused::MESSAGE) => {
+                Some(format!("{} is a second version of a file", note.at))
+            }
+            _ => None,
+        })?;
+        attempt.correction.is_none().then(|| {
+            format!(
+                "in {}, {place}, and was not graded: grade a corrected copy, name the student in {SUBMISSIONS} to accept \
+                 the result, or enter the points in {OVERRIDES}",
+                attempt.name
+            )
+        })
+    }
+
+    /// Returns whether the tree of the submission `n` came with `part` solved, and the instructor has not accepted it.
+    pub fn is_handed_out_solved(&self, n: usize, part: &str) -> bool {
+        let mut notes = self.entries[n].grade().into_iter().flat_map(|(_, report)| &report.notes);
+        self.attempts[n].correction.is_none() && notes.any(|note| note.message == solved_tree_message(part))
     }
 
     /// Returns the problems of each submission, such as a compile error or an unknown submitter. Compile
@@ -316,21 +349,23 @@ impl<'a> Submissions<'a> {
                 problem,
                 who: attempt.name.to_owned(),
                 what: description,
+                student: owners.students.first().copied(),
             }));
         }
         actions
     }
 
-    /// Returns the names of the commits that count in none of the students' `choices`. A commit may still count while
-    /// the choice of one of its students is unknown.
-    pub fn unused_commits(&self, choices: &[Choice]) -> BTreeSet<String> {
+    /// Returns the names of the submissions that count in none of the students' `choices`. One may still count while the
+    /// choice of one of its students is unknown, or while it is an upload without a student.
+    pub fn superseded(&self, choices: &[Choice]) -> BTreeSet<String> {
         let counted = HashSet::<&usize>::from_iter(
             choices.iter().filter_map(|choice| choice.counted_submissions.as_ref()).flatten(),
         );
         let is_known =
             |student: &usize| choices.get(*student).is_none_or(|choice| choice.counted_submissions.is_some());
         let unused = self.attempts.iter().enumerate().filter(|(n, attempt)| {
-            attempt.repository().is_some() && !counted.contains(n) && self.team_of(*n).iter().all(is_known)
+            let team = self.team_of(*n);
+            (attempt.is_collected() || !team.is_empty()) && !counted.contains(n) && team.iter().all(is_known)
         });
         unused.map(|(_, attempt)| attempt.name.to_owned()).collect()
     }

@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::policy::{Correction, Policy};
+use super::policy::{Correction, Policy, key};
 use crate::sources::time::Time;
 
 /// One version of a download.
@@ -23,11 +23,6 @@ pub fn rows_for<'a>(policy: &'a Policy, target: &str, path: &str) -> Vec<&'a Cor
         Vec::from_iter(path.match_indices('/').map(|(offset, _)| &path[offset + 1..]).chain([path]).map(key));
     let rows = policy.corrections.iter().filter(|row| row.scope.target == target && row.students.is_empty());
     rows.filter(|row| names.contains(&key(&row.submission))).collect()
-}
-
-/// Returns `name` as a table cell gives it.
-pub fn key(name: &str) -> String {
-    name.trim_start_matches('\'').split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Returns `versions` with the times of `rows`. A download that has no recorded version counts as having one.
@@ -52,5 +47,10 @@ pub fn dated(versions: &[DownloadVersion], rows: &[&Correction]) -> Vec<Download
     // If there are too many rows, the files were not graded before the later ones.
     let latest = &times[times.len().saturating_sub(rest.len())..];
     rest.into_iter().zip(latest).for_each(|(version, time)| version.time = Some(*time));
+    // The latest row also says up to when the download has all work of the class.
+    let last = rows.iter().filter_map(|row| row.time).max_by_key(|time| time.seconds());
+    let is_used =
+        |row: &&&Correction| row.time == last || versions.iter().any(|version| version.time == row.time);
+    rows.iter().filter(is_used).for_each(|row| row.is_used.set(true));
     versions
 }

@@ -16,11 +16,6 @@ impl Entry {
     pub fn grade(&self) -> Option<&(Grade, Report)> {
         self.graded.as_ref().ok()
     }
-
-    /// Returns the percentage of the points that the submission earned.
-    pub(crate) fn percent(&self) -> Option<u32> {
-        self.grade().map(|(grade, _)| percent(grade.points, grade.max))
-    }
 }
 
 /// Returns `part` as a percentage of `total`. It rounds down, so that only a full score is shown as 100.

@@ -5,7 +5,7 @@
 //! compatible with earlier releases.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,10 @@ pub struct Ledger {
     ordered_runs: u32,
     /// The assignment that `grade-all` graded last, such as `project2aa`.
     pub latest: String,
+    /// The course that `COURSE` has last named. Formats 1 to 6 had none.
+    pub(super) course: Option<PathBuf>,
+    /// The key of each assignment that has secret seeds. Formats 1 to 6 had none.
+    pub(super) keys: BTreeMap<String, KeyRecord>,
     /// The roster that the instructor supplied most recently.
     pub roster: Option<Roster>,
     /// The submission records of each graded assignment, by its name, such as `project2aa`.
@@ -66,6 +70,14 @@ pub struct Ledger {
     /// Whether the roster was replaced after the file was read.
     #[serde(skip)]
     pub(super) has_new_roster: bool,
+}
+
+/// A key, without its secret.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct KeyRecord {
+    pub id: String,
+    /// The path of its file, which is absolute or starts in the output folder.
+    pub file: PathBuf,
 }
 
 /// The records of all submissions for one assignment, such as `project2aa`.

@@ -3,6 +3,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | [`ledger`] | remembers the roster, the submitters and the times of attempts, in `class.toml` |
+//! | [`remembered`] | keeps the seeds and the course that the folder was graded with |
 //! | `enrolment` | remembers dropped students, and the first match of each submission |
 //! | `timelines` | remembers what each collection of a class on git has seen |
 //! | `policy` | reads the instructor's deadlines, extensions, overrides and corrections |
@@ -34,6 +35,7 @@ pub mod ledger;
 mod memberships;
 mod owners;
 mod policy;
+pub mod remembered;
 mod roster_change;
 pub mod rounds;
 mod schedule;
@@ -185,7 +187,7 @@ fn remember_times(ledger: &mut Ledger, policy: &Policy) {
         for (source, versions) in ledger.versions.get_mut(&target).into_iter().flatten() {
             *versions = download_times::dated(versions, &download_times::rows_for(policy, &target, source));
         }
-        let attempts = Attempt::attempts_for(ledger, &target, policy).0.into_iter();
+        let attempts = Attempt::attempts_for(ledger, &target, policy).into_iter();
         let dated =
             attempts.filter(|attempt| attempt.time != attempt.details.and_then(|details| details.time));
         let dated = BTreeSet::from_iter(dated.map(|attempt| attempt.name.to_owned()));

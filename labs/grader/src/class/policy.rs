@@ -7,7 +7,11 @@
 //! | `extensions.csv` | the later deadlines of single students |
 //! | `overrides.csv` | points that replace the computed ones |
 //! | `submissions.csv` | the student and the time of a submission, where the download does not give them |
+//!
+//! Every row takes effect or is reported: the rule that applies a row sets its `is_used`, and [`Policy::unused`] lists the
+//! others.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -43,6 +47,8 @@ pub struct Policy {
     pub extensions: Vec<Extension>,
     pub overrides: Vec<Override>,
     pub corrections: Vec<Correction>,
+    /// The file and the entry of each column that is not read, and of each row that a later row replaces.
+    unread: Vec<(&'static str, String)>,
 }
 
 #[derive(Default, Deserialize)]
@@ -72,6 +78,7 @@ impl Settings {
 }
 
 /// A part or a group of parts.
+#[derive(Clone)]
 pub struct Scope {
     /// The full name, such as `project2a`.
     pub target: String,
@@ -86,6 +93,9 @@ impl Scope {
 
 /// A row of `deadlines.csv`.
 pub struct Deadline {
+    /// The file and the line.
+    pub at: String,
+    pub is_used: Cell<bool>,
     pub scope: Scope,
     pub due: Time,
     /// The percentage of the earned points that each started late day costs.
@@ -96,6 +106,7 @@ pub struct Deadline {
 pub struct Extension {
     /// The file and the line.
     pub at: String,
+    pub is_used: Cell<bool>,
     pub student: String,
     pub scope: Scope,
     pub due: Due,
@@ -123,6 +134,7 @@ pub enum Due {
 pub struct Override {
     /// The file and the line.
     pub at: String,
+    pub is_used: Cell<bool>,
     pub student: String,
     pub part: String,
     pub points: Points,
@@ -138,10 +150,11 @@ pub enum Points {
     Excused,
 }
 
-/// A row of `submissions.csv`.
+/// The students or the time in a row of `submissions.csv`. A row with both gives two corrections.
 pub struct Correction {
     /// The file and the line.
     pub at: String,
+    pub is_used: Cell<bool>,
     pub scope: Scope,
     /// The name of a submission, or of a folder or download whose submissions all get the time.
     pub submission: String,
@@ -163,80 +176,235 @@ impl Policy {
         let file = out.join(SETTINGS);
         let (Settings { teams, free_late_days, date_order, .. }, zone) =
             Settings::read(&file).with_context(|| format!("in {}", file.display()))?;
-        let (mut policy, mut targets) =
-            (Policy { teams, free_late_days, zone, ..Policy::default() }, BTreeSet::new());
-        policy.deadlines = read(out, DEADLINES, "part,due,penalty_per_day", 3, |_, [part, due, penalty]| {
-            let scope = parse_scope(course, part)?;
-            ensure!(targets.insert(scope.target.clone()), "{part} has two deadlines: remove one");
-            Ok(Deadline {
-                scope,
-                due: Time::parse_deadline(due, date_order)?.in_zone(policy.zone.as_ref()),
-                percent_per_day: parse_percent_per_day(penalty)?,
-            })
-        })?;
-        policy.extensions =
-            read(out, EXTENSIONS, "student,part,due,days", 2, |location, [student, part, due, days]| {
-                let scope = parse_scope(course, part)?;
-                let is_extended =
-                    |row: &&Deadline| scope.parts.iter().any(|part| row.scope.includes_part(part));
-                let deadlines = Vec::from_iter(policy.deadlines.iter().filter(is_extended));
-                ensure!(!deadlines.is_empty(), "{part} has no deadline to extend: add it to {DEADLINES}");
-                let due = parse_extension(due, days, date_order)?;
-                let is_before_deadline = deadlines.iter().all(|row| match due {
-                    Due::At(time) => time.compare(row.due, policy.zone.as_ref()).is_some_and(Ordering::is_lt),
-                    Due::DaysLater(_) => false,
-                });
-                Ok(Extension { at: location, student: student.to_owned(), scope, due, is_before_deadline })
-            })?;
-        policy.overrides = read(
-            out,
-            OVERRIDES,
-            "student,part,points,reason",
-            4,
-            |location, [student, part, points, reason]| {
-                let parts = parse_scope(course, part)?.parts;
-                let [part] = &parts[..] else {
-                    bail!("{part} has several parts: write one row for each of {}", parts.join(", "))
-                };
-                Ok(Override {
-                    at: location,
-                    student: student.to_owned(),
-                    part: part.clone(),
-                    points: parse_points(points)?,
-                    reason: reason.to_owned(),
-                })
-            },
-        )?;
-        let titles = "part,submission,student,submitted";
-        policy.corrections =
-            read(out, SUBMISSIONS, titles, 2, |location, [part, submission, students, time]| {
-                ensure!(
-                    !students.is_empty() || !time.is_empty(),
-                    "fill in the column `student` or `submitted`"
-                );
-                let time = (!time.is_empty()).then(|| Time::parse_in_order(time, date_order)).transpose()?;
-                let time = time.map(|time| time.in_zone(policy.zone.as_ref()));
-                let (submission, students) =
-                    (submission.trim_end_matches('/').to_owned(), students.to_owned());
-                Ok(Correction { at: location, scope: parse_scope(course, part)?, submission, students, time })
-            })?;
-        Ok(policy)
+        let mut tables = Tables { out, course, date_order, zone: zone.as_ref(), unread: Vec::new() };
+        let deadlines = tables.deadlines()?;
+        let (extensions, overrides) = (tables.extensions(&deadlines)?, tables.overrides()?);
+        let (corrections, unread) = (tables.corrections()?, tables.unread);
+        Ok(Policy { teams, free_late_days, zone, deadlines, extensions, overrides, corrections, unread })
     }
 
     /// Does what [`Policy::read`] does, and gives each commit of `timelines` that a row names its name as a
-    /// submission.
+    /// submission. Of several rows that name the students of one submission, it keeps the last.
     pub fn read_with_commits(out: &Path, course: &Course, timelines: &Timelines) -> Result<Policy> {
         let mut policy = Policy::read(out, course)?;
         for row in &mut policy.corrections {
             match &timelines.commits_named(&row.scope.target, &row.submission)[..] {
                 [] => {}
-                [name] => row.submission.clone_from(name),
+                [name] => {
+                    row.submission.clone_from(name);
+                    row.is_used.set(row.is_ignored());
+                }
                 names => {
                     bail!("{}: `{}` may be {}: write more digits", row.at, row.submission, names.join(" or "))
                 }
             }
         }
+        let mut named = BTreeSet::new();
+        policy.corrections.reverse();
+        policy.corrections.retain(|row| {
+            let is_last =
+                row.students.is_empty() || named.insert((row.scope.target.clone(), key(&row.submission)));
+            let advice = "remove this row, or name all students in one, as in `jdoe; bli`";
+            let entry =
+                || format!("{}: a later row names the students of `{}`: {advice}", row.at, row.submission);
+            policy.unread.extend((!is_last).then(|| (SUBMISSIONS, entry())));
+            is_last
+        });
+        policy.corrections.reverse();
         Ok(policy)
+    }
+
+    /// Returns the file and the entry of each row that no rule has applied, and of each column that is not read.
+    /// `is_graded` says whether a target, such as `project2a`, has been graded.
+    pub fn unused(&self, is_graded: impl Fn(&str) -> bool) -> Vec<(&'static str, String)> {
+        let mut unused = self.unread.clone();
+        let mut check = |file, is_used: &Cell<bool>, at: &str, cause: &str| {
+            unused.extend(
+                (!is_used.get()).then(|| (file, format!("{at}: the row has no effect, because {cause}"))),
+            );
+        };
+        for row in &self.deadlines {
+            let cause = "other rows cover all of its parts, or the course omits them";
+            check(DEADLINES, &row.is_used, &row.at, cause);
+        }
+        for row in &self.extensions {
+            check(EXTENSIONS, &row.is_used, &row.at, "the course omits its parts");
+        }
+        for row in &self.overrides {
+            check(OVERRIDES, &row.is_used, &row.at, &format!("{} has not been graded", row.part));
+        }
+        for row in &self.corrections {
+            let (name, part) = (&row.submission, row.scope.target.trim_start_matches("project"));
+            let cause = match is_graded(&row.scope.target) {
+                true => format!(
+                    "there is no submission `{name}` for {part}, or another row or the platform overrules it"
+                ),
+                false => format!("{part} has not been graded: write the same part as for `grade-all`"),
+            };
+            check(SUBMISSIONS, &row.is_used, &row.at, &cause);
+        }
+        unused.dedup();
+        unused
+    }
+}
+
+/// Returns the name of a submission as a table cell gives it.
+pub fn key(name: &str) -> String {
+    name.trim_start_matches('\'').split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Reads the instructor's tables in the output folder `out`.
+struct Tables<'a> {
+    out: &'a Path,
+    course: &'a Course,
+    date_order: Option<DateOrder>,
+    zone: Option<&'a TimeZone>,
+    /// The file and the entry of each column that is not read.
+    unread: Vec<(&'static str, String)>,
+}
+
+impl Tables<'_> {
+    fn deadlines(&mut self) -> Result<Vec<Deadline>> {
+        let Tables { course, date_order, zone, .. } = *self;
+        let mut targets = BTreeSet::new();
+        self.read(DEADLINES, "part,due,penalty_per_day", 3, |at, [part, due, penalty]| {
+            let scope = parse_scope(course, part)?;
+            ensure!(targets.insert(scope.target.clone()), "{part} has two deadlines: remove one");
+            let due = Time::parse_deadline(due, date_order)?.in_zone(zone);
+            Ok(Deadline {
+                at,
+                is_used: Cell::default(),
+                scope,
+                due,
+                percent_per_day: parse_percent_per_day(penalty)?,
+            })
+        })
+    }
+
+    fn extensions(&mut self, deadlines: &[Deadline]) -> Result<Vec<Extension>> {
+        let Tables { course, date_order, zone, .. } = *self;
+        self.read(EXTENSIONS, "student,part,due,days", 2, |at, [student, part, due, days]| {
+            let scope = parse_scope(course, part)?;
+            let is_extended = |row: &&Deadline| scope.parts.iter().any(|part| row.scope.includes_part(part));
+            let deadlines = Vec::from_iter(deadlines.iter().filter(is_extended));
+            ensure!(!deadlines.is_empty(), "{part} has no deadline to extend: add it to {DEADLINES}");
+            let due = parse_extension(due, days, date_order)?;
+            let is_before_deadline = deadlines.iter().all(|row| match due {
+                Due::At(time) => time.compare(row.due, zone).is_some_and(Ordering::is_lt),
+                Due::DaysLater(_) => false,
+            });
+            Ok(Extension {
+                at,
+                is_used: Cell::default(),
+                student: student.to_owned(),
+                scope,
+                due,
+                is_before_deadline,
+            })
+        })
+    }
+
+    fn overrides(&mut self) -> Result<Vec<Override>> {
+        let course = self.course;
+        self.read(OVERRIDES, "student,part,points,reason", 4, |at, [student, part, points, reason]| {
+            let parts = parse_scope(course, part)?.parts;
+            let [part] = &parts[..] else {
+                bail!("{part} has several parts: write one row for each of {}", parts.join(", "))
+            };
+            let (student, part, reason) = (student.to_owned(), part.clone(), reason.to_owned());
+            Ok(Override {
+                at,
+                is_used: Cell::default(),
+                student,
+                part,
+                points: parse_points(points)?,
+                reason,
+            })
+        })
+    }
+
+    fn corrections(&mut self) -> Result<Vec<Correction>> {
+        let Tables { course, date_order, zone, .. } = *self;
+        let rows = self.read(
+            SUBMISSIONS,
+            "part,submission,student,submitted",
+            2,
+            |at, [part, name, students, time]| {
+                ensure!(
+                    !students.is_empty() || !time.is_empty(),
+                    "fill in the column `student` or `submitted`"
+                );
+                let time = (!time.is_empty()).then(|| Time::parse_in_order(time, date_order)).transpose()?;
+                let scope = parse_scope(course, part)?;
+                let correction = |students: &str, time: Option<Time>| Correction {
+                    at: at.clone(),
+                    is_used: Cell::default(),
+                    scope: scope.clone(),
+                    submission: name.trim_end_matches('/').to_owned(),
+                    students: students.to_owned(),
+                    time: time.map(|time| time.in_zone(zone)),
+                };
+                Ok([
+                    (!students.is_empty()).then(|| correction(students, None)),
+                    time.map(|_| correction("", time)),
+                ])
+            },
+        )?;
+        Ok(rows.into_iter().flatten().flatten().collect())
+    }
+
+    /// Converts each row of the table `name`, if it exists. `convert` receives the row's location and
+    /// its cells in the columns `titles`, of which the first `required` must be filled in.
+    fn read<const N: usize, T>(
+        &mut self,
+        name: &'static str,
+        titles: &str,
+        required: usize,
+        mut convert: impl FnMut(String, [&str; N]) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let file = self.out.join(name);
+        let in_file = || format!("in {}", file.display());
+        let text =
+            if files::exists(&file)? { table::read(&file).with_context(in_file)? } else { String::new() };
+        if text.trim().is_empty() {
+            return Ok(Vec::new());
+        }
+        let columns = |header: &Row| -> Vec<Option<usize>> {
+            let position = |title| header.cells.iter().position(|cell| simplified(cell) == simplified(title));
+            titles.split(',').map(position).collect()
+        };
+        let header_and_rows =
+            table::split_header_and_rows(&text, |row, _| columns(row).iter().flatten().count());
+        let header_and_rows =
+            header_and_rows.filter(|(header, _)| columns(header)[..required].iter().all(Option::is_some));
+        let (header, rows) =
+            header_and_rows.with_context(|| format!("{}: the header must be `{titles}`", in_file()))?;
+        let columns = columns(&header);
+        let may_be_misnamed = name == SUBMISSIONS && columns.contains(&None);
+        for title in unread_columns(&header, &rows, &columns, may_be_misnamed) {
+            let advice = format!("the columns are `{titles}`, so rename it, or start its title with `note`");
+            self.unread.push((name, format!("the column `{}` is not read: {advice}", plain(title))));
+        }
+        let mut converted = Vec::new();
+        for row in rows.iter().filter(|row| row.cells != header.cells) {
+            let location = format!("{}, line {}", in_file(), row.line);
+            let cells = std::array::from_fn(|n| columns[n].map_or("", |column| row.cell(column)));
+            let mut parse = || {
+                row.check_width(header.cells.len())?;
+                ensure!(
+                    !row.cells.iter().any(|cell| cell.contains('\n')),
+                    "a cell continues on the next line: close its quotes, or remove the line break"
+                );
+                if let Some((title, _)) =
+                    titles.split(',').zip(cells).take(required).find(|(_, cell)| cell.is_empty())
+                {
+                    bail!("the column `{title}` is empty: fill it in, or remove the row");
+                }
+                convert(location.clone(), cells)
+            };
+            converted.push(parse().with_context(|| location.clone())?);
+        }
+        Ok(converted)
     }
 }
 
@@ -266,51 +434,22 @@ fn check_names(out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Converts each row of the table `name` in `out`, if it exists. `convert` receives the row's location and
-/// its cells in the columns `titles`, of which the first `required` must be filled in.
-fn read<const N: usize, T>(
-    out: &Path,
-    name: &str,
-    titles: &str,
-    required: usize,
-    mut convert: impl FnMut(String, [&str; N]) -> Result<T>,
-) -> Result<Vec<T>> {
-    let file = out.join(name);
-    let in_file = || format!("in {}", file.display());
-    let text = if files::exists(&file)? { table::read(&file).with_context(in_file)? } else { String::new() };
-    if text.trim().is_empty() {
-        return Ok(Vec::new());
-    }
-    let columns = |header: &Row| -> Vec<Option<usize>> {
-        let position = |title| header.cells.iter().position(|cell| simplified(cell) == simplified(title));
-        titles.split(',').map(position).collect()
+/// Returns the titles of the columns that are not among the `read` ones, but may be meant to be: they have numbers or
+/// times, or `may_be_misnamed` is set. A column whose title marks it as a note is never meant to be read.
+fn unread_columns<'a>(
+    header: &'a Row,
+    rows: &[Row],
+    read: &[Option<usize>],
+    may_be_misnamed: bool,
+) -> Vec<&'a String> {
+    let is_data = |cell: &str| cell.starts_with(|c: char| may_be_misnamed || c.is_ascii_digit());
+    let is_note = |title: &str| {
+        ["note", "comment", "remark", "reason"].iter().any(|word| simplified(title).contains(word))
     };
-    let header_and_rows = table::split_header_and_rows(&text, |row, _| columns(row).iter().flatten().count());
-    let header_and_rows =
-        header_and_rows.filter(|(header, _)| columns(header)[..required].iter().all(Option::is_some));
-    let (header, rows) =
-        header_and_rows.with_context(|| format!("{}: the header must be `{titles}`", in_file()))?;
-    let columns = columns(&header);
-    let mut converted = Vec::new();
-    for row in rows.iter().filter(|row| row.cells != header.cells) {
-        let location = format!("{}, line {}", in_file(), row.line);
-        let cells = std::array::from_fn(|n| columns[n].map_or("", |column| row.cell(column)));
-        let mut parse = || {
-            row.check_width(header.cells.len())?;
-            ensure!(
-                !row.cells.iter().any(|cell| cell.contains('\n')),
-                "a cell continues on the next line: close its quotes, or remove the line break"
-            );
-            if let Some((title, _)) =
-                titles.split(',').zip(cells).take(required).find(|(_, cell)| cell.is_empty())
-            {
-                bail!("the column `{title}` is empty: fill it in, or remove the row");
-            }
-            convert(location.clone(), cells)
-        };
-        converted.push(parse().with_context(|| location.clone())?);
-    }
-    Ok(converted)
+    let unread = header.cells.iter().enumerate().filter(|(n, title)| {
+        !read.contains(&Some(*n)) && !is_note(title) && rows.iter().any(|row| is_data(row.cell(*n)))
+    });
+    unread.map(|(_, title)| title).collect()
 }
 
 fn parse_scope(course: &Course, cell: &str) -> Result<Scope> {

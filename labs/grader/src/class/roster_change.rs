@@ -31,7 +31,7 @@ impl Ledger {
         self.enrolment.update(roster);
         let (history, policy, mut changes) = (self.enrolment.history(), Policy::default(), Vec::new());
         for target in self.targets.keys() {
-            let (attempts, _) = Attempt::attempts_for(self, target, &policy);
+            let attempts = Attempt::attempts_for(self, target, &policy);
             let former = self.former_teams(target).map(|former| history.everyone.with_teams_of(former));
             let students = &former.as_ref().unwrap_or(&history.everyone).students;
             let assignment = match_by_roster(students, &history, &attempts, &policy);

@@ -7,9 +7,8 @@ use anyhow::Result;
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 
-use super::download_times;
 use super::ledger::Ledger;
-use super::policy::Policy;
+use super::policy::{Policy, key};
 use super::scores::Class;
 use crate::results::store::ResultStore;
 use crate::sources::collection::{Collection, Repository};
@@ -85,6 +84,6 @@ fn needed_commits(
     let needed = class.cells.into_iter().flatten().flat_map(|cell| cell.needed_commits);
     let corrected_commits =
         policy.corrections.iter().filter(|row| row.scope.target == target && !row.is_ignored());
-    let corrected_commits = corrected_commits.map(|row| download_times::key(&row.submission));
+    let corrected_commits = corrected_commits.map(|row| key(&row.submission));
     Ok(needed.filter(|(n, _)| Some(*n) == index).map(|(_, name)| name).chain(corrected_commits).collect())
 }

@@ -66,11 +66,13 @@ impl<'a> Exceptions<'a> {
         Ok(Exceptions { policy, overrides, extensions, grants })
     }
 
-    /// Returns the file and the line of each row that names a student after the first `enrolled`.
-    pub fn rows_of_dropped(&self, enrolled: usize) -> BTreeSet<&'a String> {
-        let overrides = self.overrides.iter().map(|((n, _), row)| (*n, &row.at));
-        let extensions = self.extensions.iter().map(|((n, _), row)| (*n, &row.at));
-        overrides.chain(extensions).filter(|(n, _)| *n >= enrolled).map(|(_, location)| location).collect()
+    /// Returns the file and the line of each row that names a student after the first `enrolled`. The caller must report
+    /// them, because they now count as used.
+    pub fn take_rows_of_dropped(&self, enrolled: usize) -> BTreeSet<&'a String> {
+        let overrides = self.overrides.iter().map(|((n, _), row)| (*n, &row.at, &row.is_used));
+        let extensions = self.extensions.iter().map(|((n, _), row)| (*n, &row.at, &row.is_used));
+        let dropped = overrides.chain(extensions).filter(|(n, ..)| *n >= enrolled);
+        dropped.inspect(|(.., is_used)| is_used.set(true)).map(|(_, location, _)| location).collect()
     }
 
     /// Returns the schedule of `student` for `part` in a submission for `target`. Its deadline is that of the
@@ -79,6 +81,8 @@ impl<'a> Exceptions<'a> {
         let part_deadlines = self.policy.deadlines.iter().filter(|row| row.scope.includes_part(part));
         let deadline = part_deadlines.min_by_key(|row| (row.scope.target != target, row.scope.parts.len()));
         let extension = self.extensions.get(&(student, part));
+        let used = deadline.map(|row| &row.is_used).into_iter().chain(extension.map(|row| &row.is_used));
+        used.for_each(|is_used| is_used.set(true));
         let grants = || self.grants.get(&(student, target)).into_iter().flatten();
         let (time, days) = match extension.map(|row| &row.due) {
             Some(Due::At(time)) => (Some(*time), 0),

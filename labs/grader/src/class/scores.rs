@@ -12,7 +12,7 @@ use super::cells::{Cell, Column, StudentContext, Target};
 use super::choice::{Choice, Submissions};
 use super::ledger::Ledger;
 use super::owners::{self, Assignment};
-use super::policy::{EXTENSIONS, Extension, Policy, SETTINGS, SUBMISSIONS};
+use super::policy::{DEADLINES, EXTENSIONS, Extension, Policy, SETTINGS};
 use super::schedule::Exceptions;
 use crate::class::actions::{Action, Problem};
 use crate::class::entry::Entry;
@@ -67,6 +67,10 @@ pub struct Sheet {
     /// the order of [`Scores::rows`]. Each value is an index into this sheet's list of submissions,
     /// `entries`.
     pub counted: Vec<Option<usize>>,
+    /// The result of each student whose cells for this assignment are filled, in percent of their weights.
+    pub percents: Vec<f64>,
+    /// The names of the submissions and commits that count for no student.
+    pub superseded: BTreeSet<String>,
     /// The problems that the instructor should look at.
     pub actions: Vec<Action>,
     /// The files and folders of the last bulk download that were not graded, each with the reason.
@@ -85,8 +89,6 @@ pub(crate) struct Class {
     /// For each assignment and each of its entries, the platform that takes feedback and the path that it
     /// expects.
     pub uploads: Vec<Vec<Option<(Site, String)>>>,
-    /// For each assignment, the names of the graded commits that count for no student.
-    pub unused_commits: Vec<BTreeSet<String>>,
     /// The assignment that was graded last.
     pub latest: String,
 }
@@ -141,7 +143,6 @@ impl Class {
             columns,
             cells,
             uploads: Vec::new(),
-            unused_commits: Vec::new(),
             latest: ledger.latest.clone(),
         };
         for (((name, submissions), choices), notes) in
@@ -149,18 +150,20 @@ impl Class {
         {
             let with_code = submissions.attempts.iter().filter(|attempt| attempt.record.has_code);
             class.uploads.push(with_code.map(|attempt| attempt.details?.feedback.clone()).collect());
-            class.unused_commits.push(submissions.unused_commits(choices));
             let mut sheet = Sheet::new(results, ledger, name, submissions, choices);
             sheet.actions.extend(notes);
             if *name == ledger.latest {
                 sheet.actions.extend(class.roster_notes(&exceptions));
                 let mistakes = policy.extensions.iter().filter_map(Extension::mistake);
                 sheet.actions.extend(mistakes.map(|description| review(EXTENSIONS, description)));
+                let unused = policy.unused(|target| ledger.targets.contains_key(target));
+                sheet.actions.extend(unused.into_iter().map(|(file, description)| review(file, description)));
             }
             class.add_sheet(sheet, choices);
         }
         class.explain_cells();
         class.report_caveats();
+        class.report_missing_deadlines(policy);
         Ok(class)
     }
 
@@ -181,7 +184,7 @@ impl Class {
             )
         };
         exceptions
-            .rows_of_dropped(self.scores.rows.len())
+            .take_rows_of_dropped(self.scores.rows.len())
             .into_iter()
             .map(leftover)
             .chain(anonymous)
@@ -191,9 +194,15 @@ impl Class {
     /// Adds an assignment, with the remarks and actions that the students' `choices` call for.
     fn add_sheet(&mut self, mut sheet: Sheet, choices: &[Choice]) {
         let target = self.scores.targets.len();
-        for ((row, cells), choice) in self.scores.rows.iter_mut().zip(&self.cells).zip(choices) {
+        for (n, ((row, cells), choice)) in
+            self.scores.rows.iter_mut().zip(&self.cells).zip(choices).enumerate()
+        {
             let mut target_cells =
                 self.columns.iter().zip(cells).filter(|(column, _)| column.targets.contains(&target));
+            let due = target_cells.clone().filter(|(_, cell)| !cell.is_excused);
+            let weight: f64 = due.clone().map(|(column, _)| column.weight).sum();
+            let points: Option<f64> = due.map(|(_, cell)| cell.final_points).sum();
+            sheet.percents.extend(points.filter(|_| weight > 0.0).map(|points| points * 100.0 / weight));
             // An override settles the matter.
             if !choice.remark.is_empty() && target_cells.any(|(_, cell)| !cell.is_overridden) {
                 row.remarks.push(format!(
@@ -206,10 +215,24 @@ impl Class {
                     problem,
                     who: student_title,
                     what: description,
+                    student: Some(n),
                 }));
             }
         }
         self.scores.targets.push(sheet);
+    }
+
+    /// Adds an entry for each part that `deadlines.csv` lacks, if that file has rows.
+    fn report_missing_deadlines(&mut self, policy: &Policy) {
+        let lacks_row = |part: &str| !policy.deadlines.iter().any(|row| row.scope.includes_part(part));
+        for Column { part, targets, .. } in &self.columns {
+            let entry = format!(
+                "{part} has no deadline, so late work costs nothing: add a row, with 0% if you intend that"
+            );
+            for target in targets.iter().filter(|_| !policy.deadlines.is_empty() && lacks_row(part)) {
+                self.scores.targets[*target].actions.push(review(DEADLINES, entry.clone()));
+            }
+        }
     }
 
     /// Adds one entry for each caveat of each part.
@@ -234,15 +257,19 @@ impl Class {
 
     /// Adds the remarks and actions that concern single cells.
     fn explain_cells(&mut self) {
-        for (row, cells) in self.scores.rows.iter_mut().zip(&self.cells) {
+        for (student, (row, cells)) in self.scores.rows.iter_mut().zip(&self.cells).enumerate() {
             for (column, cell) in self.columns.iter().zip(cells) {
                 let labelled = |text: &String| format!("{}: {text}", column.part);
                 row.remarks
                     .extend(cell.remarks.iter().map(|(_, text)| text).chain(&cell.adjustment).map(labelled));
                 let problems = cell.remarks.iter().filter_map(|(problem, text)| Some(((*problem)?, text)));
                 for (problem, text) in problems.chain(cell.note.iter().map(|text| (Problem::Review, text))) {
-                    let action =
-                        Action { problem, who: row.student.title().to_owned(), what: labelled(text) };
+                    let action = Action {
+                        problem,
+                        who: row.student.title().to_owned(),
+                        what: labelled(text),
+                        student: Some(student),
+                    };
                     for n in column
                         .targets
                         .iter()
@@ -310,7 +337,7 @@ fn discard_outdated(
 }
 
 fn review(subject: &str, description: String) -> Action {
-    Action { problem: Problem::Review, who: subject.to_owned(), what: description }
+    Action { problem: Problem::Review, who: subject.to_owned(), what: description, student: None }
 }
 
 /// Returns the graded parts that have submissions or a deadline.
@@ -335,23 +362,20 @@ fn assign_owners<'a>(
     ledger: &'a Ledger,
     policy: &'a Policy,
 ) -> Result<(Vec<Student>, Vec<Matched<'a>>)> {
-    let attempts_by_target =
-        ledger.targets.keys().map(|target| Attempt::attempts_for(ledger, target, policy));
-    let attempts_by_target = attempts_by_target.map(|(attempts, unused)| {
-        (attempts, unused.into_iter().map(|description| review(SUBMISSIONS, description)).collect())
-    });
-    let (attempts, notes): (Vec<Vec<Attempt<'_>>>, Vec<Vec<Action>>) = attempts_by_target.unzip();
+    let attempts =
+        Vec::from_iter(ledger.targets.keys().map(|target| Attempt::attempts_for(ledger, target, policy)));
     let Some(history) = ledger.history() else {
         let (students, assignments) = owners::match_by_submitters(&attempts, policy)?;
         let targets = attempts.into_iter().zip(assignments);
         let targets = targets.map(|(attempts, assignment)| {
             Submissions::new(results, attempts, assignment, students.clone(), policy)
         });
-        let targets = targets.collect::<Result<Vec<_>>>()?.into_iter().zip(notes).collect();
+        let targets = targets.map(|submissions| Ok((submissions?, Vec::new()))).collect::<Result<_>>()?;
         return Ok((students, targets));
     };
     let (roster, mut targets) = (&history.everyone, Vec::new());
-    for ((target, attempts), mut notes) in ledger.targets.keys().zip(attempts).zip(notes) {
+    for (target, attempts) in ledger.targets.keys().zip(attempts) {
+        let mut notes = Vec::new();
         let former = ledger.former_teams(target).map(|former| roster.with_teams_of(former).students);
         let students = former.clone().unwrap_or_else(|| roster.students.clone());
         let assignment = owners::match_by_roster(&students, &history, &attempts, policy)?;
@@ -388,6 +412,7 @@ impl Sheet {
         choices: &[Choice],
     ) -> Sheet {
         let (target, actions) = (&ledger.targets[name], submissions.problems(choices));
+        let superseded = submissions.superseded(choices);
         let has_code = |n: &usize| submissions.attempts[*n].record.has_code;
         let shown_attempts: Vec<usize> = (0..submissions.attempts.len()).filter(has_code).collect();
         let position = |choice: &Choice| {
@@ -419,6 +444,8 @@ impl Sheet {
             entries,
             files,
             counted,
+            percents: Vec::new(),
+            superseded,
             actions,
             skipped: target.skipped.clone(),
             similar,

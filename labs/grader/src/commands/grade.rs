@@ -12,9 +12,9 @@ use labs::report::text::{say, width};
 use labs::report::{explain, notes};
 
 use crate::files::put;
+use crate::output::platforms::Output;
 use crate::output::platforms::annotations::WorkflowCommandsGuard;
-use crate::output::platforms::conditions::Conditions;
-use crate::output::platforms::{Format, Output};
+use crate::results::report::Report;
 use crate::submission::grader::{Grader, SUBMISSION};
 
 /// Grades a submission, and writes its result to the file `json` and to `outputs` in other formats. These
@@ -37,18 +37,14 @@ pub fn grade(grader: &mut Grader, submission: &Path, json: Option<&Path>, output
         outputs,
     };
     note.write_partial()?;
-    // Gradescope shows the staff this output, but not the `extra_data` of its result.
-    if outputs.iter().any(|output| output.format == Format::Gradescope) {
-        Conditions::read(&grader.json(&grader.blank()?)).note().into_iter().for_each(say);
-    }
     let graded = grader.grade(submission, &note).inspect_err(|_| note.delete_outputs())?;
-    print_result(grader, &graded);
+    print_result(grader, &graded)?;
     drop(guard);
     note.write(&graded, true)?;
     Ok(graded.status())
 }
 
-fn print_result(grader: &Grader, graded: &Graded) {
+fn print_result(grader: &Grader, graded: &Graded) -> Result<()> {
     match &graded.broken {
         Some(rejection) if rejection.crate_name == SUBMISSION => {
             say("The submission is rejected:\n".to_owned());
@@ -61,9 +57,10 @@ fn print_result(grader: &Grader, graded: &Graded) {
         None => say(notes::advice(graded, width()) + &explain::failures(graded, grader.options())),
     }
     notes::print(&graded.notes);
+    Report::read(&grader.json(graded))?.conditions().into_iter().for_each(say);
     let is_partial = grader.options().kinds == [TestKind::Unit] && !graded.whole;
-    let caveat = if is_partial { ". Only unit tests were run, so this result is not a grade." } else { "" };
-    say(scorecard::total(graded) + caveat);
+    say(scorecard::total(graded) + if is_partial { ". Only unit tests were run." } else { "" });
+    Ok(())
 }
 
 /// A listener that prints each test's result as grading proceeds, and keeps the result files up to date.

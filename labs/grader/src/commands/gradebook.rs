@@ -10,6 +10,7 @@ use labs::report::text::{count, say};
 
 use crate::class::actions::Problem;
 use crate::class::scores::Scores;
+use crate::output::Selection;
 use crate::results::store::TABLES;
 use crate::sources::download::worksheet::Worksheet;
 use crate::sources::roster::Roster;
@@ -18,8 +19,8 @@ use crate::{class, files, output};
 
 /// Writes the gradebook, the import files, the class pages and the feedback from the results in the folder `out`.
 ///
-/// The file `roster` replaces the stored roster. If it is a Moodle worksheet, its extensions apply too. If `target` is
-/// given, the import files have only its parts.
+/// The file `roster` replaces the stored roster. If it is a Moodle worksheet, its extensions apply too. The import
+/// files have the parts of `target`, or else of the target that was graded last.
 ///
 /// # Errors
 /// `out` or `target` has no results, one of the instructor's files is invalid, or `out` cannot be read or written.
@@ -34,17 +35,19 @@ pub fn rewrite(
     let students = roster.map(|file| read_roster(file, out)).transpose()?;
     let worksheet = roster.map(Worksheet::read).transpose()?.flatten();
     let class = class::compute(out, students, worksheet, course, config)?;
-    let mut selected_parts = None;
-    if let Some((target, parts)) = target {
-        let parts = Vec::from_iter(parts.iter().map(|part| part.id.clone()));
-        ensure!(
-            class.columns.iter().any(|column| parts.contains(&column.part)),
-            "{target} has no results in {}: run `grade-all` for it first",
-            out.display()
-        );
-        selected_parts = Some(parts);
-    }
-    output::write(out, &class, selected_parts.as_deref())?;
+    let is_given = target.is_some();
+    // The course may no longer have the last target.
+    let (target, parts) = target.or_else(|| config.target(course, &class.latest).ok()).unwrap_or_default();
+    let selection = match &*target {
+        "course" => Selection::Course,
+        _ => Selection::Parts(parts.iter().map(|part| part.id.clone()).collect()),
+    };
+    ensure!(
+        !is_given || class.columns.iter().any(|column| selection.includes(&column.part)),
+        "{target} has no results in {}: run `grade-all` for it first",
+        out.display()
+    );
+    output::write(out, &class, &selection)?;
     Ok(class.scores)
 }
 

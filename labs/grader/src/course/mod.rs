@@ -3,7 +3,8 @@
 //! ```text
 //!   students/         the student tree, with the built book and the files for GitHub and GitLab
 //!   grader/           the tree that grades on a server: the course without its solutions, and this program
-//!   gradescope.zip    the same tree for Gradescope, with the hidden tests
+//!   gradescope.zip    the same tree for Gradescope, with the hidden tests and gradescope.key
+//!   gradescope.key    the secret from which Gradescope's seeds are derived
 //!   course.key        the instructor's secret for `--key`
 //! ```
 //!
@@ -36,6 +37,7 @@ use crate::submission::prepare::{self, OPEN_LEVEL_FILE};
 use publish::Repository;
 
 const PLATFORMS: &str = "labs/grader/platforms";
+const GRADESCOPE_KEY: &str = "gradescope.key";
 /// The files that a release does not add to a student tree that lacks them. The instructor may have deleted them, and
 /// students may have written their own.
 const OPTIONAL_FILES: [&str; 3] = [".vscode/settings.json", ".github/workflows/grade.yml", ".gitlab-ci.yml"];
@@ -230,9 +232,13 @@ fn graded_part(grader: &Path) -> Result<String> {
     Ok(part.context("cannot determine which part to grade: name it, as in PART=2aa")?.to_owned())
 }
 
-/// Packs the grader's tree in `out`, with the hidden tests of the course at `root`.
+/// Packs the grader's tree in `out`, with the hidden tests of the course at `root`, and a key that only Gradescope uses.
 fn pack_for_gradescope(root: &Path, out: &Path) -> Result<()> {
     let (archive, mut files) = (out.join("gradescope.zip"), tree::files(&out.join("grader"), &[])?);
+    if !crate::files::exists(&out.join(GRADESCOPE_KEY))? {
+        Key::make(&out.join(GRADESCOPE_KEY))?;
+    }
+    files.insert(GRADESCOPE_KEY.into(), Content::new(labs::read_text(out.join(GRADESCOPE_KEY))?));
     files.extend(prepare::added_test_files(root)?);
     std::fs::write(&archive, handout::zip(&files)?)
         .with_context(|| format!("cannot write {}", archive.display()))

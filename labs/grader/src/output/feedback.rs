@@ -9,7 +9,8 @@ use labs::submission::handout;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::class_page::POLICY;
-use crate::class::scores::{Class, number};
+use crate::class::cells::{Cell, Column};
+use crate::class::scores::{Class, Row, number};
 use crate::files::put;
 use crate::results::report::{Report, Status};
 use crate::sources::download::names::{self, Site};
@@ -17,52 +18,65 @@ use crate::sources::download::names::{self, Site};
 /// The folder below the output folder that holds the feedback.
 const FOLDER: &str = "feedback";
 
-const CSS: &str = "body { font: 15px/1.45 system-ui, sans-serif; max-width: 60rem; margin: auto; padding: \
-                   1rem } table { border-collapse: collapse } h3 { overflow-wrap: anywhere } \
-                   th, td { text-align: left; padding: .2rem .6rem; border-bottom: 1px solid #ccc } \
-                   pre { white-space: pre-wrap; overflow-wrap: anywhere; background: #f4f4f2; \
-                   padding: .6rem }";
+const CSS: &str = "body { font: 15px/1.45 system-ui, sans-serif; max-width: 60rem; margin: auto; padding: 1rem } \
+                   h1 { font-size: 1.4rem } h3 { font-size: 1rem } h1, h3, p, pre, code { overflow-wrap: anywhere } \
+                   table { border-collapse: collapse } \
+                   th, td { text-align: left; vertical-align: top; padding: .2rem .6rem; border-bottom: 1px solid #ccc } \
+                   pre { white-space: pre-wrap; background: #f4f4f2; padding: .6rem } \
+                   @media (max-width: 600px) { pre { font-size: 12px } }";
 
-/// Writes the feedback for the assignment with the index `target` below `out`. A student whose points are not
-/// known yet gets none.
-pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<()> {
+/// Writes the feedback for the assignment with the index `target` below `out`. Returns the path of each student's page
+/// from `out`. A student whose points are not known yet gets none.
+pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<Vec<Option<String>>> {
     let (scores, sheet) = (&class.scores, &class.scores.targets[target]);
-    let folder = out.join(FOLDER).join(sheet.target.replace(['/', '.'], "_"));
+    let relative_folder = format!("{FOLDER}/{}", sheet.target.replace(['/', '.'], "_"));
+    let folder = out.join(&relative_folder);
     clear(&folder, &sheet.target).with_context(|| format!("cannot write to {}", folder.display()))?;
     let columns: Vec<usize> =
         (0..class.columns.len()).filter(|n| class.columns[*n].targets.contains(&target)).collect();
-    let (mut used, mut uploads) = (BTreeSet::new(), BTreeMap::<_, Vec<Option<String>>>::new());
-    for (n, (row, counted)) in scores.rows.iter().zip(&sheet.counted).enumerate() {
-        let cells = || columns.iter().map(|column| (&class.columns[*column], &class.cells[n][*column]));
+    let (mut used, mut files) = (BTreeSet::new(), Vec::new());
+    let mut uploads = BTreeMap::<_, Vec<Option<String>>>::new();
+    for (n, (title, counted)) in distinct_titles(&scores.rows).into_iter().zip(&sheet.counted).enumerate() {
+        let cells =
+            Vec::from_iter(columns.iter().map(|column| (&class.columns[*column], &class.cells[n][*column])));
         let report = counted.and_then(|entry| sheet.entries[entry].grade()).map(|(_, report)| report);
-        let points = html! {
-            table {
-                tr { th { "part" } th { "raw points" } th { "penalty" } th { "result" } th {} }
-                @for (column, cell) in cells() { tr {
-                    td { (column.part) } td { (number(cell.raw_points)) } td { (number(cell.penalty)) }
-                    td { strong { (cell.result("excused")) } " of " (column.weight) }
-                    td { (cell.adjustment.as_deref().unwrap_or_default()) }
-                } }
-            }
-            @for (column, cell) in cells() {
-                @if let Some(commit) = &cell.commit {
-                    p { (column.part) " was graded at " (commit.description) "." }
-                }
-            }
-        };
-        let is_final = !columns.is_empty() && cells().all(|(_, cell)| cell.final_points.is_some());
+        let is_final = !cells.is_empty() && cells.iter().all(|(_, cell)| cell.final_points.is_some());
         let page = is_final
-            .then(|| render_page(&format!("{}: {}", sheet.target, row.student.title()), &points, report));
-        if let Some(page) = &page {
-            let name = file_stem(row.student.title());
-            // Some file systems ignore case.
-            let name = if used.insert(name.to_lowercase()) { name } else { format!("{name}-{}", n + 1) };
-            put(&folder.join(format!("{}.html", names::shorten(&name))), page)?;
-        }
+            .then(|| render_page(&format!("{}: {title}", sheet.target), &render_points(&cells), report));
+        let name = file_stem(&title);
+        // Some file systems ignore case.
+        let name = if used.insert(name.to_lowercase()) { name } else { format!("{name}-{}", n + 1) };
+        let file = format!("{relative_folder}/{}.html", names::shorten(&name));
+        page.iter().try_for_each(|page| put(&out.join(&file), page))?;
+        files.push(is_final.then_some(file));
         if let Some(entry) = counted {
             uploads.entry(*entry).or_default().push(page);
         }
     }
+    write_archives(&folder, class, target, uploads)?;
+    Ok(files)
+}
+
+/// Returns the name of each student. Namesakes also get an id, so that neither is sent the other's page.
+fn distinct_titles(rows: &[Row]) -> Vec<String> {
+    let key = |row: &Row| file_stem(row.student.title()).to_lowercase();
+    let mut counts = BTreeMap::<String, usize>::new();
+    rows.iter().for_each(|row| *counts.entry(key(row)).or_default() += 1);
+    let title = |row: &Row| match (row.student.title(), row.student.shown_id()) {
+        (title, id) if counts[&key(row)] > 1 && !id.is_empty() => format!("{title}, {id}"),
+        (title, _) => title.to_owned(),
+    };
+    rows.iter().map(title).collect()
+}
+
+/// Writes the archive for each platform into `folder`. `uploads` has the students' pages for each submission.
+fn write_archives(
+    folder: &Path,
+    class: &Class,
+    target: usize,
+    uploads: BTreeMap<usize, Vec<Option<String>>>,
+) -> Result<()> {
+    let sheet = &class.scores.targets[target];
     let mut archives = BTreeMap::<Site, Files>::new();
     for (entry, mut pages) in uploads {
         let Some((site, path)) = &class.uploads[target][entry] else { continue };
@@ -149,22 +163,45 @@ fn render_page(title: &str, points: &Markup, report: Option<&Report>) -> String 
     page.into_string()
 }
 
+fn render_points(cells: &[(&Column, &Cell)]) -> Markup {
+    html! {
+        table {
+            tr { th { "part" } th { "raw points" } th { "penalty" } th { "result" } }
+            @for (column, cell) in cells { tr {
+                td { (column.part) } td { (number(cell.raw_points)) } td { (number(cell.penalty)) }
+                td { strong { (cell.result("excused")) } " of " (column.weight) }
+            } }
+        }
+        @for (column, cell) in cells {
+            @if let Some(adjustment) = &cell.adjustment { p { (column.part) ": " (adjustment) } }
+            @if let Some(commit) = &cell.commit { p { (column.part) " was graded at " (commit.description) "." } }
+        }
+    }
+}
+
+/// Renders the tests of `report`: first the failures with their explanations, then the unwritten code, then the rest.
 fn render_tests(report: &Report) -> Markup {
+    let (passed, mut failed): (Vec<_>, Vec<_>) =
+        report.tests.iter().partition(|test| test.status == Status::Passed);
+    failed.sort_by_key(|test| test.status == Status::NotImplemented);
     html! {
         h2 { "Tests: " (report.points) " of " (report.max) " test points" }
+        @if !report.caveat().is_empty() { p { strong { (report.caveat()) } } }
         @if !report.notes.is_empty() { pre { (report.remarks()) } }
         @if !report.errors.is_empty() {
             p { "No tests were run, for this reason:" }
             pre { (report.refusal()) }
         }
-        table {
-            @for test in &report.tests { tr {
-                td { code { (test.name) } } td { (test.points) "/" (test.max) } td { (test.about) }
-            } }
-        }
-        @for test in report.tests.iter().filter(|test| test.status != Status::Passed) {
-            h3 { code { (test.name) } }
+        @for test in failed {
+            h3 { (test.points) "/" (test.max) " " code { (test.name) } }
+            p { (test.about) }
             pre { (test.explanation(report.base)) }
+        }
+        @if !passed.is_empty() {
+            h2 { "Passed" }
+            table { @for test in passed { tr {
+                td { (test.points) "/" (test.max) } td { code { (test.name) } br; (test.about) }
+            } } }
         }
     }
 }

@@ -15,29 +15,31 @@ mod tables;
 use std::path::Path;
 
 use anyhow::Result;
+use labs::report::text::say;
 
 use crate::class::scores::Class;
 use crate::files::put;
 use crate::results::store::TABLES;
+pub(crate) use tables::Selection;
 
 /// Writes the tables, the class pages and the feedback of `class` into the folder `out`. `index.html` shows the
-/// assignment that was graded last. If `selected_parts` is given, the import files have only those parts.
-pub(crate) fn write(out: &Path, class: &Class, selected_parts: Option<&[String]>) -> Result<()> {
+/// assignment that was graded last, and the import files have the parts of `selection`.
+pub(crate) fn write(out: &Path, class: &Class, selection: &Selection) -> Result<()> {
     if let Some(warning) = tables::moodle_warning(class) {
         anstream::eprintln!("grader: warning: {warning}");
     }
-    for (file, text) in TABLES.iter().zip(tables::export_files(class, selected_parts)?) {
+    for (file, text) in TABLES.iter().zip(tables::export_files(class, selection)?) {
         put(&out.join(file), &text)?;
     }
     for (n, sheet) in class.scores.targets.iter().enumerate() {
-        let page = class_page::render(&class.scores, sheet, &class.unused_commits[n], &|row, part| {
-            class.cells[row][part].result("excused")
-        });
+        let feedback = feedback::write_feedback(out, class, n)?;
+        let cell = |row: usize, part: usize| class.cells[row][part].result("excused");
+        let page = class_page::render(&class.scores, sheet, &feedback, &cell);
         put(&out.join(class_page::page_of(&sheet.target)), &page)?;
         if sheet.target == class.latest {
             put(&out.join("index.html"), &page)?;
         }
-        feedback::write_feedback(out, class, n)?;
     }
+    say(tables::describe_import(class, selection));
     Ok(())
 }

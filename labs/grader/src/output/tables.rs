@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use csv::QuoteStyle;
+use labs::report::text::count;
 
 use crate::class::cells::Cell;
 use crate::class::scores::{Class, Row, number};
@@ -14,28 +15,61 @@ type Table = Vec<Vec<String>>;
 const MOODLE_GRADE_MAX: f64 = 100.0;
 
 /// The parts of the gradebook that the import files hold.
+///
+/// On Canvas and Moodle, an empty cell erases a grade. So no import file has a student who would get one.
 struct Import<'a> {
     /// The parts with their weights.
     parts: Vec<(String, f64)>,
+    /// The students whose cells in these parts are all filled.
     rows: Vec<(&'a Row, Vec<&'a Cell>)>,
-    /// Whether all parts are included.
-    has_all_parts: bool,
+    has_total: bool,
 }
 
 impl<'a> Import<'a> {
-    fn new(class: &'a Class, selected_parts: Option<&[String]>) -> Import<'a> {
+    fn new(class: &'a Class, selection: &Selection) -> Import<'a> {
         let Class { scores, cells, columns, .. } = class;
-        let included = || {
-            (0..columns.len())
-                .filter(|n| selected_parts.is_none_or(|parts| parts.contains(&columns[*n].part)))
-        };
+        let included = || (0..columns.len()).filter(|n| selection.includes(&columns[*n].part));
         let cells = cells.iter().map(|row| included().map(|n| &row[n]).collect());
+        let is_decided =
+            |(_, cells): &(&Row, Vec<&Cell>)| cells.iter().all(|cell| cell.final_points.is_some());
         Import {
             parts: included().map(|n| scores.parts[n].clone()).collect(),
-            rows: scores.rows.iter().zip(cells).collect(),
-            has_all_parts: selected_parts.is_none(),
+            rows: scores.rows.iter().zip(cells).filter(is_decided).collect(),
+            has_total: matches!(selection, Selection::Course),
         }
     }
+
+    /// Returns the rows without an excused part, which only Canvas can import.
+    fn rows_with_points(&self) -> impl Iterator<Item = &(&'a Row, Vec<&'a Cell>)> {
+        self.rows.iter().filter(|(_, cells)| cells.iter().all(|cell| !cell.is_excused))
+    }
+}
+
+/// The parts to put into the import files.
+pub enum Selection {
+    /// All graded parts.
+    Course,
+    Parts(Vec<String>),
+}
+
+impl Selection {
+    pub fn includes(&self, part: &str) -> bool {
+        match self {
+            Selection::Course => true,
+            Selection::Parts(parts) => parts.iter().any(|selected| selected == part),
+        }
+    }
+}
+
+/// Returns the line that says what the import files hold.
+pub fn describe_import(class: &Class, selection: &Selection) -> String {
+    let Import { parts, rows, .. } = Import::new(class, selection);
+    let parts = Vec::from_iter(parts.into_iter().map(|(part, _)| part)).join(", ");
+    let mut line = format!("the import files have {parts} for {}", count(rows.len(), "student", "students"));
+    if let undecided @ 1.. = class.scores.rows.len() - rows.len() {
+        line += &format!(", and leave out {undecided} with an empty cell");
+    }
+    line
 }
 
 /// Returns a warning if the class uses Moodle, and a part weighs more than Moodle accepts.
@@ -48,10 +82,9 @@ pub fn moodle_warning(class: &Class) -> Option<String> {
     ))
 }
 
-/// Returns the contents of each of [`TABLES`](crate::results::store::TABLES). If `selected_parts` is given, the import
-/// files have only those parts.
-pub fn export_files(class: &Class, selected_parts: Option<&[String]>) -> Result<[String; 5]> {
-    let import = &Import::new(class, selected_parts);
+/// Returns the contents of each of [`TABLES`](crate::results::store::TABLES).
+pub fn export_files(class: &Class, selection: &Selection) -> Result<[String; 5]> {
+    let import = &Import::new(class, selection);
     // Excel reads a file as UTF-8 only if it has a byte order mark. Canvas and Moodle accept one.
     let for_excel = |rows: Table| {
         let text = to_safe_csv(&rows, QuoteStyle::Necessary)?;
@@ -107,7 +140,7 @@ fn canvas_rows(import: &Import<'_>) -> Table {
         let login = first_non_empty([&student.login, &student.email]);
         join_cells(
             [student.title(), &student.canvas_id, &student.id, login, &student.section],
-            results(cells, "EX"),
+            results(cells),
         )
     });
     [header, join_cells(["Points Possible", "", "", "", ""], weights)].into_iter().chain(rows).collect()
@@ -116,20 +149,12 @@ fn canvas_rows(import: &Import<'_>) -> Table {
 /// Returns the rows of `moodle.csv`. The instructor maps its columns to grade items during the import.
 fn moodle_rows(import: &Import<'_>) -> Table {
     let identity_titles = ["Full name", "ID number", "Username", "Email address"];
-    let if_all_parts = |cells: [String; 2]| cells.into_iter().filter(|_| import.has_all_parts);
-    let header = join_cells(
-        identity_titles,
-        part_titles(import).chain(if_all_parts(["Total".into(), "Feedback".into()])),
-    );
-    let rows = import.rows.iter().map(|(row, cells)| {
+    let header =
+        join_cells(identity_titles, part_titles(import).chain(import.has_total.then(|| "Total".into())));
+    let rows = import.rows_with_points().map(|(row, cells)| {
         let student = &row.student;
         let identity_cells = [student.title(), &student.id, &student.login, &student.email];
-        // Moodle would take the total of an excused student for one of all parts.
-        let total = row.total().filter(|_| cells.iter().all(|cell| !cell.is_excused));
-        join_cells(
-            identity_cells,
-            results(cells, "").chain(if_all_parts([number(total), row.remarks.join("; ")])),
-        )
+        join_cells(identity_cells, results(cells).chain(import.has_total.then(|| number(row.total()))))
     });
     [header].into_iter().chain(rows).collect()
 }
@@ -139,8 +164,8 @@ fn blackboard_rows(import: &Import<'_>) -> Table {
     let title = |(part, weight): &(String, f64)| {
         format!("TinyKV {part} [Total Pts: {} Score]", number(Some(*weight)))
     };
-    let rows = import.rows.iter().filter(|(row, _)| !row.student.login.is_empty());
-    let rows = rows.map(|(row, cells)| join_cells([&row.student.login, &row.student.id], results(cells, "")));
+    let rows = import.rows_with_points().filter(|(row, _)| !row.student.login.is_empty());
+    let rows = rows.map(|(row, cells)| join_cells([&row.student.login, &row.student.id], results(cells)));
     [join_cells(["Username", "Student ID"], import.parts.iter().map(title))].into_iter().chain(rows).collect()
 }
 
@@ -155,13 +180,12 @@ fn brightspace_rows(import: &Import<'_>) -> Table {
         import.parts.iter().map(title).chain(["End-of-Line Indicator".into()]),
     );
     let rows = import
-        .rows
-        .iter()
+        .rows_with_points()
         .filter(|(row, _)| !first_non_empty([&row.student.id, &row.student.login]).is_empty());
     let rows = rows.map(|(row, cells)| {
         let [id, login] = [&row.student.id, &row.student.login]
             .map(|key| if key.is_empty() { String::new() } else { format!("#{key}") });
-        join_cells([&id, &login], results(cells, "").chain(["#".into()]))
+        join_cells([&id, &login], results(cells).chain(["#".into()]))
     });
     [header].into_iter().chain(rows).collect()
 }
@@ -187,6 +211,6 @@ fn part_titles(import: &Import<'_>) -> impl Iterator<Item = String> {
     import.parts.iter().map(|(part, _)| format!("TinyKV {part}"))
 }
 
-fn results(cells: &[&Cell], excused: &str) -> impl Iterator<Item = String> {
-    cells.iter().map(move |cell| cell.result(excused))
+fn results(cells: &[&Cell]) -> impl Iterator<Item = String> {
+    cells.iter().map(|cell| cell.result("EX"))
 }

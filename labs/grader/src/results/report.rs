@@ -30,6 +30,11 @@ pub struct Report {
     pub whole: bool,
     /// The seed from which the random seeds of all simulation runs were derived.
     pub base: u64,
+    /// The level of the sandbox. Only the instructor's grader records one.
+    sandbox: Option<String>,
+    /// Whether the sandbox used Landlock.
+    #[serde(default)]
+    jailed: bool,
     /// The compile errors or rejection reasons, if no test ran.
     #[serde(default)]
     pub errors: Vec<CompileError>,
@@ -184,16 +189,38 @@ impl Report {
         serde_json::from_value(value).context("the grading result is incomplete or malformed")
     }
 
-    /// Returns the reason why this result is not a final grade, or an empty string if it is one.
-    pub(crate) fn caveat(&self) -> &'static str {
-        match (self.status, self.whole) {
-            (3, _) => {
-                "A checker failed with an internal error, so this result is not a grade. Please report it \
-                 to the course staff."
-            }
-            (_, false) => "Some tests were not run, so this result is not a grade.",
-            (_, true) => "",
+    /// Returns the reasons why this result is not fit for a grade, in one line without markup. It is empty if there are none.
+    /// Every output that shows the points shows this too.
+    pub(crate) fn caveat(&self) -> String {
+        let by_grader = self.sandbox_level().is_some();
+        let reasons = [
+            (
+                self.status == 3,
+                "a checker failed with an internal error, which the course staff should report",
+            ),
+            (!self.whole, "some tests were not run"),
+            (by_grader && !self.jailed, "the sandbox lacked Landlock"),
+            (by_grader && self.base == 1, "it used the same seeds as the students' own runs"),
+        ];
+        let reasons =
+            Vec::from_iter(reasons.into_iter().filter_map(|(applies, reason)| applies.then_some(reason)));
+        if reasons.is_empty() {
+            String::new()
+        } else {
+            format!("This result is not a grade: {}.", reasons.join("; "))
         }
+    }
+
+    /// Returns the level of the sandbox, if the instructor's grader wrote this result.
+    pub(crate) fn sandbox_level(&self) -> Option<&str> {
+        // A result to convert may come from a student, and no format escapes the level.
+        self.sandbox.as_deref().filter(|level| level.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'))
+    }
+
+    /// Returns the [`Report::caveat`] and the level of the sandbox, unless both are absent.
+    pub(crate) fn conditions(&self) -> Option<String> {
+        let level = self.sandbox_level().map(|level| format!("Sandbox level: {level}.")).unwrap_or_default();
+        Some(format!("{} {level}", self.caveat()).trim().to_owned()).filter(|text| !text.is_empty())
     }
 
     /// Returns the grader's remarks about the submission, such as ignored files, as text with one remark per

@@ -92,6 +92,10 @@ impl Grader {
         let absent_points = absent_points(root, &parts)?;
         let test_version = TestVersion::of(root, &config, &parts, &course.parts)?;
         let sandbox = Sandbox::detect(use_landlock)?;
+        let has_hidden_tests = config::added_tests(root)?.iter().any(|test| test.hidden && test.is_in(root));
+        if has_hidden_tests || prepare::has_solutions(root) {
+            sandbox.check_private("the course", [root, &root.join("target")])?;
+        }
         let build_dir = BuildDir::open(root)?;
         let scratch = Scratch::create_in(&std::env::temp_dir())?;
         let suites = Part::suites(&parts);
@@ -240,7 +244,7 @@ impl Grader {
     }
 
     fn prepare(&self, submission: &Path) -> Result<Prepared> {
-        self.build_dir.preparer.prepare(submission, &Part::suites(&self.parts()?))
+        self.build_dir.preparer.prepare_parts(submission, &self.parts()?)
     }
 
     fn grade_prepared(&self, prepared: &Prepared, observer: &dyn Watch) -> Result<Graded> {

@@ -78,6 +78,11 @@ impl Key {
         Ok(Key { seed_key: derive("seeds"), signing_key: derive("seals") })
     }
 
+    /// Returns a text that identifies this key, and reveals nothing about it.
+    pub fn id(&self) -> String {
+        blake3::keyed_hash(&self.signing_key, b"id").to_hex()[..16].to_owned()
+    }
+
     /// Reads the course's secret key from `file`. The grader uses it to sign results and to derive test
     /// seeds.
     ///

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
-use labs::manifest::Course;
+use labs::manifest::{Course, Part};
 use labs::stamp::tree::{self, Content, Files};
 use labs::stamp::{Level, MARK, Open};
 use labs::submission::sources::Sources;
 use labs::submission::{Assembly, Base, Effect, Note, Rules, given_files_of, handout};
 
 use crate::submission::intake;
-use crate::submission::release::Origin;
+use crate::submission::release::{self, Origin};
 
 /// The path of an archive with the unsolved student tree of the open level, at which students design the
 /// internals themselves. A grader that has no reference solution cannot generate that tree, and reads this
@@ -25,6 +25,13 @@ pub(crate) const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no s
 
 /// The start of the rejection of a submission whose code the grader could not find or unpack.
 pub(crate) const UNREADABLE: &str = "The submission cannot be read";
+
+/// Returns the note about a submission whose tree came with the solution of `part`.
+pub(crate) fn solved_tree_message(part: &str) -> String {
+    format!(
+        "This tree was handed out with {part} solved. Those points count only if your instructor accepts them."
+    )
+}
 
 /// A submission after the submission rules were applied: the source tree to compile, or the reasons for
 /// rejection.
@@ -46,6 +53,8 @@ pub struct Prepared {
     /// The submitted source files that students are meant to edit, including those that the graded part does
     /// not compile.
     pub written: Files,
+    /// The parts whose readable solutions came with the submitted tree.
+    solved_parts: Vec<String>,
 }
 
 /// Turns submissions into source trees to compile. It holds the submission rules of each supported difficulty
@@ -140,7 +149,24 @@ impl Preparer {
         let written =
             submitted.iter().filter(|(file, _)| self.rules.is_students(file) && !was_given.contains(*file));
         let written = written.map(|(file, bytes)| (file.to_owned(), Content::new(bytes))).collect();
-        Ok(Prepared { release: origin.release, written, ..prepared })
+        let solved = release::solved_parts(submitted.get(MARK).unwrap_or_default(), self.rules.course());
+        let solved_parts = solved.into_iter().map(str::to_owned).collect();
+        Ok(Prepared { release: origin.release, written, solved_parts, ..prepared })
+    }
+
+    /// Does what [`Preparer::prepare`] does for the suites of `parts`, and adds a note for each of them that was handed out
+    /// solved.
+    ///
+    /// # Errors
+    /// Those of [`Preparer::prepare`].
+    pub fn prepare_parts(&self, path: &Path, parts: &[&Part]) -> Result<Prepared> {
+        let mut prepared = self.prepare(path, &Part::suites(parts))?;
+        for part in parts.iter().filter(|part| prepared.solved_parts.contains(&part.id)) {
+            for assembly in [&mut prepared.assembly].into_iter().chain(&mut prepared.fallback) {
+                assembly.notes.push(Note::general(Effect::Assumed, solved_tree_message(&part.id)));
+            }
+        }
+        Ok(prepared)
     }
 
     fn assemble(&self, submitted: &Sources, origin: &Origin, suites: &[&str]) -> Result<Prepared> {

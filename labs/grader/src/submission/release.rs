@@ -3,13 +3,12 @@
 //! The grader needs the files that a student originally received, to see what the student changed. A student tree
 //! includes them, as `labs/handout.zip`.
 
-use std::collections::BTreeSet;
-
 use labs::manifest::Course;
 use labs::stamp::tree::Files;
 use labs::submission::Rules;
 use labs::submission::handout::{self, Mark};
 use labs::submission::sources::Sources;
+use labs::submission::unused::distinct_lines;
 
 /// The threshold for detecting that a submission uses the difficulty level "open", at which students design
 /// their own modules. A submitted crate counts as open if at least this many of the course's modules are
@@ -71,10 +70,4 @@ pub(crate) fn solved_parts<'a>(mark: &[u8], course: &'a Course) -> Vec<&'a str> 
     let last_open =
         course.parts.iter().rposition(|part| open.contains(&part.id)).unwrap_or(course.parts.len());
     course.parts[..last_open].iter().filter(|part| !open.contains(&part.id)).map(|part| &*part.id).collect()
-}
-
-/// Returns the distinct lines of a text without their indentation. Very short lines such as `}` are left out,
-/// because they occur in every text.
-pub(crate) fn distinct_lines(text: &[u8]) -> BTreeSet<&[u8]> {
-    text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| line.len() > 7).collect()
 }

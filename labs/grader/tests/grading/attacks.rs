@@ -27,6 +27,7 @@ use std::process::Command;
 use grader::submission::sandbox;
 use serde::Deserialize;
 
+use crate::shell::Shell;
 use crate::{can_grade, grader, solve, write};
 
 #[derive(Deserialize)]
@@ -166,6 +167,36 @@ fn cheating_submissions_gain_no_undeserved_points() {
         ));
     }
     assert!(faults.is_empty(), "of {} attacks:\n{}", attacks.len(), faults.join("\n"));
+}
+
+/// The scan does not expand macros, so only the sandbox stops this attack.
+#[test]
+fn a_submission_cannot_include_a_hidden_test() {
+    if !can_grade("no hidden test was included") {
+        return;
+    }
+    let shell = Shell::new();
+    shell.copy_course();
+    let test =
+        "//! A test.\npub fn run() { scenarios::group(1, |_| ()) } // Only the hidden test has this line.";
+    write(&shell.path("instructor/tests/added/own.rs"), test);
+    write(
+        &shell.path("instructor/course.toml"),
+        "test = [{ name = 'own', part = '2aa', points = 1, hidden = true }]",
+    );
+    // The compiler's errors would quote the file. Its path is spelled so that the grader does not recognise it in them.
+    let attack = r#"macro_rules! load { ($key:ident) => { #[$key = "../../tests/added/./own.rs"] mod own; } } load!(path);"#;
+    let source = fs::read_to_string(crate::root().join(ELECTION)).unwrap();
+    write(&shell.path("cheat").join(ELECTION), &format!("{source}\n{attack}"));
+    for level in levels() {
+        let grade = format!(
+            "TINYKV_LANDLOCK_ABI={level} staff grade PART=2aa COURSE=$PLACE/instructor SUBMISSION=$PLACE/cheat"
+        );
+        let (_, output) = shell.try_run(".", &grade, &[]);
+        assert!(output.contains("Permission denied") && !output.contains("Only the hidden test"), "{output}");
+    }
+    let baseline = crate::root().join("target/grader/baseline-guided/target/debug");
+    assert!(baseline.join("deps").exists() && !baseline.join("raft-worker").exists());
 }
 
 /// Returns the versions of Landlock, Linux's file access sandbox, under which the malicious test submissions

@@ -52,6 +52,11 @@ fn init_course_writes_the_files_for_every_platform() {
             Command::new("sh").arg("-n").arg(out.join("grader").join(script)).status().unwrap();
         assert!(syntax_check.success(), "{script} is no shell script");
     }
+    // Gradescope has a key of its own, which no public tree has.
+    let key = std::io::read_to_string(archive.by_name("gradescope.key").unwrap()).unwrap();
+    assert!(key.len() > 32 && key != fs::read_to_string(out.join("course.key")).unwrap());
+    assert!(fs::read_to_string(out.join("grader/run_autograder")).unwrap().contains("source/gradescope.key"));
+    assert!(!out.join("grader/gradescope.key").exists() && archive.by_name("course.key").is_err());
     assert!(
         course::init(&root, "2aa", Level::Guided, &out, false).is_err(),
         "a course that has begun is not begun again"

@@ -70,12 +70,21 @@ fn every_format_names_the_sandbox_level_and_warns_of_a_weak_one_and_of_public_se
             weak_output.contains("level: seccomp.") && strong_output.contains("level: landlock-6."),
             "{weak_output}{strong_output}"
         );
-        for warning in ["not fit for grades", "same seeds"] {
+        for warning in ["lacked Landlock", "same seeds"] {
             assert!(
                 weak_output.contains(warning) && !strong_output.contains(warning),
                 "{weak_output}{strong_output}"
             );
         }
+        // Gradescope shows students only its output, and GitLab only the test cases.
+        let visible = match format {
+            Format::Gradescope => serde_json::from_str::<Value>(&weak_output).unwrap()["output"].to_string(),
+            Format::Junit => {
+                weak_output.split("<testcase").nth(1).unwrap().split('>').next().unwrap().to_owned()
+            }
+            _ => weak_output,
+        };
+        assert!(visible.contains("not a grade"), "{visible}");
         result["sandbox"] = "\n::error::forged level".into();
         assert!(!render(format, &result).contains("forged level"));
     }
@@ -180,8 +189,17 @@ fn gradescope_output_uses_only_specified_fields() {
 /// checks.
 #[test]
 fn classroom50_output_passes_the_runners_validation() {
-    for result in [result(), compile_error_result()] {
+    let fields = "schema classroom assignment assignment_type owner submission commit release review datetime score \
+                  max-score tests";
+    for mut result in [result(), compile_error_result()] {
+        result["sandbox"] = "seccomp".into();
+        result["notes"] = json!([{ "effect": "ignored", "at": "", "message": "a note" }]);
         let value: Value = serde_json::from_str(&render(Format::Classroom50, &result)).unwrap();
+        assert!(
+            value.as_object().unwrap().keys().all(|key| fields.split(' ').any(|field| field == key)),
+            "{value:#}"
+        );
+        assert!(value["tests"].to_string().contains("a note"));
         let is_text = |name: &str| value[name].as_str().is_some_and(|text| !text.is_empty());
         let is_score =
             |value: &Value| value["score"].as_u64().unwrap() <= value["max-score"].as_u64().unwrap();

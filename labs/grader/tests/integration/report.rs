@@ -49,7 +49,7 @@ fn entries() -> Vec<Entry> {
 fn render(entries: Vec<Entry>, similar: Vec<SimilarPair>) -> String {
     let action = |entry: &Entry| {
         let what = entry.graded.as_ref().err()?.clone();
-        Some(Action { problem: Problem::NotGraded, who: entry.name.clone(), what })
+        Some(Action { problem: Problem::NotGraded, who: entry.name.clone(), what, student: None })
     };
     let sheet = Sheet {
         target: "project2aa".into(),
@@ -57,11 +57,13 @@ fn render(entries: Vec<Entry>, similar: Vec<SimilarPair>) -> String {
         actions: entries.iter().filter_map(action).collect(),
         entries,
         counted: Vec::new(),
+        percents: Vec::new(),
+        superseded: Default::default(),
         skipped: Vec::new(),
         similar,
     };
     let scores = Scores { parts: Vec::new(), rows: Vec::new(), targets: vec![sheet] };
-    class_page::render(&scores, &scores.targets[0], &Default::default(), &|_, _| String::new())
+    class_page::render(&scores, &scores.targets[0], &[], &|_, _| String::new())
 }
 
 #[test]
@@ -96,6 +98,8 @@ fn class_page_lists_every_student_and_escapes_their_markup() {
     {
         assert!(page.contains(expected), "{expected} is missing");
     }
+    assert!(page.find("1 possible copy") < page.find("<h2>Students") && page.contains("1 possible copy"));
+    assert!(page.contains("<dl id=\"cause-0\""), "a link opens a `details` only if its target is inside");
     // The cell of every failed test links to the cause of the failure.
     let targets =
         page.match_indices("href=\"#").map(|(offset, _)| page[offset + 7..].split('"').next().unwrap());

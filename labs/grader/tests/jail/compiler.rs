@@ -117,6 +117,39 @@ fn source_cannot_read_outside_the_tree_under_landlock() {
 }
 
 #[test]
+fn only_the_test_program_can_include_the_added_tests() {
+    for level in levels().iter().filter(|level| level.starts_with("landlock")) {
+        let (temp_dir, include) =
+            (create_crate(), "pub const TEXT: &str = include_str!(\"../tests/added/own.rs\");");
+        let tree = temp_dir.path().join("tree");
+        fs::create_dir_all(tree.join("tests/added")).unwrap();
+        fs::write(tree.join("tests/added/own.rs"), "hidden").unwrap();
+        fs::write(tree.join("src/lib.rs"), include).unwrap();
+        let (succeeded, output) = run(temp_dir.path(), level, &BUILD);
+        assert!(!succeeded && output.contains("Permission denied"), "{level}: {output}");
+        fs::write(tree.join("src/lib.rs"), "").unwrap();
+        fs::write(tree.join("src/main.rs"), format!("{include} fn main() {{}}")).unwrap();
+        let (succeeded, output) = run(temp_dir.path(), level, &BUILD);
+        assert!(succeeded, "{level}: {output}");
+    }
+}
+
+#[test]
+fn a_secret_in_a_directory_that_the_compiler_can_read_is_refused() {
+    let (Ok(sandbox), temp_dir) = (sandbox::Sandbox::detect(true), tempfile::tempdir().unwrap()) else {
+        return;
+    };
+    std::os::unix::fs::symlink("/usr/share", temp_dir.path().join("link")).unwrap();
+    let check = |path: &Path| sandbox.check_private("the key", [path]).map_err(|error| error.to_string());
+    for path in [Path::new("/usr/src/course/course.key"), &temp_dir.path().join("link/course.key")] {
+        assert!(
+            check(path).unwrap_err().contains("could read the key, because the compiler has access to /usr")
+        );
+    }
+    assert_eq!(check(&temp_dir.path().join("course.key")), Ok(()));
+}
+
+#[test]
 fn compiler_has_resource_limits_at_every_sandbox_level() {
     let temp_dir = create_crate();
     for level in levels() {

@@ -38,11 +38,13 @@ const PER_RULE_MAX: usize = 2;
 /// A question, with its planted bug and the students' functions that the bug changes.
 type Found = (Question, Injection, Vec<String>);
 
-/// Writes the check-off for `part` into the folder `out`, and returns the exit status.
+/// Writes the check-off for `part` into the folder `out`, and returns the exit status. Students can run this too,
+/// so the default `seed` is random.
 ///
 /// # Errors
 /// The part has no simulations, `out` is in use or in a student tree, or no planted bug gives a question.
-pub fn run(root: &Path, part: &str, seed: u64, out: &Path) -> Result<u8> {
+pub fn run(root: &Path, part: &str, seed: Option<u64>, out: &Path) -> Result<u8> {
+    let seed = seed.unwrap_or_else(random::secret_seed);
     let (started_at, stamper) = (Instant::now(), Stamper::new(root)?);
     let part = simulated_part(root, &stamper, part)?;
     check_folder(out)?;

@@ -1,6 +1,12 @@
 //! The random choices of a check-off, which depend only on its seed.
 
 use std::fmt::Debug;
+use std::hash::{BuildHasher as _, RandomState};
+
+/// Returns a seed from the operating system's randomness.
+pub fn secret_seed() -> u64 {
+    RandomState::new().hash_one(())
+}
 
 /// Returns a random number for the choice with the name `choice`.
 pub fn draw(seed: u64, choice: impl Debug) -> u64 {

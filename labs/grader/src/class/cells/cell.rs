@@ -84,9 +84,9 @@ impl Cell {
         (self.penalty, self.final_points) = (None, Some(points));
         (self.is_overridden, self.is_excused) = (true, row.points == Points::Excused);
         self.adjustment = Some(format!("{verb} by the instructor: {}", row.reason));
-        self.note = self
-            .is_excused
-            .then(|| "excuse the student on the platform, unless you import canvas.csv".to_owned());
+        self.note = self.is_excused.then(|| {
+            "excuse the student on the platform: only canvas.csv has a row for an excused student".to_owned()
+        });
     }
 
     /// Formats the result. An excused part is shown as `excused`.

@@ -79,6 +79,7 @@ impl StudentContext<'_> {
                     .or_default()
                     .extend(submissions.graphs[n].timeline.collected());
             }
+            selection.needed.iter().for_each(|commit| submissions.use_choice(commit, student));
             candidates.needed_commits.extend(selection.needed.into_iter().map(|commit| (target, commit)));
             let choice = match selection.unknown {
                 Some(entry) => {
@@ -96,6 +97,7 @@ impl StudentContext<'_> {
                     attempt,
                     earned: submissions.earned_fraction(index, part),
                     has_result: submissions.entries[index].grade().is_some(),
+                    is_handed_out_solved: submissions.is_handed_out_solved(index, part),
                     late_days: schedule.late_days(attempt),
                     schedule,
                     is_chosen: choice.counted_submissions.iter().flatten().any(|n| *n == index),
@@ -120,6 +122,7 @@ impl StudentContext<'_> {
         Facts {
             time_left: self.why_unfinished(column, candidates, graded.latest, graded.earned, free_days),
             late_days: graded.late_days(),
+            solved_tree: graded.solved_tree(&candidates.versions, free_days.max_days),
             has_unmatched: self.has_unmatched(column),
             better_attempt: better_attempt.filter(|_| graded.latest.attempt.correction.is_none()),
             is_latest_on_time: graded.latest.late_days == Ok(0),

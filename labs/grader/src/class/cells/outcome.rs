@@ -46,6 +46,7 @@ impl StudentContext<'_> {
             (candidates.choices, candidates.needed_commits, candidates.caveats);
         if let Some(row) = self.exceptions.overrides.get(&(self.student, &*column.part)) {
             cell.apply_override(row, column.weight);
+            row.is_used.set(!column.targets.is_empty());
         }
         (cell, days)
     }
@@ -72,7 +73,7 @@ impl StudentContext<'_> {
             Rule::UnmatchedSubmission => {
                 (cell.emptied("late, but an unmatched submission may be this student's too"), Days::UNKNOWN)
             }
-            Rule::BetterAttempt(advice) => (
+            Rule::SolvedTree(advice) | Rule::BetterAttempt(advice) => (
                 cell.emptied(advice),
                 Days { min_days: 0, ..self.possible_days(column, &candidates.versions) },
             ),

@@ -7,6 +7,8 @@ pub struct Facts {
     pub time_left: Option<String>,
     /// The late days that the submission uses, or the reason why they are unknown.
     pub late_days: Result<u32, String>,
+    /// The advice about points that come from a tree that was handed out solved.
+    pub solved_tree: Option<String>,
     /// Whether an unmatched submission may be the student's.
     pub has_unmatched: bool,
     /// The advice about an earlier attempt that may give more points, unless the instructor has accepted the latest.
@@ -17,13 +19,15 @@ pub struct Facts {
     pub penalty_percent: [f64; 2],
 }
 
-/// The rules for a cell, in the order in which they apply. The first five leave it empty, some with their reason.
+/// The rules for a cell, in the order in which they apply. The first six leave it empty, some with their reason.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Rule<'a> {
     /// *Time left*: the student may still submit.
     TimeLeft(&'a str),
     /// *Unknown time*: the part has a penalty, and the late days are unknown.
     UnknownTime(&'a str),
+    /// *Solved tree*: the part was handed out solved in the submitted tree.
+    SolvedTree(&'a str),
     /// *Unmatched submission*: the work is late, and a punctual submission may be unmatched.
     UnmatchedSubmission,
     /// *Better attempt*: the latest attempt is late, and an earlier one may give more points.
@@ -42,6 +46,7 @@ pub fn rule_for(facts: &Facts) -> Rule<'_> {
     match facts {
         Facts { time_left: Some(reason), .. } => Rule::TimeLeft(reason),
         Facts { late_days: Err(reason), .. } => Rule::UnknownTime(reason),
+        Facts { solved_tree: Some(advice), .. } => Rule::SolvedTree(advice),
         Facts { late_days: Ok(1..), has_unmatched: true, .. } => Rule::UnmatchedSubmission,
         Facts { better_attempt: Some(advice), is_latest_on_time: false, .. } => Rule::BetterAttempt(advice),
         &Facts { late_days: Ok(late_days), .. } if percent != lowest_percent => {
@@ -61,6 +66,7 @@ mod tests {
         let mut facts = Facts {
             time_left: Some("open".into()),
             late_days: Err("no time".into()),
+            solved_tree: Some("solved".into()),
             has_unmatched: true,
             better_attempt: Some("earlier".into()),
             is_latest_on_time: false,
@@ -68,9 +74,10 @@ mod tests {
         };
         // Each step removes the cause of the rule that has just applied.
         type Step = fn(&mut Facts);
-        let steps: [(Rule<'_>, Step); 7] = [
+        let steps: [(Rule<'_>, Step); 8] = [
             (Rule::TimeLeft("open"), |facts| facts.time_left = None),
             (Rule::UnknownTime("no time"), |facts| facts.late_days = Ok(2)),
+            (Rule::SolvedTree("solved"), |facts| facts.solved_tree = None),
             (Rule::UnmatchedSubmission, |facts| facts.has_unmatched = false),
             (Rule::BetterAttempt("earlier"), |facts| facts.is_latest_on_time = true),
             (Rule::UndecidedFreeDays { late_days: 2 }, |facts| facts.penalty_percent = [20.0; 2]),

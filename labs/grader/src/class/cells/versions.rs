@@ -8,7 +8,7 @@ use super::cell::CountedCommit;
 use crate::class::attempts::{Attempt, latest};
 use crate::class::choice::Choice;
 use crate::class::git::{Caveat, Counted};
-use crate::class::policy::{Policy, SUBMISSIONS};
+use crate::class::policy::{OVERRIDES, Policy, SUBMISSIONS};
 use crate::class::schedule::Schedule;
 use crate::sources::time::Time;
 
@@ -22,6 +22,8 @@ pub struct Version<'a> {
     pub earned: Option<f64>,
     /// Whether the submission has a result. It may lack the part.
     pub has_result: bool,
+    /// Whether the submission's tree came with the part solved, and the instructor has not accepted it.
+    pub is_handed_out_solved: bool,
     pub schedule: Schedule<'a>,
     pub late_days: Result<u32, String>,
     /// Whether the submission counts in its own assignment.
@@ -107,6 +109,23 @@ impl Graded<'_> {
     /// Returns the penalty in percent with `free_days` left.
     pub fn penalty_percent(&self, free_days: u32) -> f64 {
         self.dated.schedule.penalty_percent(self.late_days().unwrap_or(0), free_days)
+    }
+
+    /// Returns the advice for the case that the points come from a tree that was handed out solved, and that the student's
+    /// own work among `versions` has earned fewer.
+    pub fn solved_tree(&self, versions: &[Version<'_>], free_days: u32) -> Option<String> {
+        let own = versions
+            .iter()
+            .filter(|version| !version.is_handed_out_solved)
+            .filter_map(|version| version.earned);
+        let gains = self.earned > own.fold(0.0, f64::max) && self.penalty_percent(free_days) < 100.0;
+        (self.latest.is_handed_out_solved && gains).then(|| {
+            format!(
+                "{} comes from a tree in which this part was handed out solved: name its student in {SUBMISSIONS} to \
+                 accept it, or enter the points in {OVERRIDES}",
+                self.latest.attempt.name
+            )
+        })
     }
 
     /// Returns the advice for the case that an earlier attempt may give more points, with one of the numbers of

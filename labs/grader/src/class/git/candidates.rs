@@ -112,7 +112,7 @@ impl<'a> PartHistory<'a> {
         }
         let last_commits = graph.commits().filter(|commit| is_in_time(*commit) && !is_continued[*commit]);
         let tips = match scope {
-            Scope::Plain(collection) => Vec::from_iter(collection.branch_and_tag_tips()),
+            Scope::Plain(collection) => Vec::from_iter(collection.tips_chosen_by_student()),
             Scope::InDoubt(collections) => collections.into_iter().flat_map(Sighting::tips).collect(),
         };
         let tips = tips.into_iter().filter_map(|id| graph.index_of(id));

@@ -78,12 +78,14 @@ struct Search<'a, 'r> {
     gain_in_doubt: Option<GainInDoubt>,
     /// The result of each version of the code that was tried, by its hash.
     tried: HashMap<&'a str, TestResult>,
+    /// The entry of each tried commit with unused code, and the percentage that full points would give it.
+    unused_code: Vec<(&'r String, f64)>,
 }
 
 /// Chooses the commit of `repository` that counts.
 pub fn select<'a>(repository: &Repository<'a>) -> Selection<'a> {
-    let mut search =
-        Search { repository, selection: Selection::default(), gain_in_doubt: None, tried: HashMap::new() };
+    let (selection, tried, unused_code) = Default::default();
+    let mut search = Search { repository, selection, gain_in_doubt: None, tried, unused_code };
     match search.run() {
         Ok(()) => Selection { notes: notes(repository), ..search.selection },
         Err(entry) => Selection { unknown: Some(entry), ..search.selection },
@@ -109,6 +111,7 @@ impl<'a> Search<'a, '_> {
             }
         }
         self.check_gain_in_doubt()?;
+        self.check_unused_code()?;
         self.check_missing_work()
     }
 
@@ -164,7 +167,7 @@ impl<'a> Search<'a, '_> {
 
     /// *Most points*: makes `commit` the counted one if it gives more than those before it.
     fn try_commit(&mut self, commit: CommitIndex) -> Result<TestResult, Choice> {
-        let Repository { graph, penalty, .. } = self.repository;
+        let Repository { graph, commits, penalty, .. } = self.repository;
         let result = match self.tried.get(graph.code(commit)) {
             Some(result) => *result,
             None => self.require_result(commit)?,
@@ -172,6 +175,9 @@ impl<'a> Search<'a, '_> {
         self.tried.insert(graph.code(commit), result);
         let (late_days, doubt) = self.assess(commit);
         let percent = result.earned * penalty.remaining_percent(late_days);
+        self.unused_code.extend(
+            commits[commit].unused_code.iter().map(|entry| (entry, penalty.remaining_percent(late_days))),
+        );
         let gains = percent > self.best_percent().unwrap_or(0.0);
         if gains && let Some(doubt) = doubt {
             // The instructor's row applies only to a commit that has a result under its name.
@@ -210,6 +216,12 @@ impl<'a> Search<'a, '_> {
         }))
     }
 
+    /// *Unused code*: fails if a commit could give more points with the code that the tests did not use.
+    fn check_unused_code(&self) -> Result<(), Choice> {
+        let gain = self.unused_code.iter().find(|(_, percent)| *percent > self.selection.percent());
+        gain.map_or(Ok(()), |(entry, _)| Err(review((*entry).clone())))
+    }
+
     /// *Not graded*: fails if `commit` has no result. `grade-all` then grades it, because it is recorded as
     /// needed.
     fn require_result(&mut self, commit: CommitIndex) -> Result<TestResult, Choice> {
@@ -240,7 +252,10 @@ impl<'a> Search<'a, '_> {
     fn check_missing_work(&self) -> Result<(), Choice> {
         let Repository { name, graph, collections, penalty, .. } = self.repository;
         let percent = self.selection.percent();
-        let late_days_of_newer_work = collections.last().map_or(0, |collection| collection.late_days);
+        // A branch that the last collection has missed may be of any age.
+        let is_partial = graph.timeline.latest().map(|sighting| sighting.time) == graph.timeline.collected();
+        let late_days_of_newer_work =
+            collections.last().filter(|_| !is_partial).map_or(0, |collection| collection.late_days);
         // *Failed fetch*
         if let Some(error) = &graph.timeline.error
             && penalty.remaining_percent(late_days_of_newer_work) > percent

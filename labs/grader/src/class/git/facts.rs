@@ -60,6 +60,8 @@ pub struct CommitFacts<'a> {
     pub origin: Origin,
     /// The result of the tests, or the reason why there is none.
     pub result: Result<TestResult, &'a str>,
+    /// The entry about code that the commit has but the tests did not use.
+    pub unused_code: Option<String>,
 }
 
 /// The cost of late days for one student.
@@ -128,6 +130,7 @@ impl<'a> Context<'a, '_> {
                     on_branch_or_tag: node.on_branch_or_tag.map(collection_at),
                     on_default_branch: node.on_default_branch.map(collection_at),
                 },
+                unused_code: submission.and_then(|submission| self.submissions.unused_code(submission.0)),
                 result: submission.map_or(Err(NOT_GRADED), |submission| self.result(submission)),
             });
         }

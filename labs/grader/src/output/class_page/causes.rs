@@ -125,13 +125,14 @@ pub(super) fn render(causes: &[Cause], submission_count: usize) -> Markup {
             h2 { "What went wrong" }
             @if causes.is_empty() { p.fine { "Nothing went wrong: every submission has full points." } }
             @for (n, cause) in causes.iter().enumerate() {
-                details.cause id=(cause_id(n)) {
+                details.cause {
                     summary {
                         span.share style=(format!("--share: {}%", cause.by.len() * 100 / submission_count.max(1))) { (cause.by.len()) }
                         span.title { (cause.title) }
                         @if !cause.section.is_empty() { span.faint { (cause.section) } }
                     }
-                    dl {
+                    // A browser opens the `details` around the target of a link.
+                    dl id=(cause_id(n)) {
                         @if !cause.promised.is_empty() { dt { "promised" } dd { (cause.promised) } }
                         @for (seen, count) in cause.most_seen() { dt { "seen " (count) "×" } dd { (seen) } }
                         @if !cause.tests.is_empty() {

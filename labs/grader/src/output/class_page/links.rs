@@ -5,6 +5,11 @@ pub fn cause_id(n: usize) -> String {
     format!("cause-{n}")
 }
 
+/// Returns the HTML id of the `n`-th row of the gradebook.
+pub fn student_id(n: usize) -> String {
+    format!("student-{n}")
+}
+
 /// Returns the HTML id of a submission's row. The id is valid even though `name` may contain any character.
 pub fn row_id(name: &str) -> String {
     format!("of-{}", &blake3::hash(name.as_bytes()).to_hex()[..12])

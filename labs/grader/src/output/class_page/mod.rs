@@ -20,7 +20,7 @@ mod overview;
 mod similar_pairs;
 mod students;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -36,20 +36,25 @@ const CSS: &str = include_str!("page.css");
 pub(crate) const POLICY: &str =
     "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
 
-/// Renders the page of the assignment in `sheet`. The statistics leave out the `unused_commits`, which are only
-/// listed. `cell` returns the text for the index of a row and that of a part.
+/// Renders the page of the assignment in `sheet`. The statistics leave out the superseded submissions, which are only
+/// listed. `feedback` has the path of each student's page, and `cell` returns the text for the index of a row and that of
+/// a part.
 pub fn render(
     scores: &Scores,
     sheet: &Sheet,
-    unused_commits: &BTreeSet<String>,
+    feedback: &[Option<String>],
     cell: &dyn Fn(usize, usize) -> String,
 ) -> String {
-    let files: HashMap<&str, &String> =
+    // A submission links to the feedback of its student, or else to its result file.
+    let mut files: HashMap<&str, &String> =
         sheet.entries.iter().map(|entry| &*entry.name).zip(&sheet.files).collect();
+    let pages = sheet.counted.iter().zip(feedback).filter_map(|(counted, page)| counted.zip(page.as_ref()));
+    files.extend(pages.map(|(entry, page)| (&*sheet.entries[entry].name, page)));
     let file = |name: &str| files.get(name).map_or(String::new(), |file| (*file).clone());
     let copies =
         sheet.entries.iter().map(|entry| Entry { name: entry.name.clone(), graded: entry.graded.clone() });
-    let (unused, entries): (Vec<_>, Vec<_>) = copies.partition(|entry| unused_commits.contains(&entry.name));
+    let (unused, entries): (Vec<_>, Vec<_>) =
+        copies.partition(|entry| sheet.superseded.contains(&entry.name));
     let causes = causes::causes(&entries);
     let page = html! {
         (DOCTYPE)
@@ -65,10 +70,10 @@ pub fn render(
                 header { h1 { (sheet.target) } }
                 main {
                     (render_links(scores, sheet))
-                    (needs_action::render(&sheet.actions))
-                    (students::render(scores, sheet, cell))
-                    (render_unused_commits(&unused, &file))
-                    section { h2 { "Submissions" } (overview::render(&entries)) }
+                    (needs_action::render(scores, sheet, &entries))
+                    (students::render(scores, sheet, feedback, cell))
+                    (render_superseded(&unused, &file))
+                    section { h2 { "Submissions" } (overview::render(&entries, &sheet.percents)) }
                     (heat::table(&entries, &causes, &file))
                     (causes::render(&causes, entries.len()))
                     (similar_pairs::render(&sheet.similar))
@@ -97,12 +102,12 @@ fn render_links(scores: &Scores, current: &Sheet) -> Markup {
     }
 }
 
-/// Lists the graded commits that count for no student. `file` returns the path of a commit's result file.
-fn render_unused_commits(unused: &[Entry], file: &dyn Fn(&str) -> String) -> Markup {
+/// Lists the graded submissions and commits that count for no student. `file` returns the path of a result file.
+fn render_superseded(unused: &[Entry], file: &dyn Fn(&str) -> String) -> Markup {
     html! {
         @if !unused.is_empty() {
             details.skipped {
-                summary { "Graded commits that do not count (" (unused.len()) ")" }
+                summary { "Graded submissions that do not count (" (unused.len()) ")" }
                 dl { @for Entry { name, graded } in unused {
                     dt { (name) }
                     dd { @match graded {

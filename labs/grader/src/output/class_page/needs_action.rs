@@ -1,22 +1,52 @@
 //! The section "Needs action" of the class page.
 
+use std::collections::BTreeSet;
+
+use labs::report::text::count;
 use maud::{Markup, html};
 
+use super::links::{row_id, student_id};
 use crate::class::actions::Action;
+use crate::class::entry::Entry;
+use crate::class::scores::{Scores, Sheet};
+use crate::similarity::winnowing::Source;
 
-/// Renders the report's "Needs action" section as HTML. It lists `actions`, the issues that the instructor
-/// must handle, grouped by kind.
-pub fn render(actions: &[Action]) -> Markup {
-    let mut actions: Vec<&Action> = actions.iter().collect();
+/// Renders the entries of `sheet`, grouped by kind. It also mentions copies, and those of the `shown` submissions whose
+/// results are not fit for a grade.
+pub fn render(scores: &Scores, sheet: &Sheet, shown: &[Entry]) -> Markup {
+    let mut actions: Vec<&Action> = sheet.actions.iter().collect();
     actions.sort();
+    let reports = shown.iter().filter_map(Entry::grade).map(|(_, report)| report);
+    let caveats =
+        BTreeSet::from_iter(reports.map(|report| report.caveat()).filter(|caveat| !caveat.is_empty()));
+    let matches = sheet.similar.iter().filter(|pair| pair.source() != Source::SolvedTree).count();
+    let is_empty = actions.is_empty() && caveats.is_empty() && matches == 0;
     html! {
-        section.actions.without[!actions.is_empty()] {
+        section.actions.without[!is_empty] {
             h2 { "Needs action" }
-            @if actions.is_empty() { p.fine { "Nothing needs action." } }
+            @if is_empty { p.fine { "Nothing needs action." } }
+            @for caveat in caveats { p { strong { (caveat) } } }
+            @if matches > 0 {
+                p { "The similarity check lists " a href="#similar" { (count(matches, "possible copy", "possible copies")) } "." }
+            }
             @for group in actions.chunk_by(|one, other| one.problem == other.problem) {
                 h3 { (group[0].problem.title()) " (" (group.len()) ")" }
-                dl { @for action in group { dt { (action.who) } dd { (action.what) } } }
+                dl { @for action in group { dt { (render_subject(action, scores, shown)) } dd { (action.what) } } }
             }
         }
+    }
+}
+
+/// Renders the name in an entry, with the student's id and a link to the student's or the submission's row.
+fn render_subject(action: &Action, scores: &Scores, shown: &[Entry]) -> Markup {
+    let row = action.student.and_then(|n| Some((n, &scores.rows.get(n)?.student)));
+    html! {
+        @if let Some((n, student)) = row {
+            a href=(format!("#{}", student_id(n))) { (action.who) }
+            @if action.who != student.title() { " " (student.title()) }
+            " " (student.shown_id())
+        } @else if shown.iter().any(|entry| entry.name == action.who && entry.grade().is_some()) {
+            a href=(format!("#{}", row_id(&action.who))) { (action.who) }
+        } @else { (action.who) }
     }
 }

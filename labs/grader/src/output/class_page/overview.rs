@@ -1,4 +1,4 @@
-//! The figures about all submissions on the class page: their outcomes, the median and a histogram.
+//! The figures on the class page: the outcomes of the submissions, and the median and a histogram of the students' results.
 
 use maud::{Markup, html};
 
@@ -8,12 +8,16 @@ use crate::results::store::Standing;
 /// Number of bars in the histogram of points.
 const HISTOGRAM_BARS: u32 = 10;
 
-/// Renders the overview section of the instructor's HTML report on a class. It shows the number of
-/// submissions with each outcome, and a histogram of their points.
-pub fn render(entries: &[Entry]) -> Markup {
-    let mut shares: Vec<u32> = entries.iter().filter_map(Entry::percent).collect();
-    shares.sort_unstable();
-    let median = shares.get(shares.len() / 2).copied().unwrap_or(0);
+/// Renders the number of `entries` with each outcome, and the median and a histogram of `percents`, which are the students'
+/// results in the gradebook.
+pub fn render(entries: &[Entry], percents: &[f64]) -> Markup {
+    let mut sorted = percents.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    // Rounding down shows only full points as 100. The small addend makes up for the error of a sum of decimals.
+    let whole = |percent: f64| (percent + 1e-9) as u32;
+    let middle = sorted.get(sorted.len().saturating_sub(1) / 2).zip(sorted.get(sorted.len() / 2));
+    let median = middle.map(|(low, high)| whole((low + high) / 2.0));
+    let shares = Vec::from_iter(sorted.iter().map(|percent| whole(*percent).min(100)));
     let count = |status: Standing| {
         entries.iter().filter_map(Entry::grade).filter(|(grade, _)| grade.status == status).count()
     };
@@ -23,7 +27,7 @@ pub fn render(entries: &[Entry]) -> Markup {
         (count(Standing::Partial), "points missing", "mild"),
         (count(Standing::Broken), "do not compile", "bad"),
         (count(Standing::Rejected), "rejected", "bad"),
-        (entries.len() - shares.len(), "not graded", "bad"),
+        (entries.iter().filter(|entry| entry.grade().is_none()).count(), "not graded", "bad"),
     ];
     let bars: Vec<usize> = (0..=HISTOGRAM_BARS)
         .map(|n| shares.iter().filter(|share| **share * HISTOGRAM_BARS / 100 == n).count())
@@ -34,7 +38,7 @@ pub fn render(entries: &[Entry]) -> Markup {
             @for (n, (count, what, style)) in tiles.iter().enumerate() {
                 @if n < 2 || *count > 0 { li class=(style) { strong { (count) } " " (what) } }
             }
-            li { strong { (median) " %" } " median score" }
+            @if let Some(median) = median { li { strong { (median) " %" } " median result" } }
         }
         figure.points {
             ol {
@@ -46,8 +50,8 @@ pub fn render(entries: &[Entry]) -> Markup {
                     }
                 }
             }
-            figcaption { "The histogram shows how many submissions earned each percentage of the points. \
-                 The last bar counts those with full points." }
+            figcaption { "The median and the histogram cover the " (shares.len()) " students whose cells are filled, after \
+                 penalties and overrides. The last bar counts those with full points." }
         }
     }
 }

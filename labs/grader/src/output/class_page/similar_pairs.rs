@@ -10,7 +10,7 @@ pub fn render(similar_pairs: &[SimilarPair]) -> Markup {
     let similar_pairs =
         Vec::from_iter(similar_pairs.iter().filter(|pair| pair.source() != Source::SolvedTree));
     html! {
-        section {
+        section #similar {
             h2 { "Similar submissions" }
             p.faint {
                 "Each submission is compared with the reference solution and with the others, without its \

@@ -2,11 +2,17 @@
 
 use maud::{Markup, html};
 
-use super::links::{href, row_id};
+use super::links::{href, row_id, student_id};
 use crate::class::scores::{Scores, Sheet, number};
 
-/// Renders the gradebook as an HTML table, with links to each student's result for the assignment in `sheet`.
-pub fn render(scores: &Scores, sheet: &Sheet, cell: &dyn Fn(usize, usize) -> String) -> Markup {
+/// Renders the gradebook as an HTML table, with links to each student's `feedback` and result for the assignment in
+/// `sheet`.
+pub fn render(
+    scores: &Scores,
+    sheet: &Sheet,
+    feedback: &[Option<String>],
+    cell: &dyn Fn(usize, usize) -> String,
+) -> Markup {
     html! {
         section {
             h2 { "Students" }
@@ -21,12 +27,16 @@ pub fn render(scores: &Scores, sheet: &Sheet, cell: &dyn Fn(usize, usize) -> Str
                     } }
                     tbody {
                         @for (n, (row, counted)) in scores.rows.iter().zip(&sheet.counted).enumerate() {
-                            tr {
-                                th { (row.student.title()) " " span.faint { (row.student.id) } }
+                            tr id=(student_id(n)) {
+                                th {
+                                    @if let Some(page) = &feedback[n] { a href=(href(page)) { (row.student.title()) } }
+                                    @else { (row.student.title()) }
+                                    " " span.faint { (row.student.shown_id()) }
+                                }
                                 @for part in 0..row.values.len() { td.sum { (cell(n, part)) } }
                                 td.sum { strong { (number(row.total())) } }
                                 td { @if let Some(entry) = counted { (render_result_link(sheet, *entry)) } }
-                                td.faint { (row.remarks.join("; ")) }
+                                td.faint.remarks { (row.remarks.join("; ")) }
                             }
                         }
                     }
@@ -45,9 +55,10 @@ pub fn render(scores: &Scores, sheet: &Sheet, cell: &dyn Fn(usize, usize) -> Str
 fn render_result_link(sheet: &Sheet, index: usize) -> Markup {
     let entry = &sheet.entries[index];
     html! {
+        (entry.name)
         @if entry.grade().is_some() {
-            a href=(href(&sheet.files[index])) { (entry.name) } " "
-            a.faint href=(format!("#{}", row_id(&entry.name))) { "tests" }
-        } @else { (entry.name) }
+            " " a.faint href=(format!("#{}", row_id(&entry.name))) { "tests" }
+            " " a.faint href=(href(&sheet.files[index])) { "JSON" }
+        }
     }
 }

@@ -6,7 +6,6 @@ use std::io::Write as _;
 
 use anyhow::{Context, Result};
 
-use super::conditions::Conditions;
 use crate::results::report::{Report, Status, cut};
 
 /// Maximum number of error annotations that GitHub shows for one step.
@@ -14,7 +13,7 @@ const ANNOTATIONS_MAX: usize = 10;
 
 /// Renders the result as annotations, with the failures that cost the most points first. If there are more
 /// than GitHub shows, the last annotation summarises the rest.
-pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
+pub(super) fn render(report: &Report) -> String {
     let mut remarks = Vec::new();
     for error in &report.errors {
         let (file, line) = error.at.rsplit_once(':').unwrap_or((&error.at, ""));
@@ -41,7 +40,7 @@ pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
             &format!("{omitted_count} more annotations are not shown: see the summary of this job"),
         ));
     }
-    remarks.extend(conditions.note().map(|note| format!("::notice::{note}\n")));
+    remarks.extend(report.conditions().map(|note| format!("::notice::{note}\n")));
     remarks.concat()
 }
 

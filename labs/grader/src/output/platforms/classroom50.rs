@@ -7,18 +7,13 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::conditions::Conditions;
 use crate::results::report::{Report, Status, Test};
 
 /// Renders the result for Classroom 50.
 ///
 /// # Errors
 /// The environment variables that the Classroom 50 runner sets are missing or invalid.
-pub(super) fn render(
-    report: &Report,
-    conditions: &Conditions,
-    environment: &dyn Fn(&str) -> Option<String>,
-) -> Result<String> {
+pub(super) fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> Result<String> {
     let get = |names: &[&str]| {
         let value = names.iter().filter_map(|name| environment(name)).find(|value| !value.is_empty());
         value.with_context(|| {
@@ -30,7 +25,7 @@ pub(super) fn render(
         })
     };
     let submission = get(&["SUBMISSION_TAG"])?;
-    let tests: Vec<Value> = match report.errors.is_empty() {
+    let mut tests: Vec<Value> = match report.errors.is_empty() {
         true => report.tests.iter().map(|test| test_entry(test, report.base)).collect(),
         false => vec![json!({
             "test-name": "build",
@@ -40,7 +35,11 @@ pub(super) fn render(
             "output": report.refusal(),
         })],
     };
-    let mut result = json!({
+    // The schema allows no further field beside the tests, and the platform shows only their names and points.
+    let remark = |name: String, output: String| json!({ "test-name": name, "passed": true, "score": 0, "max-score": 0, "output": output });
+    tests.splice(..0, report.conditions().map(|conditions| remark(conditions, String::new())));
+    tests.extend((!report.notes.is_empty()).then(|| remark("submission rules".to_owned(), report.remarks())));
+    let result = json!({
         "schema": "classroom50/result/v1",
         "classroom": get(&["CLASSROOM"])?,
         "assignment": get(&["ASSIGNMENT"])?,
@@ -55,13 +54,6 @@ pub(super) fn render(
         "max-score": report.max,
         "tests": tests,
     });
-    if !report.notes.is_empty() {
-        result["notes"] = report.remarks().into();
-    }
-    if let Some(note) = conditions.note() {
-        result["sandbox"] = conditions.level().into();
-        result["conditions"] = note.into();
-    }
     Ok(format!("{result:#}\n"))
 }
 

@@ -5,19 +5,19 @@
 
 use serde_json::{Value, json};
 
-use super::conditions::Conditions;
 use crate::results::report::{Report, Status, Test};
 
 /// Renders the result for Gradescope.
-pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
+pub(super) fn render(report: &Report) -> String {
     let mut output = format!("{}: {}/{} points", report.target, report.points, report.max);
+    if !report.caveat().is_empty() {
+        output += &format!("\n{}", report.caveat());
+    }
     if !report.errors.is_empty() {
         output += &format!(
             "\nNo tests were run. Fix the following problem and submit again.\n\n{}",
             report.refusal()
         );
-    } else if !report.caveat().is_empty() {
-        output += &format!("\n{}", report.caveat());
     }
     if !report.notes.is_empty() {
         output += &format!("\n\n{}", report.remarks());
@@ -33,8 +33,8 @@ pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
         "tests": report.tests.iter().map(|one| test_entry(one, report.base)).collect::<Vec<_>>(),
         "extra_data": { "target": report.target, "base": report.base },
     });
-    if let Some(note) = conditions.note() {
-        result["extra_data"]["sandbox"] = conditions.level().into();
+    if let Some(note) = report.conditions() {
+        result["extra_data"]["sandbox"] = report.sandbox_level().into();
         result["extra_data"]["conditions"] = note.into();
     }
     format!("{result:#}\n")

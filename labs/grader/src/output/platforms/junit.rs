@@ -2,7 +2,6 @@
 
 use maud::{Markup, PreEscaped, html};
 
-use super::conditions::Conditions;
 use crate::results::report::{Report, Status, Test};
 
 const HEAD: PreEscaped<&str> = PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
@@ -10,10 +9,10 @@ const LINE_END: PreEscaped<&str> = PreEscaped("\n");
 
 /// Renders the result as XML, with one test suite for each part. A violated requirement is a `failure`, a
 /// crash is an `error`, and a test of unimplemented code is `skipped`.
-pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
+pub(super) fn render(report: &Report) -> String {
     let mut suites = report.tests.chunk_by(|previous, next| previous.part() == next.part());
     let properties = html! {
-        @if let Some((level, note)) = conditions.level().zip(conditions.note()) {
+        @if let Some((level, note)) = report.sandbox_level().zip(report.conditions()) {
             properties { property name="sandbox" value=(level) {} property name="conditions" value=(note) {} }
         }
     };
@@ -21,6 +20,13 @@ pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
         (HEAD)
         testsuites name=(report.target) {
             (LINE_END)
+            // GitLab shows no properties.
+            @if !report.caveat().is_empty() {
+                testsuite name="conditions" tests="1" failures="0" errors="0" skipped="1" {
+                    testcase classname="conditions" name=(report.caveat()) { skipped {} }
+                }
+                (LINE_END)
+            }
             @if !report.errors.is_empty() {
                 testsuite name="build" tests="1" failures="0" errors="1" skipped="0" {
                     (properties)

@@ -11,11 +11,10 @@
 //! | `junit` | GitLab, Jenkins and others: JUnit's XML |
 //!
 //! Much of a result is text from student code. [`Report`] removes terminal control sequences from it, and
-//! each format escapes its own special characters. [`Format::render`] also gives each the level of the sandbox.
+//! each format escapes its own special characters. Each also says if the result is not fit for a grade.
 
 pub(crate) mod annotations;
 mod classroom50;
-pub(crate) mod conditions;
 mod gradescope;
 mod junit;
 mod summary;
@@ -29,7 +28,6 @@ use clap::ValueEnum;
 
 use crate::files::put;
 use crate::results::report::Report;
-use conditions::Conditions;
 
 /// An output format for results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -54,13 +52,12 @@ impl Format {
     /// `json` is not a valid result, or a variable that the format needs is missing.
     pub fn render(self, json: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<String> {
         let report = Report::read(json)?;
-        let conditions = Conditions::read(json);
         Ok(match self {
-            Format::Gradescope => gradescope::render(&report, &conditions),
-            Format::Classroom50 => classroom50::render(&report, &conditions, environment)?,
-            Format::Summary => summary::render(&report, &conditions),
-            Format::Annotations => annotations::render(&report, &conditions),
-            Format::Junit => junit::render(&report, &conditions),
+            Format::Gradescope => gradescope::render(&report),
+            Format::Classroom50 => classroom50::render(&report, environment)?,
+            Format::Summary => summary::render(&report),
+            Format::Annotations => annotations::render(&report),
+            Format::Junit => junit::render(&report),
         })
     }
 }

@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 
 use maud::{PreEscaped, html};
 
-use super::conditions::Conditions;
 use crate::results::report::{Report, Status, Test, cut};
 
 /// Maximum size of a job summary. GitHub does not display a larger one.
@@ -15,9 +14,9 @@ const RESERVED_BYTES: usize = 4 << 10;
 
 /// Renders the result as at most 1 MiB of Markdown. Explanations that do not fit are omitted, and their
 /// number is stated.
-pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
+pub(super) fn render(report: &Report) -> String {
     let mut page = format!("## {}: {}/{} points\n\n", code_span(&report.target), report.points, report.max);
-    if let Some(note) = conditions.note() {
+    if let Some(note) = report.conditions() {
         let _ = writeln!(page, "{note}\n");
     }
     if !report.notes.is_empty() {
@@ -30,9 +29,6 @@ pub(super) fn render(report: &Report, conditions: &Conditions) -> String {
             preformatted_block(&report.refusal())
         );
         return page;
-    }
-    if !report.caveat().is_empty() {
-        let _ = writeln!(page, "{}\n", report.caveat());
     }
     page.push_str("| | test | points | |\n|---|---|---:|---|\n");
     for test in &report.tests {

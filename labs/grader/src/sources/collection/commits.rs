@@ -9,11 +9,11 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use labs::manifest::Course;
 use labs::stamp::MARK;
+use labs::submission::unused::DOCS;
 
 use super::git;
 use super::mirror::Mirror;
 use crate::sources::download::timeline::{Commit, Sighting};
-use crate::submission::intake::DOCS;
 use crate::submission::release::solved_parts;
 
 /// The maximum number of commits in a repository.

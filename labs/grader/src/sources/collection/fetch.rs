@@ -208,15 +208,22 @@ fn fetch(
     let fetch = || {
         ensure!(!record.address.is_empty(), "the roster gives no address");
         let previous = record.collections.last().and_then(|sighting| sighting.head.as_deref());
-        let sighting = mirror.fetch(remote, &record.address, previous, report)?;
-        Ok((mirror.count_new(&sighting, &record.collections)?, sighting))
+        let (sighting, undelivered) = mirror.fetch(remote, &record.address, previous, report)?;
+        Ok((mirror.count_new(&sighting, &record.collections)?, sighting, undelivered))
     };
     match fetch() {
-        Ok((new, sighting)) => {
+        Ok((new, sighting, undelivered)) => {
             let rewritten = if sighting.is_rewritten { ", in a rewritten history" } else { "" };
-            record.error = None;
+            let problem = cut(
+                &plain(&format!("the server cannot deliver {}", undelivered.join(", "))),
+                ERROR_CHARS_MAX,
+            );
+            // Only a branch or a tag can hold work that counts by itself.
+            let may_count = |name: &String| name.starts_with("refs/heads/") || name.starts_with("refs/tags/");
+            record.error = undelivered.iter().any(may_count).then(|| problem.clone());
+            let problem = if undelivered.is_empty() { String::new() } else { format!("; {problem}") };
             record.collections.push(Sighting { members: members.to_vec(), ..sighting });
-            format!("{}{rewritten}", count(new, "new commit", "new commits"))
+            format!("{}{rewritten}{problem}", count(new, "new commit", "new commits"))
         }
         Err(error) => {
             record.failures.push(Sighting { members: members.to_vec(), ..Sighting::at(Time::now()) });

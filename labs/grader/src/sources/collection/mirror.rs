@@ -36,16 +36,16 @@ impl Mirror {
     }
 
     /// Fetches the repository at `address`. `previous` is the last head of its default branch, and `report` receives
-    /// messages for the instructor.
+    /// messages for the instructor. Also returns the references that the server offers but cannot deliver.
     pub fn fetch(
         &self,
         remote: &Remote,
         address: &str,
         previous: Option<&str>,
         report: &dyn Fn(&str),
-    ) -> Result<Sighting> {
+    ) -> Result<(Sighting, Vec<String>)> {
         let time = Time::now();
-        let has_default = self.fetch_references(remote, address, report)?;
+        let (has_default, undelivered) = self.fetch_references(remote, address, report)?;
         let branches = self.branches()?;
         let head = if has_default {
             Some(self.git(&["rev-parse", &format!("{DEFAULT_BRANCH}^{{commit}}")])?)
@@ -67,36 +67,37 @@ impl Mirror {
             }
         }
         self.keep(&sighting)?;
-        Ok(sighting)
+        Ok((sighting, undelivered))
     }
 
-    /// Fetches all references from `address`. Returns whether there is a default branch.
-    fn fetch_references(&self, remote: &Remote, address: &str, report: &dyn Fn(&str)) -> Result<bool> {
+    /// Fetches all references from `address`. Returns whether there is a default branch, and the undelivered references.
+    fn fetch_references(
+        &self,
+        remote: &Remote,
+        address: &str,
+        report: &dyn Fn(&str),
+    ) -> Result<(bool, Vec<String>)> {
         if !self.exists()? {
             self.create("sha1")?;
         }
-        let fetch = |has_default: bool, may_retry: bool| {
-            let (all_refspec, default_refspec) =
-                (format!("+refs/*:{SERVER_REFS_PREFIX}*"), format!("+HEAD:{DEFAULT_BRANCH}"));
-            let mut arguments =
-                vec!["fetch", "--quiet", "--no-tags", "--prune", "--no-recurse-submodules", "--", address];
-            arguments.extend(
-                ["+refs/heads/*:refs/heads/*", &all_refspec]
-                    .into_iter()
-                    .chain(has_default.then_some(&*default_refspec)),
-            );
-            remote.git(&self.0, address, &arguments, may_retry, report).map(|_| has_default)
+        let fetch = |refspecs: &[String], may_retry: bool| {
+            let options =
+                ["fetch", "--quiet", "--no-tags", "--prune", "--no-recurse-submodules", "--", address];
+            let arguments = Vec::from_iter(options.into_iter().chain(refspecs.iter().map(String::as_str)));
+            remote.git(&self.0, address, &arguments, may_retry, report).map(drop)
         };
+        let default = vec![format!("+HEAD:{DEFAULT_BRANCH}")];
+        let all = [refspecs("refs/*"), vec!["+refs/heads/*:refs/heads/*".to_owned()]].concat();
         // Over ssh, git also reports the failures below as a hang-up, so they cannot be told from throttling.
-        match fetch(true, false) {
+        match fetch(&[&all[..], &default].concat(), false) {
             Err(error) if error.is::<Failure>() => {}
-            fetched => return fetched,
+            fetched => return fetched.map(|()| (true, Vec::new())),
         }
         // The repository may use the other hash function, or name a default branch that was never pushed.
         let references = remote.git(&self.0, address, &["ls-remote", "--", address], true, report)?;
         // An empty repository does not show its hash function, and a fetch with the wrong one fails.
         if references.is_empty() && self.branches()?.is_empty() {
-            return Ok(false);
+            return Ok((false, Vec::new()));
         }
         if let Some((id, _)) = references.split_once('\t')
             && self.git(&["rev-parse", "--show-object-format"])? != hash_function(id)
@@ -110,7 +111,28 @@ impl Mirror {
             self.git(&["config", "core.repositoryFormatVersion", "1"])?;
             self.git(&["config", "extensions.objectFormat", hash_function(id)])?;
         }
-        fetch(references.lines().any(|line| line.ends_with("\tHEAD")), true)
+        let names = Vec::from_iter(references.lines().filter_map(|line| Some(line.split_once('\t')?.1)));
+        let has_default = names.contains(&"HEAD");
+        if has_default {
+            fetch(&default, true)?;
+        }
+        if fetch(&all, false).is_ok() {
+            return Ok((has_default, Vec::new()));
+        }
+        // Only a pattern prunes the references that the server has deleted. `keep` has saved their commits.
+        let old =
+            self.git(&["for-each-ref", "--format=delete %(refname)", "refs/heads", SERVER_REFS_PREFIX])?;
+        git::text(
+            self.command().args(["update-ref", "--stdin"]),
+            &String::from_iter(old.lines().flat_map(|line| [line, "\n"])),
+        )?;
+        let names = Vec::from_iter(
+            names.into_iter().filter(|name| name.starts_with("refs/") && !name.ends_with("^{}")),
+        );
+        let fetch_some = |names: &[&str]| {
+            fetch(&Vec::from_iter(names.iter().flat_map(|name| refspecs(name))), names.len() == 1).is_ok()
+        };
+        Ok((has_default, undelivered(&names, &fetch_some)))
     }
 
     /// Returns the last commit of each branch at the last fetch.
@@ -190,6 +212,21 @@ impl Mirror {
     /// Runs git in this mirror, and returns its output.
     fn git(&self, arguments: &[&str]) -> Result<String> {
         git::text(self.command().args(arguments), "")
+    }
+}
+
+/// Returns the refspecs that copy the server's reference or pattern `name` into the mirror.
+fn refspecs(name: &str) -> Vec<String> {
+    let copy = format!("+{name}:{SERVER_REFS_PREFIX}{}", name.strip_prefix("refs/").unwrap_or(name));
+    [copy].into_iter().chain(name.starts_with("refs/heads/").then(|| format!("+{name}:{name}"))).collect()
+}
+
+/// Fetches the references `names` in ever smaller groups, and returns those for which `fetch` fails even alone.
+fn undelivered(names: &[&str], fetch: &dyn Fn(&[&str]) -> bool) -> Vec<String> {
+    match names {
+        _ if names.is_empty() || fetch(names) => Vec::new(),
+        [name] => vec![(*name).to_owned()],
+        _ => names.chunks(names.len().div_ceil(2)).flat_map(|half| undelivered(half, fetch)).collect(),
     }
 }
 

@@ -29,7 +29,7 @@ pub struct Record {
     pub address: String,
     /// Whether the roster of the last collection lacked this address.
     pub is_retired: bool,
-    /// The reason why the last collection failed, if it did.
+    /// The reason why the last collection failed or lacks a branch or tag, if it does.
     pub error: Option<String>,
     /// The successful collections, oldest first.
     pub collections: Vec<Sighting>,

@@ -5,12 +5,12 @@ use std::io::Read as _;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use labs::submission::unused::distinct_lines;
 
 use super::content::{self, Content};
 use super::layout::Item;
 use super::names::{self, ParsedName, Site};
 use super::{Details, Download, Origin, Submission, Submitter};
-use crate::submission::release::distinct_lines;
 
 /// A file or folder in a bulk download, with the fields parsed from the name that the platform gave it.
 pub type Upload = (ParsedName, Item);

@@ -116,6 +116,17 @@ impl Sighting {
         self.head.iter().chain(self.branches.values()).chain(self.tags.values())
     }
 
+    /// Does what [`Sighting::branch_and_tag_tips`] does, without the tags that Classroom 50 gives to every push, such as
+    /// `submit/2026-11-20T10-00-00Z-a1b2c3d`.
+    pub fn tips_chosen_by_student(&self) -> impl Iterator<Item = &String> {
+        let is_automatic = |name: &str| {
+            let time = name.strip_prefix("submit/").and_then(|rest| rest.get(..20)).unwrap_or_default();
+            jiff::civil::DateTime::strptime("%Y-%m-%dT%H-%M-%SZ", time).is_ok()
+        };
+        let tags = self.tags.iter().filter(move |(name, _)| !is_automatic(name)).map(|(_, commit)| commit);
+        self.head.iter().chain(self.branches.values()).chain(tags)
+    }
+
     /// Returns the commit of each reference, starting with the default branch.
     pub fn tips(&self) -> impl Iterator<Item = &String> {
         self.branch_and_tag_tips().chain(self.other_references.values())

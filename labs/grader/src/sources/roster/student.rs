@@ -40,6 +40,12 @@ impl Student {
         first_non_empty.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
     }
 
+    /// Returns the id or account that tells this student from a namesake. It is empty if the title is all that is known.
+    pub fn shown_id(&self) -> &str {
+        let ids = [&self.id, &self.login, &self.email, &self.github, &self.canvas_id, &self.moodle_id];
+        ids.into_iter().find(|id| !id.is_empty() && *id != self.title()).map_or("", String::as_str)
+    }
+
     /// Returns the student's ids and accounts in lowercase, the most permanent first. Unknown ones are empty.
     pub(super) fn identifiers(&self) -> [String; 5] {
         let (id, canvas_id) = (without_leading_zeros(&self.id), without_leading_zeros(&self.canvas_id));

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use labs::submission::sources::Sources;
+use labs::submission::unused::{DOCS, distinct_lines};
 use labs::submission::{Effect, Note, Rules};
 use labs::syntax::{is_rust, submodule_folder};
-
-use crate::submission::release::distinct_lines;
 
 /// The threshold for recognizing a file that was submitted without the course's folder structure. The file
 /// counts as the student's version of a course file if it contains at least this percentage of that file's
@@ -18,8 +17,6 @@ const SIMILAR_PERCENT_MIN: usize = 30;
 const UNUSED_FILES_MAX: usize = 50;
 /// The start of the note about a source file that was submitted beside the graded tree.
 pub const UNUSED_CODE: &str = "This file is outside the submitted course tree, and was not graded.";
-/// The folder of a course tree in which the instructor hands out notes and released solutions.
-pub const DOCS: &str = "docs";
 
 /// Returns the folders among the submitted files `listed` that may be the root of the student's copy of the
 /// course. Such a folder contains one of the course's source folders, such as `raft/src`.

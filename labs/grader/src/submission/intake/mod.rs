@@ -15,12 +15,14 @@ use labs::submission::{Note, Rules};
 use labs::syntax::is_rust;
 
 pub(crate) use archive::is_archive;
-pub(crate) use locate::{DOCS, UNUSED_CODE};
+pub(crate) use locate::UNUSED_CODE;
 
 /// Maximum number of archives inside each other.
 const NESTING_MAX: usize = 4;
 /// Maximum number of archives in one submission.
 const ARCHIVES_MAX: usize = 200;
+/// The maximum size of an archive inside the course tree that is searched for unused code.
+const INNER_ARCHIVE_BYTES_MAX: u64 = 32 << 20;
 
 /// Reads the submission at `path` and finds the course tree in it. Returns the files by their path in that
 /// tree, with notes about how the submission was interpreted.
@@ -31,7 +33,10 @@ const ARCHIVES_MAX: usize = 200;
 pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
     let listing = Listing::read(path, &|sources| locate::candidate_roots(sources, rules))?;
     match (locate::find_course_tree(&listing.sources, rules)?, listing.failure) {
-        (Some(tree), None) => Ok(tree),
+        (Some((mut tree, notes)), None) => {
+            add_inner_archives(&mut tree, listing.inner_archives);
+            Ok((tree, notes))
+        }
         // The unreadable archive may hold the real work, and the readable files only an old copy.
         (_, Some(error)) => Err(error),
         (None, None) => bail!(
@@ -39,6 +44,20 @@ pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
              writes, or the whole tree"
         ),
     }
+}
+
+/// Adds the Rust files of the `archives` in the course `tree`, as if each archive were a folder. They are never compiled,
+/// but may be the student's finished work, so the submission rules compare them with the tree's own files.
+fn add_inner_archives(tree: &mut Sources, archives: Vec<(PathBuf, File)>) {
+    let mut listing = Listing::default();
+    for (name, file) in archives {
+        if file.metadata().is_ok_and(|metadata| metadata.len() <= INNER_ARCHIVE_BYTES_MAX) {
+            // A damaged backup costs no points.
+            let _ = listing.add_archive(&name, file);
+        }
+    }
+    tree.files
+        .extend(listing.sources.files.into_iter().filter(|(file, content)| is_rust(file) && content.is_ok()));
 }
 
 /// Returns whether the archive at `path`, or an archive in it, has a Rust source file.
@@ -66,6 +85,8 @@ struct Listing {
     sources: Sources,
     /// Nested archives that have not been read yet.
     pending_archives: Vec<(PathBuf, File)>,
+    /// The archives inside a course tree, by their paths in that tree.
+    inner_archives: Vec<(PathBuf, File)>,
     /// Why a nested archive could not be read.
     failure: Option<anyhow::Error>,
     /// Bytes that have been unpacked, including those that were skipped.
@@ -92,15 +113,15 @@ impl Listing {
             }
         }
         for _ in 0..NESTING_MAX {
-            // An archive inside a course tree is a backup or an earlier `make handin`.
             let roots = roots(&listing.sources);
             for (name, file) in std::mem::take(&mut listing.pending_archives) {
-                if !roots.iter().any(|root| name.starts_with(root)) {
-                    let read_result = listing.add_archive(&name, file);
-                    let failure =
-                        read_result.with_context(|| format!("cannot read {}", name.display())).err();
-                    listing.failure = listing.failure.or(failure);
+                if let Some(path_in_tree) = roots.iter().find_map(|root| name.strip_prefix(root).ok()) {
+                    listing.inner_archives.push((path_in_tree.to_owned(), file));
+                    continue;
                 }
+                let read_result = listing.add_archive(&name, file);
+                let failure = read_result.with_context(|| format!("cannot read {}", name.display())).err();
+                listing.failure = listing.failure.or(failure);
             }
         }
         Ok(listing)

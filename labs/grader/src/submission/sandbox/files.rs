@@ -37,19 +37,16 @@ pub fn restrict_worker(abi: u8, scratch: &Path, worker: &Path) -> Result<()> {
 }
 
 /// Restricts the file access of this thread to what a build needs, with version `abi` of Landlock. The thread
-/// may read the source folder `tree`, the build tools and third-party crates. It may write below `scratch`
-/// and `tree/target`.
-pub fn restrict_compiler(abi: u8, scratch: &Path, tree: &Path, toolchain: &Path) -> Result<()> {
+/// may read the [`shared_paths`] and the paths `sources`. It may write below `scratch` and `tree/target`.
+pub fn restrict_compiler(
+    abi: u8,
+    scratch: &Path,
+    tree: &Path,
+    toolchain: &Path,
+    sources: Vec<PathBuf>,
+) -> Result<()> {
     let abi = landlock_abi(abi);
-    let mut readable: Vec<PathBuf> = LIBRARIES.iter().chain(&TOOLS).map(PathBuf::from).collect();
-    readable.extend([tree, toolchain].map(Path::to_owned));
-    readable.extend(home_directory("RUSTUP_HOME", ".rustup"));
-    for folder in std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()) {
-        readable.extend(PROGRAMS.map(|name| folder.join(name)).into_iter().filter(|path| path.is_file()));
-    }
-    if let Some(cargo) = home_directory("CARGO_HOME", ".cargo") {
-        readable.extend(CARGO_FILES.iter().chain(&CARGO_CONFIGS).map(|name| cargo.join(name)));
-    }
+    let mut readable = [shared_paths(toolchain), sources].concat();
     // Cargo looks for its configuration in every ancestor of the tree.
     for ancestor in tree.ancestors() {
         readable.extend(CARGO_CONFIGS.map(|name| ancestor.join(".cargo").join(name)));
@@ -58,6 +55,20 @@ pub fn restrict_compiler(abi: u8, scratch: &Path, tree: &Path, toolchain: &Path)
         .add_rules(path_beneath_rules(readable, AccessFs::from_read(abi)))?
         .add_rules(path_beneath_rules([scratch, &tree.join("target")], AccessFs::from_all(abi)))?;
     enforce(rules)
+}
+
+/// Returns the paths outside the source tree that the compiler may read: the build tools and third-party crates.
+pub fn shared_paths(toolchain: &Path) -> Vec<PathBuf> {
+    let mut readable: Vec<PathBuf> = LIBRARIES.iter().chain(&TOOLS).map(PathBuf::from).collect();
+    readable.push(toolchain.to_owned());
+    readable.extend(home_directory("RUSTUP_HOME", ".rustup"));
+    for folder in std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()) {
+        readable.extend(PROGRAMS.map(|name| folder.join(name)).into_iter().filter(|path| path.is_file()));
+    }
+    if let Some(cargo) = home_directory("CARGO_HOME", ".cargo") {
+        readable.extend(CARGO_FILES.iter().chain(&CARGO_CONFIGS).map(|name| cargo.join(name)));
+    }
+    readable
 }
 
 fn home_directory(variable: &str, default: &str) -> Option<PathBuf> {

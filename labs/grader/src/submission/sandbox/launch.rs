@@ -66,10 +66,14 @@ pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>
     // A submission shares most of its code with the baseline, so incremental compilation pays. A wrapper such as sccache
     // would compile outside the sandbox.
     build.env("CARGO_INCREMENTAL", "1").env("RUSTC_WRAPPER", "").env("RUSTC_WORKSPACE_WRAPPER", "");
-    match level {
-        Level::Landlock(1) => rustc_wrapper::install(&mut build, tree, &toolchain_directory(tree)?)?,
-        Level::Landlock(abi) => files::restrict_compiler(abi, scratch, tree, &toolchain_directory(tree)?)?,
-        Level::Seccomp | Level::Limits => {}
+    if let Level::Landlock(abi) = level {
+        let toolchain = toolchain_directory(tree)?;
+        rustc_wrapper::install(&mut build, abi, tree, &toolchain)?;
+        if abi > 1 {
+            // The wrapper narrows this for the students' crates.
+            let sources = vec![tree.to_owned(), std::env::current_exe()?];
+            files::restrict_compiler(abi, scratch, tree, &toolchain, sources)?;
+        }
     }
     execute(level, Role::Compiler, build.args(arguments))
 }
@@ -103,7 +107,7 @@ fn create_directory(path: &Path) -> Result<()> {
 }
 
 /// Returns the directory of the toolchain that builds `tree`, which need not belong to rustup or the system.
-fn toolchain_directory(tree: &Path) -> Result<PathBuf> {
+pub fn toolchain_directory(tree: &Path) -> Result<PathBuf> {
     let output = Command::new("rustc").args(["--print", "sysroot"]).current_dir(tree).output();
     let output = output.context("cannot run rustc")?;
     ensure!(output.status.success(), "rustc failed: {}", String::from_utf8_lossy(&output.stderr));

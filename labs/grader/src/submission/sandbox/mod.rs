@@ -7,6 +7,7 @@
 //! | restricted | by | module |
 //! |---|---|---|
 //! | reading and writing files | Landlock | `files` |
+//! | the hidden tests, while a student's crate is compiled | Landlock | `rustc_wrapper` |
 //! | other processes, the network, file metadata | seccomp | `syscalls` |
 //! | the environment, the compiler's time and memory | `exec`, resource limits | `launch` |
 //! | a worker's time, memory and output | the supervisor | `labs::grade::worker` |
@@ -29,7 +30,7 @@ use std::ffi::OsString;
 use std::iter::Peekable;
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use level::{Level, Role};
 #[cfg(not(target_os = "linux"))]
 use unsupported::{files, syscalls};
@@ -91,6 +92,33 @@ impl Sandbox {
     /// Returns whether Landlock restricts access to files.
     pub fn has_landlock(&self) -> bool {
         matches!(self.level, Level::Landlock(_))
+    }
+
+    /// Checks that Landlock keeps student code from `paths`, which need not exist yet. `what` names them in the error.
+    ///
+    /// # Errors
+    /// One of them is in a directory that the compiler may read.
+    pub fn check_private<'a>(&self, what: &str, paths: impl IntoIterator<Item = &'a Path>) -> Result<()> {
+        if !self.has_landlock() {
+            return Ok(());
+        }
+        let shared = files::shared_paths(&launch::toolchain_directory(Path::new("."))?);
+        let shared = Vec::from_iter(shared.iter().filter_map(|path| path.canonicalize().ok()));
+        for path in paths {
+            let existing =
+                std::path::absolute(path)?.ancestors().find_map(|folder| folder.canonicalize().ok());
+            if let Some(folder) =
+                shared.iter().find(|folder| existing.as_ref().is_some_and(|path| path.starts_with(folder)))
+            {
+                bail!(
+                    "student code could read {what}, because the compiler has access to {}: move {} out of it, for \
+                     example into your home folder",
+                    folder.display(),
+                    path.display()
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Returns the command prefix that starts a test process (worker) in the sandbox. The process may write

@@ -1,7 +1,7 @@
 //! Replacements for the Linux-only modules on systems that have neither Landlock nor seccomp.
 
 pub mod files {
-    use std::path::Path;
+    use std::path::{Path, PathBuf};
 
     use anyhow::{Result, bail};
 
@@ -13,8 +13,18 @@ pub mod files {
         bail!("Landlock needs Linux")
     }
 
-    pub fn restrict_compiler(_abi: u8, _scratch: &Path, _tree: &Path, _toolchain: &Path) -> Result<()> {
+    pub fn restrict_compiler(
+        _abi: u8,
+        _scratch: &Path,
+        _tree: &Path,
+        _toolchain: &Path,
+        _sources: Vec<PathBuf>,
+    ) -> Result<()> {
         bail!("Landlock needs Linux")
+    }
+
+    pub fn shared_paths(_toolchain: &Path) -> Vec<PathBuf> {
+        Vec::new()
     }
 }
 

@@ -129,3 +129,31 @@ fn manual_submission_time_after_the_commit_was_fetched_is_flagged() {
     graded(&term);
     assert_only_entry(&term, "already had it: correct the row");
 }
+
+#[test]
+fn the_tags_that_classroom_50_gives_to_every_push_are_not_candidates() {
+    let term = class(&["ann"], 0);
+    for hour in 0..12 {
+        term.push("ann", noon(4) + hour * 3600, 70 + hour as u32);
+        term.git("ann", &["tag", &format!("submit/2025-10-04T{:02}-00-00Z-a1b2c3d", hour + 12), "main"], "");
+    }
+    term.collect(after(6));
+    assert_eq!((term.grade_commits("2aa"), term.cells(), term.entries()), (1, "81".into(), vec![]));
+}
+
+#[test]
+fn a_reference_that_the_server_cannot_deliver_loses_no_other() {
+    for (reference, status, cell) in [("pull/9/merge", 0, "70"), ("heads/broken", 3, "?")] {
+        let term = term_with_unfinished_work();
+        term.branch("ann", "work", "main").push_to("ann", "work", noon(5), 70);
+        // This commit lacks its tree.
+        let commit =
+            format!("tree {}\nauthor a <a@x> 1 +0000\ncommitter a <a@x> 1 +0000\n\nx\n", "1".repeat(40));
+        let mut git = std::process::Command::new("git");
+        git.arg("--git-dir").arg(term.path("server/ann.git")).args(["hash-object", "-w", "-t", "commit"]);
+        let id = git.arg(term.put("commit", commit).path("commit")).output().unwrap().stdout;
+        term.put(&format!("server/ann.git/refs/{reference}"), id);
+        assert_eq!((term.collect(after(6)), graded(&term)), (status, cell.into()), "{:?}", term.entries());
+        assert_eq!(term.entries().concat().contains("cannot deliver refs/heads/broken"), status == 3);
+    }
+}

@@ -188,7 +188,7 @@ fn statistics_exclude_commits_that_do_not_count() {
     term.push("ann", noon(3), 40).push_to("ann", "other", noon(5), 100).collect(after(6));
     assert_eq!(graded(&term), "100");
     term.assert_page_contains("<strong>1</strong> submissions");
-    term.assert_page_contains("Graded commits that do not count (1)");
+    term.assert_page_contains("Graded submissions that do not count (1)");
 }
 
 /// Each student merges two branches. A fifth of the class ends with 80%, and each tenth has one further habit.

@@ -18,13 +18,13 @@ pub fn term(roster: &str, free_days: u32) -> Term {
 }
 
 /// Grades a Blackboard download in which Ann has submitted `content` on `day` of October.
-fn submit(term: &Term, part: &str, day: u32, content: Vec<u8>) {
+pub fn submit(term: &Term, part: &str, day: u32, content: Vec<u8>) {
     term.put(&format!("{day}/Lab_ann_attempt_2025-10-{day:02}-12-00-00_a.zip"), content);
     term.grade(part, &day.to_string());
 }
 
 /// Runs `grader gradebook`, and returns its standard error.
-fn gradebook(term: &Term, flag: &str) -> String {
+pub fn gradebook(term: &Term, flag: &str) -> String {
     let mut grader = Command::new(env!("CARGO_BIN_EXE_grader"));
     grader.current_dir(term.path("")).args(["gradebook", "--out=out", flag, "--course"]).arg(root());
     String::from_utf8(grader.output().unwrap().stderr).unwrap()
@@ -244,7 +244,7 @@ fn free_late_days_are_refunded_by_an_excuse_but_not_by_an_override() {
     assert_eq!(term.put("out/overrides.csv", format!("{header}\nann,2aa,0,copied")).cells(), "0 80");
     assert_eq!(term.put("out/overrides.csv", format!("{header}\nann,2aa,Excused,ill")).cells(), "EX 100");
     assert!(term.read("out/gradebook.csv").contains(",100,,excused,100,0,100,100,"));
-    assert!(term.read("out/moodle.csv").contains("\nann,,ann,,,100,,"));
+    assert!(term.read("out/moodle.csv").ends_with("\nann,,ann,,100\n"));
     assert!(term.read("out/project2aa.html").contains("excuse the student on the platform"));
     term.assert_page_contains(">excused<");
 }
@@ -339,20 +339,6 @@ fn overwriting_a_download_never_lowers_a_grade_silently() {
     [100, 50, 50].iter().for_each(|points| term.put("two/ann.zip", handin(*points)).record("2ab", "two"));
     assert_eq!(term.cells(), "100 50");
     term.assert_page_contains("earned more points before its files changed");
-}
-
-#[test]
-fn the_import_files_can_be_limited_to_one_part() {
-    let term = term("login\nann", 0);
-    submit(&term, "2aa", 8, handin(100));
-    submit(&term, "2ac", 20, handin(50));
-    assert_eq!((gradebook(&term, "--part=2ac"), term.exported_cells()), (String::new(), "20".into()));
-    for file in ["canvas", "moodle", "blackboard", "brightspace"] {
-        let text = term.read(&format!("out/{file}.csv"));
-        assert!(text.contains("2ac") && !text.contains("2aa") && !text.contains("Total,"), "{text}");
-    }
-    assert!(term.read("out/gradebook.csv").contains("2aa"));
-    assert!(gradebook(&term, "--part=3a").contains("project3a has no results"));
 }
 
 #[test]

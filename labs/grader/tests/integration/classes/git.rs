@@ -102,7 +102,9 @@ impl Term {
         let records = std::fs::read_dir(self.path("repos")).unwrap().map(|entry| entry.unwrap().path());
         for file in records.filter(|file| file.is_file()) {
             let mut record: toml::Table = std::fs::read_to_string(&file).unwrap().parse().unwrap();
-            let list = if record.contains_key("error") { "failures" } else { "collections" };
+            let error = record.get("error").and_then(toml::Value::as_str);
+            let has_failed = error.is_some_and(|error| !error.contains("cannot deliver"));
+            let list = if has_failed { "failures" } else { "collections" };
             let is_retired = record.get("is_retired") == Some(&true.into());
             let last = record.get_mut(list).and_then(|entries| entries.as_array_mut()?.last_mut());
             if let Some(last) = last.filter(|_| !is_retired) {

@@ -103,10 +103,9 @@ fn grading_two_parts_gives_one_gradebook_row_per_student() {
     assert!(
         out.read("al.zip.json").contains("project2aa") && out.read("project2ab/al.zip.json").contains("2ab")
     );
-    let canvas = "Student,ID,SIS User ID,SIS Login ID,Section,TinyKV 2aa,TinyKV 2ab\n\
-                  Points Possible,,,,,10,20\nAl A,,01,al,,10,13.33\n";
+    let canvas = "Student,ID,SIS User ID,SIS Login ID,Section,TinyKV 2ab\nPoints Possible,,,,,20\nAl A,,01,al,,13.33\n";
     assert!(out.read("canvas.csv").starts_with(canvas));
-    assert!(out.read("moodle.csv").contains("\nAl A,01,al,,10,13.33,23.33,\n"));
+    assert!(out.read("moodle.csv").contains("\nAl A,01,al,,13.33\n"));
     let page = out.read("project2aa.html");
     let order = ["Rejected (1)", "Missing (1)", "&lt;review", ">Students<", ">Tests<", ">Similar"];
     assert!(order.map(|text| page.find(text).expect(text)).is_sorted());
@@ -228,11 +227,11 @@ fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
     let golden = root().join("labs/grader/tests/golden/grades-e380d085");
     tree::write(&tree::files(&golden, &[]).unwrap(), out.0.path(), false).unwrap();
     let before: Vec<String> = out.read("gradebook.csv").lines().skip(1).map(Into::into).collect();
-    for _ in ["version 1", "version 6"] {
+    for _ in ["version 1", "the current version"] {
         assert_eq!(out.rows(None), before);
     }
     assert!(
-        out.read("class.toml").starts_with("version = 6") && out.read("index.html").contains("teams = true")
+        out.read("class.toml").starts_with("version = 7") && out.read("index.html").contains("teams = true")
     );
     let results = ResultStore::open(out.0.path()).unwrap();
     assert!(
@@ -250,7 +249,7 @@ fn a_folder_of_release_fd29a721_gives_the_same_gradebook() {
     let golden = root().join("labs/grader/tests/golden/grades-fd29a721");
     tree::write(&tree::files(&golden, &[]).unwrap(), &term.path("out"), false).unwrap();
     let before = term.read("out/gradebook.csv");
-    for _ in ["version 2", "version 6"] {
+    for _ in ["version 2", "the current version"] {
         term.rewrite().unwrap();
         assert_eq!(term.read("out/gradebook.csv"), before);
     }
@@ -270,7 +269,7 @@ fn a_folder_of_release_db97552a_gives_the_same_grades() {
     // The advice for the open extension has been reworded.
     let grades = || term.read("out/gradebook.csv").split(": grade a").next().unwrap().to_owned();
     let before = grades();
-    for _ in ["version 3", "version 6"] {
+    for _ in ["version 3", "the current version"] {
         assert_eq!((term.cells().as_str(), grades()), ("90, 80, 50, 0, ?", before.clone()));
     }
 }

@@ -170,7 +170,7 @@ fn brightspace_gives_the_latest_attempt_with_code() {
     term.put("out/deadlines.csv", "part,due,penalty_per_day\n2aa,2026-10-05,10%").grade("2aa", "all");
     assert_eq!(term.cells(), "70, 45, ?");
     let brightspace = "OrgDefinedId,Username,TinyKV 2aa Points Grade <Numeric MaxPoints:100>,End-of-Line Indicator\n\
-                       #001,#ann,70,#\n#002,#bo,45,#\n#003,#cy,,#\n";
+                       #001,#ann,70,#\n#002,#bo,45,#\n";
     assert_eq!(term.read("out/brightspace.csv"), brightspace);
     let blackboard =
         "\"Username\",\"Student ID\",\"TinyKV 2aa [Total Pts: 100 Score]\"\n\"ann\",\"001\",\"70\"\n";

@@ -46,7 +46,7 @@ fn only_the_graders_own_feedback_is_deleted() {
     term.enrol("name,login\nA & B,ann\nA & B,bo").collect(after(6));
     assert_eq!(graded(&term), "0, 0");
     let folder = "out/feedback/project2aa";
-    let page = term.read(&format!("{folder}/A___B-2.html"));
+    let page = term.read(&format!("{folder}/A___B__bo.html"));
     let others = ["A___B-comments.html", "notes.html", "returned.zip"];
     others.iter().for_each(|name| _ = term.put(&format!("{folder}/{name}"), &page));
     assert_eq!(term.put("out/extensions.csv", "student,part,days\nann,2aa,9\nbo,2aa,9").cells(), "?, ?");

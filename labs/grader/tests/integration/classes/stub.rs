@@ -19,6 +19,7 @@ use labs::config::CourseConfig;
 use labs::grade::Graded;
 use labs::grade::build::CompileErrors;
 use labs::manifest::Course;
+use labs::stamp::MARK;
 use labs::stamp::tree::{Content, Files};
 use labs::submission::handout;
 use serde_json::json;
@@ -170,13 +171,32 @@ impl Term {
         self.exported_cells()
     }
 
-    /// Returns the cells of `canvas.csv`, with a comma between students and `?` for an empty cell.
+    /// Returns the cells of `gradebook.csv`, with a comma between students, `?` for an empty cell and `EX` for an excused
+    /// one. Asserts that no import file has an empty grade.
     pub fn exported_cells(&self) -> String {
-        let rows = csv::Reader::from_path(self.path("out/canvas.csv")).unwrap().into_records().skip(1);
-        let row = |row: csv::StringRecord| {
-            Vec::from_iter(row.iter().skip(5).map(|cell| if cell.is_empty() { "?" } else { cell })).join(" ")
+        for name in ["canvas", "moodle", "blackboard", "brightspace"] {
+            let grades = self.columns(name, |title| title.starts_with("TinyKV") || title == "Total");
+            assert!(grades.iter().flatten().all(|grade| !grade.is_empty()), "{name}.csv: {grades:?}");
+        }
+        let rows = self.columns("gradebook", |title| COURSE.parts.iter().any(|part| part.id == title));
+        let cell =
+            |cell: &String| if cell.is_empty() { "?".to_owned() } else { cell.replace("excused", "EX") };
+        Vec::from_iter(rows.iter().map(|row| Vec::from_iter(row.iter().map(cell)).join(" "))).join(", ")
+    }
+
+    /// Returns the rows of the table `name` in the output folder, with the columns whose titles are selected.
+    fn columns(&self, name: &str, is_selected: impl Fn(&str) -> bool) -> Vec<Vec<String>> {
+        let mut table = csv::Reader::from_path(self.path(&format!("out/{name}.csv"))).unwrap();
+        let header = table.headers().unwrap().clone();
+        let select = |row: csv::StringRecord| {
+            header
+                .iter()
+                .zip(&row)
+                .filter(|(title, _)| is_selected(title))
+                .map(|(_, cell)| cell.to_owned())
+                .collect()
         };
-        Vec::from_iter(rows.map(Result::unwrap).map(row)).join(", ")
+        table.into_records().map(Result::unwrap).map(select).collect()
     }
 
     /// Asserts that the class page of the last assignment says `text`.
@@ -223,7 +243,10 @@ fn grade(
             result["parts"] = parts
                 .map(|part| json!({ "part": part.id, "points": points(&part.id), "max": 100 }))
                 .collect();
-            result["notes"] = json!(notes);
+            // The submission rules are slow, so only whole trees go through them.
+            let prepared =
+                sources.get(MARK).map(|_| GRADER.prepare_parts(path, &COURSE.target(target).unwrap().1));
+            result["notes"] = json!(prepared.map_or(notes, |prepared| prepared.unwrap().assembly.notes));
         }
         Err(error) => {
             graded.broken = Some(CompileErrors { crate_name: "submission".into(), errors: Vec::new() });

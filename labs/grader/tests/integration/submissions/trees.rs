@@ -223,3 +223,23 @@ fn no_build_sees_what_an_earlier_build_has_left() {
     assert_eq!(leftovers_exist(), [false; 3]);
     assert!(tree.join("raft/src/election.rs").exists());
 }
+
+#[test]
+fn students_are_told_about_finished_code_that_the_build_does_not_use() {
+    let (unsolved, election) = (stamp(&Stamper::new(&root()).unwrap(), "2aa"), "raft/src/election.rs");
+    let (solved, archive) = (text(&SOLVED_2AA, election), handout::zip(&SOLVED_2AA).unwrap());
+    for (file, content) in [("raft/src/election (1).rs", solved.as_bytes()), ("handin.zip", &archive)] {
+        let tree = on_disk(&unsolved);
+        fs::write(tree.path().join(file), content).unwrap();
+        let at_home = labs::home::check(tree.path(), &["raft"], false);
+        let is_told =
+            |note: &labs::submission::Note| note.at.starts_with(file) && note.message.contains(election);
+        assert!(at_home.iter().any(is_told), "{at_home:?}");
+        assert!(GRADER.prepare(tree.path(), &["raft"]).unwrap().assembly.notes.iter().any(is_told));
+    }
+    // After `make handin`, the student goes on working.
+    let tree = on_disk(&SOLVED_2AA);
+    fs::write(tree.path().join("handin.zip"), &archive).unwrap();
+    append(&tree.path().join(election), "// More.");
+    assert_eq!(labs::home::check(tree.path(), &["raft"], false), []);
+}

@@ -88,6 +88,7 @@ fn outcome(history: &str) -> Result<f64, String> {
             reaches_todo: words.contains(&"todo"),
         });
         CommitFacts {
+            unused_code: None,
             name: node.commit.id.clone(),
             is_chosen: words.contains(&"chosen"),
             is_ignored: words.contains(&"ignored"),

@@ -5,6 +5,7 @@ mod files;
 mod git;
 mod histories;
 mod model;
+mod routes;
 
 use grader::class::actions::{Action, Problem};
 use proptest::prelude::*;
