@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course publish collect gradebook grade grade-all check-off audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab bugs mutants soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults sweep proof kill9 failover placement compat
+.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course init-class return-feedback publish collect gradebook grade grade-all check-off audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab bugs mutants soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults sweep proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -9,6 +9,8 @@ help-staff:
 	@echo '                            a student tree with the built book, and the files'
 	@echo '                            that grade it on GitHub, GitLab, Gradescope and'
 	@echo '                            Docker; LEVEL=open FLAGS=--no-book'
+	@echo '  make init-class           adds the job that collects and grades a class on'
+	@echo '                            GitHub Actions, GitLab CI or cron to this clone'
 	@echo '  make publish OUT=dir      commits and pushes the corrected course; PART=2ab'
 	@echo '                            also changes the part that the platforms grade;'
 	@echo '                            FLAGS=--dry-run only checks the release'
@@ -24,6 +26,8 @@ help-staff:
 	@echo '  make gradebook OUT=grades ROSTER=roster.csv'
 	@echo '                            applies deadlines and overrides, without grading;'
 	@echo '                            PART=2b writes the import files for that part'
+	@echo '  make return-feedback PART=2b SUBMISSIONS=repos OUT=grades'
+	@echo '                            pushes feedback to the repositories of a class'
 	@echo '  make audit PART=2b SUBMISSIONS=folder OUT=grades SAMPLE=5'
 	@echo '                            verifies the signatures, and grades 5 % again'
 	@echo '  All of them: KEY=course.key BASE=n JOBS=n COURSE=dir'
@@ -109,6 +113,16 @@ audit:
 init-course:
 	@$(GRADER) init-course $(COURSE_FLAG) $(FLAGS) $(if $(PART),--part="$$PART") $(if $(LEVEL),--level="$$LEVEL") -- $(call need,OUT,make init-course needs OUT=dir)
 
+# Files that exist already are kept.
+init-class:
+	@(cd labs/grader/job/template && find . -type f) | while read -r file; do \
+		[ -e "$$file" ] || { mkdir -p "$${file%/*}" && cp "labs/grader/job/template/$$file" "$$file" && echo "wrote $${file#./}"; } || exit; \
+	done
+	@echo 'Fill in the files in class, and push them to a private repository: docs/src/grading.md has the steps.'
+
+return-feedback:
+	@$(GRADER) return-feedback $(CLASS_FLAGS) $(COURSE_FLAG) -- $(call need,PART,make return-feedback needs PART=2b)
+
 publish:
 	@$(GRADER) publish $(COURSE_FLAG) $(FLAGS) $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
 
@@ -146,7 +160,7 @@ why:
 
 # Runs the commands of the manual, and the files for each grading platform. QUICK=1 leaves out the slow ones.
 guide:
-	$(RUN_CARGO) build --profile test $(TESTED) --example guide
+	$(RUN_CARGO) build --profile test $(TESTED) --example guide --bin grader
 	$(BUILT)/examples/guide $(if $(filter-out 0,$(QUICK)),--quick) $(if $(ONLY),--only="$$ONLY") $(if $(SHARD),--shard="$$SHARD")
 
 # On a new machine, git has no name to commit with.

@@ -3,6 +3,8 @@ name: ci
 on:
   push:
     branches: [main]
+    # An instructor's clone keeps its class here.
+    paths-ignore: ["class/**"]
   pull_request:
 
 concurrency:

@@ -4,7 +4,7 @@
 //!
 //! | folder | job |
 //! |---|---|
-//! | [`commands`] | the commands that grade: `grade`, `grade-all`, `gradebook`, `audit` and `why` |
+//! | [`commands`] | the commands that grade: `grade`, `grade-all`, `gradebook`, `return-feedback`, `audit` and `why` |
 //! | [`course`] | creates and publishes the trees for students and grading platforms |
 //! | [`output`] | writes the gradebook's tables, the class page, the feedback and the platforms' formats |
 //! | [`class`] | the rules that turn results into cells: whose submission counts, deadlines and overrides |
@@ -12,6 +12,8 @@
 //! | [`sources`] | reads a class's downloads, git repositories and roster |
 //! | [`results`] | stores and parses the result of each submission |
 //! | [`submission`] | reads, checks, builds and grades one submission |
+//!
+//! Beside `src`, `platforms` has the files for the grading platforms, and `job` has the staff's grading job.
 
 pub mod class;
 pub mod commands;

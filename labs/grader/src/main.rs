@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 use grader::class::{self, remembered};
-use grader::commands::{audit, grade, grade_all, gradebook, why};
+use grader::commands::{audit, grade, grade_all, gradebook, return_feedback, why};
 use grader::course;
 use grader::course::builtin::Builtin;
-use grader::output::platforms::Output;
+use grader::output::{entries, platforms::Output};
 use grader::results::report::Report;
 use grader::results::store::ResultStore;
 use grader::sources::collection::{self, Collection};
@@ -100,6 +100,31 @@ enum Command {
         /// The part or group of parts that the import files hold. The default is the one that was graded last.
         #[arg(long, value_name = "PART")]
         part: Option<String>,
+        /// Also write "Needs action" to this file, for the summary of the staff's job.
+        #[arg(long, value_name = "FILE")]
+        entries: Option<PathBuf>,
+        #[command(flatten)]
+        course: CourseFlag,
+    },
+    /// Push the feedback for each filled cell to the branch `tinykv-feedback` of the repository that was graded. Status 0:
+    /// all pushes succeeded; 3: some did not.
+    ReturnFeedback {
+        /// The part or group of parts that was graded.
+        target: String,
+        /// The folder that `collect` wrote.
+        #[arg(long, value_name = "FOLDER")]
+        from: PathBuf,
+        /// The folder that `grade-all` wrote.
+        #[arg(long, value_name = "FOLDER")]
+        out: PathBuf,
+        #[command(flatten)]
+        course: CourseFlag,
+    },
+    /// List the times at which the deadlines and extensions need a collection, in seconds since 1970, each with its part.
+    Schedule {
+        /// The folder with deadlines.csv.
+        #[arg(long, value_name = "FOLDER")]
+        out: PathBuf,
         #[command(flatten)]
         course: CourseFlag,
     },
@@ -253,12 +278,6 @@ impl GraderFlags {
         Sandbox::detect(!self.no_jail)
     }
 
-    /// Returns the full name of the target, such as `project2b`, in the course at `root`.
-    fn target_name(&self, root: &Path) -> Result<String> {
-        let course = config::graded_course(root)?;
-        Ok(CourseConfig::load(root, &course)?.target(&course, &self.target)?.0)
-    }
-
     /// Checks that no submission can read another one, or the output folder `out`.
     fn check_class_is_private(&self, input: &Input, download: &Download, out: &Path) -> Result<()> {
         let temp_dir = std::env::temp_dir();
@@ -298,10 +317,14 @@ impl CourseFlag {
         }
     }
 
-    /// Does what [`CourseFlag::root`] does, but prefers the course that the output folder `out` remembers to the default.
-    fn root_for(&self, out: &Path) -> Result<PathBuf> {
+    /// Returns the folder, the parts and the settings of the course for the output folder `out`. Without the flag, it
+    /// is the course that the folder remembers, if there is one.
+    fn load_for(&self, out: &Path) -> Result<(PathBuf, Course, CourseConfig)> {
         let remembered = if self.course.is_none() { remembered::course(out)? } else { None };
-        remembered.map_or_else(|| self.root(), Ok)
+        let root = remembered.map_or_else(|| self.root(), Ok)?;
+        let course = config::graded_course(&root)?;
+        let config = CourseConfig::load(&root, &course)?;
+        Ok((root, course, config))
     }
 }
 
@@ -366,13 +389,25 @@ fn run(command: Command) -> Result<u8> {
         Command::Collect { roster, repository, into } => {
             collection::collect(&roster, repository.as_deref(), &into)
         }
-        Command::Gradebook { out, roster, part, course } => {
-            let root = course.root_for(&out)?;
-            let course = config::graded_course(&root)?;
-            let config = CourseConfig::load(&root, &course)?;
+        Command::Gradebook { out, roster, part, entries, course } => {
+            let (root, course, config) = course.load_for(&out)?;
             class::record_current_tests(&out, &root, &course, &config)?;
             let scores = gradebook::rewrite(&out, roster.as_deref(), part.as_deref(), &course, &config)?;
             gradebook::summarize(&scores, &out);
+            entries.map_or(Ok(()), |file| entries::write(&file, &scores)).map(|()| 0)
+        }
+        Command::ReturnFeedback { target, from, out, course } => {
+            let collection = Collection::open(&from)?;
+            let collection =
+                collection.with_context(|| format!("`collect` has not written {}", from.display()))?;
+            let (_, course, config) = course.load_for(&out)?;
+            return_feedback::return_feedback(&collection, &out, &target, (&course, &config))
+        }
+        Command::Schedule { out, course } => {
+            let (_, course, config) = course.load_for(&out)?;
+            class::check_time_zone(&out, &course)?;
+            let times = class::calendar::collection_times(&out, &course, &config)?;
+            times.iter().for_each(|(seconds, target)| say(format!("{seconds} {target}")));
             Ok(0)
         }
         Command::Audit { flags, input, out, sample } => audit_class(&flags, &input, &out, sample),
@@ -416,15 +451,20 @@ fn grade_class(
     let mut download =
         if collection.is_some() { Download::default() } else { input.open(flags, out, roster)? };
     roster.iter().try_for_each(|file| download.read_times(file))?;
-    let root = flags.course.root_for(out)?;
+    let (root, course, config) = flags.course.load_for(out)?;
     let check = if collection.is_some() { class::check_time_zone } else { class::check_policy };
-    check(out, &Course::load(&root)?)?;
+    check(out, &course)?;
     if let Some((collection, file)) = collection.as_ref().zip(roster) {
         collection.check_addresses(file)?;
     }
     flags.check_class_is_private(input, &download, out)?;
     flags.sandbox()?.check_private("the key", flags.key.as_deref())?;
-    let seeds = remembered::keep_seeds(out, &flags.target_name(&root)?, flags.key.as_deref(), flags.base)?;
+    let seeds = remembered::keep_seeds(
+        out,
+        &config.target(&course, &flags.target)?.0,
+        flags.key.as_deref(),
+        flags.base,
+    )?;
     let mut grader = flags.grader(Grader::new, &root, seeds)?;
     if flags.course.course.is_some() {
         remembered::keep_course(out, &root)?;
@@ -439,8 +479,8 @@ fn audit_class(flags: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Re
     ensure!(out.is_dir(), "the folder {} holds no results: run `grade-all` first", out.display());
     // Creating the grader builds the course, so a folder that cannot be read is reported first.
     ResultStore::open(out)?;
-    let root = flags.course.root_for(out)?;
-    let target = flags.target_name(&root)?;
+    let (root, course, config) = flags.course.load_for(out)?;
+    let target = config.target(&course, &flags.target)?.0;
     let seeds = match flags.seeds()? {
         Some(seeds) => seeds,
         None => {

@@ -18,6 +18,8 @@ pub struct Machine {
     pub disk: PathBuf,
     variables: BTreeMap<String, String>,
     pub has_network: bool,
+    /// A folder of the host that the machine sees as `/server`.
+    pub server: Option<PathBuf>,
 }
 
 impl Machine {
@@ -30,7 +32,7 @@ impl Machine {
         // Pass on the environment variables that the host needs to download packages.
         let is_needed = |name: &str| name.starts_with("SSL_CERT") || name.to_lowercase().ends_with("_proxy");
         variables.extend(std::env::vars().filter(|(name, _)| is_needed(name)));
-        Ok(Machine { disk, variables, has_network: true })
+        Ok(Machine { disk, variables, has_network: true, server: None })
     }
 
     pub fn set(&mut self, name: &str, value: &str) {
@@ -49,7 +51,7 @@ impl Machine {
     }
 
     /// Runs a script in a folder, and returns its exit status and its output.
-    fn run(&self, folder: &str, script: &str) -> Result<(i32, String)> {
+    pub fn run(&self, folder: &str, script: &str) -> Result<(i32, String)> {
         println!("$ {}", script.trim());
         let toolchain = Command::new("rustc").args(["--print", "sysroot"]).output()?.stdout;
         let mut shell = Command::new("bwrap");
@@ -60,7 +62,11 @@ impl Machine {
             "--proc",
             "/proc",
             "--die-with-parent",
+            "--unshare-pid",
         ]);
+        if let Some(folder) = &self.server {
+            shell.arg("--bind").arg(folder).arg("/server");
+        }
         shell.args(SYSTEM.iter().flat_map(|folder| ["--ro-bind-try", folder, folder]));
         shell.args(["--ro-bind", std::str::from_utf8(&toolchain)?.trim(), "/toolchain", "--chdir", folder]);
         shell.args((!self.has_network).then_some("--unshare-net")).args(["bash", "-ec", script]);

@@ -6,6 +6,7 @@
 //! | [`manual`] | reads `manual.toml`, which says where each command runs and what it must do |
 //! | [`desk`] | the readers' folders, in which the commands run |
 //! | [`platforms`], [`machine`] | grades the guide's sample submission on each simulated platform |
+//! | [`staff_job`], [`runners`] | lets the staff's job grade a term on the simulated platforms |
 
 #![allow(clippy::disallowed_methods)]
 
@@ -14,6 +15,8 @@ mod machine;
 mod manual;
 mod page;
 mod platforms;
+mod runners;
+mod staff_job;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -28,7 +31,9 @@ use manual::{Manual, Reading};
 use page::{Command, Page};
 
 /// The page whose commands write the files and the result that the grading platforms need.
-const GRADING_PAGE: &str = "docs/src/grading.md";
+const GRADING_PAGE: &str = "docs/src/grader.md";
+/// The page that the simulated term of the staff's job checks. It counts as the reading after the last.
+const JOB_PAGE: &str = "docs/src/staff-job.md";
 
 /// Runs the commands of the manual of the course in the current folder.
 #[derive(Parser)]
@@ -94,8 +99,14 @@ fn main() -> Result<()> {
         }
     }
     println!("{} commands were checked", check.checked_commands.len());
-    ensure!(!check.checked_commands.is_empty(), "ONLY and SHARD select no command");
+    let runs_job = options.runs_slow_commands()
+        && options.selects(JOB_PAGE, "")
+        && options.shard.contains(manual.readings.len() + 1);
+    ensure!(runs_job || !check.checked_commands.is_empty(), "ONLY and SHARD select no command");
     ensure!(check.problems.is_empty(), "the manual is wrong in these places:\n{}", check.problems.join("\n"));
+    if runs_job {
+        staff_job::check(&std::env::current_dir()?, temp_dir.path().join("term"))?;
+    }
     if !has_graded {
         return Ok(());
     }

@@ -10,7 +10,7 @@ use yaml_rust2::Yaml;
 use crate::machine::Machine;
 
 /// The part of the course that this test grades. It is graded once with the commands in the instructor's
-/// guide (`docs/src/grading.md`), and once on each simulated grading platform.
+/// guide (`docs/src/grader.md`), and once on each simulated grading platform.
 const PART: &str = "2ab";
 
 /// The shell script that runs the autograder for the platform Classroom 50, with the environment variables

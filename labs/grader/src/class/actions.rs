@@ -36,6 +36,11 @@ impl Problem {
             Problem::Review => "To review",
         }
     }
+
+    /// Returns the page of the book and its section that have the rules for this kind.
+    pub fn rules(self) -> (&'static str, String) {
+        ("entries.md", self.title().to_lowercase().replace(' ', "-"))
+    }
 }
 
 /// A problem that the instructor should look at.

@@ -42,6 +42,8 @@ pub struct Ledger {
     pub latest: String,
     /// The course that `COURSE` has last named. Formats 1 to 6 had none.
     pub(super) course: Option<PathBuf>,
+    /// The path from the output folder to the pages of the course's book.
+    pub(super) book: String,
     /// The key of each assignment that has secret seeds. Formats 1 to 6 had none.
     pub(super) keys: BTreeMap<String, KeyRecord>,
     /// The roster that the instructor supplied most recently.

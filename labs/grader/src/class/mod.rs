@@ -16,6 +16,7 @@
 //! | [`rounds`] | asks for the commits that those rules still need graded |
 //! | `choice` | chooses the submission that counts in an assignment |
 //! | `schedule` | finds each student's deadlines, and counts late days |
+//! | [`calendar`] | finds the times at which the staff's job must collect |
 //! | `cells` | computes the raw points, the late penalty and the result of each part |
 //! | [`actions`] | defines the entries under "Needs action" |
 //! | [`scores`] | combines these steps |
@@ -24,6 +25,7 @@
 
 pub mod actions;
 mod attempts;
+pub mod calendar;
 pub(crate) mod cells;
 mod choice;
 mod download_times;
@@ -43,7 +45,7 @@ pub mod scores;
 mod timelines;
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use labs::config::CourseConfig;
@@ -92,7 +94,7 @@ pub fn check_time_zone(out: &Path, course: &Course) -> Result<()> {
 }
 
 /// Records the tests that the course at `root` now has for each assignment in the output folder `out`. The next
-/// gradebook then reports the results of other tests.
+/// gradebook then reports the results of other tests, and links to that course's book.
 ///
 /// # Errors
 /// The course or the folder cannot be read.
@@ -102,7 +104,14 @@ pub fn record_current_tests(out: &Path, root: &Path, course: &Course, config: &C
         let Ok((_, parts)) = config.target(course, target) else { continue };
         ledger.current_tests.insert(target.clone(), TestVersion::of(root, config, &parts, &course.parts)?);
     }
+    ledger.book = relative_path(&out.canonicalize()?, &root.join("docs/src")).display().to_string();
     ledger.save(out)
+}
+
+/// Returns the path that leads from the folder `from` to `to`. Both are absolute.
+fn relative_path(from: &Path, to: &Path) -> PathBuf {
+    let common = from.iter().zip(to).take_while(|(left, right)| left == right).count();
+    from.iter().skip(common).map(|_| "..".as_ref()).chain(to.iter().skip(common)).collect()
 }
 
 /// Records a run of `grade-all` on `download` for the assignment `target` in the folder `out`. If `roster` is

@@ -30,6 +30,8 @@ pub struct Scores {
     pub rows: Vec<Row>,
     /// For each graded assignment, its submissions and the issues that need the instructor's attention.
     pub targets: Vec<Sheet>,
+    /// The path from the output folder to the pages of the course's book.
+    pub book: String,
 }
 
 /// The points of one student.
@@ -139,7 +141,7 @@ impl Class {
         let rows = students.into_iter().zip(&cells).map(row).collect();
         let parts = columns.iter().map(|column| (column.part.clone(), column.weight)).collect();
         let mut class = Class {
-            scores: Scores { parts, rows, targets: Vec::new() },
+            scores: Scores { parts, rows, targets: Vec::new(), book: ledger.book.clone() },
             columns,
             cells,
             uploads: Vec::new(),

@@ -204,7 +204,8 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level) -> Result<Rel
     // This comes before the handout is added, so that an error names only the course's own files.
     secrets.check(Path::new(""), &students)?;
     students = handout::add_to(students)?;
-    let staff_only = ["labs/grader/examples/", "labs/grader/platforms/", "labs/grader/tests/"];
+    let staff_only =
+        ["labs/grader/examples/", "labs/grader/job/", "labs/grader/platforms/", "labs/grader/tests/"];
     let stamper = stamper.with("labs/grader/", &staff_only);
     let mut grader = stamper.files(&no_open_parts)?.0;
     for (folder, files) in [("students", &mut students), ("grader", &mut grader)] {

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `tables` | `gradebook.csv`, and the import files for Canvas, Moodle, Blackboard and Brightspace |
 //! | [`class_page`] | the instructor's HTML report on an assignment |
+//! | [`entries`] | "Needs action" for the summary of the staff's job |
 //! | `feedback` | an HTML page for each student |
 //! | [`platforms`] | the result of one submission for Gradescope, Classroom 50, GitHub and GitLab |
 
 pub mod class_page;
+pub mod entries;
 mod feedback;
 pub mod platforms;
 mod tables;

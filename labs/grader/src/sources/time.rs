@@ -74,8 +74,12 @@ impl Time {
         Ok(time)
     }
 
+    /// Returns the current time. The simulation of a term sets it with `TINYKV_TEST_TIME`, in seconds since 1970.
     pub fn now() -> Time {
-        Time::at(Timestamp::now(), &TimeZone::UTC)
+        let simulated = std::env::var("TINYKV_TEST_TIME").ok().and_then(|seconds| seconds.parse().ok());
+        simulated
+            .and_then(Time::from_unix_seconds)
+            .unwrap_or_else(|| Time::at(Timestamp::now(), &TimeZone::UTC))
     }
 
     /// Returns the time that is `seconds` after the start of 1970, if its year has four digits.

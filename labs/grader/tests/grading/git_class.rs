@@ -30,7 +30,7 @@ pub fn run() {
 
 /// Returns the first block of code in `language` in the guide's section on added tests.
 fn example(language: &str) -> String {
-    let guide = labs::read_text(root().join("docs/src/grading.md")).unwrap();
+    let guide = labs::read_text(root().join("docs/src/course-design.md")).unwrap();
     let section = guide.split("### Adding tests").nth(1).unwrap();
     section.split(&format!("```{language}\n")).nth(1).unwrap().split("```").next().unwrap().to_owned()
 }

@@ -62,7 +62,7 @@ fn render(entries: Vec<Entry>, similar: Vec<SimilarPair>) -> String {
         skipped: Vec::new(),
         similar,
     };
-    let scores = Scores { parts: Vec::new(), rows: Vec::new(), targets: vec![sheet] };
+    let scores = Scores { parts: Vec::new(), rows: Vec::new(), targets: vec![sheet], book: String::new() };
     class_page::render(&scores, &scores.targets[0], &[], &|_, _| String::new())
 }
 

@@ -160,7 +160,7 @@ pub(crate) fn full(root: &Path) -> Result<Vec<Step>> {
         make("install-check", "QUICK=1"),
     ]);
     // In shards, one wrong command does not repeat all of the manual.
-    steps.extend((1..=4).map(|i| Step::new(format!("guide-{i}"), format!("make -s guide SHARD={i}/4"))));
+    steps.extend((1..=5).map(|i| Step::new(format!("guide-{i}"), format!("make -s guide SHARD={i}/5"))));
     for part in &parts {
         // A part without simulations has no plans to shrink.
         if !matrix::caught_by_simulations(root, part)?.is_empty() {

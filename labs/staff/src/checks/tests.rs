@@ -180,7 +180,7 @@ fn an_edit_repeats_only_the_steps_that_read_the_file() {
         steps.iter().filter(|step| !passed.contains(step)).map(|step| step.name.as_str()).collect::<Vec<_>>()
     };
     assert_eq!(repeated_after_editing("CONTRIBUTING.md"), [""; 0]);
-    assert_eq!(repeated_after_editing("README.md"), ["guide-1", "guide-2", "guide-3", "guide-4"]);
+    assert_eq!(repeated_after_editing("README.md"), ["guide-1", "guide-2", "guide-3", "guide-4", "guide-5"]);
     assert!(repeated_after_editing("docs/src/2b-store.md").contains(&"feedback"));
     assert_eq!(repeated_after_editing("labs/staff/src/checks/steps.rs"), [""; 0]);
     assert_eq!(repeated_after_editing("labs/mutants/2b.toml"), ["mutants"]);

@@ -36,6 +36,8 @@ pub struct Cell {
 pub struct CountedCommit {
     /// The commit's name as a submission.
     pub name: String,
+    /// The name of its repository as a submission.
+    pub repository: String,
     /// The commit's id, reference and time, for the student.
     pub description: String,
     pub late_days: u32,

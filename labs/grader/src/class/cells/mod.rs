@@ -6,7 +6,7 @@
 //! | file | question | section of `docs/src/gradebook.md` |
 //! |---|---|---|
 //! | `versions` | Which submission gives the points, and which sets the penalty? | Which submission counts |
-//! | `rules` | Is the cell empty, late or on time? | Empty cells |
+//! | `rules` | Is the cell empty, late or on time? | Empty cells, in `entries.md` |
 //! | `term`, `days` | Which parts use up the free late days? | Deadlines and overrides |
 //! | `cell` | What does a penalty or an override change? | Deadlines and overrides |
 //! | `trades` | Has a late commit wasted free days? | |

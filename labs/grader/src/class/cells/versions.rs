@@ -164,7 +164,8 @@ impl Version<'_> {
             .map_or("the default branch".to_owned(), |(kind, name)| format!("the {kind} {name}"));
         let time = self.schedule.local(self.attempt.time?);
         let description = format!("commit {} of {location}, from {time}", node.commit.short_id());
-        Some(CountedCommit { name: self.attempt.name.to_owned(), description, late_days })
+        let (name, repository) = (self.attempt.name.to_owned(), self.attempt.repository()?.to_owned());
+        Some(CountedCommit { name, repository, description, late_days })
     }
 
     fn precedes(&self, latest: &Version<'_>, policy: &Policy) -> bool {

@@ -1,7 +1,7 @@
 //! Chooses the collected commit that counts for one student and one part.
 //!
 //! `facts` and `../memberships` gather what the collections, the results and the instructor's files say. The
-//! other files decide. Each has the rules of one table in `docs/src/grading.md`, under the same names, which
+//! other files decide. Each has the rules of one table in `docs/src/entries.md`, under the same names, which
 //! are in italics here.
 //!
 //! | file | question | section of the guide |

@@ -1,7 +1,7 @@
 //! Finds the repositories that the rosters of the collections give to a student.
 //!
 //! `facts` gathers each student's repository and team at each collection. The other files decide, by the rules whose
-//! names are in italics. "Whose repository counts" in `docs/src/grading.md` describes them.
+//! names are in italics. "Whose repository counts" in `docs/src/entries.md` describes them.
 //!
 //! | file | question |
 //! |---|---|

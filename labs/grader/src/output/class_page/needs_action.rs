@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use labs::report::text::count;
 use maud::{Markup, html};
 
-use super::links::{row_id, student_id};
+use super::links::{href, row_id, student_id};
 use crate::class::actions::Action;
 use crate::class::entry::Entry;
 use crate::class::scores::{Scores, Sheet};
@@ -31,7 +31,11 @@ pub fn render(scores: &Scores, sheet: &Sheet, shown: &[Entry]) -> Markup {
             }
             @for group in actions.chunk_by(|one, other| one.problem == other.problem) {
                 h3 { (group[0].problem.title()) " (" (group.len()) ")" }
-                dl { @for action in group { dt { (render_subject(action, scores, shown)) } dd { (action.what) } } }
+                @let (page, section) = group[0].problem.rules();
+                dl { @for action in group {
+                    dt { (render_subject(action, scores, shown)) }
+                    dd { (action.what) " " a.faint href={ (href(&format!("{}/{page}", scores.book))) "#" (section) } { "rules" } }
+                } }
             }
         }
     }

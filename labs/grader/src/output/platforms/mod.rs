@@ -17,7 +17,7 @@ pub(crate) mod annotations;
 mod classroom50;
 mod gradescope;
 mod junit;
-mod summary;
+pub(crate) mod summary;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

@@ -14,7 +14,7 @@ const RESERVED_BYTES: usize = 4 << 10;
 
 /// Renders the result as at most 1 MiB of Markdown. Explanations that do not fit are omitted, and their
 /// number is stated.
-pub(super) fn render(report: &Report) -> String {
+pub(crate) fn render(report: &Report) -> String {
     let mut page = format!("## {}: {}/{} points\n\n", code_span(&report.target), report.points, report.max);
     if let Some(note) = report.conditions() {
         let _ = writeln!(page, "{note}\n");
@@ -74,6 +74,6 @@ fn code_span(text: &str) -> String {
 }
 
 /// Renders preformatted text. Markdown has no meaning inside a `<pre>` element.
-fn preformatted_block(text: &str) -> String {
+pub(crate) fn preformatted_block(text: &str) -> String {
     html! { pre { (text.trim_end()) } }.into_string()
 }

@@ -22,6 +22,9 @@ const DEFAULT_BRANCH: &str = "refs/default";
 /// ours.
 const SERVER_REFS_PREFIX: &str = "refs/offered/";
 
+/// The branch to which the grader pushes feedback. A collection leaves it out.
+pub const FEEDBACK_BRANCH: &str = "tinykv-feedback";
+
 /// The path of a mirror.
 pub struct Mirror(PathBuf);
 
@@ -29,6 +32,10 @@ impl Mirror {
     /// Returns the mirror of the repository `name` in the collection `folder`.
     pub fn of(folder: &Path, name: &str) -> Mirror {
         Mirror(folder.join(format!("{name}.git")))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
     }
 
     pub fn exists(&self) -> Result<bool> {
@@ -46,7 +53,8 @@ impl Mirror {
     ) -> Result<(Sighting, Vec<String>)> {
         let time = Time::now();
         let (has_default, undelivered) = self.fetch_references(remote, address, report)?;
-        let branches = self.branches()?;
+        let mut branches = self.branches()?;
+        branches.remove(FEEDBACK_BRANCH);
         let head = if has_default {
             Some(self.git(&["rev-parse", &format!("{DEFAULT_BRANCH}^{{commit}}")])?)
         } else {
@@ -180,7 +188,7 @@ impl Mirror {
         // Only the mirror's objects are used. The attributes here overrule those in the commit, which could
         // otherwise omit files, or pass them through a filter that the instructor has configured.
         let empty = tempfile::tempdir()?;
-        Mirror(empty.path().to_owned()).create(hash_function(commit))?;
+        Mirror(empty.path().to_owned()).create_for(commit)?;
         std::fs::create_dir_all(empty.path().join("info"))?;
         let attributes = "* -export-ignore -export-subst -filter -ident -text -working-tree-encoding\n";
         std::fs::write(empty.path().join("info/attributes"), attributes)?;
@@ -200,6 +208,11 @@ impl Mirror {
     /// Returns a git command for this mirror.
     pub fn command(&self) -> Command {
         git::command(&self.0)
+    }
+
+    /// Creates this mirror with the hash function that has given the object `id`.
+    pub fn create_for(&self, id: &str) -> Result<()> {
+        self.create(hash_function(id))
     }
 
     fn create(&self, hash_function: &str) -> Result<()> {

@@ -13,10 +13,12 @@
 //! | `mirror` | fetches into `jdoe.git`, and exports its commits |
 //! | `commits` | finds the parts that each commit works on, or has received solved |
 //! | `fetch` | `make collect` |
+//! | `feedback` | pushes feedback to a student's repository |
 //!
 //! [`Collection`] offers `grade-all` the commits that the gradebook needs.
 
 mod commits;
+mod feedback;
 mod fetch;
 mod git;
 mod mirror;
@@ -37,6 +39,7 @@ use crate::sources::roster::Roster;
 use crate::text::plain;
 use commits::CommitReader;
 pub use fetch::collect;
+pub(crate) use mirror::FEEDBACK_BRANCH;
 use mirror::Mirror;
 use record::Record;
 
@@ -86,6 +89,27 @@ impl Collection {
             }
         }
         Ok(())
+    }
+
+    /// Pushes each of `pages` as `file` to the repository with its address, which is one without protocol and credentials.
+    /// Calls `report` with the name and the outcome of each.
+    pub(crate) fn push_feedback<'a>(
+        &self,
+        file: &str,
+        pages: impl ExactSizeIterator<Item = (&'a str, String)>,
+        mut report: impl FnMut(&str, Result<()>),
+    ) {
+        let (remote, progress) =
+            (remote::Remote::default(), progress::Progress::new("pushing", pages.len() as u64));
+        for (done, (address, text)) in (0..).zip(pages) {
+            progress.update(done, "");
+            let found = self.records.iter().find(|(_, record)| remote::identity(&record.address) == address);
+            let record =
+                found.with_context(|| format!("it was not collected into {}", self.folder.display()));
+            let outcome =
+                record.and_then(|(_, record)| feedback::push(&remote, &record.address, file, &text));
+            progress.suspend(|| report(found.map_or(address, |(name, _)| name), outcome));
+        }
     }
 
     /// Reads the repositories, and returns them by name. `merge` gets the name and the evidence of each in this
