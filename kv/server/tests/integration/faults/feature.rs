@@ -85,8 +85,10 @@ impl Feature {
         match self {
             Feature::Hibernation | Feature::Backup | Feature::ReplicaMove => {}
             Feature::Compaction => {
+                // A deletion that reaches the faulty leader has an unknown outcome, so the user repeats it.
                 let deletions = PREFIXES
-                    .map(|prefix| format!("tinykv-ctl --timeout {} delete {prefix}-large", ctl_timeout()));
+                    .map(|prefix| format!("tinykv-ctl --timeout {} delete {prefix}-large", ctl_timeout()))
+                    .map(|delete| format!("{delete} || {delete}"));
                 cluster.site.spawn("deletions", &format!("HOW=; {}", deletions.join("; ")));
                 cluster.site.spawn("compaction", &format!("tinykv-ctl compact {FAULTY}"));
             }

@@ -1,4 +1,5 @@
-//! Runs the git commands that contact a server. They ask no questions, and leave no process behind.
+//! Runs the git commands that contact a server, and retries throttled ones. They ask no questions, and leave no process
+//! behind.
 
 use std::collections::HashMap;
 use std::os::unix::process::CommandExt as _;
