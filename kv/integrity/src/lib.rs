@@ -79,7 +79,7 @@ pub fn check(db: &Path) -> io::Result<(SyncMark, Commits)> {
     let missing_batches = |requirement: &Requirement| requirement.missing_batches(&seqnos);
     if let Some(count @ 1..) = requirements.iter().map(missing_batches).max() {
         return Err(lost(format!(
-            "a journal (N.jnl) was deleted or shortened (missing write batches: {count})"
+            "an older journal, a file that ends in .jnl, was deleted or shortened (missing write batches: {count})"
         )));
     }
     let file = File::options().write(true).open(&path)?;

@@ -99,6 +99,11 @@ impl Flags {
         if let Some(path) = &self.config {
             config.warnings().iter().for_each(|warning| log::warn!("{}: {warning}", path.display()));
         }
+        if config.raftstore.read_mode == raft::ReadMode::Lease {
+            log::warn!(
+                "with read_mode = \"lease\", a read can be stale if the clock stops; the default is \"index\""
+            );
+        }
         config.validate()?;
         let security = config.security.load()?;
         for addr in [&config.server.addr, &config.server.status_addr] {

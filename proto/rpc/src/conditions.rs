@@ -17,8 +17,8 @@ pub const NO_RESTORE: &str = "this restore was abandoned, or another `tinykv-ctl
 pub fn unfinished_restore() -> String {
     format!(
         "A restore is running or was interrupted, so the cluster holds only part of the backup, and serves \
-         no other client. If it has stopped, run the same `tinykv-ctl restore` again. To abandon it and keep the \
-         partial data, run `tinykv-ctl delete {RESTORE_MARKER}`."
+         no other client. If it has stopped, run the same `tinykv-ctl restore` again, with release 0.8.0 or later. \
+         To abandon it and keep the partial data, run `tinykv-ctl delete {RESTORE_MARKER}`."
     )
 }
 
