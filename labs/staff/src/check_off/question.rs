@@ -27,7 +27,7 @@ const STEPS_AFTER_MIN: usize = 2;
 /// The rules about what a trace lacks: the number of ticks, the fields of `Status` and `Progress`, the results of calls,
 /// the log index of a read, and the layout of the databases.
 const UNSUITABLE_RULES: &[&str] =
-    &["R26", "R28", "R31", "R38", "R39", "R42", "R45", "R46", "R47", "R48", "S3", "S9", "S14", "S15", "S20"];
+    &["R26", "R28", "R31", "R38", "R39", "R42", "R45", "R47", "S3", "S9", "S14", "S15", "S20"];
 /// The rules that make a message wait for an fsync.
 const FSYNC_RULES: &[&str] = &["R9", "R10", "R11"];
 

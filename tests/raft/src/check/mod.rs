@@ -227,7 +227,8 @@ impl Checker {
         let (view, status) = (&self.views[id as usize], core.status());
         relation::ready::check_no_pending_work(&self.settings, view, id, &status)?;
         relation::advice::check_responses(&self.settings, view, id, &mut self.findings);
-        relation::leading::check_idle_leader(&self.settings, view, id, core, &status)
+        relation::advice::check_commits(view, id, core, &status, &mut self.findings);
+        relation::leading::check_idle_leader(&self.settings, view, id)
     }
 
     pub(crate) fn on_ready(&mut self, id: u64, ready: &Ready, core: &Core) -> Verdict {

@@ -204,19 +204,11 @@ rules! {
         promised "a voter campaigns when its caller requests it, unless it is the leader, has a membership \
                   change or snapshot to apply, or must still wait for a leader's lease to expire"
         why "a group whose leader has failed would never elect another"
-    MEMBERS_KNOWN "R46" Contract "relation" "§5.3, thesis §4.2.1, 2a-replication.md#flow-control" "a leader keeps track of every member"
-        promised "a leader tracks the progress of every voter and learner"
-        why "a member that is not tracked is never sent anything"
     MEMBERS_HEAR "R47" Contract "relation" "§5.2, 2a-election.md#heartbeats" "a leader contacts every member regularly"
         promised "a leader sends each member a heartbeat or an append at least every heartbeat_ticks ticks, \
                   whatever the state of that member's log"
         why "a member that receives nothing campaigns against a live leader, or never learns the commit \
              index"
-    COMMITS "R48" Contract "relation" "§5.3, 2a-replication.md#commit" "a leader commits what a majority has stored"
-        promised "by its next tick at the latest, a leader commits every entry of its term that it \
-                  knows to be stored by a majority of the voters. This also holds if a membership change, \
-                  rather than a response, completed that majority"
-        why "clients wait for a commit that only the next write would trigger"
 
     GIVE_FREE_VOTE "W1" Should "relation" "§5.2, 2a-election.md#votes" "an unused vote is granted"
         promised "a peer that has not voted in the term votes for a candidate that is up to date"
@@ -247,4 +239,12 @@ rules! {
         promised "a follower responds to an append from the current leader with an acknowledgement or a \
                   rejection"
         why "without a response the leader cannot commit, or find the last index at which the logs match"
+    MEMBERS_KNOWN "W10" Should "relation" "§5.3, thesis §4.2.1, 2a-replication.md#flow-control" "a leader keeps track of every member"
+        promised "a leader tracks the progress of every voter and learner"
+        why "a member that is not tracked may never be sent anything"
+    COMMITS "W11" Should "relation" "§5.3, 2a-replication.md#commit" "a leader commits what a majority has stored"
+        promised "by its next tick at the latest, a leader commits every entry of its term that it \
+                  knows to be stored by a majority of the voters. This also holds if a membership change, \
+                  rather than a response, completed that majority"
+        why "clients wait longer for the commit, or for ever if no later response triggers it"
 }

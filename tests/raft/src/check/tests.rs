@@ -388,12 +388,13 @@ fn ignoring_a_campaign_request_is_a_violation() {
 }
 
 #[test]
-fn leader_that_does_not_track_a_learner_is_a_violation() {
+fn leader_that_does_not_track_a_learner_gets_advice() {
     let mut fixture = Fixture::new();
     fixture.campaign();
     fixture.checker.views[PEER_ID as usize].group.learners = PeerSet::from_ids(&[4]);
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
-    assert_violates(fixture.step(&granted, &granted), &rules::MEMBERS_KNOWN);
+    fixture.step(&granted, &granted).unwrap();
+    assert!(fixture.checker.findings.iter().any(|finding| finding.rule.id == rules::MEMBERS_KNOWN.id));
 }
 
 #[test]
@@ -418,13 +419,15 @@ fn leader_that_sends_a_member_no_heartbeats_is_a_violation() {
 }
 
 #[test]
-fn not_committing_an_entry_stored_by_a_quorum_is_a_violation() {
+fn not_committing_an_entry_stored_by_a_quorum_gets_advice() {
     let mut fixture = Fixture::leader();
     fixture.checker.check_no_pending_work(PEER_ID, &fixture.core).expect("nobody has answered");
     fixture.checker.views[PEER_ID as usize].group.voters = PeerSet::from_ids(&[PEER_ID]);
     fixture.checker.check_no_pending_work(PEER_ID, &fixture.core).expect("it has until its next tick");
     fixture.checker.views[PEER_ID as usize].leader_record.has_just_ticked = true;
-    assert_violates(fixture.checker.check_no_pending_work(PEER_ID, &fixture.core), &rules::COMMITS);
+    assert!(fixture.checker.findings.is_empty());
+    fixture.checker.check_no_pending_work(PEER_ID, &fixture.core).expect("a late commit does no harm");
+    assert_eq!(fixture.checker.findings[0].rule.id, rules::COMMITS.id);
 }
 
 #[test]

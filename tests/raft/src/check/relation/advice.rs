@@ -2,13 +2,13 @@
 //! for another reason, the violation is reported as the probable cause.
 
 use proto::eraftpb::{Message, MessageType};
-use raft::{NONE, Role};
+use raft::{Index, NONE, Role, Status};
 
-use super::super::{Violation, record_advisory, rules};
+use super::super::{Violation, describe_status, record_advisory, rules};
 use super::{RuleSettings, Transition, first_conflict_index, had_entry, proven_match_index};
 use crate::check::observe::Change;
 use crate::check::view::PeerView;
-use crate::core::Input;
+use crate::core::{Core, Input};
 use raft::LogId;
 
 /// Checks one call to a peer, described by `case`, against the recommendations (`Should` rules). Adds any
@@ -23,6 +23,7 @@ pub fn check_recommendations(case: &Transition<'_>, findings: &mut Vec<Violation
             _ => {}
         }
     }
+    check_tracks_members(case, findings);
     let campaigns = case.post.term > case.pre.term && case.post.role == Role::Candidate;
     if campaigns && !case.view.group.voters.contains(case.id) {
         record_advisory(findings, &rules::VOTERS_CAMPAIGN, case.id, || {
@@ -46,6 +47,49 @@ pub fn check_responses(settings: &RuleSettings, view: &PeerView, id: u64, findin
     if record.owes_append_response {
         record_advisory(findings, &rules::NO_ANSWER_LOST, id, || {
             format!("Peer {id} did not respond to an append")
+        });
+    }
+}
+
+/// Checks that a leader which has just ticked, and has no pending `Ready`, has committed every entry of its term that it
+/// knows to be stored on a majority.
+pub fn check_commits(view: &PeerView, id: u64, core: &Core, status: &Status, findings: &mut Vec<Violation>) {
+    let is_idle_leader = view.is_leader() && !view.ready_record.is_outstanding;
+    if !is_idle_leader || status.commit == status.last.index || !view.leader_record.has_just_ticked {
+        return;
+    }
+    let match_index = |voter: u64| match voter == id {
+        true => status.last.index,
+        false => core.progress(voter).map_or(0, |progress| progress.matched),
+    };
+    let mut matched: Vec<Index> = view.group.voters.iter().map(match_index).collect();
+    matched.sort_unstable_by(|a, b| b.cmp(a));
+    let index = matched.get(matched.len() / 2).copied().unwrap_or(0);
+    if index > status.commit && core.log_term(index) == Some(status.term) {
+        record_advisory(findings, &rules::COMMITS, id, || {
+            format!(
+                "Peer {id} knows that a majority of the voters {} holds entry {index}, which is of its term, \
+                 but has not committed it at its next tick: {}",
+                view.group.voters,
+                describe_status(status)
+            )
+        });
+    }
+}
+
+/// Checks that a leader tracks all members of its group, when it is elected and when the membership changes.
+fn check_tracks_members(case: &Transition<'_>, findings: &mut Vec<Violation>) {
+    let (pre, post) = (case.pre, case.post);
+    let elected = (pre.role, pre.term) != (post.role, post.term);
+    if post.role != Role::Leader || !(elected || matches!(case.input, Input::ApplyConfChange(..))) {
+        return;
+    }
+    let members = case.view.group.members();
+    if let Some(peer) = members.without(case.id).iter().find(|&peer| case.core.progress(peer).is_none()) {
+        record_advisory(findings, &rules::MEMBERS_KNOWN, case.id, || {
+            case.describe_failure(&format!(
+                "The leader of the members {members} does not track the progress of {peer}"
+            ))
         });
     }
 }

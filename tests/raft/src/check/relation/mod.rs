@@ -43,7 +43,6 @@ pub fn check_transition(settings: &RuleSettings, case: &Transition<'_>) -> Verdi
     vote::check_vote(settings, case)?;
     role::check_role(settings, case)?;
     campaign::check_campaign(settings, case)?;
-    leading::check_tracks_members(settings, case)?;
     log::check_log_change(settings, case)?;
     snapshot::check_snapshot_install(settings, case)?;
     commit::check_commit(settings, case)?;
