@@ -2,7 +2,7 @@
 
 # The variables that users set. A value may be a file name that a student chose, so neither make nor the shell may
 # evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
-INPUTS := ALONE ATTACKS AUDIT BASE BLAMED CLASS COMPARE COURSE DATA DEBUGGER DIR ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
+INPUTS := ALL ALONE ATTACKS AUDIT BASE BLAMED CLASS COMPARE COURSE DATA DEBUGGER DIR ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
           OUT PART PLAN QUICK REGIONS REPOSITORY ROSTER RUNS RUST_LOG SAMPLE SCALE SEALED SEED SEEDS SHARD STORES SUBMISSION SUBMISSIONS \
           SURVIVORS TEST TRACE TURNS TXN UPSTREAM VERBOSE
 $(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
@@ -28,7 +28,7 @@ JOBS_FLAG := $(if $(JOBS),--jobs "$$JOBS")
 # How to grade: make project2aa SEEDS=100, or TEST=name SEED=7 TRACE=1, or PLAN=failures/….json, or JSON=result.json
 HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BASE),--base "$$BASE") \
        $(if $(TEST),--test "$$TEST") $(if $(PLAN),--plan "$$PLAN") $(if $(filter-out 0,$(TRACE)),--trace) $(if $(filter-out 0,$(AUDIT)),--audit) \
-       $(if $(JSON),--json "$$JSON") $(JOBS_FLAG)
+       $(if $(filter-out 0,$(ALL)),--all) $(if $(JSON),--json "$$JSON") $(JOBS_FLAG)
 
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4 project5
@@ -60,6 +60,7 @@ help:
 	@echo ''
 	@echo 'How to run a part:'
 	@echo '  TEST=name SEEDS=n SEED=s BASE=n AUDIT=1 PLAN=file TRACE=1 JSON=file'
+	@echo '  ALL=1 runs the simulations even if a unit test fails'
 	@echo '  VERBOSE=1 lists every test; JOBS=n runs at most n processes at a time'
 	@echo '  make watch PART=2aa       runs the tests again whenever you save'
 	@echo '  make debug TEST=name      runs one test in gdb or lldb; SEED=n or PLAN=file'

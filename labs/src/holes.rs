@@ -48,7 +48,7 @@ pub(crate) fn insert_tasks(root: &Path, crates: &Crates, part: &Part, page: &str
     generated::insert_blocks(&name_functions(&page, part, &tasks), |line| {
         for (number, task) in tasks.numbered() {
             if line.trim() == task_request(number, "functions") {
-                return table_of(root, crates, part, holes_of(part, task)).map(Some);
+                return table_of_task(root, crates, part, task).map(Some);
             }
             if line.trim() == task_request(number, "command") {
                 let later = task.later.as_ref().map_or(String::new(), |later| format!(" {later}"));
@@ -171,11 +171,26 @@ fn holes_of<'a>(part: &'a Part, task: &'a Task) -> impl Iterator<Item = &'a Hole
 pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
     let mut text = String::new();
     for (number, task) in Tasks::of(part)?.numbered() {
-        let table = table_of(root, crates, part, holes_of(part, task))?;
+        let table = table_of_task(root, crates, part, task)?;
         let (title, command) = (&task.title, tasks::command(part, number));
         let _ = write!(text, "### Task {number}: {title}\n\n{table}\nTest it with `{command}`.\n\n");
     }
     if text.is_empty() { table_of(root, crates, part, part.holes.iter()) } else { Ok(text) }
+}
+
+/// Returns the table of the functions that students write in `task`, and of the earlier ones that it revisits.
+fn table_of_task(root: &Path, crates: &Crates, part: &Part, task: &Task) -> Result<String> {
+    let mut table = table_of(root, crates, part, holes_of(part, task))?;
+    for earlier in &Course::load(root)?.parts {
+        for hole in earlier.holes.iter().filter(|hole| task.revisits.iter().any(|name| name == hole.name())) {
+            let (link, id) = (describe(root, crates, hole)?.0, &earlier.id);
+            let _ = writeln!(
+                table,
+                "| {link} | from {id} | **Check it again:** this task tests more of its contract. |"
+            );
+        }
+    }
+    Ok(table)
 }
 
 fn table_of<'a>(

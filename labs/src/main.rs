@@ -12,7 +12,7 @@ use clap::{Args, Parser, Subcommand};
 
 use labs::config::{self, CourseConfig};
 use labs::grade::build::CompileErrors;
-use labs::grade::{self, Options, Rarity, Selection};
+use labs::grade::{self, Options, Rarity, Selection, Simulate};
 use labs::manifest::{Course, Part};
 use labs::report::text::{say, short, width, wrap};
 use labs::report::{costs, explain, json, notes, scorecard};
@@ -92,7 +92,10 @@ struct Grade {
     /// Run every seed twice, and check that both runs are identical.
     #[arg(long)]
     audit: bool,
-    /// Write the result to this file as JSON.
+    /// Run the simulations even if a unit test fails.
+    #[arg(long)]
+    all: bool,
+    /// Write the result to this file as JSON. It implies --all.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
     #[command(flatten)]
@@ -190,9 +193,11 @@ fn grade(root: &Path, args: &Grade) -> Result<u8> {
         None => None,
     };
     let (_, parts) = options.config.target(&course, &args.target)?;
+    let simulate = if args.all || json.is_some() { Simulate::Always } else { Simulate::UnlessAUnitTestFails };
     let grade = |tree: &Path| {
         let printer = scorecard::Scorecard::for_student(&options).naming_functions(&course);
-        grade::grade(tree, &course, &args.target, &options, &printer).map(|graded| (graded, printer))
+        grade::grade_until(tree, &course, &args.target, &options, &printer, simulate)
+            .map(|graded| (graded, printer))
     };
     let (mut graded, mut printer) = grade(root)?;
     let fallback = graded.broken.as_ref().and_then(|errors| home::without_later_parts(root, &parts, errors));
@@ -213,6 +218,7 @@ fn grade(root: &Path, args: &Grade) -> Result<u8> {
         Some((_, notes)) => notes,
         None => home::check(root, &Part::suites(&parts), graded.broken.is_none()),
     };
+    notes::print_hidden_warnings(root, &parts);
     notes::print_at_home(&graded.notes);
     ending::print(root, &course, &parts, &graded, &options)?;
     if let Some((mut json_file, file)) = json {

@@ -131,7 +131,7 @@ impl Part {
 
 impl Hole {
     /// Returns the function's short name, preceded by its type if it has one, as in `Raft::campaign`.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         let modules = self.path.split("::").take_while(|name| !name.starts_with(char::is_uppercase));
         let owner: usize = modules.map(|name| name.len() + 2).sum();
         self.path.get(owner..).unwrap_or_else(|| self.path.rsplit("::").next().unwrap_or_default())

@@ -141,6 +141,11 @@ pub(crate) fn run_summary(
     if graded.whole {
         return Ok(run_summary);
     }
+    if graded.has_skipped_simulations {
+        let line = "The simulations wait for the unit tests to pass. ALL=1 runs them anyway.";
+        run_summary.lines.insert(0, line.to_owned());
+        return Ok(run_summary);
+    }
     let mut covered = Vec::from_iter(graded.tests.iter().filter_map(part_of));
     covered.dedup_by_key(|part| part.order);
     let (scope, test_count, next_action) = match covered[..] {
@@ -213,7 +218,13 @@ fn next_step(
             Some((later_part, _)) => {
                 format!("avoid the call of {path}, which you write only in part {}", later_part.id)
             }
-            None => format!("write {path}"),
+            None => {
+                let place = crates.as_ref().and_then(|crates| crates.line_of(path).ok());
+                format!(
+                    "write {path}{}",
+                    place.map(|(file, line)| format!(" ({}:{line})", file.display())).unwrap_or_default()
+                )
+            }
         }
     });
     let command = task.map_or(format!("make {}", part.target()), |number| tasks::command(part, number));
@@ -374,9 +385,14 @@ mod tests {
             let graded = Graded { tests: tests.collect(), whole: true, ..Graded::default() };
             run_summary(tree.path(), stamper.course(), &[part], &graded).unwrap().lines.concat()
         };
+        let source = crate::read_text(tree.path().join("raft/src/raft.rs")).unwrap();
+        let line = source.lines().position(|line| line.contains("fn draw_election_timeout")).unwrap() + 1;
         assert_eq!(
             next("2aa", [Status::NotImplemented, Status::Failed]),
-            "Next: write raft::raft::Raft::draw_election_timeout, then run `make project2aa TEST=task1`."
+            format!(
+                "Next: write raft::raft::Raft::draw_election_timeout (raft/src/raft.rs:{line}), then run \
+                 `make project2aa TEST=task1`."
+            )
         );
         assert!(next("2aa", [Status::Passed, Status::NotImplemented]).contains("on_higher_term"));
         assert!(next("2aa", [Status::Failed, Status::NotImplemented]).contains("fix the first failure"));

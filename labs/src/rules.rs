@@ -28,7 +28,7 @@ pub fn sections(root: &Path) -> Result<String> {
             let _ = write!(
                 sections,
                 "<a id=\"{}\"></a>\n\n### {}: {}\n\nA rule of strength *{}* ({}; found by the {} checks)\n\n\
-                 Promised: {}\n\nWhy: {}\n\n",
+                 Promised: {}\n\nRisk: {}\n\n",
                 rule.id.to_lowercase(),
                 rule.id,
                 rule.title,

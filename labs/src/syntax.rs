@@ -68,6 +68,17 @@ impl Crates {
         Some([name.as_str()].into_iter().chain(modules).collect::<Vec<_>>().join("::"))
     }
 
+    /// Returns the file and the line at which the body of the function `path` starts.
+    ///
+    /// # Errors
+    /// The function cannot be found.
+    pub fn line_of(&self, path: &str) -> Result<(PathBuf, usize)> {
+        let Place { file, item, body, .. } = self.locate(path)?;
+        let text = crate::read_text(self.root.join(&file))?;
+        let before = text.get(..body.unwrap_or(item).start).unwrap_or_default();
+        Ok((file, before.matches('\n').count() + 1))
+    }
+
     /// Returns the source folder of the crate `name`, relative to the root, such as `raft/src`.
     pub fn folder(&self, name: &str) -> Option<&Path> {
         self.folders.get(name).map(PathBuf::as_path)

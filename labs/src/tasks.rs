@@ -19,6 +19,10 @@ pub struct Task {
     pub(crate) sections: Vec<String>,
     /// The [short names](Hole::name) of the functions, each after those that it needs.
     pub(crate) functions: Vec<String>,
+    /// The functions of earlier parts that the task may make students change: those with a planted bug that only the
+    /// task's part catches, and first in this task. `lab check` compares them with the kill matrix.
+    #[serde(default)]
+    pub revisits: Vec<String>,
     /// The names of the tests. The last task of a part lists none, and has all the remaining ones.
     #[serde(default)]
     tests: Vec<String>,

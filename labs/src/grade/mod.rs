@@ -34,11 +34,13 @@ pub use queue::{PartResults, run_parts};
 pub(crate) use result::task_of;
 pub use result::{Graded, Missing, Size, Status, TestResult};
 pub use selection::Selection;
-pub(crate) use stages::Simulate;
+pub use stages::Simulate;
 pub use verdict::{TestInfo, TestKind};
 
+use crate::config;
 use crate::manifest::{Course, Part};
 use crate::stamp::seal;
+use crate::tasks::{self, Tasks};
 use build::CompileErrors;
 use programs::{build_suites, launcher};
 use untouched::Untouched;
@@ -56,7 +58,7 @@ pub fn grade(
 }
 
 /// Does the work of [`grade`]. `simulate` applies only to a student's own run, which has no sandbox.
-pub(crate) fn grade_until(
+pub fn grade_until(
     root: &Path,
     course: &Course,
     target: &str,
@@ -93,7 +95,13 @@ pub(crate) fn grade_until(
         }
     };
     let available: usize = by_part.iter().map(|part| part.available).sum();
+    let skipped = by_part.iter().flat_map(|part| &part.not_run).filter(|test| test.kind != TestKind::Unit);
+    let skipped_points: u32 = skipped.map(|test| test.points).sum();
     by_part.into_iter().for_each(|part| graded.add(part.results));
+    if simulate == Simulate::UnlessAUnitTestFails && skipped_points > 0 {
+        graded.max += skipped_points;
+        graded.has_skipped_simulations = !graded.tests.iter().any(TestResult::has_hung);
+    }
     if graded.tests.iter().any(TestResult::has_hung) && options.test.is_none() && !options.is_one_run() {
         // The tests that did not run earn no points.
         graded.max = graded.sealed_points() + parts.iter().map(|part| part.points).sum::<u32>();
@@ -101,12 +109,30 @@ pub(crate) fn grade_until(
     let ran_all_seeds = |test: &TestResult| test.seeds >= test.info.seeds || test.status != Status::Passed;
     graded.whole =
         graded.tests.len() == available && options.plan.is_none() && graded.tests.iter().all(ran_all_seeds);
-    ensure!(
-        !graded.tests.is_empty(),
-        "no test of {} matches TEST: run `make` again without the TEST variable to see all their names",
-        graded.target
-    );
+    ensure!(!graded.tests.is_empty(), describe_empty_selection(root, course, &parts, options)?);
     Ok(graded)
+}
+
+/// Returns the message for `options` that select no test of `parts`. It suggests the most similar name of any part.
+fn describe_empty_selection(
+    root: &Path,
+    course: &Course,
+    parts: &[&Part],
+    options: &Options,
+) -> Result<String> {
+    let Some(filter) = &options.test else {
+        return Ok("SEED or PLAN selects no simulation of this part".to_owned());
+    };
+    let mut names = Vec::new();
+    for part in parts.iter().copied().chain(options.config.graded_parts(course)) {
+        let tasks = Tasks::of(part)?;
+        let tasks = tasks.numbered().map(|(number, _)| tasks::filter(number));
+        names.extend(config::test_names(root, part)?.into_iter().chain(tasks).map(|name| (part, name)));
+    }
+    let typed = filter.rsplit("::").next().unwrap_or(filter);
+    let nearest = names.iter().min_by_key(|(_, name)| strsim::damerau_levenshtein(name, typed));
+    let advice = nearest.map(|(part, name)| format!("\nDid you mean `make {} TEST={name}`?", part.target()));
+    Ok(format!("no test matches TEST={filter}.{}", advice.unwrap_or_default()))
 }
 
 /// Builds and runs the tests of `parts` within the time limits of the instructor's grader. No student waits
@@ -170,6 +196,7 @@ pub fn run_part(
     options: &Options,
     watch: &dyn Watch,
 ) -> Result<(usize, Vec<TestResult>)> {
-    let PartResults { available, results } = run_parts(&[(part, program)], course, options, watch)?.remove(0);
+    let PartResults { available, results, .. } =
+        run_parts(&[(part, program)], course, options, watch)?.remove(0);
     Ok((available, results))
 }

@@ -24,6 +24,8 @@ pub struct PartResults {
     pub available: usize,
     /// The results of the selected tests, in the part's test order.
     pub results: Vec<TestResult>,
+    /// The selected tests that have not run, because the run has stopped before them.
+    pub not_run: Vec<TestInfo>,
 }
 
 /// A test in the queue.
@@ -138,6 +140,7 @@ impl<'a> Queue<'a> {
 
     /// Minimizes and saves the failing runs, and returns the results of each part.
     pub fn finish(self) -> Result<Vec<PartResults>> {
+        let remaining = &self.tests[self.results.len()..];
         let mut finished: Vec<_> = self.tests.iter().zip(self.results).collect();
         finished.sort_by_key(|(test, _)| test.position);
         let mut results_by_part = Vec::new();
@@ -146,7 +149,9 @@ impl<'a> Queue<'a> {
             let mut results: Vec<_> = part_results.map(|(_, result)| result).collect();
             confirm::revoke_points(&mut results);
             runner.show(&mut results, self.observer)?;
-            results_by_part.push(PartResults { available, results });
+            let not_run =
+                remaining.iter().filter(|test| test.part_index == index).map(|test| test.info.clone());
+            results_by_part.push(PartResults { available, results, not_run: not_run.collect() });
         }
         Ok(results_by_part)
     }

@@ -175,6 +175,8 @@ pub struct Graded {
     pub max: u32,
     /// Whether all tests of the graded parts ran, each with at least its default number of seeds.
     pub whole: bool,
+    /// Whether the simulations and searches were left out, because a unit test has failed.
+    pub has_skipped_simulations: bool,
     /// The compile errors, if no test ran because the code does not compile.
     pub broken: Option<CompileErrors>,
     /// The parts that earn no points because they contain the course's own solution in obfuscated (encoded)

@@ -20,13 +20,17 @@ use super::programs::{build_suites, launcher};
 use super::queue::Queue;
 use super::selection::has_simulations;
 use super::untouched::Untouched;
-use super::{Options, PartResults, Selection, Status, Watch};
+use super::{Options, PartResults, Selection, Status, TestResult, Watch};
 use crate::manifest::{Course, Part};
 
 /// The condition under which the simulations run.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Simulate {
+pub enum Simulate {
+    /// Whatever the unit tests' results are.
     Always,
+    /// Also if unit tests stop at an unwritten function, which may belong to a later part.
+    UnlessAUnitTestFails,
+    /// Only if every unit test passes.
     IfUnitTestsPass,
 }
 
@@ -87,11 +91,12 @@ pub(super) fn run(
         }
         queue.announce_next();
         queue.run_unit_tests()?;
-        let has_failed = queue.results.iter().any(|result| result.status != Status::Passed);
-        if cancelled()
-            || queue.has_hung()
-            || has_failed && (options.stop_early || simulate == Simulate::IfUnitTestsPass)
-        {
+        let stops_run = |result: &TestResult| match simulate {
+            Simulate::Always if !options.stop_early => false,
+            Simulate::UnlessAUnitTestFails => result.has_failed() && result.info.points > 0,
+            Simulate::Always | Simulate::IfUnitTestsPass => result.status != Status::Passed,
+        };
+        if cancelled() || queue.has_hung() || queue.results.iter().any(stops_run) {
             return queue.finish().map(Ok);
         }
         if !queue.results.is_empty() {

@@ -21,7 +21,7 @@ pub(super) fn of(result: &TestResult, course: Option<&Course>) -> Vec<Item> {
         Some(cause) => items.extend([
             ("promised", sanitize(&cause.promised)),
             ("seen", sanitize(&cause.seen)),
-            ("why", cause.why.clone()),
+            ("risk", cause.why.clone()),
         ]),
         None => items.extend(crash(result)),
     }
@@ -103,8 +103,9 @@ pub(super) fn for_display(references: &str, course: Option<&Course>) -> String {
     Vec::from_iter(references.split(", ").map(display)).join(", ")
 }
 
-/// Returns the student's functions that the reading list `references` cites, and then those that the book
-/// lists for its sections. Functions of a later part than that of the test `result` are left out.
+/// Returns the student's functions that the reading list `references` cites, and those that the book
+/// lists for its sections, and the earlier ones that the task of the test `result` revisits. Functions of later parts are
+/// left out.
 fn functions<'a>(course: &'a Course, result: &TestResult, references: &str) -> Vec<&'a str> {
     let last = course.parts.iter().position(|part| part.target() == result.target());
     let parts = last.map_or(&[][..], |last| &course.parts[..=last]);
@@ -121,6 +122,14 @@ fn functions<'a>(course: &'a Course, result: &TestResult, references: &str) -> V
                 names.extend(name.filter(|name| !names.contains(name)));
             }
         }
+    }
+    let tasks = parts.last().and_then(|part| Tasks::of(part).ok());
+    for (number, task) in tasks.iter().flat_map(Tasks::numbered) {
+        let is_tested = tasks.as_ref().and_then(|tasks| tasks.of_test(&result.info.name)) == Some(number);
+        let revisited = holes()
+            .map(Hole::name)
+            .filter(|name| is_tested && task.revisits.iter().any(|other| other == name));
+        names.extend(Vec::from_iter(revisited.filter(|name| !names.contains(name))));
     }
     names
 }

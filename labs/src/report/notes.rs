@@ -1,9 +1,32 @@
 //! The notes beside a grade: advice on conventions, and what the grader rejects, replaces or ignores in a
 //! submission.
 
-use super::text::{BAD, FAINT, Page, paint, say, width};
+use std::path::Path;
+
+use super::text::{BAD, FAINT, Page, paint, say, width, wrap};
 use crate::grade::Graded;
+use crate::grade::untouched::is_untouched;
+use crate::manifest::{Hole, Part};
+use crate::stamp::ALLOW_UNUSED;
 use crate::submission::Note;
+use crate::syntax::Crates;
+
+/// Names the written functions of `parts` in the tree at `root` that still have [`ALLOW_UNUSED`].
+pub fn print_hidden_warnings(root: &Path, parts: &[&Part]) {
+    let Ok(crates) = Crates::find(root) else { return };
+    let place = |part: &Part, hole: &Hole| {
+        let place = crates.locate(&hole.path).ok().filter(|_| !is_untouched(&crates, part, hole))?;
+        let text = crate::read_text(root.join(&place.file)).ok()?;
+        let at = place.item.start + text.get(place.item)?.find(ALLOW_UNUSED)?;
+        Some(format!("{}:{}", place.file.display(), text[..at].matches('\n').count() + 1))
+    };
+    let places =
+        Vec::from_iter(parts.iter().flat_map(|part| part.holes.iter().filter_map(|hole| place(part, hole))));
+    if !places.is_empty() {
+        let advice = "`#[allow(unused)]` hides the compiler's warnings about functions that you have written. Delete it at";
+        wrap(&format!("{advice} {}.", places.join(", ")), width()).iter().for_each(say);
+    }
+}
 
 /// Returns the advice of the passed tests, wrapped to `width` columns, or an empty string if there is none.
 pub fn advice(graded: &Graded, width: usize) -> String {

@@ -155,11 +155,11 @@ impl Summary {
         }
     }
 
-    /// Drops the paragraph *why* and shortens the longest others, until the summary fits into `space`. Fills the
+    /// Drops the paragraph *risk* and shortens the longest others, until the summary fits into `space`. Fills the
     /// remaining rows with the end of `event_log`.
     fn fit(&mut self, event_log: &[String], space: &Space) -> String {
         if !space.fits(&self.text(&[])) {
-            self.paragraphs.retain(|paragraph| paragraph.label != "why");
+            self.paragraphs.retain(|paragraph| paragraph.label != "risk");
         }
         while !space.fits(&self.text(&[])) {
             let reducible = self.paragraphs.iter_mut().filter(|paragraph| paragraph.shown > 1);

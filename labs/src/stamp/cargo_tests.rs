@@ -52,7 +52,7 @@ pub fn add_cargo_tests(
     table += "\n#[rustfmt::skip]\npub const PARTS: &[Part] = &[\n";
     for part in parts {
         write!(functions, "\nmod {} {{\n    use graded_tests::run;\n", part.target().replace('-', "_"))?;
-        let mut tests = Vec::new();
+        let (mut tests, tasks) = (Vec::new(), Tasks::of(part)?);
         for name in config::test_names(root, part)? {
             let full_name = format!("{}::{name}", part.id);
             if config.dropped_tests.contains(&full_name) || added_tests::is_hidden(&full_name) {
@@ -65,7 +65,8 @@ pub fn add_cargo_tests(
             }
             let function = name.replace("::", "_");
             writeln!(functions, "    fn {function}() {{\n        run({:?}, {name:?});\n    }}", part.id)?;
-            tests.push((name, is_optional));
+            let task = tasks.of_test(&name);
+            tests.push((name, is_optional, task));
         }
         functions.push_str("}\n");
         let is_optional =
@@ -94,7 +95,7 @@ fn first_step(part: &Part, student_crates: &Crates) -> Result<String> {
 fn describe(
     [part, guided]: [&Part; 2],
     is_optional: bool,
-    tests: &[(String, bool)],
+    tests: &[(String, bool, Option<usize>)],
     student_crates: &Crates,
 ) -> Result<String> {
     let package = |hole: &Hole| Some(format!("tinykv-{}", hole.path.split_once("::")?.0));

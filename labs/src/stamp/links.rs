@@ -84,15 +84,19 @@ pub(super) fn may_refer_to(link: &str, path: &str) -> bool {
 }
 
 /// Replaces the links to pages in `leave_out` with their plain text. A paragraph that consists only of such a
-/// link is removed, and so is the link's line in the book's table of contents.
+/// link is removed, and so is the link's line in the book's table of contents, whose nested lines then move up.
 pub(crate) fn unlink(file: &Path, text: &str, leave_out: &[String]) -> String {
     let is_summary = file.ends_with("SUMMARY.md");
     let mut result = String::with_capacity(text.len());
     let mut lines = text.split_inclusive('\n').peekable();
+    let mut has_lost_parent = false;
     while let Some(line) = lines.next() {
-        let mut line = line.to_string();
+        let is_nested = line.starts_with("  - ");
+        has_lost_parent &= is_nested;
+        let mut line = if has_lost_parent { line.trim_start() } else { line }.to_string();
         for link in links(&line).iter().filter(|link| links_to_omitted_page(file, link, leave_out)) {
             if is_summary {
+                has_lost_parent |= !is_nested;
                 line.clear();
                 break;
             }

@@ -5,7 +5,7 @@
 //! student must write (a *hole*) gets the body `todo!("2aa: <path>")`, and the solution's helpers are
 //! removed. The rest of the source is unchanged. Files that students do not need (`leave_out` in
 //! `labs/stamp.toml`) are not copied, and files that only students need (`labs/overlay`) are added. Lints
-//! about style and unused code are turned off. No crate keeps its own tests, and `cargo test` runs the graded
+//! about style and dead code are turned off. No crate keeps its own tests, and `cargo test` runs the graded
 //! ones instead.
 //!
 //! A harder difficulty [`level`] removes more code. Parts that are handed out solved can be obfuscated
@@ -41,6 +41,7 @@ pub use cargo_tests::{CARGO_PARTS, CARGO_TESTS};
 use edit::Edit;
 pub use leaks::Secrets;
 use level::OpenLevel;
+pub(crate) use lints::ALLOW_UNUSED;
 pub use tree::MARK;
 
 /// Selects the course parts that are left unsolved in a generated student tree.
@@ -235,6 +236,11 @@ impl Stamper {
             open = level.apply(&self.course, &self.crates, &parts, &mut files)?;
             let removed = before.iter().filter(|file| !files.contains_key(*file));
             left_out.extend(removed.map(|file| file.display().to_string()));
+        }
+        for file in edits.keys() {
+            let Some(content) = files.get_mut(file) else { continue };
+            content.bytes =
+                lints::allow_unused_parameters(std::str::from_utf8(&content.bytes)?)?.into_bytes();
         }
         self.drop_given_tests(&mut files)?;
         let mut graded = Vec::from_iter(open.iter().filter(|part| self.config.is_graded(&self.course, part)));

@@ -83,7 +83,7 @@ pub fn split_workspace(files: &mut Files, course: &Course) -> Result<()> {
         files.insert(Path::new(folder).join("Cargo.lock"), Content::new(lock));
     };
     let top = with_default_members(&with_debuggable_tests(&manifest, course), &first);
-    write("", &with_version_guard(&top), &first, "");
+    write("", &top, &first, "");
     if second.is_empty() {
         return Ok(());
     }
@@ -175,19 +175,6 @@ fn with_default_members(manifest: &str, members: &[&Member]) -> String {
         &format!("default-members = {folders:?}\n\n[workspace.package]"),
         1,
     )
-}
-
-/// Returns `manifest` with a line that names the Rust version to an old cargo, which would only reject the resolver.
-/// The line's last comma needs TOML 1.1, and cargo quotes a line that it cannot parse.
-fn with_version_guard(manifest: &str) -> String {
-    let version = manifest.lines().find_map(|line| line.strip_prefix("rust-version = "));
-    let Some(version) = version else { return manifest.to_owned() };
-    let guard = format!(
-        "[workspace]\n# An old cargo stops at the next line, and prints it.\n\
-         metadata.rust = {{ min = {version}, }} # Your Rust is too old: install {} with https://rustup.rs\n",
-        version.trim_matches('"')
-    );
-    manifest.replacen("[workspace]\n", &guard, 1)
 }
 
 /// Returns `manifest` with an unoptimised test profile, in which the students' code has debug information.

@@ -97,7 +97,7 @@ function findingCard(finding, k) {
   const row = (name, text, extra) => text && rows.append(el("dt", {}, name), el("dd", { class: extra || "" }, text));
   row("promised", finding.promised);
   row("seen", finding.seen, "seen");
-  row("why it matters", finding.why);
+  row("risk", finding.why);
   row("read", finding.section);
   const card = el("article", { class: mild ? "finding mild" : "finding" }, head, rows);
   if (event !== undefined) {

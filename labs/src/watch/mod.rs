@@ -93,6 +93,7 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
     }
     say(scorecard.failures(&graded, options).trim_end());
     graded.notes = home::check(root, &Part::suites(parts), true);
+    notes::print_hidden_warnings(root, parts);
     notes::print_at_home(&graded.notes);
     ending::print(root, course, parts, &graded, options)?;
     graded.whole &= options.test.is_none() && options.seeds.is_none() && options.seed.is_none();

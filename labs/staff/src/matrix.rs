@@ -18,10 +18,12 @@ use super::selftest::{catches, cause};
 use super::switchable::{self, Injection, Kind, SwitchableBuild};
 use labs::grade::build::Effort;
 use labs::grade::{Options, TestResult};
+use labs::manifest::Course;
 use labs::manifest::Part;
 use labs::parallel::{self, lock};
 use labs::report::scorecard::short;
 use labs::stamp::Stamper;
+use labs::tasks::Tasks;
 
 /// The Markdown file with the table of which tests catch each planted bug. The book shows its summary.
 pub const FILE: &str = "labs/bugs/matrix.md";
@@ -209,7 +211,39 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let unmeasured = bugs.iter().filter(|bug| !has_current_row(&lines, bug)).map(|bug| &bug.id);
     let removed = lines.keys().filter(|id| bugs.iter().all(|bug| bug.id != **id));
     let describe = |id| format!("{FILE} is out of date for the bug `{id}`: run `lab-staff bugs --missing`");
-    Ok(unmeasured.chain(removed).map(describe).collect())
+    let mut complaints = Vec::from_iter(unmeasured.chain(removed).map(describe));
+    complaints.extend(wrong_revisits(stamper.course(), &bugs, &lines)?);
+    Ok(complaints)
+}
+
+/// Returns an error message for each task whose `revisits` are not the functions of earlier parts that have a bug which
+/// the task catches first, according to the table's `lines`.
+fn wrong_revisits(
+    course: &Course,
+    bugs: &[Injection],
+    lines: &BTreeMap<String, String>,
+) -> Result<Vec<String>> {
+    let mut complaints = Vec::new();
+    for part in &course.parts {
+        let tasks = Tasks::of(part)?;
+        for (number, task) in tasks.numbered() {
+            let revisited = |bug: &Injection| {
+                let first_test = lines.get(&bug.id)?.split(" | ").nth(3)?.split('`').nth(1)?;
+                let (earlier, hole) = course.hole(&bug.only_function()?)?;
+                let is_in_task = bug.part == part.id && tasks.of_test(first_test) == Some(number);
+                (is_in_task && earlier.order < part.order).then(|| hole.name())
+            };
+            let expected = BTreeSet::from_iter(bugs.iter().filter_map(revisited));
+            if expected != task.revisits.iter().map(String::as_str).collect() {
+                let expected = Vec::from_iter(expected);
+                complaints.push(format!(
+                    "labs/tasks.toml: task {number} of {} needs `revisits = {expected:?}`",
+                    part.id
+                ));
+            }
+        }
+    }
+    Ok(complaints)
 }
 
 /// Returns the test results for each of the planted `bugs`, in order. Reuses saved results, and computes the

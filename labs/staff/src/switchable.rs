@@ -108,6 +108,12 @@ impl Injection {
         (!path.is_empty()).then_some(Change { path, find, replace, body }).into_iter().chain(edits).collect()
     }
 
+    /// Returns the path of the function that this entry changes, unless it changes several.
+    pub(crate) fn only_function(&self) -> Option<String> {
+        let mut paths = self.changes().into_iter().map(|change| change.path);
+        paths.next().filter(|first| paths.all(|path| path == *first))
+    }
+
     /// Returns this variant with the changes of those `variants` that it combines.
     fn combined(&self, variants: &[Injection]) -> Result<Injection> {
         ensure!(

@@ -78,6 +78,14 @@ fn an_edited_file_with_an_old_modification_time_is_recompiled() {
 }
 
 #[test]
+fn an_edit_after_the_clock_has_stepped_back_is_compiled() {
+    let root = workspace();
+    run(&root, &format!("{RUN_SHOW_PROGRAM}; find target -type f -exec touch -t 209901020000 {{}} +"));
+    let edit = "echo 'pub const N: u8 = 2;' >kv/cli/src/inner/value.rs";
+    assert_eq!(&run(&root, &format!("{edit}; {RUN_SHOW_PROGRAM}"))[..1], "2");
+}
+
+#[test]
 fn files_saved_without_changes_keep_their_modification_times() {
     let root = workspace();
     let files = ["kv/cli/src/lib.rs", "kv/cli/src/inner/value.rs", "kv/cli/build.rs"];

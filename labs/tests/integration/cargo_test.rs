@@ -8,7 +8,8 @@ use labs::stamp::{Level, Open};
 use tempfile::TempDir;
 
 /// Records its arguments, and fails the parts that the file `failing` lists.
-const LAB: &str = r#"shift 4; echo "$*" >>calls; ! grep -qsx "$1" failing"#;
+const LAB: &str =
+    r#"shift 4; echo "$*${RUSTC_BOOTSTRAP:+ with RUSTC_BOOTSTRAP}" >>calls; ! grep -qsx "$1" failing"#;
 
 struct Tree(TempDir);
 
@@ -42,10 +43,24 @@ impl Tree {
         }
     }
 
+    fn update_lock_file(&self) {
+        let mut cargo = Command::new(env!("CARGO"));
+        assert!(
+            cargo
+                .args(["update", "-q", "--workspace", "--offline"])
+                .current_dir(&self.0)
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
     fn cargo_test(&self, arguments: &str) -> Run {
         self.write("calls", "");
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["test", "--offline", "--locked"]).args(arguments.split_whitespace());
+        // Editors set this.
+        cargo.env("RUSTC_BOOTSTRAP", "1");
         let output = cargo.current_dir(&self.0).env("CARGO_TARGET_DIR", "target").output().unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(errors.contains("Running") && !errors.contains("warning"), "{errors}");
@@ -69,6 +84,9 @@ fn cargo_test_runs_only_started_parts_and_prints_the_next_step() {
     let tree = Tree::new(Level::Guided, "2aa");
     let first = "Next: write raft::raft::Raft::draw_election_timeout, then run `make project2aa TEST=task1`.";
     tree.check("", false, &[], first);
+    let source = fs::read_to_string(tree.0.path().join("raft/src/raft.rs")).unwrap();
+    let line = source.lines().position(|line| line.contains("Raft::draw_election_timeout\")")).unwrap() + 1;
+    tree.check("", false, &[], &format!("raft/src/raft.rs:{line}\n"));
     tree.check("majority_commits", false, &[], "0 passed; 1 not implemented yet");
     tree.check("-- --format json --exact project2ab::majority_commits", false, &[], r#""failed": 1"#);
     tree.check("-- --list --format terse", true, &[], "\nproject2ab::majority_commits: test\n");
@@ -92,7 +110,12 @@ fn cargo_test_runs_only_started_parts_and_prints_the_next_step() {
         "ok. 1 passed",
     );
     tree.check("-- project2ab::majority_commits --format=json", true, &single_test_call, r#""passed": 1"#);
-    tree.check("-- majority_commits --exact", true, &[], "ok. 0 passed");
+    tree.check("-- majority_commits --exact", false, &[], "no test matches");
+    tree.check("majority_comits", false, &[], "Did you mean `cargo test majority_commits`?");
+    tree.check("--lib majority_comits", false, &[], "no test matches");
+    tree.check("2ab::majority_commits", true, &single_test_call, "ok. 1 passed");
+    tree.check("project2c-raft", false, &[], "not implemented yet");
+    tree.check("project2aa::task1", true, &["2aa --test starts_as_follower"], "ok. 1 passed");
     let calls = tree.cargo_test("project2ab -- --skip majority_commits").calls;
     assert!(
         calls.len() == 1 && calls[0].contains(',') && !calls[0].contains("majority_commits"),
@@ -131,25 +154,53 @@ fn a_students_own_tests_run_before_the_graded_ones() {
     let manifest = fs::read_to_string(tree.0.path().join("scheduler/Cargo.toml")).unwrap();
     tree.write("scheduler/Cargo.toml", manifest.split("[dependencies]").next().unwrap());
     tree.write("scheduler/src/lib.rs", "#[test] fn mine() {}");
-    let mut update = Command::new(env!("CARGO"));
-    assert!(
-        update
-            .args(["update", "-q", "--workspace", "--offline"])
-            .current_dir(&tree.0)
-            .status()
-            .unwrap()
-            .success()
-    );
+    tree.update_lock_file();
     for (arguments, parts) in [("", "3c, 4a"), ("-p tinykv-scheduler", "3c\n")] {
         let Run { has_passed, output, .. } = tree.cargo_test(arguments);
         let (_, rest) = output.split_once("test mine ... ok").expect(&output);
         assert!(!has_passed && rest.contains(&format!("Not begun: {parts}")), "{output}");
         assert_eq!(output.matches("Next:").count(), 1, "{output}");
     }
+    tree.check("mine", true, &[], "test mine ... ok");
+    tree.check("-p tinykv-scheduler mine", true, &[], "test mine ... ok");
+    tree.check("-p tinykv-scheduler project4a", false, &[], "`cargo test project4a` in the top folder");
+    tree.check("-- mine -Z unstable-options --format json", true, &[], r#""name": "mine", "event": "ok""#);
     tree.check("--lib", true, &[], "test mine ... ok");
     tree.check("-- --list", true, &[], "mine: test");
     tree.write("scheduler/src/lib.rs", "#[test] fn mine() { panic!() }");
     tree.check("mine", false, &[], "test mine ... FAILED");
+}
+
+#[test]
+fn a_filter_selects_the_scripted_tests() {
+    let tree = Tree::new(Level::Guided, "2aa");
+    // The real crate would take long to compile.
+    let manifest = fs::read_to_string(tree.0.path().join("tests/scenarios/Cargo.toml")).unwrap();
+    tree.write("tests/scenarios/Cargo.toml", manifest.split("[dependencies]").next().unwrap());
+    tree.write("tests/scenarios/src/lib.rs", "");
+    tree.write("tests/scenarios/tests/mine.rs", "#[test] fn my_good() {} #[test] fn my_bad() { panic!() }");
+    tree.update_lock_file();
+    tree.check("my_good", true, &[], "test my_good ... ok");
+    tree.check("my_bad", false, &[], "test my_bad ... FAILED");
+    assert!(!tree.cargo_test("").output.contains("my_bad"));
+}
+
+#[test]
+fn only_unwritten_functions_may_ignore_their_parameters() {
+    let tree = Tree::new(Level::Guided, "2ab");
+    let warnings = || {
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["check", "-q", "--offline", "--profile=quick", "-p", "tinykv-raft"]).current_dir(&tree.0);
+        String::from_utf8(cargo.env("CARGO_TARGET_DIR", env!("CARGO_TARGET_TMPDIR")).output().unwrap().stderr)
+            .unwrap()
+    };
+    assert_eq!(warnings(), "");
+    let source = fs::read_to_string(tree.0.path().join("raft/src/log.rs")).unwrap();
+    let body = "todo!(\"2ab: raft::log::RaftLog::maybe_commit\")";
+    let (before, after) = source.split_once(body).unwrap();
+    let (before, signature) = before.rsplit_once("#[allow(unused)]").unwrap();
+    tree.write("raft/src/log.rs", &format!("{before}{signature}self.commit_to(index); true{after}"));
+    assert!(warnings().contains("unused variable: `term`"));
 }
 
 #[test]

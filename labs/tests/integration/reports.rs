@@ -99,7 +99,7 @@ fn a_failure_report_shows_the_requirement_and_replay_commands() {
 ✘ t::rare  10 points
   promised    A term has at most one leader.
   seen        Peers 1 and 2 both lead term 3.
-  why         Both would commit different entries at the same index.
+  risk        Both would commit different entries at the same index.
   read        §5.2, docs/src/t.md#tests
   rule        R1 one leader per term (invariant)
   story       events before the failure, oldest first

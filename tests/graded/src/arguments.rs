@@ -36,9 +36,12 @@ impl Arguments {
         self.flags.iter().any(|given| given == flag)
     }
 
-    /// Returns whether the filters and `--skip` select the test `name`.
-    pub fn selects(&self, name: &str) -> bool {
-        let matches = |text: &String| if self.has("--exact") { name == text } else { name.contains(text) };
+    /// Returns whether the filters and `--skip` select the test that has these `names`.
+    pub fn selects(&self, names: &[String]) -> bool {
+        let is_exact = self.has("--exact");
+        let matches = |text: &String| {
+            names.iter().any(|name| if is_exact { name == text } else { name.contains(text) })
+        };
         (self.filters.is_empty() || self.filters.iter().any(matches)) && !self.skipped.iter().any(matches)
     }
 }

@@ -19,7 +19,7 @@ pub fn run(selection: &[Selected]) -> bool {
                 let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
                 (if output.status.success() { "ok" } else { "failed" }, text)
             } else {
-                ("failed", format!("not implemented yet\n{}\n", selected.part.first_step))
+                ("failed", format!("not implemented yet\n{}\n", selected.part.next_step()))
             };
             println!(
                 r#"{{ "type": "test", "name": {name}, "event": "{event}", "stdout": {} }}"#,

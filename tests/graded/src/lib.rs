@@ -1,8 +1,8 @@
 //! The test harness that runs the graded tests under `cargo test`, nextest and editors in a student tree.
 //!
 //! The suites are not linked into it. It starts `lab grade` for each part that the student has begun, and so shares
-//! the builds, the limits and the reports of `make`. It has no dependencies, so it names the first function to write
-//! before any of that is built.
+//! the builds, the limits and the reports of `make`. It depends on no other package of the course, so it names the
+//! first function to write before any of that is built.
 //!
 //! | test target | runs |
 //! |---|---|
@@ -29,7 +29,27 @@ const FAILED: u8 = 101;
 
 /// Runs the student's own tests that the command line selects.
 pub fn main() -> ExitCode {
-    if own_tests::run() { ExitCode::SUCCESS } else { FAILED.into() }
+    let arguments = Arguments::parse(std::env::args().skip(1));
+    let has_graded_test = !selection::select(parts::PARTS.iter(), &arguments).is_empty();
+    let has_passed =
+        own_tests::run(&arguments) && (has_graded_test || accepts_no_graded_test(&arguments, None));
+    if has_passed { ExitCode::SUCCESS } else { FAILED.into() }
+}
+
+/// Returns whether `arguments`, which select no graded test of `package`, are no mistake. Otherwise, says so.
+fn accepts_no_graded_test(arguments: &Arguments, package: Option<&str>) -> bool {
+    // These come from a program, which asks every test target for the same name.
+    let is_for_program = arguments.has("--list") || arguments.format == "json";
+    let Some(filter) = arguments.filters.first().filter(|_| !is_for_program) else { return true };
+    if own_tests::has_selected_test(arguments, package) {
+        return true;
+    }
+    let place = package.map_or(String::new(), |package| format!(" of {package}"));
+    println!("\nerror: no test{place} matches `{}`.", arguments.filters.join(" "));
+    if let Some(name) = selection::nearest_name(parts::PARTS.iter(), filter) {
+        println!("Did you mean `cargo test {name}`{}?\n", package.map_or("", |_| " in the top folder"));
+    }
+    false
 }
 
 /// Runs the graded tests that the command line selects, of all parts or of those in `package`.
@@ -54,9 +74,8 @@ pub fn run_graded(package: Option<&str>) -> ExitCode {
         true
     } else if arguments.format == "json" {
         events::run(&selection)
-    } else if let Some(package) = package.filter(|_| selection.is_empty()) {
-        println!("No graded test of {package} is selected. `cargo test` in the top folder has all parts.\n");
-        true
+    } else if selection.is_empty() {
+        accepts_no_graded_test(&arguments, package)
     } else {
         screen::run(&selection, !arguments.filters.is_empty())
     };

@@ -14,11 +14,23 @@ pub struct Part {
     pub first_step: &'static str,
     /// The file of each function, and the body with which it was handed out.
     pub holes: &'static [(&'static str, &'static str)],
-    /// The name of each test, and whether it belongs to an optional exercise.
-    pub tests: &'static [(&'static str, bool)],
+    /// The name of each test, whether it belongs to an optional exercise, and the number of its task.
+    pub tests: &'static [(&'static str, bool, Option<usize>)],
 }
 
 impl Part {
+    /// Returns [`Part::first_step`], with the line at which the function's body is now.
+    pub fn next_step(&self) -> String {
+        let is_first = |hole: &&(&str, &str)| {
+            let path = hole.1.split('"').nth(1).and_then(|label| label.split(' ').nth(1));
+            path.is_some_and(|path| self.first_step.contains(&format!("{path},")))
+        };
+        let Some((file, body)) = self.holes.iter().find(is_first) else { return self.first_step.to_owned() };
+        let text = std::fs::read_to_string(root().join(file)).unwrap_or_default();
+        let line = text.lines().position(|line| line.contains(body)).map(|index| format!(":{}", index + 1));
+        self.first_step.replacen(file, &format!("{file}{}", line.unwrap_or_default()), 1)
+    }
+
     /// Returns the number of functions that still have the body with which they were handed out. Any doubt counts as
     /// an edit, because `lab` then examines the part. Unlike `lab`, this needs no build.
     pub fn count_unwritten(&self) -> usize {
@@ -45,6 +57,8 @@ pub fn grade(part: &str, tests: Option<&str>) -> Command {
 pub fn command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
+    // Some editors set this for their own cargo. Builds with and without it replace each other.
+    command.env_remove("RUSTC_BOOTSTRAP");
     // The variables that cargo has set for this package must not reach the builds of other packages.
     for (variable, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|start| variable.to_string_lossy().starts_with(start))

@@ -15,7 +15,7 @@ pub fn run(selection: &[Selected], keep_going: bool) -> bool {
         println!("Not begun: {}", ids(&not_started));
         // The tests may take minutes.
         if !started.is_empty() && started.iter().all(|selected| selected.is_written) {
-            println!("If the tests below pass, this step follows.\n{}", next.part.first_step);
+            println!("If the tests below pass, this step follows.\n{}", next.part.next_step());
         }
     }
     // The part that the student is writing comes first.
@@ -49,7 +49,7 @@ pub fn run(selection: &[Selected], keep_going: bool) -> bool {
         }
         Some(next) => println!(
             "\ntest result: FAILED. {passed} passed; {not_run} not implemented yet\n\n{}\n",
-            next.part.first_step
+            next.part.next_step()
         ),
         None => {
             let ignored = selection.iter().map(|selected| selected.tests.len()).sum::<usize>() - passed;

@@ -31,7 +31,8 @@ impl Selected {
 
     /// Returns the value of `TEST` that selects [`Selected::names`], or `None` if they are the part's required tests.
     pub fn filter(&self) -> Option<String> {
-        let required = self.part.tests.iter().filter(|(_, is_optional)| !is_optional).map(|(name, _)| *name);
+        let required =
+            self.part.tests.iter().filter(|(_, is_optional, _)| !is_optional).map(|(name, ..)| *name);
         let names = self.names();
         (!required.eq(names.iter().copied())).then(|| names.join(","))
     }
@@ -42,9 +43,12 @@ impl Selected {
 pub fn select(parts: impl Iterator<Item = &'static Part>, arguments: &Arguments) -> Vec<Selected> {
     let mut all: Vec<Selected> = Vec::new();
     for part in parts {
-        let test = |&(name, is_ignored): &(&'static str, bool)| {
+        let test = |&(name, is_ignored, task): &(&'static str, bool, Option<usize>)| {
             let path = format!("project{}::{}", part.id.replace('-', "_"), name.replace("::", "_"));
-            arguments.selects(&path).then_some(Test { name, path, is_ignored })
+            // The other names are those of `make` and the reports.
+            let mut names = vec![path.clone(), format!("project{}::{name}", part.id)];
+            names.extend(task.map(|task| format!("project{}::task{task}", part.id)));
+            arguments.selects(&names).then_some(Test { name, path, is_ignored })
         };
         let mut tests = Vec::from_iter(part.tests.iter().filter_map(test));
         if tests.is_empty() {
@@ -67,4 +71,12 @@ pub fn select(parts: impl Iterator<Item = &'static Part>, arguments: &Arguments)
         all.iter_mut().flat_map(|selected| &mut selected.tests).for_each(|test| test.is_ignored = false);
     }
     all
+}
+
+/// Returns the name of the part or graded test that is most similar to `filter`.
+pub fn nearest_name<'a>(parts: impl Iterator<Item = &'a Part>, filter: &str) -> Option<String> {
+    let names = parts.flat_map(|part| {
+        part.tests.iter().map(|(name, ..)| (*name).to_owned()).chain([format!("project{}", part.id)])
+    });
+    names.min_by_key(|name| strsim::damerau_levenshtein(name, filter.rsplit("::").next().unwrap_or(filter)))
 }

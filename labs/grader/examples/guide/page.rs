@@ -176,8 +176,8 @@ rsync i
     }
 
     #[test]
-    fn the_set_up_page_names_the_command_that_installs_rust_analyzer() {
-        let page = Page::parse(include_str!("../../../../docs/src/setup.md"), None);
+    fn the_manual_names_the_command_that_installs_rust_analyzer() {
+        let page = Page::parse(include_str!("../../../../docs/src/commands.md"), None);
         let install = "rustup component add rust-analyzer rust-src";
         assert!(page.commands.iter().any(|command| command.text == install));
         // Listed there, the component would stop every build on a machine that cannot download it.

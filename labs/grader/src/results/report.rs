@@ -292,7 +292,7 @@ impl Test {
             Some(finding) => {
                 add_line("promised", &finding.promised);
                 add_line("seen", &finding.seen);
-                add_line("why", &finding.why);
+                add_line("risk", &finding.why);
                 add_line("read", if finding.section.is_empty() { &self.handout } else { &finding.section });
             }
             None => {

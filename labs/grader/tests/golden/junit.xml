@@ -6,7 +6,7 @@
 seen      left | right `code` &lt;script&gt;alert(1)&lt;/script&gt; &lt;/pre&gt;&lt;/details&gt; @everybody *bold* [link](https://example.org)
           ::error file=raft/src/lib.rs::forged
           ::set-output name=points::90%0A ##[add-path]/tmp red gnp.exe ]]&gt; &amp;amp;
-why       Both would commit different entries at the same index.
+risk      Both would commit different entries at the same index.
 read      §5.2, 2a-election.md#votes
 story     0.010 s  n1  becomes leader of term 3
           0.020 s  n2  says ::warning::forged

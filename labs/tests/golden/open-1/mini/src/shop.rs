@@ -14,6 +14,7 @@ impl Shop {
     }
 
     /// What a card costs.
+    #[allow(unused)] // Delete this line when you write the function.
     fn price(&self, card: u8) -> u8 {
         todo!("2: mini::shop::Shop::price")
     }

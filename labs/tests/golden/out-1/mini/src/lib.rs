@@ -5,6 +5,7 @@ pub mod shelf;
 use shelf::Shelf;
 
 /// How many books fit. See [`Shelf::free`].
+#[allow(unused)] // Delete this line when you write the function.
 pub fn capacity(shelf: &Shelf) -> usize {
     todo!("2: mini::capacity")
 }

@@ -18,6 +18,7 @@ impl Shelf {
     }
 
     /// Adds a book – if there is room.
+    #[allow(unused)] // Delete this line when you write the function.
     pub fn add<T: Into<String>>(&mut self, book: T) -> Result<(), String>
     where
         T: Clone,
@@ -33,6 +34,7 @@ impl Shelf {
 }
 
 impl fmt::Display for Shelf {
+    #[allow(unused)] // Delete this line when you write the function.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         todo!("1: mini::shelf::<Shelf as Display>::fmt")
     }

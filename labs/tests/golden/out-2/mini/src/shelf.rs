@@ -19,6 +19,7 @@ impl Shelf {
     }
 
     /// Adds a book – if there is room.
+    #[allow(unused)] // Delete this line when you write the function.
     pub fn add<T: Into<String>>(&mut self, book: T) -> Result<(), String>
     where
         T: Clone,
