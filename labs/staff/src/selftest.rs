@@ -154,7 +154,10 @@ pub(crate) fn check_injections_are_caught(
 pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let wanted = part.map(|id| stamper.course().part(id)).transpose()?;
-    let switchable = SwitchableBuild::open(root, &stamper)?;
+    let switchable = match wanted {
+        Some(part) => SwitchableBuild::open_for(root, &stamper, part)?,
+        None => SwitchableBuild::open(root, &stamper)?,
+    };
     let (mut failed, mut tried, mut skipped) = (0, 0, 0);
     for variant in switchable.of(Kind::Variant).filter(|variant| variant.id.contains(only)) {
         let (mut false_positives, mut is_tested) = (Vec::new(), false);
