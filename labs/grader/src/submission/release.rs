@@ -66,6 +66,10 @@ fn seems_open_level(submitted: &Sources, current: &Rules) -> bool {
 /// anyway.
 pub(crate) fn solved_parts<'a>(mark: &[u8], course: &'a Course) -> Vec<&'a str> {
     let Some(Mark { open, sealed: false, .. }) = Mark::parse(mark) else { return Vec::new() };
+    // A missing or empty mark parses too, but says nothing.
+    if !String::from_utf8_lossy(mark).lines().any(|line| line.starts_with("open")) {
+        return Vec::new();
+    }
     // The tree's release may not have had the parts after its last open one.
     let last_open =
         course.parts.iter().rposition(|part| open.contains(&part.id)).unwrap_or(course.parts.len());

@@ -223,6 +223,7 @@ mod tests {
         ] {
             assert_eq!(solved_parts(mark.as_bytes(), &course), expected, "{mark}");
         }
+        assert_eq!(solved_parts(b"", &course), [""; 0]);
         assert_eq!(solved_parts(b"open = []", &course).len(), course.parts.len());
     }
 
