@@ -99,7 +99,7 @@ impl Flags {
         if let Some(path) = &self.config {
             config.warnings().iter().for_each(|warning| log::warn!("{}: {warning}", path.display()));
         }
-        if config.raftstore.read_mode == raft::ReadMode::Lease {
+        if config.raftstore.read_mode == kv::config::ReadMode::Lease {
             log::warn!(
                 "with read_mode = \"lease\", a read can be stale if the clock stops; the default is \"index\""
             );
