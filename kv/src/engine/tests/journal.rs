@@ -167,10 +167,13 @@ fn put(engine: &FjallEngine, cf: Cf, key: &'static str, value: Vec<u8>) {
 /// Returns an engine with two journals. The older one ends with the only copy of the key `old` of `Cf::Lock`.
 fn with_two_journals(path: &Path) -> FjallEngine {
     let engine = FjallEngine::open(path, &CFS).unwrap();
-    // Of all these values, only the last stays in the memtable.
+    // A flush starts a new journal above 64 MB. This batch causes a flush, so it stays below that.
     let mut batch = WriteBatch::new();
-    (0..62).for_each(|_| batch.put(Cf::Default, "filler", vec![1; 1 << 20]));
+    (0..61).for_each(|_| batch.put(Cf::Default, "filler", vec![1; 1 << 20]));
     engine.write(batch).unwrap();
+    engine.keyspace_of(Cf::Default).rotate_memtable_and_wait().unwrap();
+    wait_until("the batch is flushed", || engine.keyspace_of(Cf::Default).table_count() > 0);
+    put(&engine, Cf::Default, "filler", vec![1; 1 << 20]);
     put(&engine, Cf::Lock, "old", vec![1]);
     engine.keyspace_of(Cf::Default).rotate_memtable_and_wait().unwrap();
     wait_until("fjall starts a new journal", || journals(path).len() == 2);

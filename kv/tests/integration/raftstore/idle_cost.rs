@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use kv::config::RaftStoreConfig;
+use kv::config::{RaftStoreConfig, ReadMode};
 use kv::engine::Cf;
 use kv::raftstore::command::{AdminCommand, Cut, Split};
 use kv::raftstore::meta::region::is_vote_msg;
@@ -27,6 +27,10 @@ fn count(
         Some(Box::new(move |sent| _ = counter.fetch_add(is_counted(sent).into(), Ordering::Relaxed)));
     action(cluster);
     count.load(Ordering::Relaxed)
+}
+
+fn with_leases() -> RaftStoreConfig {
+    RaftStoreConfig { read_mode: ReadMode::Lease, ..RaftStoreConfig::default() }
 }
 
 fn is_hibernating(cluster: &mut Cluster) -> bool {
@@ -75,7 +79,7 @@ fn a_region_in_use_does_not_start_to_hibernate() {
 
 #[test]
 fn the_first_read_after_hibernation_costs_one_round_of_heartbeats() {
-    let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
+    let (mut cluster, leader) = Cluster::with_data(3, with_leases());
     cluster.ticks(IDLE_TICKS);
     assert!(is_hibernating(&mut cluster));
     let last = cluster.status(leader).unwrap().raft.last;
@@ -107,7 +111,7 @@ fn a_leader_that_was_replaced_during_its_hibernation_serves_no_read() {
 
 #[test]
 fn proposed_split_disables_local_reads() {
-    let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
+    let (mut cluster, leader) = Cluster::with_data(3, with_leases());
     cluster.ticks(2);
     cluster.must_get(leader, "a");
     assert!(take(&cluster.read_locally(leader)).is_ok());
