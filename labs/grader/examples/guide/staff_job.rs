@@ -17,7 +17,7 @@ const FUNCTIONS: &str = r#"
 commit() { git add -A; git -c user.name=a -c user.email=a@example.invalid commit -qm work; }
 push() { (cd "$1"; cp -R "../$2/raft" "../$2/kv" .; commit; git push -qf origin HEAD:main); }
 stored() { git -C server/staff.git show "main:$1"; }
-collect() { "$GRADER" collect --roster staff/class/roster.csv --repository "$PWD/server/{login}.git" --into repos; }
+collect() { "$GRADER" collect --roster staff/class/roster.csv --repository "$PWD/server/{login}.git" --into repos || true; }
 "#;
 
 const SET_UP: &str = r#"
@@ -28,7 +28,7 @@ for student in ann bob cyd eve; do
     git clone -q from-1 $student; git -C $student remote set-url origin ../server/$student.git; git -C $student push -q
 done
 cd staff; git init -q -b main; make -s init-class
-printf 'name,login\nAnn Ames,ann\nBob Bell,bob\nCyd Cole,cyd\nEve Ede,eve\n' >class/roster.csv
+printf 'name,login\nAnn Ames,ann\nBob Bell,bob\nCyd Cole,cyd\nDan Dunn,dan\nEve Ede,eve\n' >class/roster.csv
 echo '/server/{login}.git' >class/repository.txt
 echo 'time_zone = "UTC"' >class/grades/policy.toml
 printf '1,2025-10-06,10%%\n4a,2025-10-13,10%%\n' >>class/grades/deadlines.csv
@@ -48,8 +48,9 @@ fn search() -> usize {
 }
 "#;
 
-/// The name and the cells of each student at the end. Bob is two days late, and Cyd has an extension.
-const CELLS: &str = "Ann Ames,60,40\nBob Bell,48,0\nCyd Cole,60,0\nEve Ede,0,0\n";
+/// The names and the cells of the honest students at the end. Bob is two days late, Cyd has an extension, and Dan has no
+/// repository.
+const CELLS: &str = "Ann Ames,60,40\nBob Bell,48,0\nCyd Cole,60,0\nDan Dunn,,\n";
 const PRINT_CELLS: &str = "stored class/grades/gradebook.csv | tail -n +2 | cut -d, -f1,8,9";
 
 /// Returns the time on `day` of October 2025, in seconds since 1970.
@@ -106,7 +107,7 @@ impl Term<'_> {
             );
         }
         let summary = self.job(run(GitHub, "schedule", at(7, 0, 7)), "Grading project1")?.summary;
-        let expected = ["Needs action", "Bob Bell", "class/import/", "blob/main/docs/src/entries.md#"];
+        let expected = ["Needs action", "Dan Dunn", "class/import/", "blob/main/docs/src/entries.md#"];
         ensure!(expected.iter().all(|text| summary.contains(text)), summary);
         self.script(
             0,
@@ -169,9 +170,10 @@ impl Term<'_> {
             cp staff/class/grades/policy.toml staff/class/grades/deadlines.csv staff/class/grades/extensions.csv grades
             grade() {{ "$GRADER" grade-all --course "$ROOT" --key key --roster staff/class/roster.csv "$@"; }}
             for part in 1 4a; do grade $part --from repos --out grades; done
-            stored class/grades/gradebook.csv | diff - grades/gradebook.csv
+            sed "s|$PWD||g" grades/gradebook.csv >by-hand.csv
+            stored class/grades/gradebook.csv | diff - by-hand.csv
             grade 1 --from staff/class/repos --out staff/class/grades | grep 'graded 0 submissions'
-            diff staff/class/grades/gradebook.csv grades/gradebook.csv"#
+            diff staff/class/grades/gradebook.csv by-hand.csv"#
         );
         self.script(at(15, 1, 0), &script, "")
     }
@@ -200,7 +202,7 @@ impl Term<'_> {
                 |error| error.context(format!("the job should print `{expected}`:\n{}", outcome.log)),
             )?;
         }
-        let private = [KEY, TOKEN, "Ames", "Bell", "bob", "cyd"];
+        let private = [KEY, TOKEN, "Ames", "Dunn", "bob", "dan"];
         ensure!(
             !private.iter().any(|text| outcome.log.contains(text)),
             "the log is not fit for others:\n{}",
