@@ -33,7 +33,10 @@ fn timeline(history: &str) -> Timeline {
     let (mut timeline, mut tips) = (Timeline::default(), HashMap::<&str, String>::new());
     for step in history.split(", ") {
         match Vec::from_iter(step.split(' '))[..] {
-            ["fail"] => timeline.error = Some("no such repository".to_owned()),
+            ["fail"] => {
+                timeline.error = Some("no such repository".to_owned());
+                timeline.failures.push(Sighting::at(at(99).time));
+            }
             ["collect", hour] => timeline.collections.push(Sighting {
                 head: tips.get("main").cloned(),
                 branches: references(&tips, &["main", "side", "done"]),
