@@ -181,7 +181,8 @@ pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
 /// Returns the table of the functions that students write in `task`, and of the earlier ones that it revisits.
 fn table_of_task(root: &Path, crates: &Crates, part: &Part, task: &Task) -> Result<String> {
     let mut table = table_of(root, crates, part, holes_of(part, task))?;
-    for earlier in &Course::load(root)?.parts {
+    // At the open level, the store's chapters have tasks although the Raft core has other functions.
+    for earlier in Course::load(root)?.parts.iter().filter(|earlier| earlier.suite == part.suite) {
         for hole in earlier.holes.iter().filter(|hole| task.revisits.iter().any(|name| name == hole.name())) {
             let (link, id) = (describe(root, crates, hole)?.0, &earlier.id);
             let _ = writeln!(

@@ -9,7 +9,7 @@ use super::workspace::{header, sections};
 
 /// The line before each unwritten function that has parameters. It is not in the body, because `make update` would then
 /// conflict with every function that a student has written.
-pub(crate) const ALLOW_UNUSED: &str = "#[allow(unused)] // Delete this line when you write the function.";
+pub const ALLOW_UNUSED: &str = "#[allow(unused)] // Delete this line when you write the function.";
 
 const RUST: &str = r#"[workspace.lints.rust]
 unsafe_code = "forbid"

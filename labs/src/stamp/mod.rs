@@ -41,7 +41,7 @@ pub use cargo_tests::{CARGO_PARTS, CARGO_TESTS};
 use edit::Edit;
 pub use leaks::Secrets;
 use level::OpenLevel;
-pub(crate) use lints::ALLOW_UNUSED;
+pub use lints::ALLOW_UNUSED;
 pub use tree::MARK;
 
 /// Selects the course parts that are left unsolved in a generated student tree.

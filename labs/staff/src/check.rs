@@ -9,7 +9,7 @@ use progress::Progress;
 
 use super::{matrix, mutants, planted, switchable, text};
 use labs::manifest::Part;
-use labs::stamp::{CARGO_PARTS, CARGO_TESTS, MARK, Open, Stamper, edit, tree};
+use labs::stamp::{ALLOW_UNUSED, CARGO_PARTS, CARGO_TESTS, MARK, Open, Stamper, edit, tree};
 use labs::submission::handout;
 use labs::syntax::{Crates, is_rust};
 
@@ -89,7 +89,8 @@ pub(crate) fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<
     let mut stamped = tree::files(&out, &[])?;
     let filled = fill_in_solution(stamper, &parts, &out)?;
     for (file, text) in filled {
-        stamped.insert(file, tree::Content::new(text));
+        let lines = text.split_inclusive('\n').filter(|line| line.trim() != ALLOW_UNUSED);
+        stamped.insert(file, tree::Content::new(String::from_iter(lines)));
     }
     let mut problems = Vec::new();
     for (file, content) in &stamped {
