@@ -42,7 +42,7 @@ const OTHER_MESSAGES: &[(&str, &[&str])] = &[
     ]),
     ("a setting, a certificate or a clock is questionable", &[
         "runtime/src/descriptors.rs", "tls/credentials.rs", "tls/monitor.rs", "key_format.rs", "kv/server/src/main.rs",
-        "kv/server/src/service/streams.rs", "durable.rs", "scheduler/server/src/main.rs",
+        "kv/server/src/main.rs", "kv/server/src/service/streams.rs", "durable.rs", "scheduler/server/src/main.rs",
         "src/service.rs", "cluster/stored.rs",
     ]),
     ("a command or a check has had no effect", &[
