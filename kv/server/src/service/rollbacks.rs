@@ -46,8 +46,8 @@ impl Service {
             .filter(|(_, commit_ts)| is_rollback(**commit_ts))
             .map(|(start_ts, _)| *start_ts)
             .collect();
-        let mut next_key = Some(Bytes::new());
-        while let Some((start_key, &max_version)) = next_key.take().zip(unsettled.last()) {
+        let mut resume_key = Some(Bytes::new());
+        while let Some((start_key, &max_version)) = resume_key.take().zip(unsettled.last()) {
             let (context, limit) = (request.context, LOCKS_PER_SCAN as u32);
             let scan = ScanLockRequest { context, max_version, start_key, limit, ..Default::default() };
             let scanned =
@@ -56,7 +56,7 @@ impl Service {
             if region_error.is_some() || error.is_some() {
                 return Ok(Response::new(ResolveLockResponse { region_error, error }));
             }
-            next_key = locks.get(LOCKS_PER_SCAN - 1).map(|last| last.key.clone());
+            resume_key = locks.get(LOCKS_PER_SCAN - 1).map(|last| last.key.clone());
             for lock in locks.into_iter().filter(|lock| lock.lock_type() != Op::PessimisticLock) {
                 if unsettled.remove(&lock.lock_version) {
                     match self.settle(&lock).await {

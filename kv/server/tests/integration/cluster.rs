@@ -376,7 +376,7 @@ async fn a_damaged_log_entry_keeps_the_store_from_starting_and_is_named() {
     let index = damage_last_entry(&cluster.path(0).join("raft"), region_id);
     let error = format!("{:#}", server::server::start(cluster.config(0)).await.err().unwrap());
     assert_contains(&error, &["corrupt", &format!("region {region_id}"), &index.to_string()]);
-    assert_contains(&error, &["keep its directory", "start a new store", "tinykv-ctl inspect"]);
+    assert_contains(&error, &["keep its directory", "start a new store", "recover-store.md"]);
     inspect(&cluster.path(0), u64::MAX).unwrap();
     let report = inspect(&cluster.path(0), 3).unwrap();
     assert!(report.contains("BROKEN") && report.contains(&index.to_string()), "{report}");

@@ -26,7 +26,7 @@ use raft::{NONE, Role};
 use super::observe::Change;
 use super::peers::{Group, PeerSet};
 use super::view::CLEAN;
-use super::{RuleSettings, Verdict, describe_status, rules};
+use super::{RuleSettings, Verdict, rules};
 use crate::core::Input;
 use case::{first_conflict_index, had_entry};
 
