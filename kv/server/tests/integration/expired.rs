@@ -4,6 +4,7 @@ use bytes::Bytes;
 use client::Client;
 use kv::client::{Call, Link};
 use kv::codec::encode_key;
+use launcher::Signal;
 use proto::kvrpcpb::*;
 use rpc::tikvpb::tikv_client::TikvClient;
 use tokio::task::block_in_place;
@@ -108,6 +109,8 @@ async fn a_store_that_is_cut_off_from_the_scheduler_rejects_transactions_that_ar
 
     network.cut(site.address(2379));
     std::fs::write(site.path("store.toml"), "[server]\nreserve_bytes = 0\nversion_life_ms = 200").unwrap();
+    // As a leader that the scheduler does not know, store 3 would keep the others from collecting.
+    site.signal("store3", Signal::STOP);
     for n in [1, 2] {
         site.kill(&format!("store{n}"));
         site.start_store(n);
@@ -117,6 +120,7 @@ async fn a_store_that_is_cut_off_from_the_scheduler_rejects_transactions_that_ar
         client.scan("write", b"", b"", 10).await.unwrap().len() == 1
     })
     .await;
+    site.signal("store3", Signal::CONT);
 
     let peer = region.peers.iter().find(|peer| peer.store_id == 3).copied();
     let context = Some(Context { region_id: region.id, region_epoch: region.region_epoch, peer, term: 0 });

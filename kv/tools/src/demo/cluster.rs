@@ -57,7 +57,9 @@ impl Demo {
 
     pub(super) async fn client(&self) -> Result<Client> {
         // Only this program writes its keys, so retrying a put with an unknown outcome is safe.
-        Ok(Client::connect(&self.cluster.scheduler, Options::default()).await?)
+        // Each key has only one writer, so a put whose store is killed may be repeated.
+        let options = Options { repeat_unknown: true, ..Options::default() };
+        Ok(Client::connect(&self.cluster.scheduler, options).await?)
     }
 
     /// Returns the index of the store that leads the region containing the raw key `key`. Waits until that
