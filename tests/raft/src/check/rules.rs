@@ -246,5 +246,5 @@ rules! {
         promised "by its next tick at the latest, a leader commits every entry of its term that it \
                   knows to be stored by a majority of the voters. This also holds if a membership change, \
                   rather than a response, completed that majority"
-        why "clients wait longer for the commit, or for ever if no later response triggers it"
+        why "clients wait longer for the commit, or forever if no later response triggers it"
 }
