@@ -71,7 +71,8 @@ pub(super) fn notes(
 pub(crate) fn add_finished_files_of_handin(root: &Path, sources: &mut Sources) -> anyhow::Result<()> {
     let archive = std::fs::read(root.join(HANDIN)).ok().and_then(|bytes| handout::unpack(&bytes).ok());
     for (file, content) in archive.into_iter().flatten() {
-        if is_rust(&file) && sources.get(&file).is_some_and(|own| unwritten(&content.bytes) < unwritten(own))
+        if is_rust(&file)
+            && sources.get(&file).is_some_and(|graded| unwritten(&content.bytes) < unwritten(graded))
         {
             sources.add(&Path::new(HANDIN).join(file), &mut &*content.bytes)?;
         }
