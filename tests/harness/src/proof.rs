@@ -129,9 +129,10 @@ fn run_and_replay_unit_tests(suites: &Suites) {
     }
 }
 
-/// Runs every simulation with the random seed `seed`. Checks that the code under test passes, and that
-/// recording a run's events does not change the run.
-pub fn of_runs(suites: &Suites, seed: u64) {
+/// Runs every simulation with its `nth` seed for the largest base seed that a course's key can give. Checks that
+/// the code under test passes, and that recording a run's events does not change the run.
+pub fn of_runs(suites: &Suites, nth: u64) {
+    let seed = crate::once::nth_seed(u32::MAX.into(), nth);
     for test in suites.all() {
         if let Body::Simulation(simulation, _) = test.body {
             check_run(simulation, seed);

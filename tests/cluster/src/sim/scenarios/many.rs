@@ -69,7 +69,7 @@ pub fn sweep(seed: u64, plan: &mut Plan) {
     };
     knobs.store.extra.limits.insert("leader_missing_ticks".to_owned(), 50);
     // Spread consecutive seeds across the script, so that a few seeds sample all of it.
-    let calls = seed / STORES * 193 % CRASH_POINTS;
+    let calls = seed / STORES % CRASH_POINTS * 193 % CRASH_POINTS;
     let cut = StoreFault::PowerLossAtWrite { node: 1 + seed % STORES, calls, down_ms: 60 };
     plan.faults = vec![Timed { at_us: 0, what: Fault::Store(cut) }];
     plan.operations = steady(plan, 2_100, 25);

@@ -122,7 +122,7 @@ pub const NAMED: u64 = 3 * FailPoint::ALL.len() as u64 * RUNS_PER_FAIL_POINT;
 fn script_power_loss_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     let store = 1 + seed % 3;
     // Spread consecutive seeds across the script, so that a few seeds sample all of it.
-    let calls = seed / 3 * 193 % CRASH_POINTS;
+    let calls = seed / 3 % CRASH_POINTS * 193 % CRASH_POINTS;
     plan.knobs.chaos_ms = 1_400;
     if snapshots {
         plan.knobs.compact_entries = 3;
