@@ -2,8 +2,8 @@
 
 # The variables that users set. A value may be a file name that a student chose, so neither make nor the shell may
 # evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
-INPUTS := ALL ALONE ATTACKS AUDIT BASE BLAMED CLASS COMPARE COURSE DATA DEBUGGER DIR ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
-          OUT PART PLAN QUICK REGIONS REPOSITORY ROSTER RUNS RUST_LOG SAMPLE SCALE SEALED SEED SEEDS SHARD STORES SUBMISSION SUBMISSIONS \
+INPUTS := ALL ALONE ATTACKS AUDIT BASE BLAMED CLASS COMPARE COURSE DATA DEBUGGER DIR ETCD FORMAT FROM GIT GONE HINT HUNT JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
+          OUT PART PLAN QUICK REGIONS REPOSITORY RESTART ROSTER RUNS RUST_LOG SAMPLE SCALE SEALED SEED SEEDS SHARD STORES SUBMISSION SUBMISSIONS \
           SURVIVORS TEST TRACE TURNS TXN UPSTREAM VERBOSE
 $(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
 
@@ -33,7 +33,7 @@ HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BAS
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4 project5
 
-.PHONY: help course $(PARTS) watch debug fixcheck progress handin update standalone demo filesystem playground docs fix test
+.PHONY: help course $(PARTS) watch debug fixcheck hunt progress handin update standalone demo filesystem playground docs fix test
 
 help:
 	@echo 'The course:'
@@ -68,6 +68,8 @@ help:
 	@echo ''
 	@echo 'In a student tree:'
 	@echo '  make progress             the last result of each part; runs no test'
+	@echo '  make hunt                 lists the bug hunts; HUNT=name starts or resumes one;'
+	@echo '                            HINT=n RESTART=1'
 	@echo '  make handin               checks the tree and writes handin.zip; PART=2aa'
 	@echo '  make update               merges corrections to the course; UPSTREAM=address'
 	@echo ''
@@ -95,11 +97,16 @@ watch:
 	@$(LAB) watch $(call need,PART,make watch needs PART=2aa or another part) $(HOW)
 
 debug:
-	@$(LAB) debug $(if $(PLAN),--plan "$$PLAN" $(if $(TEST),--test "$$TEST"),--test $(call need,TEST,make debug needs TEST=name or PLAN=file)) \
+	@$(LAB) debug $(if $(PLAN)$(HUNT),$(if $(TEST),--test "$$TEST"),--test $(call need,TEST,make debug needs TEST=name or PLAN=file or HUNT=name)) \
+		$(if $(PLAN),--plan "$$PLAN") $(if $(HUNT),--hunt "$$HUNT") \
 		$(if $(SEED),--seed "$$SEED") $(if $(BASE),--base "$$BASE") $(if $(DEBUGGER),--debugger "$$DEBUGGER")
 
 fixcheck:
 	@$(LAB) fixcheck $(call need,PLAN,make fixcheck needs PLAN=failures/….json) $(if $(RUNS),--runs "$$RUNS") $(JOBS_FLAG)
+
+hunt:
+	@$(LAB) hunt $(if $(HINT),--hint "$$HINT") $(if $(filter-out 0,$(RESTART)),--restart) \
+		$(if $(HUNT)$(HINT)$(RESTART),-- $(call need,HUNT,make hunt needs HUNT=name here))
 
 progress:
 	@$(LAB) progress

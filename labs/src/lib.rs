@@ -15,6 +15,7 @@
 //! | [`submission`] | the submission rules, which the instructor's grader applies too |
 //! | [`later_parts`] | sets the files of later parts aside if they do not compile |
 //! | [`home`], [`handin`] | applies the submission rules in a student's own tree; `make handin` |
+//! | [`hunt`] | `make hunt`: a bug in a copy of the given code, which the student finds from its harm |
 //! | [`parallel`] | divides work among threads |
 //! | [`progress`] | the last result of each part, for `make progress` |
 //! | [`report`] | the scorecard, the explanations of failures, and JSON |
@@ -55,6 +56,7 @@ pub mod grade;
 pub mod handin;
 pub mod holes;
 pub mod home;
+pub mod hunt;
 pub mod later_parts;
 pub mod manifest;
 pub mod pages;

@@ -16,7 +16,7 @@ use labs::grade::{self, Options, Rarity, Selection, Simulate};
 use labs::manifest::{Course, Part};
 use labs::report::text::{say, short, width, wrap};
 use labs::report::{costs, explain, json, notes, scorecard};
-use labs::{ending, handin, home};
+use labs::{ending, handin, home, hunt};
 
 /// Grades the course's parts. In the repository with the reference solution, `lab staff` lists further
 /// commands for maintainers.
@@ -50,6 +50,18 @@ enum Command {
     },
     /// Run one test in a debugger: in one process, without limits or optimisation.
     Debug(Debug),
+    /// List the bug hunts, or start or resume one. Exit status 0: solved; 1: not solved; 2: its copy of the
+    /// code does not compile; 3: any other error.
+    Hunt {
+        /// The name of the hunt.
+        name: Option<String>,
+        /// Print the hints up to this number.
+        #[arg(long, value_name = "N", requires = "name", value_parser = clap::value_parser!(u8).range(1..=3))]
+        hint: Option<u8>,
+        /// Start again, with a new copy of your code.
+        #[arg(long, requires = "name", conflicts_with = "hint")]
+        restart: bool,
+    },
     /// Check this tree against the submission rules, and write handin.zip.
     Handin {
         /// The part or group of parts to check. By default, the parts in the crates that you have changed.
@@ -116,6 +128,9 @@ struct Debug {
     /// Replay the simulation run saved in this file.
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
+    /// Replay the saved run of this bug hunt, with the code in its copy.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["test", "seed", "plan"])]
+    hunt: Option<String>,
     /// The debugger; `none` only builds. By default, the one that is installed.
     #[arg(long, value_parser = ["gdb", "lldb", "none"])]
     debugger: Option<String>,
@@ -141,6 +156,11 @@ fn main() -> ExitCode {
         Command::Watch(args) => watch(root, &args),
         Command::Fixcheck { plan, runs, jobs } => fixcheck(root, &plan, runs, jobs.count()),
         Command::Debug(args) => debug(root, args),
+        Command::Hunt { name, hint, restart } => match (name, hint) {
+            (None, _) => hunt::list(root, &Course::load(root)?).map(|()| 0),
+            (Some(name), None) => hunt::run(root, &Course::load(root)?, &name, restart),
+            (Some(name), Some(hint)) => hunt::print_hints(root, &name, hint.into()).map(|()| 0),
+        },
         Command::Handin { target } => handin::handin(root, target.as_deref()),
         Command::Progress => labs::progress::show(root).map(|()| 0),
         Command::Parts => print_parts(root),
@@ -307,8 +327,13 @@ fn debug(root: &Path, args: Debug) -> Result<u8> {
     };
     let plan = args.plan.as_deref().map(|file| read_plan(file, args.test.as_deref())).transpose()?;
     let Debug { test, seed, base: base_seed, plan: plan_path, .. } = args;
-    let options = Options { test, seed, base_seed, plan, plan_path, ..Options::default() };
-    let run = match grade::prepare_debugging(root, &course, &options)? {
+    let (root, options) = match &args.hunt {
+        Some(name) => hunt::saved_run(root, &course, name)?,
+        None => (root.into(), Options { test, seed, base_seed, plan, plan_path, ..Options::default() }),
+    };
+    // The debugger finds the sources relative to this folder.
+    std::env::set_current_dir(&root)?;
+    let run = match grade::prepare_debugging(&root, &course, &options)? {
         Ok(run) => run,
         Err(errors) => {
             print_compile_errors(&course, &errors);

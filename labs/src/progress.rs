@@ -78,6 +78,13 @@ fn load(root: &Path) -> BTreeMap<String, LastResult> {
     results
 }
 
+/// Returns whether the last runs of `part` in the tree at `root` passed all of its tests.
+pub(crate) fn has_finished(root: &Path, part: &Part) -> bool {
+    let has_passed_all = |last: &LastResult| (1..=last.task_count.max(1)).all(|task| last.has_passed(task));
+    let last = load(root).remove(&part.id).filter(|last| last.problem.is_none());
+    last.is_some_and(|last| last.points >= part.points || has_passed_all(&last))
+}
+
 fn task_count(part: &str) -> usize {
     Tasks::listed(part).map_or(0, |tasks| tasks.numbered().count())
 }

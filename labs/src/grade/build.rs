@@ -242,7 +242,7 @@ pub(super) fn has_cached_build(target: &Path, suite: &str) -> bool {
 
 /// Makes cargo rebuild the crates whose files have changed in the tree at `root`, whatever their dates. Trees
 /// that [`crate::stamp::tree::write`] keeps up to date, such as the grader's, do not need this.
-pub(super) fn touch_changed_crates(root: &Path, dirs: &CargoDirs) {
+pub(crate) fn touch_changed_crates(root: &Path, dirs: &CargoDirs) {
     // The build itself reports a missing shell.
     let _ = Command::new("sh").args([&root.join("labs/touch-changed"), &dirs.target, &dirs.build]).output();
 }

@@ -103,12 +103,7 @@ fn replay(
         .with_context(|| format!("the saved run is for the test `{}`, which no longer exists", plan.test))?;
     let failures = Mutex::new((0, None::<(u64, TestResult)>));
     parallel::map(replays, options.jobs, |n| {
-        // The factor is odd, so all noise seeds differ. The first is the plan's own.
-        let noise_seed = plan.noise.wrapping_add(n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        // A recorded schedule fixes the order of events. Drop it in the other runs, so that their noise
-        // seeds take effect.
-        let schedule = if n == 0 { plan.schedule.clone() } else { Vec::new() };
-        let result = runner.replay(info, &Plan { noise: noise_seed, schedule, ..plan.clone() })?;
+        let result = runner.replay(info, &retimed(plan, n))?;
         if result.status != Status::Passed {
             let mut failures = lock(&failures);
             failures.0 += 1;
@@ -120,4 +115,13 @@ fn replay(
     })?;
     let (failed, first) = failures.into_inner().unwrap_or_else(|e| e.into_inner());
     Ok((failed, first.map(|(_, result)| result)))
+}
+
+/// Returns `plan` with its `nth` choice of message delays and losses. Choice 0 is the plan's own.
+pub(crate) fn retimed(plan: &Plan, nth: u64) -> Plan {
+    // The factor is odd, so all noise seeds differ.
+    let noise = plan.noise.wrapping_add(nth.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    // A recorded schedule fixes the order of events, so the noise seed would have no effect.
+    let schedule = if nth == 0 { plan.schedule.clone() } else { Vec::new() };
+    Plan { noise, schedule, ..plan.clone() }
 }

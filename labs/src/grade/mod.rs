@@ -26,6 +26,7 @@ use anyhow::{Result, ensure};
 pub use build::COMPILING_MAX;
 pub use debug::{DebugRun, prepare_debugging};
 pub(crate) use digest::hash_student_sources;
+pub(crate) use fixcheck::retimed;
 pub use fixcheck::{Rarity, fixcheck};
 pub use observer::{Silent, Watch};
 pub use options::{Options, WIDEST};

@@ -71,6 +71,11 @@ impl Selection {
         Selection { features, ..Selection::whole(suite) }
     }
 
+    /// Returns this selection without optimisation.
+    pub(crate) fn unoptimised(self) -> Selection {
+        Selection { effort: Effort::Quick, ..self }
+    }
+
     /// Returns the added tests of the tree at `root` that this selection compiles.
     pub(super) fn added_tests(&self, root: &Path) -> Result<Vec<AddedTest>> {
         let mut tests = config::added_tests(root)?;

@@ -136,7 +136,19 @@ fn functions<'a>(course: &'a Course, result: &TestResult, references: &str) -> V
 
 #[cfg(test)]
 mod tests {
-    use super::reading_list;
+    use std::path::Path;
+
+    use super::*;
+    use crate::grade::{TestInfo, TestKind};
+
+    #[test]
+    fn a_failure_names_the_earlier_functions_that_its_task_revisits() {
+        let course = Course::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
+        let (name, about, handout) =
+            ("2c-raft::snapshot_and_entries_come_together".into(), String::new(), String::new());
+        let info = TestInfo { name, points: 1, about, handout, kind: TestKind::Unit, seeds: 0, limit_ms: 0 };
+        assert!(functions(&course, &TestResult::new(&info), "").contains(&"RawNode::ready"));
+    }
 
     #[test]
     fn a_reading_list_prefers_the_section_of_the_rule_and_has_no_duplicates() {

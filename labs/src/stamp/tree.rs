@@ -190,7 +190,7 @@ pub fn overlay(folder: &Path, part: &str, files: &mut Files) -> Result<()> {
 }
 
 /// Does what [`overlay`] does, for the files whose paths below `folder` are selected.
-pub(super) fn overlay_selected(
+pub(crate) fn overlay_selected(
     folder: &Path,
     part: &str,
     is_selected: &dyn Fn(&Path) -> bool,

@@ -56,6 +56,34 @@ pub fn render_question(trace: &Trace, notes: &[String]) -> String {
     page(&value)
 }
 
+/// Returns all events of `trace` as text, one on each line, with the numbers that the page shows.
+pub fn text(trace: &Trace) -> String {
+    let line = |(event, number): (&Event, Option<usize>)| {
+        let Event { at_us, node, role, term, last, durable, commit, .. } = *event;
+        let number = number.map_or(String::new(), |number| number.to_string());
+        let name = if node == 0 { "--".to_owned() } else { format!("n{node}") };
+        let line = format!("{number:>5} {:>9.3} ms  {name}  {}", at_us as f64 / 1_000.0, event.text);
+        let has_state = node != 0 && role != '-' && !matches!(event.kind, EventKind::Output);
+        let state = format!("  [{role}, term {term}, last {last}, disk {durable}, commit {commit}]");
+        format!("{line}{}\n", if has_state { &state } else { "" })
+    };
+    trace.events.iter().zip(numbers(trace)).map(line).collect()
+}
+
+/// Numbers the events of `trace` from 1. Printed lines get no number, so that adding one moves no event.
+fn numbers(trace: &Trace) -> Vec<Option<usize>> {
+    let mut numbers = 1..;
+    let number = |event: &Event| if matches!(event.kind, EventKind::Output) { None } else { numbers.next() };
+    trace.events.iter().map(number).collect()
+}
+
+#[derive(serde::Serialize)]
+struct Numbered<'a> {
+    number: Option<usize>,
+    #[serde(flatten)]
+    event: &'a Event,
+}
+
 fn page(trace: &Value) -> String {
     // With `<`, `>` and `&` escaped, the JSON is safe inside a `<script>` element.
     let data = trace.to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026");
@@ -75,7 +103,9 @@ fn to_json(trace: &Trace) -> Value {
     let window = visible_range(trace);
     let mut kept = earlier_causes(trace, window.start);
     kept.extend(window);
-    let events: Vec<&Event> = kept.iter().map(|at| &trace.events[*at]).collect();
+    let numbers = numbers(trace);
+    let events =
+        Vec::from_iter(kept.iter().map(|&at| Numbered { number: numbers[at], event: &trace.events[at] }));
     serde_json::json!({
         "title": trace.title,
         "replay": trace.replay,

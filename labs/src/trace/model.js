@@ -24,17 +24,17 @@ function ofRegion(raw, wanted) {
   const states = new Map();
   const sent = new Set();
   const keep = (event) => {
-    const { at_us, node, kind, text } = event;
+    const { number, at_us, node, kind, text } = event;
     if (event.region === region) states.set(node, event);
     else if (kind.Lose ? !sent.has(kind.Lose.message) : event.region > 0 && kind.Violation === undefined) return [];
     if (kind.Send) sent.add(kind.Send.message);
     if (kind === "Crash") states.delete(node);
-    return [{ ...(states.get(node) || none), at_us, node, kind, text }];
+    return [{ ...(states.get(node) || none), number, at_us, node, kind, text }];
   };
   return { ...raw, regions, region, before: raw.before.flatMap(keep), events: raw.events.flatMap(keep) };
 }
 
-/** Adds to each event its number, its predecessor at the same node, and whether it changed that node's state. */
+/** Adds to each event its position `i`, its predecessor at the same node, and whether it changed that node's state. */
 function readTrace(raw) {
   const latest = new Map();
   const before = new Map(raw.before.map((event) => [event.node, event]));

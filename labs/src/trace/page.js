@@ -4,9 +4,8 @@
 
 const query = new URLSearchParams(location.search);
 const whole = JSON.parse(document.getElementById("trace").textContent);
-/** Whether the page asks for the wrong step. It then shows every event, with a number that no filter changes. */
+/** Whether the page asks for the wrong step. It then shows every event. */
 const isQuestion = whole.question !== undefined;
-if (isQuestion) whole.events.forEach((event, i) => { event.number = i + 1; });
 /** The transaction and the key that the view of transactions shows, or null if a region is shown. */
 const filter = transactionFilter(whole, query);
 const trace = readTrace(filter ? ofTransactions(whole, filter) : ofRegion(whole, Number(query.get("region"))));
@@ -101,7 +100,7 @@ function findingCard(finding, k) {
   row("read", finding.section);
   const card = el("article", { class: mild ? "finding mild" : "finding" }, head, rows);
   if (event !== undefined) {
-    card.append(el("a", { href: `#e${event}`, class: "goto", onclick: (click) => { click.preventDefault(); goTo(event); } }, `Go to the event (${clock(trace.events[event].at_us)})`));
+    card.append(el("a", { href: `#e${trace.events[event].number}`, class: "goto", onclick: (click) => { click.preventDefault(); goTo(event); } }, `Go to the event (${clock(trace.events[event].at_us)})`));
   }
   return card;
 }
@@ -129,17 +128,21 @@ function stateLines(event) {
   return event.prev !== null && line(trace.events[event.prev]) === line(event) ? [] : [`now ${line(event)}`];
 }
 
+/** Returns the event's number, which no filter changes, and optionally its time. A printed line has no number. */
+function rowPrefix(event, withTime) {
+  return (isQuestion || event.number === null ? "" : `#${event.number} `) + (withTime ? `${clock(event.at_us)} ` : "");
+}
+
 function listRow(event, k) {
   const who = event.node === 0 ? "" : String(event.node);
   const state = event.node === 0 || filter ? "" : `; then ${ROLE_NAMES[event.role] || event.role}, term ${event.term}, last ${event.last}, commit ${event.commit}`;
   const label = `${clock(event.at_us)}, ${laneName(event.node)}: ${wordsOf(event)}${state}`;
-  const when = place.time > 0 ? "" : `${clock(event.at_us)} `;
   const [, words, more] = isQuestion ? /^(.*)([^]*)$/.exec(wordsOf(event)) : [null, wordsOf(event), ""];
   const row = el("li", {
     role: "option", id: `e${event.i}`, class: `row kind-${event.kind.toLowerCase()}`, "aria-label": label,
     "aria-selected": String(k === cursor), "aria-setsize": String(shown.length), "aria-posinset": String(k + 1),
     style: `top:${place.rows[k] - 11}px`, onclick: () => select(k),
-  }, el("span", { class: `who ${event.node === 0 ? "nobody" : roleClass(event.role)}` }, who), el("span", { class: "icon" }, ICONS[event.kind] || "•"), el("span", { class: "text" }, el("span", { class: "faint" }, when), words, el("span", { class: "faint" }, more)));
+  }, el("span", { class: `who ${event.node === 0 ? "nobody" : roleClass(event.role)}` }, who), el("span", { class: "icon" }, ICONS[event.kind] || "•"), el("span", { class: "text" }, el("span", { class: "faint" }, rowPrefix(event, place.time === 0)), words, el("span", { class: "faint" }, more)));
   return row;
 }
 
@@ -148,7 +151,7 @@ function textHeights(events, width, withTime) {
   const pen = document.createElement("canvas").getContext("2d");
   pen.font = getComputedStyle(document.body).font;
   return events.map((event) => {
-    const words = (withTime ? `${clock(event.at_us)} ` : "") + wordsOf(event);
+    const words = rowPrefix(event, withTime) + wordsOf(event);
     // A line wraps before the first word that does not fit, so on average it is half a word shorter than the
     // column.
     const lines = words.split("\n").reduce((sum, line) => sum + Math.ceil(pen.measureText(line).width / (width - 36) + 0.05), 0);
@@ -169,6 +172,7 @@ function fit() {
 /** Redraws the page. The cursor stays on its event, or moves to the nearest event that is still shown. */
 function render(keep) {
   shown = visibleEvents(trace, options);
+  byId("notice").textContent = noticeText();
   const { size, docked, rest } = fit();
   const lanes = layOut(trace, [], options, size, []).width;
   place = layOut(trace, shown, options, size, textHeights(shown, rest - lanes - 58, size.time === 0));
@@ -178,7 +182,6 @@ function render(keep) {
   byId("lanes").style.width = `${place.width}px`;
   byId("heads").style.width = `${place.width}px`;
   byId("rows").style.height = `${place.height}px`;
-  byId("notice").textContent = noticeText();
   byId("idle").setAttribute("aria-pressed", String(options.idle));
   byId("causal").setAttribute("aria-pressed", String(options.causal));
   const at = shown.findIndex((event) => event.i >= keep);
@@ -265,7 +268,7 @@ function showHeads(event) {
 function showSide(event, before) {
   const where = event.store ? `${laneName(event.node)} at n${event.store}` : laneName(event.node);
   const parts = [
-    el("h2", {}, isQuestion ? `Step ${event.number}` : `Event ${cursor + 1} of ${shown.length}`, el("small", {}, ` · ${clock(event.at_us)} · ${where}`)),
+    el("h2", {}, isQuestion ? `Step ${event.number}` : event.number === null ? "Printed line" : `Event ${event.number}`, el("small", {}, ` · ${clock(event.at_us)} · ${where}`)),
     el("p", { class: "full", id: "now" }, filter || isQuestion ? event.text : wordsOf(event)),
   ];
   const link = isQuestion ? null : messageLine(event);
@@ -441,6 +444,9 @@ function start() {
   byId("idle").addEventListener("click", () => toggle("idle"));
   byId("causal").addEventListener("click", () => toggle("causal"));
   byId("next").addEventListener("click", () => stepViolation(1));
+  // The toolbar wraps in a small window, and the lanes' heads stick below it.
+  const tools = document.querySelector(".tools");
+  new ResizeObserver(() => document.body.style.setProperty("--tools", `${tools.offsetHeight}px`)).observe(tools);
   byId("ask").addEventListener("click", () => byId("help").showModal());
   document.addEventListener("keydown", onKey);
   window.addEventListener("scroll", () => requestAnimationFrame(drawView), { passive: true });
@@ -450,9 +456,16 @@ function start() {
     const distance = place.rows.map((row) => Math.abs(row - y));
     select(distance.indexOf(Math.min(...distance)));
   });
+  window.addEventListener("hashchange", goToHash);
+  render(trace.violations.length > 0 ? options.target : 0);
+  goToHash();
+}
+
+/** Moves the cursor to the event that the URL names, as in `#e120`, or to the next one in this view. */
+function goToHash() {
   const wanted = /^#e(\d+)$/.exec(location.hash);
-  render(wanted ? Number(wanted[1]) : trace.violations.length > 0 ? options.target : 0);
-  if (wanted) goTo(Math.min(Number(wanted[1]), trace.events.length - 1));
+  const event = wanted && (trace.events.find(({ number }) => number >= Number(wanted[1])) || trace.events.at(-1));
+  if (event) goTo(event.i);
 }
 
 start();

@@ -50,8 +50,8 @@ function ofTransactions(raw, { txn, key }) {
   const shown = hasOnlyClients(raw) ? ["Fault", "Output"] : ["Crash", "Output"];
   const keep = ({ at_us, node, region, kind, text, number }) => {
     const step = kind.Transaction;
-    if (shown.includes(kind)) return [{ ...idle, at_us, node: 0, kind, text: node === 0 ? text : `n${node} ${text}` }];
-    if (!step) return kind.Violation === undefined ? [] : [{ ...idle, at_us, node: 0, kind, text }];
+    if (shown.includes(kind)) return [{ ...idle, number, at_us, node: 0, kind, text: node === 0 ? text : `n${node} ${text}` }];
+    if (!step) return kind.Violation === undefined ? [] : [{ ...idle, number, at_us, node: 0, kind, text }];
     const event = { ...idle, at_us, node: step.client, store: node, region, kind, text, number };
     if (node === 0 && step.affected.length === 0 && !raw.question) return active.has(step.transaction) ? [event] : [];
     if (txn !== "" && step.transaction !== txn && !step.affected.includes(txn)) return [];

@@ -7,6 +7,7 @@
 //! | [`text`] | checks that the text of each student tree states the tests' requirements, and names only code that the tree has |
 //! | [`switchable`], [`planted`] | one build that can switch on a deliberate ("planted") bug, an alternative correct solution ("variant"), or a `todo!` in place of a function that students write |
 //! | `selftest`, [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
+//! | `hunts` | tests that each bug hunt can be solved with each solution |
 //! | [`feedback`] | checks that each task makes tests pass, and that reports lead to the planted bugs |
 //! | [`sample`] | short forms of the self-tests |
 //! | `shrinking` | tests that the reference solution passes the shrunk failing runs of planted bugs |
@@ -21,6 +22,7 @@ pub mod check_off;
 pub mod checks;
 mod checksum;
 pub mod feedback;
+mod hunts;
 pub mod levels;
 mod matrix;
 pub mod mutants;
@@ -163,6 +165,14 @@ pub enum Selftest {
         #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: u64,
     },
+    /// Check that each bug hunt shows its harm, is solved by its fix, and is not solved by a wrong fix.
+    Hunts {
+        /// A solution in labs/cores, or `reference`. By default, the hunts are checked with all solutions.
+        solution: Option<String>,
+        /// Check only the hunts whose names contain this text.
+        #[arg(long, default_value = "")]
+        only: String,
+    },
     /// Check the starter repositories of the open level, where students design the internals. They are tested
     /// as handed out, with the reference solution, and with the alternative solutions in labs/cores.
     Open {
@@ -207,6 +217,7 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
             Selftest::Shrinking { only, part, seeds } => {
                 shrinking::check(root, &only, part.as_deref(), seeds)
             }
+            Selftest::Hunts { solution, only } => hunts::check_all(root, solution.as_deref(), &only),
             Selftest::Open { name, seeds } => levels::open(root, name.as_deref(), seeds),
         },
         Staff::Bugs { missing: true, quick, .. } => matrix::add_missing(root, !quick),

@@ -7,6 +7,7 @@ mod builds;
 mod cargo_test;
 mod command;
 mod common;
+mod hunts;
 mod make;
 mod pages;
 mod queue;

@@ -26,7 +26,7 @@
 //!   isolation     checks snapshot isolation; timestamps: their format in reports
 //!   watchdog      finds calls that hang; calls: numbers them; backtrace: shows where they hang
 //!   once          runs a test a single time, for a debugger or the watchdog
-//!   hunt          runs seeds or unit tests directly, to find or debug a failure
+//!   direct        runs seeds or unit tests directly, to find or debug a failure
 //! ```
 
 pub mod answer;
@@ -36,9 +36,9 @@ pub mod basics;
 pub mod budget;
 mod calls;
 pub mod convention;
+mod direct;
 pub mod evidence;
 pub mod exact;
-mod hunt;
 pub mod isolation;
 pub mod judge;
 pub mod links;

@@ -26,9 +26,9 @@ use verdict::{
 use crate::basics;
 use crate::calls;
 use crate::convention;
+use crate::direct;
 use crate::evidence;
 use crate::exact::{self, Check};
-use crate::hunt;
 use crate::judge::{self, Verdict};
 use crate::once::{self, nth_seed};
 use crate::output;
@@ -54,18 +54,18 @@ const EVENT_LOG_LINES: usize = 25;
 /// standard input, and runs it.
 ///
 /// - `--debug file` runs the [`Run`] in the JSON file once, without limits. `make debug` writes that file.
-/// - `--hunt test [first [count [word...]]]` runs `test` directly, for debugging. A simulation runs with
+/// - `--direct test [first [count [word...]]]` runs `test` directly, for debugging. A simulation runs with
 ///   `count` seeds, starting at seed `first`. `test` may also name a unit test, or a course part to run all
 ///   its unit tests. The exit status is nonzero if any run fails.
 pub fn main(suites: &'static Suites) -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if let [mode, test, numbers @ ..] = &arguments[..]
-        && mode == "--hunt"
+        && mode == "--direct"
     {
         let number = |index: usize, default: u64| {
             numbers.get(index).and_then(|number: &String| number.parse().ok()).unwrap_or(default)
         };
-        return match hunt::hunt(
+        return match direct::run(
             suites,
             test,
             number(0, 0),
@@ -104,7 +104,7 @@ fn run_from_file(suites: &'static Suites, file: &str) -> Result<ExitCode, Box<dy
             println!("{} passed", test.full_name());
             return Ok(ExitCode::SUCCESS);
         }
-        Verdict::Failed(failure) => hunt::print_failure(&failure, true),
+        Verdict::Failed(failure) => direct::print_failure(&failure, true),
         Verdict::NotImplemented(text) => println!("not implemented yet: {text}"),
     }
     Ok(ExitCode::FAILURE)

@@ -8,6 +8,7 @@ use harness::rule::{Rule, Strength, Violation};
 use harness::simulation::{self, Place, Played, World, Wrong};
 use harness::{panics, story};
 use proto::eraftpb::{Message, MessageType};
+use verdict::Layers;
 
 /// The virtual time after which a step stops waiting and fails the test, in milliseconds.
 const TIMEOUT_MS: u64 = 10_000;
@@ -216,6 +217,11 @@ pub trait Control: Backend {
         self.note_step("wait for a condition");
         self.wait_for("the condition", |this| condition(this).then_some(()));
     }
+}
+
+/// Returns the checks of a script's run: all of them, or only the `outcomes` in the copy that a bug hunt edits.
+pub fn layers(outcomes: Layers) -> Layers {
+    if option_env!("TINYKV_HUNT").is_some() { outcomes } else { Layers::ALL }
 }
 
 /// Returns `nodes`, and fails the test if a simulation cannot start with that many.

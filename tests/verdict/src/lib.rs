@@ -139,13 +139,12 @@ impl fmt::Debug for Evidence {
     }
 }
 
-/// Selects which kinds of checks run in a test. Grading always enables all of them. Only the evaluation of
-/// the tests themselves enables one kind at a time, to learn which kinds catch each bug that is deliberately
-/// planted in the reference solution.
+/// Selects which kinds of checks run in a test. Grading always enables all of them. A bug hunt enables only
+/// the checks of outcomes, and the kill matrix one kind at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layers {
     /// Whether to compare a peer's state before and after each call, and check that the rules of Raft allow
-    /// that change.
+    /// that change. In a cluster of stores, whether to check the clients' history and to compare the replicas.
     pub relation: bool,
     /// Check the group-wide invariants, which use ghost state (history that only the checker keeps).
     pub invariants: bool,
@@ -159,6 +158,10 @@ pub struct Layers {
 impl Layers {
     /// All checks enabled.
     pub const ALL: Layers = Layers { relation: true, invariants: true, liveness: true, determinism: true };
+    /// The checks of what the users of a Raft group can observe: the applied commands, and progress.
+    pub const GROUP_OUTCOMES: Layers = Layers { relation: false, ..Layers::CLUSTER_OUTCOMES };
+    /// The checks of what a cluster's clients and administrators can observe: responses, replicas, and progress.
+    pub const CLUSTER_OUTCOMES: Layers = Layers { invariants: false, determinism: false, ..Layers::ALL };
 }
 
 /// A message from a worker process that runs graded tests to the supervisor (`lab grade`).

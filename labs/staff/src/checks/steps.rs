@@ -122,8 +122,9 @@ pub(crate) fn full(root: &Path) -> Result<Vec<Step>> {
     let part_step =
         |check: &str, part: &str| staff(&format!("{check}-{part}"), &format!("sample {check} {part}"));
 
-    let mut steps = Vec::from(["course", "check-macos"].map(|target| make(target, "")));
-    steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
+    // CI grades with the students' base seed. A secret one is as large as this.
+    let mut steps = vec![make("course", "BASE=4000000000"), make("check-macos", "")];
+    steps.extend(["holes", "judges", "bugs", "hunts"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
         staff("feedback", "feedback"),
         ignored_tests("scenarios", "planted::"),

@@ -40,7 +40,7 @@ pub fn knobs(stores: u64, replicas: u64) -> Knobs {
 
 /// Runs `test` on the cluster that `plan` describes. With `record`, the result has the run's events.
 pub fn play(plan: &Plan, record: bool, test: impl Fn(&mut Cluster<'_>)) -> Played {
-    let mut world = World::new(plan, Layers::ALL);
+    let mut world = World::new(plan, script::layers(Layers::CLUSTER_OUTCOMES));
     world.recorder = record.then(Box::default);
     script::play(Cluster { world, filters: Filters::default() }, test)
 }

@@ -5,7 +5,7 @@ use raft::LogId;
 
 use super::laws;
 use super::node;
-use crate::check::Violation;
+use crate::check::{Violation, rules};
 
 /// All commands of a run, and the order in which they were applied.
 #[derive(Default)]
@@ -35,12 +35,30 @@ struct Accepted {
     id: LogId,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Applied {
+    /// The peer that applied the entry, or 0 if a snapshot covered it.
+    node: u64,
     term: u64,
     /// The number of the client command in the applied entry, or 0 for a leader's empty entry or a membership
     /// change.
     command_number: u64,
+}
+
+impl Applied {
+    /// Checks that `later`, which is applied at the same `index`, is the same command. The invariants would report
+    /// a difference earlier, but a bug hunt runs without them.
+    fn check_same(self, later: Applied, index: u64) -> Result<(), Violation> {
+        if self.node == 0 || self.command_number == later.command_number {
+            return Ok(());
+        }
+        let describe = |applied: Applied| match applied.command_number {
+            0 => format!("n{} applied no command", applied.node),
+            number => format!("n{} applied command {number}", applied.node),
+        };
+        let seen = format!("at index {index}, {}, but {}", describe(self), describe(later));
+        Err(Violation { rule: &rules::STATE_MACHINE_SAFETY, node: later.node, seen })
+    }
 }
 
 impl Clients {
@@ -75,8 +93,8 @@ impl Clients {
         self.commands.iter().filter(|command| command.applied_index.is_some()).count() as u64
     }
 
-    /// Records that peer `node` applied `entry`. Fails if its command was never sent, was rejected, or is
-    /// applied twice.
+    /// Records that peer `node` applied `entry`. Fails if its command was never sent, was rejected, is
+    /// applied twice, or differs from the one that was first applied at its index.
     pub fn record_applied(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         let violation = |seen| Err(Violation { rule: &laws::ONCE, node, seen });
         let is_command = entry.entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
@@ -91,11 +109,12 @@ impl Clients {
             _ => 0,
         };
         let next = self.applied_entries.len() as u64 + 1;
+        let applied = Applied { node, term: entry.term, command_number: number };
         if entry.index < next {
-            return Ok(()); // The invariants check that it is the same entry.
+            return self.applied_entries[entry.index as usize - 1].check_same(applied, entry.index);
         }
-        self.applied_entries.resize(entry.index as usize, Applied { term: 0, command_number: 0 });
-        self.applied_entries[entry.index as usize - 1] = Applied { term: entry.term, command_number: number };
+        self.applied_entries.resize(entry.index as usize, Applied::default());
+        self.applied_entries[entry.index as usize - 1] = applied;
         if number == 0 {
             return Ok(());
         }

@@ -23,7 +23,8 @@ const RAW_NODES: SimTest = SimTest { face: CoreApi::Raw, ..REPLICATION };
 
 /// Runs `test` on the group that `plan` describes. With `record`, the result has the run's events.
 pub fn play(api: CoreApi, plan: &Plan, record: bool, test: impl Fn(&mut Group<'_>)) -> Played {
-    let mut world = World::new(if api == CoreApi::Raw { &RAW_NODES } else { &ELECTIONS }, plan, Layers::ALL);
+    let layers = script::layers(Layers::GROUP_OUTCOMES);
+    let mut world = World::new(if api == CoreApi::Raw { &RAW_NODES } else { &ELECTIONS }, plan, layers);
     world.recorder = record.then(Box::default);
     script::play(Group { world, filters: Filters::default() }, test)
 }

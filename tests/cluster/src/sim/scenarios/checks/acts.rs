@@ -405,11 +405,14 @@ impl World<'_> {
             }
         }
         if self.layers.invariants {
-            self.check_replicas()?;
             self.check_compacted_entries_deleted()?;
         }
         self.check_transactions()?;
-        self.check_history()
+        self.check_history()?;
+        if self.layers.invariants || self.layers.relation {
+            self.check_replicas()?;
+        }
+        Ok(())
     }
 }
 

@@ -18,7 +18,7 @@ const PANIC_LINES: usize = 10;
 ///
 /// If `test` names a unit test or a part of the course, runs the matching unit tests instead. Returns the
 /// number of failures, or `None` if there is no such test.
-pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String]) -> Option<u64> {
+pub fn run(suites: &Suites, test: &str, first: u64, count: u64, words: &[String]) -> Option<u64> {
     let unit_tests = suites.all().filter(|candidate| candidate.part == test || candidate.full_name() == test);
     let unit_tests: Vec<&Test> = unit_tests
         .filter(|candidate| matches!(candidate.body, Body::Exact(_) | Body::Long(_) | Body::Real(_)))

@@ -1,0 +1,77 @@
+//! Checks that each bug hunt shows its harm with every solution, that the fix solves it, and that a wrong fix
+//! does not.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use labs::hunt::{self, Hunt, Outcome};
+use labs::stamp::{Level, Open, Stamper, tree};
+
+use super::levels::{self, REFERENCE};
+
+/// Checks the hunts whose names contain `only`, with `solution` or with all solutions. Returns the exit status.
+pub fn check_all(root: &Path, solution: Option<&str>, only: &str) -> Result<u8> {
+    let (student_tree, mut checked, mut problems) = (&root.join("target/stamped/tree"), 0, 0);
+    let solutions = std::iter::once(REFERENCE.to_owned()).chain(levels::cores(root)?);
+    for name in solutions.filter(|name| solution.is_none_or(|wanted| wanted == name)) {
+        let (stamper, parts) = write_solution(root, &name, student_tree)?;
+        let is_open = hunt::is_open_level(student_tree);
+        let applies = |hunt: &Hunt| parts.contains(&hunt.part) && !(hunt.guided_only && is_open);
+        for hunt in Hunt::all(student_tree)?.iter().filter(|hunt| hunt.name.contains(only) && applies(hunt)) {
+            let problem = check(&stamper, student_tree, hunt, name == REFERENCE)?;
+            println!("{} with {name}: {}", hunt.name, problem.as_deref().unwrap_or("passed"));
+            (checked, problems) = (checked + 1, problems + usize::from(problem.is_some()));
+        }
+    }
+    ensure!(checked > 0, "no hunt was checked: correct the solution's name or `--only`");
+    println!("hunts: {}/{checked} passed", checked - problems);
+    Ok(u8::from(problems > 0))
+}
+
+/// Writes a student tree with the solution `name` to `out`. Returns its stamper, and the parts that run its code.
+fn write_solution(root: &Path, name: &str, out: &Path) -> Result<(Stamper, Vec<String>)> {
+    if name != REFERENCE {
+        return levels::write_core_tree(root, name, out);
+    }
+    let stamper = Level::Guided.stamper(root)?.in_one_place("stamped");
+    let parts = Vec::from_iter(stamper.course().parts.iter().map(|part| part.id.clone()));
+    stamper.stamp(&Open::AllBut(parts.clone()), out, true)?;
+    Ok((stamper, parts))
+}
+
+/// Plays `hunt` in `student_tree`, and returns the first unexpected outcome. The wrong fix is written for our solution.
+fn check(
+    stamper: &Stamper,
+    student_tree: &Path,
+    hunt: &Hunt,
+    tries_wrong_fix: bool,
+) -> Result<Option<String>> {
+    // All hunts use one folder, so that each build is incremental.
+    let copy = &student_tree.join("target/hunts/selftest");
+    let part = stamper.course().part(&hunt.part)?;
+    let mut files = hunt::files_of_copy(student_tree, hunt)?;
+    tree::write(&files, copy, true)?;
+    let outcome = hunt::check(student_tree, copy, hunt, part)?;
+    if !matches!(outcome, Outcome::Harm(..)) {
+        return Ok(Some(format!("the bug gives: {outcome}")));
+    }
+    println!("{}: {outcome}", hunt.name);
+    let with_bug = tree::files(copy, &[])?;
+    if tries_wrong_fix {
+        files = with_bug.clone();
+        hunt.wrong_fix.iter().try_for_each(|edit| edit.apply(&mut files))?;
+        tree::write(&files, copy, true)?;
+        let outcome = hunt::check(student_tree, copy, hunt, part)?;
+        if !matches!(outcome, Outcome::Hidden(..) | Outcome::Unsafe(..)) {
+            return Ok(Some(format!("the wrong fix must hide only the saved run, but gives: {outcome}")));
+        }
+        println!("{}: {outcome}", hunt.name);
+    }
+    files = with_bug;
+    for edit in &hunt.bug {
+        files.extend(tree::files(student_tree, &[])?.remove_entry(&edit.file));
+    }
+    tree::write(&files, copy, true)?;
+    let outcome = hunt::check(student_tree, copy, hunt, part)?;
+    Ok((!matches!(outcome, Outcome::Solved)).then(|| format!("the fix gives: {outcome}")))
+}
