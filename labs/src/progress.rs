@@ -106,15 +106,21 @@ fn has_too_few_seeds(test: &TestResult) -> bool {
     test.status == Status::Passed && test.seeds < test.info.seeds
 }
 
-/// Returns the results of those `tasks` whose `tests` have all run in full, or were cut short by a hang.
-fn task_results(tasks: &Tasks, tests: &BTreeMap<String, Option<&TestResult>>) -> BTreeMap<usize, TaskResult> {
+/// Returns the results of those `tasks` whose `tests` have all run in full, or were cut short by a hang. If
+/// `is_stopped` is set, the tests that have not run count as failed.
+fn task_results(
+    tasks: &Tasks,
+    tests: &BTreeMap<String, Option<&TestResult>>,
+    is_stopped: bool,
+) -> BTreeMap<usize, TaskResult> {
     let result = |number| {
         let task_tests = tests.iter().filter(|(name, _)| tasks.of_test(name) == Some(number));
         let finished = Vec::from_iter(
             task_tests.clone().filter_map(|(_, test)| test.filter(|test| !has_too_few_seeds(test))),
         );
-        let is_complete = finished.len() == task_tests.count() || finished.iter().any(|test| test.has_hung());
-        let has_passed = finished.iter().all(|test| test.status == Status::Passed);
+        let has_run_all = finished.len() == task_tests.count();
+        let is_complete = has_run_all || is_stopped || finished.iter().any(|test| test.has_hung());
+        let has_passed = has_run_all && finished.iter().all(|test| test.status == Status::Passed);
         let points = finished.iter().map(|test| test.points).sum();
         is_complete.then_some((number, TaskResult { points, has_passed }))
     };
@@ -179,7 +185,7 @@ fn coverage(root: &Path, course: &Course, part: &Part, graded: &Graded) -> Resul
     let (tasks, tests) = (Tasks::of(part)?, tests_of(root, course, part, graded)?);
     let mut run_tasks = graded.tests.iter().map(|test| tasks.of_test(&test.info.name));
     let task = run_tasks.next().flatten().filter(|first| run_tasks.all(|task| task == Some(*first)));
-    let completed_task = task.filter(|number| task_results(&tasks, &tests).contains_key(number));
+    let completed_task = task.filter(|number| task_results(&tasks, &tests, false).contains_key(number));
     let (target, last) = (part.target(), tasks.numbered().count());
     let scope = completed_task.map_or(String::new(), |number| format!("task {number} of {last}, "));
     let next = completed_task.map(|number| number + 1).or(task);
@@ -249,7 +255,15 @@ fn next_step(
 pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<()> {
     let (mut results, mut changed) = (load(root), Vec::new());
     for part in parts {
-        let tasks = task_results(&Tasks::of(part)?, &tests_of(root, course, part, graded)?);
+        let (all_tasks, tests) = (Tasks::of(part)?, tests_of(root, course, part, graded)?);
+        // A failed unit test stops the simulations of its part, whose earlier points then no longer count.
+        let is_stopped =
+            graded.has_skipped_simulations && tests.values().flatten().any(|test| test.has_failed());
+        let mut tasks = task_results(&all_tasks, &tests, is_stopped);
+        let has_run = |number| {
+            tests.iter().any(|(name, test)| test.is_some() && all_tasks.of_test(name) == Some(number))
+        };
+        tasks.retain(|number, _| has_run(*number) || !graded.is_filtered);
         changed.extend((graded.whole || !tasks.is_empty()).then_some((part, tasks)));
     }
     if changed.is_empty() {
@@ -405,6 +419,24 @@ mod tests {
         assert!(next("2aa", [Status::Failed, Status::NotImplemented]).contains("fix the first failure"));
         assert!(next("2ab", [Status::Passed, Status::Failed]).contains("is_up_to_date"), "a stub");
         assert_eq!(next("2aa", [Status::Passed; 2]), "");
+    }
+
+    #[test]
+    fn a_failed_unit_test_withdraws_the_points_of_the_skipped_simulations() {
+        let (stamper, tree) = (Stamper::new(root()).unwrap(), tempfile::tempdir().unwrap());
+        stamper.stamp(&Open::From("2c-raft".into()), tree.path(), false).unwrap();
+        let (course, part) = (stamper.course(), stamper.course().part("2c-raft").unwrap());
+        let mut graded = run_of(part, 1);
+        graded.tests.extend(run_of(part, 2).tests);
+        record(tree.path(), course, &[part], &graded).unwrap();
+        assert!(has_finished(tree.path(), part));
+
+        graded.tests.pop();
+        (graded.tests[0].status, graded.tests[0].points) = (Status::Failed, 0);
+        graded.has_skipped_simulations = true;
+        record(tree.path(), course, &[part], &graded).unwrap();
+        let last = &load(tree.path())[&part.id];
+        assert_eq!((last.points as usize, last.has_passed(2)), (graded.tests.len() - 1, false));
     }
 
     #[test]

@@ -72,6 +72,16 @@ pub fn grade_until(
     let untouched = Untouched::find(root, course, parts.iter().copied());
     let options = &Options { untouched, ..options.clone() };
     let mut graded = Graded::new(&name);
+    graded.is_filtered = options.test.is_some() || options.is_one_run();
+    // A single filter may be a part of a name, and is checked once the tests have run.
+    for listed in options.test.iter().filter(|test| test.contains(',')).flat_map(|test| test.split(',')) {
+        let mut is_known = false;
+        for part in &parts {
+            let names = config::test_names(root, part)?;
+            is_known |= names.iter().any(|name| listed == name || listed == format!("{}::{name}", part.id));
+        }
+        ensure!(is_known, describe_empty_selection(root, course, &parts, options, Some(listed))?);
+    }
     let sealed = seal::parts(root, course)?;
     let (sealed, parts): (Vec<&Part>, Vec<&Part>) =
         parts.into_iter().partition(|part| sealed.contains(&part.id));
@@ -103,25 +113,29 @@ pub fn grade_until(
         graded.max += skipped_points;
         graded.has_skipped_simulations = !graded.tests.iter().any(TestResult::has_hung);
     }
-    if graded.tests.iter().any(TestResult::has_hung) && options.test.is_none() && !options.is_one_run() {
+    if graded.tests.iter().any(TestResult::has_hung) && !graded.is_filtered {
         // The tests that did not run earn no points.
         graded.max = graded.sealed_points() + parts.iter().map(|part| part.points).sum::<u32>();
     }
     let ran_all_seeds = |test: &TestResult| test.seeds >= test.info.seeds || test.status != Status::Passed;
     graded.whole =
         graded.tests.len() == available && options.plan.is_none() && graded.tests.iter().all(ran_all_seeds);
-    ensure!(!graded.tests.is_empty(), describe_empty_selection(root, course, &parts, options)?);
+    ensure!(
+        !graded.tests.is_empty(),
+        describe_empty_selection(root, course, &parts, options, options.test.as_deref())?
+    );
     Ok(graded)
 }
 
-/// Returns the message for `options` that select no test of `parts`. It suggests the most similar name of any part.
+/// Returns the message for a `filter` that selects no test of `parts`. It suggests the most similar name of any part.
 fn describe_empty_selection(
     root: &Path,
     course: &Course,
     parts: &[&Part],
     options: &Options,
+    filter: Option<&str>,
 ) -> Result<String> {
-    let Some(filter) = &options.test else {
+    let Some(filter) = filter else {
         return Ok("SEED or PLAN selects no simulation of this part".to_owned());
     };
     let mut names = Vec::new();

@@ -177,6 +177,8 @@ pub struct Graded {
     pub whole: bool,
     /// Whether the simulations and searches were left out, because a unit test has failed.
     pub has_skipped_simulations: bool,
+    /// Whether a test name, a seed or a saved run has selected the tests.
+    pub is_filtered: bool,
     /// The compile errors, if no test ran because the code does not compile.
     pub broken: Option<CompileErrors>,
     /// The parts that earn no points because they contain the course's own solution in obfuscated (encoded)

@@ -41,8 +41,9 @@ impl Untouched {
         let inspect_part = |part: &Part| {
             let missing =
                 |hole: &Hole| Missing { path: hole.path.clone(), handout: course.handout_of(&hole.path) };
-            let mut open = OpenPart { all: part.holes.first().map(missing), ..OpenPart::default() };
             let tasks = Tasks::of(part).ok();
+            let first = tasks.as_ref().and_then(|tasks| tasks.holes(part).first().copied());
+            let mut open = OpenPart { all: first.or(part.holes.first()).map(missing), ..OpenPart::default() };
             for hole in &part.holes {
                 let body = body_text(&crates, &hole.path).unwrap_or_else(|| "touched".into());
                 match &hole.stub {

@@ -110,7 +110,10 @@ fn cargo_test_runs_only_started_parts_and_prints_the_next_step() {
         "ok. 1 passed",
     );
     tree.check("-- project2ab::majority_commits --format=json", true, &single_test_call, r#""passed": 1"#);
-    tree.check("-- majority_commits --exact", false, &[], "no test matches");
+    tree.check("-- majority_comm --exact", false, &[], "no test matches");
+    tree.check("-- majority_commits nothing_like_it", false, &[], "no test matches `nothing_like_it`");
+    tree.check("majority_commits -- --ignored", false, &[], "no test matches");
+    tree.check("project2ab::task9", false, &[], "Did you mean `cargo test project2ab::task1`?");
     tree.check("majority_comits", false, &[], "Did you mean `cargo test majority_commits`?");
     tree.check("--lib majority_comits", false, &[], "no test matches");
     tree.check("2ab::majority_commits", true, &single_test_call, "ok. 1 passed");

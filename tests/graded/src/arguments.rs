@@ -5,7 +5,7 @@ const WITH_VALUE: [&str; 7] =
     ["--skip", "--format", "--color", "--logfile", "--test-threads", "--shuffle-seed", "-Z"];
 
 /// The arguments that matter to the graded tests. Others, such as `--nocapture`, are accepted without effect.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Arguments {
     pub filters: Vec<String>,
     skipped: Vec<String>,
@@ -30,6 +30,11 @@ impl Arguments {
             }
         }
         arguments
+    }
+
+    /// Returns these arguments with `filter` as their only filter.
+    pub fn with_only(&self, filter: &str) -> Arguments {
+        Arguments { filters: vec![filter.to_owned()], ..self.clone() }
     }
 
     pub fn has(&self, flag: &str) -> bool {

@@ -30,26 +30,33 @@ const FAILED: u8 = 101;
 /// Runs the student's own tests that the command line selects.
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse(std::env::args().skip(1));
-    let has_graded_test = !selection::select(parts::PARTS.iter(), &arguments).is_empty();
-    let has_passed =
-        own_tests::run(&arguments) && (has_graded_test || accepts_no_graded_test(&arguments, None));
+    let has_passed = own_tests::run(&arguments) && has_valid_filters(&arguments, None);
     if has_passed { ExitCode::SUCCESS } else { FAILED.into() }
 }
 
-/// Returns whether `arguments`, which select no graded test of `package`, are no mistake. Otherwise, says so.
-fn accepts_no_graded_test(arguments: &Arguments, package: Option<&str>) -> bool {
+/// Returns whether each filter of `arguments` selects a test, in `package` or anywhere. Otherwise, says so.
+fn has_valid_filters(arguments: &Arguments, package: Option<&str>) -> bool {
     // These come from a program, which asks every test target for the same name.
     let is_for_program = arguments.has("--list") || arguments.format == "json";
-    let Some(filter) = arguments.filters.first().filter(|_| !is_for_program) else { return true };
-    if own_tests::has_selected_test(arguments, package) {
+    let selects_nothing = |filter: &&String| {
+        let arguments = arguments.with_only(filter);
+        selection::select(parts_of(package), &arguments).is_empty()
+            && !own_tests::has_selected_test(&arguments, package)
+    };
+    let Some(filter) = arguments.filters.iter().filter(|_| !is_for_program).find(selects_nothing) else {
         return true;
-    }
+    };
     let place = package.map_or(String::new(), |package| format!(" of {package}"));
-    println!("\nerror: no test{place} matches `{}`.", arguments.filters.join(" "));
+    println!("\nerror: no test{place} matches `{filter}`.");
     if let Some(name) = selection::nearest_name(parts::PARTS.iter(), filter) {
         println!("Did you mean `cargo test {name}`{}?\n", package.map_or("", |_| " in the top folder"));
     }
     false
+}
+
+/// Returns all parts, or those whose functions are in `package`.
+fn parts_of(package: Option<&str>) -> impl Iterator<Item = &'static part::Part> {
+    parts::PARTS.iter().filter(move |part| package.is_none_or(|name| part.packages.contains(&name)))
 }
 
 /// Runs the graded tests that the command line selects, of all parts or of those in `package`.
@@ -64,8 +71,7 @@ pub fn run_graded(package: Option<&str>) -> ExitCode {
         );
         return ExitCode::SUCCESS;
     }
-    let parts = parts::PARTS.iter().filter(|part| package.is_none_or(|name| part.packages.contains(&name)));
-    let selection = selection::select(parts, &arguments);
+    let selection = selection::select(parts_of(package), &arguments);
     let has_passed = if arguments.has("--list") {
         selection
             .iter()
@@ -74,10 +80,9 @@ pub fn run_graded(package: Option<&str>) -> ExitCode {
         true
     } else if arguments.format == "json" {
         events::run(&selection)
-    } else if selection.is_empty() {
-        accepts_no_graded_test(&arguments, package)
     } else {
-        screen::run(&selection, !arguments.filters.is_empty())
+        has_valid_filters(&arguments, package)
+            && (selection.is_empty() || screen::run(&selection, !arguments.filters.is_empty()))
     };
     if has_passed { ExitCode::SUCCESS } else { FAILED.into() }
 }

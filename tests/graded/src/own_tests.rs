@@ -14,18 +14,24 @@ const SCRIPTED_TESTS: &str = "tests/scenarios/tests";
 /// Passes this program's arguments to the student's tests, and returns whether they have passed.
 pub fn run(arguments: &Arguments) -> bool {
     let mut commands = cargo_commands(arguments, None).into_iter();
-    commands.all(|mut cargo| cargo.status().expect("cargo can be started").success())
+    commands.all(|mut cargo| {
+        cargo.args(std::env::args_os().skip(1)).status().expect("cargo can be started").success()
+    })
 }
 
 /// Returns whether `arguments` select one of the student's tests, in `package` or anywhere.
 pub fn has_selected_test(arguments: &Arguments, package: Option<&str>) -> bool {
     cargo_commands(arguments, package).into_iter().any(|mut cargo| {
+        cargo
+            .args(&arguments.filters)
+            .args(["--exact", "--ignored"].iter().filter(|flag| arguments.has(flag)));
         let list = cargo.arg("--list").stderr(Stdio::null()).output().expect("cargo can be started");
         String::from_utf8_lossy(&list.stdout).lines().any(|line| line.ends_with(": test"))
     })
 }
 
-/// Returns the commands that run the student's tests. The scripted ones have their own, to share the documented build.
+/// Returns the commands that run the student's tests, without the tests' arguments. The scripted tests have their own
+/// command, to share the documented build.
 fn cargo_commands(arguments: &Arguments, package: Option<&str>) -> Vec<Command> {
     let has_attribute = |text: &str| ["test]", "#[test"].iter().any(|part| text.contains(part));
     let has_tests = |folder: &str| {
@@ -61,7 +67,7 @@ fn cargo_commands(arguments: &Arguments, package: Option<&str>) -> Vec<Command> 
         if std::env::var_os("RUSTC_BOOTSTRAP").is_some() {
             cargo.args(["--config", r#"target.'cfg(all())'.runner = ["env", "RUSTC_BOOTSTRAP=1"]"#]);
         }
-        cargo.arg("--").args(std::env::args_os().skip(1));
+        cargo.arg("--");
         cargo
     };
     selections.into_iter().map(cargo_test).collect()

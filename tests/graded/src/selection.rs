@@ -46,7 +46,7 @@ pub fn select(parts: impl Iterator<Item = &'static Part>, arguments: &Arguments)
         let test = |&(name, is_ignored, task): &(&'static str, bool, Option<usize>)| {
             let path = format!("project{}::{}", part.id.replace('-', "_"), name.replace("::", "_"));
             // The other names are those of `make` and the reports.
-            let mut names = vec![path.clone(), format!("project{}::{name}", part.id)];
+            let mut names = vec![path.clone(), format!("project{}::{name}", part.id), name.to_owned()];
             names.extend(task.map(|task| format!("project{}::task{task}", part.id)));
             arguments.selects(&names).then_some(Test { name, path, is_ignored })
         };
@@ -66,6 +66,7 @@ pub fn select(parts: impl Iterator<Item = &'static Part>, arguments: &Arguments)
         // nextest skips the tests that `--list --ignored` prints.
         let is_kept = has_required || !arguments.has("--list");
         all.iter_mut().for_each(|selected| selected.tests.retain(|test| test.is_ignored && is_kept));
+        all.retain(|selected| !selected.tests.is_empty());
     }
     if !has_required || arguments.has("--ignored") || arguments.has("--include-ignored") {
         all.iter_mut().flat_map(|selected| &mut selected.tests).for_each(|test| test.is_ignored = false);
@@ -73,10 +74,17 @@ pub fn select(parts: impl Iterator<Item = &'static Part>, arguments: &Arguments)
     all
 }
 
-/// Returns the name of the part or graded test that is most similar to `filter`.
+/// Returns the name of the part, task or graded test that is most similar to `filter`.
 pub fn nearest_name<'a>(parts: impl Iterator<Item = &'a Part>, filter: &str) -> Option<String> {
     let names = parts.flat_map(|part| {
-        part.tests.iter().map(|(name, ..)| (*name).to_owned()).chain([format!("project{}", part.id)])
+        let tasks =
+            part.tests.iter().filter_map(|(.., task)| Some(format!("project{}::task{}", part.id, (*task)?)));
+        part.tests
+            .iter()
+            .map(|(name, ..)| (*name).to_owned())
+            .chain([format!("project{}", part.id)])
+            .chain(tasks)
     });
-    names.min_by_key(|name| strsim::damerau_levenshtein(name, filter.rsplit("::").next().unwrap_or(filter)))
+    let typed = [filter, filter.rsplit("::").next().unwrap_or(filter)];
+    names.min_by_key(|name| typed.map(|typed| strsim::damerau_levenshtein(name, typed)).into_iter().min())
 }
