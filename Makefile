@@ -68,7 +68,7 @@ help:
 	@echo ''
 	@echo 'In a student tree:'
 	@echo '  make progress             the last result of each part; runs no test'
-	@echo '  make hunt                 lists the bug hunts; HUNT=name starts or resumes one;'
+	@echo '  make hunt                 lists the bug hunts; HUNT=name runs one;'
 	@echo '                            HINT=n RESTART=1'
 	@echo '  make handin               checks the tree and writes handin.zip; PART=2aa'
 	@echo '  make update               merges corrections to the course; UPSTREAM=address'

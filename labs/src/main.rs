@@ -244,7 +244,7 @@ fn grade(root: &Path, args: &Grade) -> Result<u8> {
     if let Some((mut json_file, file)) = json {
         json_file.write_all(json::render(&graded, &options).as_bytes()).with_context(|| write_error(file))?;
     }
-    graded.whole &= options.test.is_none() && options.seed.is_none() && options.plan.is_none();
+    graded.whole &= !graded.is_filtered;
     labs::progress::record(root, &course, &parts, &graded)?;
     // An optional test has no points to miss.
     let is_unmet =
@@ -341,7 +341,12 @@ fn debug(root: &Path, args: Debug) -> Result<u8> {
         }
     };
     let Some(debugger) = debugger else {
-        say(format!("{}: {}", run.title, run.command()));
+        let enter = options
+            .plan_path
+            .iter()
+            .filter(|_| args.hunt.is_some())
+            .map(|copy| format!("cd {} && ", copy.display()));
+        say(format!("{}: {}{}", run.title, String::from_iter(enter), run.command()));
         return Ok(0);
     };
     say(format!(

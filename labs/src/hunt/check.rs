@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use verdict::{Failure, Finding, Layers, Plan, Run, TestKind, Trace};
 
 use super::catalog::{Hunt, outcome_checks};
@@ -48,9 +48,9 @@ pub fn check(root: &Path, copy: &Path, hunt: &Hunt, part: &Part) -> Result<Outco
         Some((finding, trace)) => (Outcome::Harm(finding, trace), saved),
         None => {
             if let Some(file) = state.changed_simulator_file(copy)? {
-                anyhow::bail!(
-                    "you have changed the simulator, so a fix cannot be checked. Restore {}",
-                    copy.join(file).display()
+                bail!(
+                    "a fix cannot be checked, because the simulator has changed. In the copy, run `git restore {}`",
+                    file.display()
                 );
             }
             search.check_fix(saved)?

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use verdict::Plan;
 use super::catalog::{self, Hunt};
 use crate::files::read_text;
 use crate::grade::cargo_dirs::CargoDirs;
+use crate::report::text::say;
 use crate::stamp::handout;
 use crate::stamp::tree::{self, Content, Files};
 
@@ -44,8 +46,10 @@ pub fn files(root: &Path, hunt: &Hunt) -> Result<Files> {
     tree::relabel(&mut files, "hunt")?;
     hunt.bug.iter().try_for_each(|edit| edit.apply(&mut files))?;
     // The usual targets would run the unit tests, which name the bug.
-    let makefile = format!("hunt debug:\n\t@$(MAKE) -s -C ../../.. $@ HUNT={} TEST= SEED=\n", hunt.name);
+    let makefile =
+        format!("export HUNT ?= {}\nhunt debug:\n\t@$(MAKE) -s -C ../../.. $@ TEST= SEED=\n", hunt.name);
     files.insert("Makefile".into(), Content::new(makefile));
+    files.insert(".gitignore".into(), Content::new(format!("/.cargo\n/{STATE}\n/run.*\n/target\n")));
     let state = State { simulator: hash_simulator(&files), ..State::default() };
     files.insert(STATE.into(), Content::new(serde_json::to_vec(&state)?));
     Ok(files)
@@ -56,12 +60,28 @@ pub(super) fn create(root: &Path, hunt: &Hunt) -> Result<()> {
     let copy = root.join(folder(&hunt.name));
     let (new, old) = (copy.with_extension("new"), copy.with_extension("old"));
     // An interruption must not leave half a copy.
+    let _ = std::fs::remove_dir_all(&new);
     tree::write(&files(root, hunt)?, &new, true)?;
+    make_repository(&new);
     if copy.exists() {
+        say(format!("Moving the previous copy to {}.", folder(&hunt.name).with_extension("old").display()));
         let _ = std::fs::remove_dir_all(&old);
         std::fs::rename(&copy, &old).with_context(|| format!("cannot create {}", old.display()))?;
     }
     std::fs::rename(&new, &copy).with_context(|| format!("cannot create {}", copy.display()))
+}
+
+/// Makes `copy` a git repository, so that git commands in it cannot reach the student's own. Errors are ignored,
+/// because a hunt does not need git.
+fn make_repository(copy: &Path) {
+    let settings = ["user.name=course", "user.email=course@example.invalid", "commit.gpgsign=false"];
+    let git = |arguments: &[&str]| {
+        let mut git = Command::new("git");
+        git.args(settings.iter().flat_map(|setting| ["-c", setting])).args(arguments).current_dir(copy);
+        git.env("GIT_DIR", ".git").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE").output()
+    };
+    let commit = ["commit", "--no-verify", "-m", "Start the hunt"];
+    let _ = git(&["init"]).and_then(|_| git(&["add", "-A"])).and_then(|_| git(&commit));
 }
 
 /// Makes cargo build `copy` in the folders of the tree at `root`, which may have moved since the last run.

@@ -52,6 +52,8 @@ fn a_hunt_needs_its_part_and_changes_only_its_copy() {
     assert!(lab_hunt(&tree, &["two-histories"]).contains("planted a bug"));
     std::fs::write(copy.join(notes), "mine").unwrap();
     assert!(!lab_hunt(&tree, &["two-histories"]).contains("planted a bug"));
+    let status = Command::new("git").args(["status", "--short"]).current_dir(&copy).output().unwrap();
+    assert_eq!(status.stdout, b"?? notes.txt\n");
     assert_eq!(edit(&copy), Some(Content::new("mine")));
     lab_hunt(&tree, &["two-histories", "--restart"]);
     assert_eq!((edit(&copy), edit(&copy.with_extension("old"))), (None, Some(Content::new("mine"))));

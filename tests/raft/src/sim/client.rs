@@ -53,7 +53,7 @@ impl Applied {
             return Ok(());
         }
         let describe = |applied: Applied| match applied.command_number {
-            0 => format!("n{} applied no command", applied.node),
+            0 => format!("n{} applied an entry without a command", applied.node),
             number => format!("n{} applied command {number}", applied.node),
         };
         let seen = format!("at index {index}, {}, but {}", describe(self), describe(later));

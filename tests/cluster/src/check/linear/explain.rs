@@ -147,13 +147,12 @@ fn diagnose_value(
     });
     let ((overwriter, to), end) = replaced?;
     let change = match (value, to) {
-        (None, _) => "lost",
-        (Some(_), None) => "a deleted value that reappeared",
-        (Some(_), Some(_)) => "stale",
+        (None, _) => format!("The value of {key} is lost"),
+        (Some(_), None) => format!("{key} = {value_text} is a deleted value that reappeared"),
+        (Some(_), Some(_)) => format!("{key} = {value_text} is stale"),
     };
     Some(format!(
-        "{key} = {value_text} is {change}: {} before this request, another write had certainly replaced it \
-         ({overwriter}).",
+        "{change}: {} before this request, another write had certainly replaced it ({overwriter}).",
         format_time(reader.invoked - end)
     ))
 }
