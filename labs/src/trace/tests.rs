@@ -42,6 +42,16 @@ fn a_trace_page_embeds_every_event() {
 }
 
 #[test]
+fn a_printed_line_changes_no_number_of_an_event() {
+    let mut trace = figure_8();
+    let count = trace.events.len();
+    trace.events.insert(1, Event { kind: EventKind::Output, ..trace.events[0].clone() });
+    let events = &embedded(&render(&trace))["events"];
+    assert_eq!([&events[1]["number"], &events[count]["number"]], [&serde_json::Value::Null, &count.into()]);
+    assert!(super::text(&trace).lines().last().unwrap().trim_start().starts_with(&format!("{count} ")));
+}
+
+#[test]
 fn the_same_trace_renders_the_same_page() {
     assert_eq!(render(&figure_8()), render(&figure_8()));
 }

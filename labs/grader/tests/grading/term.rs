@@ -194,6 +194,7 @@ fn check_points_with_and_without_update(shell: &Shell, parts: &[(&str, u32)]) {
     assert_eq!(shell.run("alice", "git status --porcelain", ""), "");
     grade_parts();
     shell.run("alice", &format!("make -s project{}", parts[0].0), &full_points(&parts[0]));
+    shell.run("alice", "make -s hunt", "stale-read");
 }
 
 #[test]
