@@ -132,6 +132,10 @@ impl Storage for Guarded {
         self.storage.async_snapshot(context, callback);
     }
 
+    fn unconfirmed_snapshot(&self, context: &Context) -> Option<Box<dyn Reader>> {
+        self.storage.unconfirmed_snapshot(context)
+    }
+
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
         let may_delete = || {
             Modify::add_no_data(&modifies) && !is_below(&self.reserve.path, self.reserve.configured_bytes / 2)

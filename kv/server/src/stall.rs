@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv::raftstore::context::{Commands, Transport};
-use kv::raftstore::msg::RaftCommand;
+use kv::raftstore::msg::{RaftCommand, RegionSnapshot};
 use kv::raftstore::{Error, RegionId, cmd_resp};
 use kv::watchdog::Watchdog;
 use proto::metapb::{Region, RegionEpoch};
@@ -127,5 +127,9 @@ impl<T: Commands> Commands for Fenced<T> {
             return Err(Error::NotLeader { region_id, leader: None });
         }
         self.inner.writable_region(region_id, epoch)
+    }
+
+    fn unconfirmed_snapshot(&self, region_id: RegionId, epoch: RegionEpoch) -> Option<RegionSnapshot> {
+        (!self.stall.is_stalled()).then(|| self.inner.unconfirmed_snapshot(region_id, epoch))?
     }
 }

@@ -12,7 +12,7 @@ use proto::raft_serverpb::{RaftApplyState, RaftMessage};
 use super::cache_budget::CacheBudget;
 use super::disk::Disk;
 use super::meta::store_meta::StoreMeta;
-use super::msg::{ApplyMsg, PeerMsg, RaftCommand, StoreMsg};
+use super::msg::{ApplyMsg, PeerMsg, RaftCommand, RegionSnapshot, StoreMsg};
 use super::task::{RaftLogGcTask, RegionTask, SnapshotTask};
 use super::{RegionId, StoreId};
 pub use crate::batch::SendError;
@@ -51,6 +51,16 @@ pub trait Commands: Send + Sync {
         _epoch: Option<metapb::RegionEpoch>,
     ) -> super::Result<Option<Arc<metapb::Region>>> {
         Ok(None)
+    }
+
+    /// Returns a snapshot of a region with the range of `epoch`, if this store believes that it leads the region
+    /// and has applied an entry of its term. See [`crate::storage::Storage::unconfirmed_snapshot`].
+    fn unconfirmed_snapshot(
+        &self,
+        _region_id: RegionId,
+        _epoch: metapb::RegionEpoch,
+    ) -> Option<RegionSnapshot> {
+        None
     }
 }
 

@@ -60,6 +60,15 @@ impl Commands for LocalReader {
         let meta = self.store_meta.lock().expect("the lock is not poisoned");
         meta.writable_region(region_id, epoch, self.store_id)
     }
+
+    fn unconfirmed_snapshot(&self, region_id: RegionId, epoch: RegionEpoch) -> Option<RegionSnapshot> {
+        let led = self.store_meta.lock().expect("the lock is not poisoned").led_region(region_id);
+        let (region, applied) = led?;
+        check_region_epoch(epoch, EpochParts::RANGE, &region, false).ok()?;
+        // The snapshot is taken last, so that it contains the entry `applied`.
+        let snapshot = self.kv.upgrade().filter(|_| !self.fatal.is_stopped())?.snapshot();
+        Some(RegionSnapshot { snapshot, region, term: applied.term, applied_index: applied.index })
+    }
 }
 
 impl LocalReader {

@@ -11,6 +11,7 @@
 //! The handlers that these functions call are in [`super::operation`].
 
 use proto::eraftpb::MessageType;
+use raft::LogId;
 
 use super::command::{AdminCommand, CommandBody};
 use super::context::StoreContext;
@@ -19,6 +20,7 @@ use super::msg::{ApplyRes, CasualMsg, PeerMsg, RaftCommand};
 use super::peer::Peer;
 use super::peer_message::{PeerContent, PeerMessage};
 use super::peer_storage::RoundWrites;
+use crate::config::ReadMode;
 
 /// The total size in bytes of unapplied entries at which the peer asks the apply FSM to report its applied
 /// index immediately. Raft stops returning committed entries while too many earlier ones are not known to be
@@ -122,11 +124,18 @@ fn on_casual_msg(peer: &mut Peer, ctx: &StoreContext, message: CasualMsg) {
 }
 
 /// Handles a report from the apply FSM. Then updates the entry cache and the size estimates of the log and
-/// the region, if the report included a compaction or a split.
+/// the region, if the report included a compaction or a split. A leader's first applied entry is published, so
+/// that commands can take unconfirmed snapshots.
 fn on_apply_report(peer: &mut Peer, ctx: &StoreContext, report: ApplyRes) {
     let version = |peer: &Peer| peer.region().region_epoch.map(|epoch| epoch.version);
     let (old_truncated, old_version) = (peer.get_store().truncated_index(), version(peer));
+    let knew_all = peer.knows_all();
     peer.on_apply_res(ctx, report);
+    // A store that reads through the log does so before its writes too.
+    if !knew_all && peer.knows_all() && peer.is_leader() && ctx.config.read_mode != ReadMode::Log {
+        let applied = LogId { term: peer.term(), index: peer.get_store().applied_index() };
+        ctx.lock_meta().set_applied_as_leader(peer.region_id(), applied);
+    }
     let truncated = peer.get_store().truncated_index();
     if truncated > old_truncated {
         peer.handed.truncate(old_truncated + 1, truncated);

@@ -12,6 +12,7 @@
 //! | `write.rs` | admission checks for writes, and the latches that each write needs |
 //! | `pieces.rs`, `delete_range.rs` | changing or deleting a key range in batches |
 //! | `latches.rs` | latches, which make a read followed by a write atomic |
+//! | `read_then_write.rs` | the snapshot and the write of a command that holds latches |
 //! | `bounded.rs`, `budget.rs` | size limits for each response, and for all responses together |
 //! | `limits.rs` | the memory limits for requests and responses |
 //! | `caller.rs` | cancellation of a request whose client disconnects |
@@ -37,6 +38,7 @@ mod one_phase;
 mod pieces;
 pub mod raw;
 pub mod raw_batch;
+mod read_then_write;
 mod txn;
 mod txn_requests;
 mod write;
@@ -68,6 +70,7 @@ use caller::{RequestState, cancellable, cancelled_error};
 use committing::CommittingKeys;
 use delete_range::deletions;
 use pieces::{BatchLimits, RangeTask};
+use read_then_write::read_then_write;
 use write::Admitted;
 
 /// The service that handles raw and transactional client requests. All connections of a server share it, and
@@ -378,52 +381,6 @@ fn empty_response<A: Response>(respond: Callback<A>) -> Callback<()> {
 /// Returns a function that reports whether the client is still waiting for the response.
 fn is_still_awaited(request_state: Option<Arc<RequestState>>) -> Box<dyn Fn() -> bool + Send> {
     Box::new(move || !request_state.as_ref().is_some_and(|request_state| request_state.is_cancelled()))
-}
-
-/// Performs an atomic read-modify-write: takes a snapshot, runs `compute_write` on it, and writes the
-/// resulting changes.
-///
-/// The latches are held throughout, so no other write on this store can intervene. A leader on another store
-/// cannot intervene either, because the write is rejected if the Raft term has changed since the snapshot.
-fn read_then_write<A: Response>(
-    storage: Arc<dyn Storage>,
-    context: Context,
-    latches: LatchGuard,
-    compute_write: impl FnOnce(Box<dyn Reader>) -> Result<(A, Vec<Modify>)> + Send + 'static,
-    respond: Callback<A>,
-) {
-    let writer = storage.clone();
-    let callback = move |reader: Result<Box<dyn Reader>>| match reader
-        .and_then(|reader| Ok((reader.term(), compute_write(reader)?)))
-    {
-        Ok((term, outcome)) => write_then_respond(&*writer, &context, term, outcome, latches, respond),
-        Err(error) => respond(into_response(Err(error))),
-    };
-    storage.async_snapshot(&context, Box::new(callback));
-}
-
-/// Writes the changes `modifies` to `storage`, and then responds to the client through the callback
-/// `respond`. The client gets `response` if the write succeeds, and the error otherwise.
-///
-/// The write fails if the region is no longer in the Raft term `term`. `guard` holds the latches of the keys,
-/// and is dropped just before the response is sent.
-fn write_then_respond<A: Response>(
-    storage: &dyn Storage,
-    context: &Context,
-    term: u64,
-    (response, modifies): (A, Vec<Modify>),
-    guard: impl Send + 'static,
-    respond: Callback<A>,
-) {
-    let callback = move |result: Result<()>| {
-        drop(guard);
-        respond(into_response(result.map(|()| response)));
-    };
-    if modifies.is_empty() {
-        callback(Ok(()));
-    } else {
-        storage.async_write(context, term, modifies, Box::new(callback));
-    }
 }
 
 #[cfg(test)]

@@ -26,9 +26,10 @@ use std::sync::Arc;
 use proto::kvrpcpb::{FullPrewriteResponse, PrewriteRequest};
 
 use super::message::{Request, into_response, into_txn_response};
+use super::read_then_write::{Basis, with_snapshot};
 use super::txn::prewrite;
 use super::txn_requests::TxnWrite;
-use super::{KvService, LatchGuard, write_then_respond};
+use super::{KvService, LatchGuard};
 use crate::storage::{Callback, Modify, Reader, Result};
 use crate::txn;
 use crate::txn::mvcc::MvccReader;
@@ -51,8 +52,6 @@ struct Prewritten {
     /// Whether the transaction may commit in one phase: `None` if it must not, and otherwise the kind of
     /// locks that it already holds on the request's keys.
     may_commit: Option<OwnLocks>,
-    /// The Raft term of the snapshot.
-    term: u64,
 }
 
 impl KvService {
@@ -69,14 +68,16 @@ impl KvService {
     pub fn kv_prewrite_or_commit(&self, request: PrewriteRequest, respond: Callback<FullPrewriteResponse>) {
         let service = self.clone();
         self.with_latches(request, respond, move |request, latches, respond| {
-            let (storage, context) = (service.storage.clone(), request.context());
-            let callback = move |reader: Result<Box<dyn Reader>>| match reader
-                .and_then(|reader| service.run_prewrite(&*reader, &request))
-            {
-                Ok(prewritten) => service.write_prewritten(request, prewritten, latches, respond),
-                Err(error) => respond(into_response(Err(error))),
-            };
-            storage.async_snapshot(&context, Box::new(callback));
+            with_snapshot(service.storage.clone(), request.context(), move |snapshot| {
+                let (reader, basis) = match snapshot {
+                    Ok(snapshot) => snapshot,
+                    Err(error) => return respond(into_response(Err(error))),
+                };
+                match service.run_prewrite(&*reader, &request) {
+                    Ok(prewritten) => service.write_prewritten(request, prewritten, basis, latches, respond),
+                    Err(error) => basis.finish(Err(error), latches, respond),
+                }
+            });
         });
     }
 
@@ -87,7 +88,7 @@ impl KvService {
             Ok((response, modifies)) => (response.into(), modifies),
             Err(error) => (into_response(into_txn_response(Err(error)))?, Vec::new()),
         };
-        let mut prewritten = Prewritten { response, modifies, may_commit: None, term: snapshot.term() };
+        let mut prewritten = Prewritten { response, modifies, may_commit: None };
         if prewritten.response.errors.is_empty() {
             if request.try_one_pc && prewritten.response.region_error.is_none() {
                 let own_locks = one_phase::own_locks(reader, request)?;
@@ -105,13 +106,13 @@ impl KvService {
         self,
         request: PrewriteRequest,
         prewritten: Prewritten,
+        basis: Basis,
         latches: LatchGuard,
         respond: Callback<FullPrewriteResponse>,
     ) {
-        let Prewritten { response, modifies, may_commit, term } = prewritten;
-        let (storage, context) = (self.storage, request.context());
+        let Prewritten { response, modifies, may_commit } = prewritten;
         let Some((oracle, own_locks)) = self.oracle.zip(may_commit) else {
-            return write_then_respond(&*storage, &context, term, (response, modifies), latches, respond);
+            return basis.finish(Ok((response, modifies)), latches, respond);
         };
         let committing_keys = self.committing.list(request.keys(), request.start_version);
         oracle.timestamp(Box::new(move |commit_ts| {
@@ -120,17 +121,7 @@ impl KvService {
                     .map(|records| (committed_response(ts), records)),
                 None => Ok((response, modifies)),
             };
-            match outcome {
-                Ok(outcome) => write_then_respond(
-                    &*storage,
-                    &context,
-                    term,
-                    outcome,
-                    (committing_keys, latches),
-                    respond,
-                ),
-                Err(error) => respond(into_response(Err(error))),
-            }
+            basis.finish(outcome, (committing_keys, latches), respond);
         }));
     }
 }

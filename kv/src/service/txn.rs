@@ -27,11 +27,10 @@ use super::delete_range::version_deletions;
 use super::lock_hints::read_past_lock;
 use super::message::{Request, Response, TxnResponse, into_response, into_txn_response};
 use super::pieces::{BatchLimits, NextBatch, RangeBatch, RangeTask};
+use super::read_then_write::read_then_write;
 use super::txn_requests::{TxnWrite, check_resolve, finished_txns};
 use super::write;
-use super::{
-    KvService, LatchGuard, Projection, ResponseMeter, empty_response, is_still_awaited, read_then_write,
-};
+use super::{KvService, LatchGuard, Projection, ResponseMeter, empty_response, is_still_awaited};
 use crate::codec::encode_key;
 use crate::engine::Cf;
 use crate::storage::{Callback, Error, Modify, Reader, Result};

@@ -135,6 +135,13 @@ pub trait Storage: Send + Sync {
     /// Passes `callback` a reader that sees every write acknowledged before this call.
     fn async_snapshot(&self, context: &Context, callback: Callback<Box<dyn Reader>>);
 
+    /// Returns a reader at once, which is stale if this store has lost the leadership without knowing it. The
+    /// caller must later succeed in a write or a snapshot of the reader's term, before it reveals what it has read.
+    /// Returns `None` if the caller must use [`Storage::async_snapshot`].
+    fn unconfirmed_snapshot(&self, _context: &Context) -> Option<Box<dyn Reader>> {
+        None
+    }
+
     /// Applies `modifies` atomically, and then calls `callback`. If `guard_term` is not 0, the write fails
     /// with `StaleCommand` unless it is proposed in exactly that Raft term.
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>);

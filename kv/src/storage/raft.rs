@@ -47,6 +47,11 @@ impl Storage for RaftStorage {
         self.send(context, 0, snap, |result| callback(result.and_then(reader)));
     }
 
+    fn unconfirmed_snapshot(&self, context: &Context) -> Option<Box<dyn Reader>> {
+        let snapshot = self.commands.unconfirmed_snapshot(context.region_id, context.region_epoch?)?;
+        Some(Box::new(RegionReader::new(snapshot)))
+    }
+
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
         if modifies.is_empty() {
             return callback(Ok(()));

@@ -58,6 +58,11 @@ impl Storage for OffThread {
         self.storage.async_snapshot(context, Box::new(forward));
     }
 
+    fn unconfirmed_snapshot(&self, context: &Context) -> Option<Box<dyn Reader>> {
+        // The caller reads on its own thread, which must not be one of the raftstore.
+        Handle::try_current().ok().and_then(|_| self.storage.unconfirmed_snapshot(context))
+    }
+
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
         let callbacks = self.callbacks.clone();
         let forward = move |result| {

@@ -79,6 +79,10 @@ impl Storage for Filtered<Arc<dyn Storage>> {
         self.inner.async_snapshot(context, Box::new(move |reader| callback(reader.map(apply))));
     }
 
+    fn unconfirmed_snapshot(&self, context: &Context) -> Option<Box<dyn Reader>> {
+        Some(Box::new(Filtered { inner: self.inner.unconfirmed_snapshot(context)?, view: self.view.clone() }))
+    }
+
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
         self.inner.async_write(context, guard_term, modifies, callback);
     }

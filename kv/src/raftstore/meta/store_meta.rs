@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use proto::metapb::{Peer, Region, RegionEpoch};
+use raft::LogId;
 
 use super::check_budget::CheckBudget;
 use super::newcomers::UninitializedPeers;
@@ -69,6 +70,8 @@ struct RegionEntry {
     /// The leader's state that lets any thread serve lease reads. It is set while the local peer is the
     /// leader and has a lease.
     reader: Option<ReadDelegate>,
+    /// An entry of its own term that the local peer has applied as the leader. A change of leader clears it.
+    applied_as_leader: Option<LogId>,
 }
 
 /// Reserves the key range of an incoming snapshot, so that no other region can take it. Dropping the claim
@@ -135,7 +138,8 @@ impl StoreMeta {
         );
         self.ranges.insert(region.start_key.clone(), region.id);
         let leader_id = self.regions.get(&region.id).and_then(|entry| entry.leader_id);
-        self.regions.insert(region.id, RegionEntry { region, leader_id, reader: None });
+        let applied_as_leader = self.regions.get(&region.id).and_then(|entry| entry.applied_as_leader);
+        self.regions.insert(region.id, RegionEntry { region, leader_id, reader: None, applied_as_leader });
     }
 
     /// Removes a region and all state that is kept for it.
@@ -240,8 +244,22 @@ impl StoreMeta {
     /// Records the leader that the region's local peer knows. A `leader_id` of 0 means that it knows none.
     pub fn set_leader(&mut self, region_id: RegionId, leader_id: u64) {
         if let Some(entry) = self.regions.get_mut(&region_id) {
-            entry.leader_id = Some(leader_id);
+            (entry.leader_id, entry.applied_as_leader) = (Some(leader_id), None);
         }
+    }
+
+    /// Records that the local peer leads the region in the term of `applied`, and has applied that entry.
+    pub fn set_applied_as_leader(&mut self, region_id: RegionId, applied: LogId) {
+        if let Some(entry) = self.regions.get_mut(&region_id) {
+            entry.applied_as_leader = Some(applied);
+        }
+    }
+
+    /// Returns the region and the entry that [`StoreMeta::set_applied_as_leader`] has recorded, unless the leader
+    /// has changed since.
+    pub fn led_region(&self, region_id: RegionId) -> Option<(Arc<Region>, LogId)> {
+        let entry = self.regions.get(&region_id)?;
+        Some((entry.region.clone(), entry.applied_as_leader?))
     }
 
     /// Returns the region's peer on `store_id` if that peer last reported itself as the leader.

@@ -30,6 +30,8 @@ struct ManualStorage {
     storage: Arc<StandaloneStorage>,
     waiting: Arc<Mutex<VecDeque<Call>>>,
     term: u64,
+    /// If set, the storage hands out unconfirmed snapshots of this term.
+    unconfirmed_term: Option<u64>,
     /// If set, the error with which writes are rejected before they wait for latches.
     write_rejection: Arc<Mutex<Option<Error>>>,
 }
@@ -60,6 +62,10 @@ impl Storage for ManualStorage {
         self.waiting.lock().unwrap().push_back(Call::Snapshot(callback));
     }
 
+    fn unconfirmed_snapshot(&self, _: &Context) -> Option<Box<dyn Reader>> {
+        Some(Box::new(ReaderWithTerm(Box::new(self.storage.reader()), self.unconfirmed_term?)))
+    }
+
     fn async_write(&self, _: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
         self.waiting.lock().unwrap().push_back(Call::Write(guard_term, modifies, callback));
     }
@@ -73,7 +79,8 @@ impl ManualStorage {
     fn new(term: u64) -> (ManualStorage, MemEngine) {
         let engine = MemEngine::new();
         let storage = Arc::new(StandaloneStorage::new(Arc::new(engine.clone())));
-        (ManualStorage { storage, waiting: Arc::default(), term, write_rejection: Arc::default() }, engine)
+        let (waiting, write_rejection) = Default::default();
+        (ManualStorage { storage, waiting, term, unconfirmed_term: None, write_rejection }, engine)
     }
 
     /// Completes the oldest snapshot or write request that this mock storage is holding back. For a write,
@@ -219,4 +226,32 @@ fn invalid_request_is_reported_in_the_error_field_if_the_response_has_one() {
     service.raw_batch_put(RawBatchPutRequest::default(), callback);
     assert_eq!(take_result(&slot).unwrap().error, "", "a batch of nothing is done at once");
     assert!(service.latches().is_empty());
+}
+
+/// Starts `request` on a storage in term 5 that hands out unconfirmed snapshots of `unconfirmed_term`.
+fn swap_unconfirmed(request: RawCasRequest, unconfirmed_term: u64) -> (ManualStorage, Slot<RawCasResponse>) {
+    let storage = ManualStorage { unconfirmed_term: Some(unconfirmed_term), ..ManualStorage::new(5).0 };
+    let (respond, response) = callback_slot();
+    KvService::new(Arc::new(storage.clone())).raw_compare_and_swap(request, respond);
+    (storage, response)
+}
+
+#[test]
+fn a_write_is_the_only_confirmation_of_its_snapshot() {
+    let (storage, response) = swap_unconfirmed(swap(None, "new"), 5);
+    storage.serve(5);
+    assert_eq!(storage.waiting(), 0);
+    assert!(response.lock().unwrap().take().unwrap().unwrap().succeed);
+}
+
+#[test]
+fn a_command_without_a_write_responds_only_if_its_term_is_confirmed() {
+    for (term, is_stale) in [(5, false), (4, true)] {
+        let (storage, response) = swap_unconfirmed(swap(Some("other"), "new"), term);
+        assert!(response.lock().unwrap().is_none(), "the snapshot may be stale");
+        storage.serve(0);
+        let response = response.lock().unwrap().take().unwrap().unwrap();
+        assert_eq!(response.region_error.is_some_and(|error| error.stale_command.is_some()), is_stale);
+        assert!(!response.succeed);
+    }
 }

@@ -12,7 +12,8 @@ use kv::engine::Engines;
 use kv::raftstore::Result;
 use kv::raftstore::bootstrap::{bootstrap_store, clear_prepare_bootstrap, prepare_bootstrap};
 use kv::raftstore::context::{Commands, NoPlacement, Placement};
-use kv::raftstore::msg::RaftCommand;
+use kv::raftstore::local_reader::LocalReader;
+use kv::raftstore::msg::{RaftCommand, RegionSnapshot};
 use kv::raftstore::system::{Job, ManualStore, OpenRound, RaftRouter, StoreBuilder};
 use kv::service::KvService;
 use kv::snap::{SnapReceiver, SnapSender};
@@ -107,6 +108,7 @@ pub struct Mode {
 struct WatchedCommands {
     io_hooks: IoHooks,
     commands: Box<dyn Commands>,
+    local_reader: LocalReader,
 }
 
 impl Commands for WatchedCommands {
@@ -116,6 +118,11 @@ impl Commands for WatchedCommands {
 
     fn writable_region(&self, region_id: u64, epoch: Option<RegionEpoch>) -> Result<Option<Arc<Region>>> {
         self.commands.writable_region(region_id, epoch)
+    }
+
+    /// Such a snapshot may be stale, so only the clients' history shows whether it was used correctly.
+    fn unconfirmed_snapshot(&self, region_id: u64, epoch: RegionEpoch) -> Option<RegionSnapshot> {
+        self.local_reader.unconfirmed_snapshot(region_id, epoch)
     }
 }
 
@@ -148,7 +155,8 @@ impl StoreProcess {
         let router = store.router();
         let commands: Box<dyn Commands> =
             if mode.has_local_reads { Box::new(store.local_reader()) } else { Box::new(router.clone()) };
-        let commands = WatchedCommands { io_hooks: io_hooks.clone(), commands };
+        let commands =
+            WatchedCommands { io_hooks: io_hooks.clone(), commands, local_reader: store.local_reader() };
         let oracle = Arc::new(SimOracle::new(io_hooks.clone()));
         let service =
             KvService::new(Arc::new(RaftStorage::new(Arc::new(commands)))).with_oracle(oracle.clone());
