@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
+use harness::rng;
+use prost::Message as _;
+use proto::eraftpb::{ConfState, Entry, HardState, Message, Snapshot, SnapshotMetadata};
 use raft::{Index, LogId, NONE, RaftState, Ready, Storage, StorageError, Term, limit_bytes};
 
 /// Everything that one peer keeps on disk: its log, its hard state, and its state machine.
@@ -43,6 +45,32 @@ pub fn chain(before: u64, entry: &Entry) -> u64 {
         digest = mix(digest ^ u64::from_le_bytes(chunk.try_into().expect("8 bytes")));
     }
     chunks.remainder().iter().fold(digest, |digest, &byte| mix(digest ^ u64::from(byte)))
+}
+
+/// Returns a digest of a message's contents.
+pub fn message_digest(message: &Message) -> u64 {
+    let Message {
+        msg_type,
+        to,
+        from,
+        term,
+        log_term,
+        index,
+        ref entries,
+        commit,
+        ref snapshot,
+        reject,
+        reject_hint,
+        ref context,
+        commit_term,
+    } = *message;
+    let kind = (msg_type as u64) << 1 | u64::from(reject);
+    let numbers = [from << 32 | to, term, log_term, index, commit, commit_term, reject_hint];
+    let mut digest = entries.iter().fold(numbers.into_iter().fold(kind, rng::fold), chain);
+    if !context.is_empty() {
+        digest = rng::fold_bytes(digest, context);
+    }
+    snapshot.iter().fold(digest, |digest, snapshot| rng::fold_bytes(digest, &snapshot.encode_to_vec()))
 }
 
 /// Hashes a 64-bit value, so that a change of any input bit affects all output bits.

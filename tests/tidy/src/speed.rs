@@ -17,6 +17,8 @@ fn no_library_of_a_worker_is_left_unoptimised() {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(&tree.root).args(["tree", "--locked", "--edges=normal,no-proc-macro"]);
     cargo.args(["--prefix=none", "--no-dedupe", "--format={p}"]);
+    // Simulations use their own disk.
+    cargo.args(["--prune=fjall", "--prune=lsm-tree"]);
     let listed =
         cargo.args(WORKERS.map(|worker| format!("--package={worker}"))).output().expect("cargo starts");
     assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));

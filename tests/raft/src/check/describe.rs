@@ -2,6 +2,7 @@
 
 use proto::eraftpb::{Entry, Message, MessageType};
 use raft::{Index, LogId, Role, Status, Term};
+use verdict::Event;
 
 use crate::disk::snapshot_id;
 
@@ -118,4 +119,17 @@ pub(super) fn describe_invalid_snapshot(id: LogId, term: Term) -> String {
     } else {
         format!("has the wrong term: the committed entry at its index has term {term}")
     }
+}
+
+/// Adds the role, term, vote, commit index and last index of a peer to `event`. `status` is `None` if the
+/// peer is down.
+pub fn with_status(event: Event, status: Option<Status>) -> Event {
+    let Some(Status { role, term, vote, commit, last, .. }) = status else { return event };
+    let role = match role {
+        Role::Follower => 'F',
+        Role::PreCandidate => 'P',
+        Role::Candidate => 'C',
+        Role::Leader => 'L',
+    };
+    Event { role, term, vote, commit, last: last.index, ..event }
 }

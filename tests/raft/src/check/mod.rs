@@ -42,7 +42,9 @@ use view::PeerView;
 
 #[cfg(any(feature = "fixtures", feature = "simulations"))]
 pub(crate) use describe::status_changes;
-pub use describe::{describe_contents, describe_entries, describe_message, describe_status, role_name};
+pub use describe::{
+    describe_contents, describe_entries, describe_message, describe_status, role_name, with_status,
+};
 pub use harness::rule::{Rule, Violation};
 pub use peers::PEERS_MAX;
 #[cfg(feature = "fixtures")]
@@ -50,7 +52,7 @@ pub(crate) use relation::timer::timeout_ticks_max;
 
 /// The group's configuration, as far as the checker needs it.
 #[derive(Clone, Debug)]
-pub struct Setup {
+pub(crate) struct Setup {
     /// Ids of the Raft group's voters when the test run begins.
     pub voters: Vec<u64>,
     /// The minimum election timeout, in ticks, as in `raft::Config`.
@@ -66,7 +68,7 @@ pub struct Setup {
 /// The checker that verifies every call to the peers of one Raft group, with all of its recorded state. Cheap
 /// to clone while logs are short.
 #[derive(Clone, Debug)]
-pub struct Checker {
+pub(crate) struct Checker {
     settings: RuleSettings,
     history: GroupHistory,
     /// The checker's record of each peer's log, messages and durable state, indexed by peer id. Element 0 is

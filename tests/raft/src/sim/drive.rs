@@ -8,10 +8,11 @@ use verdict::Step;
 
 use super::World;
 use super::event::{Event, FaultEnd};
-use super::net::{InFlight, digest};
+use super::net::InFlight;
 use super::schedule::count_down;
 use super::stop::Stop;
 use crate::core::{CoreApi, Input};
+use crate::disk::message_digest;
 use crate::host::{CallResult, Host};
 
 /// Maximum delay of a slow sync or a slow apply, in microseconds.
@@ -294,7 +295,7 @@ impl World<'_> {
         self.net.sent_count += 1;
         self.cost.copies += message.entries.len() as u64;
         self.count_message(&message)?;
-        self.hash = rng::fold(self.hash, digest(&message));
+        self.hash = rng::fold(self.hash, message_digest(&message));
         let number = self.net.sent_count;
         self.log_event(i, super::story::LoggedEvent::Send { number, message: &message });
         let is_known_node = (1..=self.nodes.len() as u64).contains(&message.to);

@@ -36,9 +36,7 @@ mod stop;
 mod story;
 mod swarm;
 
-pub use net::digest;
 pub use profile::{PROFILES, Profile, SimTest};
-pub use story::with_status;
 
 use harness::links::LinkConditions;
 use harness::plan::{Clock, TICK_US};

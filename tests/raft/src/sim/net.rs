@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use harness::links::{Fate, LinkConditions, Links};
 use harness::queue::Queue;
-use harness::rng::{self, Noise};
+use harness::rng::Noise;
 use harness::slab::Slab;
-use prost::Message as _;
 use proto::eraftpb::Message;
 
 use super::event::Event;
-use crate::disk::chain;
+use crate::disk::message_digest;
 
 /// An in-flight message.
 #[derive(Clone, Debug)]
@@ -66,7 +65,7 @@ impl Net {
             return Some(in_flight);
         };
         let may_duplicate =
-            self.links.allows_duplicate(self.in_flight.count(), || digest(&in_flight.message));
+            self.links.allows_duplicate(self.in_flight.count(), || message_digest(&in_flight.message));
         if let Some(after_us) = copy_after_us.filter(|_| may_duplicate) {
             let slot = self.in_flight.hold(in_flight.clone());
             queue.push(now + after_us, Event::Deliver { slot });
@@ -118,30 +117,4 @@ impl Net {
     pub fn receiver(&self, slot: usize) -> u64 {
         self.message(slot).to
     }
-}
-
-/// Returns a digest of a message's contents.
-pub fn digest(message: &Message) -> u64 {
-    let Message {
-        msg_type,
-        to,
-        from,
-        term,
-        log_term,
-        index,
-        ref entries,
-        commit,
-        ref snapshot,
-        reject,
-        reject_hint,
-        ref context,
-        commit_term,
-    } = *message;
-    let kind = (msg_type as u64) << 1 | u64::from(reject);
-    let numbers = [from << 32 | to, term, log_term, index, commit, commit_term, reject_hint];
-    let mut digest = entries.iter().fold(numbers.into_iter().fold(kind, rng::fold), chain);
-    if !context.is_empty() {
-        digest = rng::fold_bytes(digest, context);
-    }
-    snapshot.iter().fold(digest, |digest, snapshot| rng::fold_bytes(digest, &snapshot.encode_to_vec()))
 }

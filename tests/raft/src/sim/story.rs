@@ -7,11 +7,11 @@ use harness::links::Report;
 use harness::plan::fault_in_words;
 use harness::record;
 use proto::eraftpb::{Entry, Message, MessageType};
-use raft::{Ready, Role, Status, Storage as _};
+use raft::{Ready, Status, Storage as _};
 use verdict::{Event, EventKind, Fault};
 
 use super::World;
-use crate::check::{describe_contents, status_changes};
+use crate::check::{describe_contents, status_changes, with_status};
 use crate::host::Host;
 
 /// Maximum number of log entries that the trace viewer shows per peer.
@@ -121,19 +121,6 @@ impl World<'_> {
         let log = last_entries(node, &after.unwrap_or_default());
         Event { durable, log, ..with_status(record::event(self.now, (node.id, 0), kind, text), after) }
     }
-}
-
-/// Adds the role, term, vote, commit index and last index of a peer to `event`. `status` is `None` if the
-/// peer is down.
-pub fn with_status(event: Event, status: Option<Status>) -> Event {
-    let Some(Status { role, term, vote, commit, last, .. }) = status else { return event };
-    let role = match role {
-        Role::Follower => 'F',
-        Role::PreCandidate => 'P',
-        Role::Candidate => 'C',
-        Role::Leader => 'L',
-    };
-    Event { role, term, vote, commit, last: last.index, ..event }
 }
 
 /// Returns the index and term of the last entries of a running peer's log. Does not query an empty log,

@@ -111,5 +111,5 @@ impl Net {
 /// Returns a hash of a message's contents, which is mixed into the hash that identifies the run's execution.
 pub fn digest(envelope: &RaftMessage) -> u64 {
     let digest = rng::fold(envelope.region_id, u64::from(envelope.is_tombstone));
-    envelope.message.iter().map(raft_tests::sim::digest).fold(digest, rng::fold)
+    envelope.message.iter().map(raft_tests::disk::message_digest).fold(digest, rng::fold)
 }

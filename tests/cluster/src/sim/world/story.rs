@@ -12,8 +12,7 @@ use kv::raftstore::meta::states;
 use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
 use raft::Status;
-use raft_tests::check::role_name;
-use raft_tests::sim::with_status;
+use raft_tests::check::{role_name, with_status};
 use verdict::{Event, EventKind, Fault, RestoreFault, RestoredPart, StoreFault};
 
 use super::event::Duty;
