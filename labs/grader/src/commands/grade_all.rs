@@ -77,16 +77,16 @@ impl<'a> Run<'a> {
             "this copy of the course lacks the hidden tests: grade the class with the course's own tree"
         );
         let target = grader.blank()?.target;
-        let mut fingerprints = Fingerprints::open(out, &target)?;
+        let stored = Fingerprints::open(out, &target)?;
+        let mut similarity = Check::new(&grader.build_dir, &grader.course, &target, stored)?;
         for other in others {
-            let other_class =
-                other_class_fingerprints(grader, other, &target).context("in the class to compare with")?;
+            let other_class = other_class_fingerprints(grader, &similarity, other, &target)
+                .context("in the class to compare with")?;
             let other_class = other_class
                 .into_iter()
                 .map(|(name, fingerprints)| (format!("{}: {name}", other.display()), fingerprints));
-            fingerprints.others.extend(other_class);
+            similarity.fingerprints.others.extend(other_class);
         }
-        let similarity = Check::new(&grader.build_dir, &grader.course, &target, fingerprints)?;
         Ok(Run {
             grader,
             out,
@@ -114,9 +114,8 @@ impl<'a> Run<'a> {
             self.failed_count += usize::from(outcome.is_err());
             let grade = results.grade_for(&submission.name, &self.target);
             let is_accepted = grade.is_some_and(|grade| grade.status != Standing::Rejected);
-            let code = (outcome.is_ok() && is_accepted)
-                .then(|| Code::read(path, &self.grader.build_dir.preparer.rules));
-            self.similarity.add(&submission.name, &code.unwrap_or_default());
+            let prepared = self.grader.selected_submission().filter(|_| outcome.is_ok() && is_accepted);
+            self.similarity.add(&submission.name, &prepared.map(Code::of).unwrap_or_default());
             outcome.map(|points| points.is_some())
         })?;
         self.graded_count += progress.rate().0 as usize;
@@ -186,7 +185,12 @@ fn grade(
 }
 
 /// Returns the fingerprints in the output folder `other`, or those of the submissions in it.
-fn other_class_fingerprints(grader: &Grader, other: &Path, target: &str) -> Result<BTreeMap<String, Prints>> {
+fn other_class_fingerprints(
+    grader: &Grader,
+    similarity: &Check,
+    other: &Path,
+    target: &str,
+) -> Result<BTreeMap<String, Prints>> {
     if files::exists(&other.join("grades.csv"))? && files::exists(&other.join(class::ledger::FILE))? {
         return Fingerprints::of_other_class(other, target);
     }
@@ -195,8 +199,8 @@ fn other_class_fingerprints(grader: &Grader, other: &Path, target: &str) -> Resu
     let progress = progress::Progress::new("reading the other class", total);
     for (submission, path) in download.with_code() {
         progress.update(code_by_name.len() as u64, submission.name.clone());
-        code_by_name
-            .insert(submission.name.clone(), Code::read(path, &grader.build_dir.preparer.rules).prints());
+        let code = Code::read(path, &grader.build_dir.preparer.rules);
+        code_by_name.insert(submission.name.clone(), similarity.prints(&code));
     }
     Ok(code_by_name)
 }

@@ -7,7 +7,7 @@ mod tests;
 pub mod winnowing;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use labs::manifest::Course;
@@ -20,39 +20,40 @@ pub(crate) use self::fingerprints::Fingerprints;
 use self::reference::Reference;
 use self::winnowing::{Prints, SimilarPair, Source};
 use crate::submission::build_dir::BuildDir;
-use crate::submission::{intake, prepare, release};
+use crate::submission::prepare::{self, Prepared};
+use crate::submission::{intake, release};
 
 /// The code of one submission. The default has none.
 #[derive(Clone, Default)]
 pub(crate) struct Code {
     /// The files that students edit.
     files: Files,
-    /// The contents of `labs/stamped.toml`, if the submission has that file.
-    mark: Option<Vec<u8>>,
+    /// The parts whose readable solutions came with the submitted tree.
+    solved_parts: Vec<String>,
 }
 
 impl Code {
+    pub fn of(prepared: &Prepared) -> Code {
+        Code { files: prepared.written.clone(), solved_parts: prepared.solved_parts.clone() }
+    }
+
     /// Reads the submission at `path`. An unreadable one has no code.
     pub fn read(path: &Path, rules: &Rules) -> Code {
         let Ok((sources, _)) = intake::open(path, rules) else { return Code::default() };
-        // The part that is graded may not compile a file that is unsafe to parse.
-        let is_compared = |(file, bytes): &(&Path, &[u8])| {
-            rules.is_students(file) && file.to_str().is_some() && check_text(bytes).is_ok()
-        };
-        let files =
-            sources.iter().filter(is_compared).map(|(file, bytes)| (file.into(), Content::new(bytes)));
-        Code { files: files.collect(), mark: sources.get(MARK).map(<[u8]>::to_vec) }
-    }
-
-    pub fn prints(&self) -> Prints {
-        winnowing::function_prints(&self.files)
+        let files = sources.iter().filter(|(file, _)| rules.is_students(file));
+        let solved_parts = release::solved_parts(sources.get(MARK).unwrap_or_default(), rules.course());
+        Code {
+            files: files.map(|(file, bytes)| (file.into(), Content::new(bytes))).collect(),
+            solved_parts: solved_parts.into_iter().map(str::to_owned).collect(),
+        }
     }
 }
 
 /// The similarity check of one run of `grade-all`.
 pub(crate) struct Check {
     pub fingerprints: Fingerprints,
-    course: Course,
+    /// The files that students edit, as the course hands them out.
+    handed_out: Files,
     /// The solution of each graded part, by its id. Empty if this copy of the course has no solutions.
     references: Vec<(String, Reference)>,
     /// The fingerprints of the course's code, which does not make two submissions similar. It includes the reference
@@ -76,13 +77,12 @@ impl Check {
         let mut solved =
             if prepare::has_solutions(root) { tree::of_course(root, &[])? } else { Files::new() };
         solved.retain(|file, _| build_dir.preparer.rules.is_students(file));
-        let mut given_code = Prints::new();
-        for files in [solved, build_dir.handed_out()] {
+        let (mut given_code, handed_out) = (Prints::new(), build_dir.handed_out());
+        for files in [&solved, &handed_out] {
             // Earlier releases stored the fingerprints of whole files.
-            given_code
-                .extend(winnowing::function_prints(&files).into_iter().chain(winnowing::prints(&files)));
+            given_code.extend(winnowing::function_prints(files).into_iter().chain(winnowing::prints(files)));
         }
-        Ok(Check { fingerprints, course: course.clone(), references, given_code, matches: BTreeMap::new() })
+        Ok(Check { fingerprints, handed_out, references, given_code, matches: BTreeMap::new() })
     }
 
     /// Returns whether submissions are compared with the reference solution.
@@ -90,18 +90,45 @@ impl Check {
         !self.references.is_empty()
     }
 
+    /// Applies `hash` to the files of `code` that the student has changed.
+    fn hash_changed_files<T: Send>(&self, code: &Code, hash: impl FnOnce(&Files) -> T + Send) -> T {
+        // The part that is graded may not compile a file that is unsafe to parse.
+        let is_compared = |(file, content): &(&PathBuf, &Content)| {
+            self.handed_out.get(*file).is_none_or(|given| given.bytes != content.bytes)
+                && file.to_str().is_some()
+                && check_text(&content.bytes).is_ok()
+        };
+        let changed =
+            || code.files.iter().filter(is_compared).map(|(file, content)| (file.clone(), content.clone()));
+        // The tokenizer keeps every text until its thread ends.
+        let hashed = std::thread::scope(|scope| scope.spawn(|| hash(&changed().collect())).join());
+        hashed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    /// Returns the fingerprints of `files`, except those of the course's code.
+    fn own_prints(&self, files: &Files) -> Prints {
+        let mut prints = winnowing::function_prints(files);
+        prints.retain(|print, _| !self.given_code.contains_key(print));
+        prints
+    }
+
+    /// Returns the fingerprints of a submission of another class.
+    pub fn prints(&self, code: &Code) -> Prints {
+        self.hash_changed_files(code, |files| self.own_prints(files))
+    }
+
     /// Adds the submission `name`, in place of an earlier one with that name.
     pub fn add(&mut self, name: &str, code: &Code) {
-        self.fingerprints.own.insert(name.to_owned(), code.prints());
+        let (prints, sequences) =
+            self.hash_changed_files(code, |files| (self.own_prints(files), reference::sequences(files)));
+        self.fingerprints.own.insert(name.to_owned(), prints);
         if !self.has_references() {
             return;
         }
-        let sequences = reference::sequences(&code.files);
-        let solved = code.mark.as_ref().map_or(Vec::new(), |mark| release::solved_parts(mark, &self.course));
         let matches = self.references.iter().filter_map(|(part, reference)| {
             let (percent, places) = reference.find_in(&sequences)?;
             let source =
-                if solved.contains(&&**part) { winnowing::SOLVED_TREE } else { winnowing::REFERENCE };
+                if code.solved_parts.contains(part) { winnowing::SOLVED_TREE } else { winnowing::REFERENCE };
             Some(SimilarPair { names: [name.to_owned(), format!("{source}{part}")], percent, places })
         });
         self.matches.insert(name.to_owned(), matches.collect());

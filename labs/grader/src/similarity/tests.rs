@@ -34,7 +34,7 @@ fn copy_into(tree: &Code, disguise: fn(&str) -> String) -> Code {
     for content in files.values_mut() {
         *content = Content::new(disguise(std::str::from_utf8(&content.bytes).unwrap()));
     }
-    Code { files, mark: tree.mark.clone() }
+    Code { files, ..tree.clone() }
 }
 
 /// Returns what the class page shows for `target` after a run with `class`, and updates the `stored` pairs.
@@ -92,6 +92,12 @@ fn a_disguised_copy_is_listed_in_every_part_at_both_levels() {
 }
 
 #[test]
+fn the_code_of_the_course_leaves_no_fingerprints_to_store() {
+    let check = Check::new(&BUILD_DIR, &COURSE, "2aa", Fingerprints::default()).unwrap();
+    assert_eq!(check.prints(&copy_into(&Code::default(), str::to_owned)), Prints::new());
+}
+
+#[test]
 fn each_copy_is_listed_however_many_students_copy() {
     let mut copy = copy_into(&Code::default(), str::to_owned);
     copy.files.retain(|file, _| file.starts_with("raft/src/raw_node.rs"));
@@ -124,16 +130,20 @@ fn handed_out_solution_counts_as_a_copy_only_if_it_was_obfuscated() {
 #[test]
 fn independent_solutions_are_not_flagged_unless_two_students_submit_the_same() {
     let names = staff::levels::cores(&root()).unwrap();
-    let write = |name| read(|tree| drop(staff::levels::write_core_tree(&root(), name, tree).unwrap()));
-    let cores = Vec::from_iter(names.iter().map(|name| write(name)));
+    let mut own_parts = BTreeMap::new();
+    let cores = Vec::from_iter(names.iter().map(|name| {
+        read(|tree| {
+            staff::levels::write_core_tree(&root(), name, tree).unwrap();
+            own_parts.insert(name, Mark::parse(&std::fs::read(tree.join(MARK)).unwrap()).unwrap().open);
+        })
+    }));
     let mut class = Vec::from_iter(names.iter().cloned().zip(&cores));
     class.push(("twin".to_owned(), &cores[0]));
     for target in ["course", "5"] {
         let mut pairs = check(target, &class, &mut Vec::new());
         // The parts that a solution does not solve hold our code.
         pairs.retain(|pair| {
-            let (_, code) = class.iter().find(|(name, _)| *name == pair.names[0]).unwrap();
-            let own_parts = Mark::parse(code.mark.as_deref().unwrap()).unwrap().open;
+            let own_parts = own_parts.get(&pair.names[0]).unwrap_or(&own_parts[&names[0]]);
             pair.source() == Source::Submission
                 || own_parts.iter().any(|part| pair.names[1].ends_with(&format!(" {part}")))
         });

@@ -185,6 +185,11 @@ impl Grader {
             .append_to(&format!("{digest}-{}-{}{sandbox_suffix}", self.target, self.options.base_seed)))
     }
 
+    /// Returns the submission that was selected last.
+    pub(crate) fn selected_submission(&self) -> Option<&Prepared> {
+        self.current_submission.as_ref().map(|(_, prepared)| prepared)
+    }
+
     /// Builds and tests `submission`, and returns its result. Call `select_submission` with the submission
     /// first, because that selects the random seeds for the tests.
     ///

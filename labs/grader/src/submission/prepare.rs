@@ -54,7 +54,7 @@ pub struct Prepared {
     /// not compile.
     pub written: Files,
     /// The parts whose readable solutions came with the submitted tree.
-    solved_parts: Vec<String>,
+    pub(crate) solved_parts: Vec<String>,
 }
 
 /// Turns submissions into source trees to compile. It holds the submission rules of each supported difficulty
