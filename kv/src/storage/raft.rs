@@ -77,7 +77,8 @@ impl Storage for RaftStorage {
 /// outcome is undetermined.
 fn to_storage_result(result: std::result::Result<CmdResult, Dropped>) -> Result<CmdResult> {
     let Ok(result) = result else {
-        let reason = "the store stopped, or a snapshot replaced the command's log entry";
+        let reason =
+            "the region has no leader, the store stopped, or a snapshot replaced the command's log entry";
         return Err(Error::Undetermined(reason.to_owned()));
     };
     match result.response.header.as_ref().and_then(|header| header.error.clone()) {
