@@ -34,7 +34,7 @@ use proto::eraftpb::{Entry, Message};
 use raft::{Config, Error, Index, LogId, Ready};
 use verdict::Layers;
 
-use crate::core::{Core, CoreApi, Input};
+use crate::core::{Core, Input};
 use crate::disk::{Disk, Image};
 use ghost::GroupHistory;
 use judge::{RuleSettings, Verdict, record_advisory};
@@ -61,8 +61,6 @@ pub(crate) struct Setup {
     pub heartbeat_ticks: u32,
     /// Whether a leader steps down if no quorum responds for an election timeout, as in `raft::Config`.
     pub check_quorum: bool,
-    /// Whether the peers are driven through `Raft` directly or through `RawNode`.
-    pub face: CoreApi,
 }
 
 /// The checker that verifies every call to the peers of one Raft group, with all of its recorded state. Cheap

@@ -24,7 +24,7 @@ const PEER_ID: u64 = 1;
 
 fn setup() -> Setup {
     let Config { election_ticks, heartbeat_ticks, check_quorum, .. } = Config::new(PEER_ID);
-    Setup { voters: vec![1, 2, 3], election_ticks, heartbeat_ticks, check_quorum, face: CoreApi::Raw }
+    Setup { voters: vec![1, 2, 3], election_ticks, heartbeat_ticks, check_quorum }
 }
 
 impl Fixture {

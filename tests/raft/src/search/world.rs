@@ -110,7 +110,6 @@ impl World {
             election_ticks: ELECTION_TICKS,
             heartbeat_ticks: HEARTBEAT_TICKS,
             check_quorum: false,
-            face: api,
         };
         let mut world = World {
             api,

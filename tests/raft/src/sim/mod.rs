@@ -117,7 +117,6 @@ impl<'a> World<'a> {
                     election_ticks: plan.knobs.election_ticks,
                     heartbeat_ticks: plan.knobs.heartbeat_ticks,
                     check_quorum: plan.knobs.check_quorum,
-                    face: test.face,
                 },
                 layers,
             ),

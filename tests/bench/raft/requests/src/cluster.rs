@@ -66,7 +66,7 @@ impl TimestampOracle for Oracle {
     }
 }
 
-/// A cluster of two regions, whose leaders are on one store and hold a lease. Its time stands still.
+/// A cluster of two regions, whose leaders are on one store. Its time stands still.
 pub struct Cluster {
     stores: Vec<ManualStore>,
     network: Arc<Network>,
@@ -113,7 +113,7 @@ impl Cluster {
             ..Context::default()
         });
         let mut cluster = Cluster { stores, network, service, contexts, oracle };
-        // Store 1 campaigns until it leads. Its heartbeats then give it a lease.
+        // Store 1 campaigns until it leads.
         for _ in 0..15 {
             for Context { region_id, .. } in contexts {
                 _ = cluster.stores[0].router().send_peer(region_id, PeerMsg::CasualMsg(CasualMsg::Campaign));

@@ -131,7 +131,7 @@ impl Driver {
         story::note_options("peer 1", &config, &Config { seed: config.seed, ..Config::new(ID) });
         let Config { election_ticks, heartbeat_ticks, check_quorum, .. } = config;
         let voters = image.conf_state.voters.clone();
-        let setup = check::Setup { voters, election_ticks, heartbeat_ticks, check_quorum, face: api };
+        let setup = check::Setup { voters, election_ticks, heartbeat_ticks, check_quorum };
         // The invariants need the state of every peer, but only this one is real.
         let mut checker = Checker::new(setup, Layers { invariants: false, ..Layers::ALL });
         let host = Host::boot(ID, api, &config, disk, &mut checker).map_err(violation_to_failure)?;
