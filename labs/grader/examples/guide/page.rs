@@ -2,7 +2,7 @@
 //!
 //! A command is a line of an `sh` block, a line after `$ ` in a `console` block, or inline code that starts with a
 //! known program. The comment `<!-- not run: REASON -->` excuses the inline code or the block directly before it.
-//! A reason that starts with a command in backticks excuses only that command.
+//! A reason that starts with words in backticks excuses only the commands that start with them.
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
@@ -130,7 +130,8 @@ fn is_file_name(code: &str) -> bool {
 /// Returns the reason in a comment `<!-- not run: REASON -->`, unless it is about another command.
 fn reason(html: &str, command: &str) -> Option<String> {
     let reason = html.trim().strip_prefix("<!-- not run:")?.strip_suffix("-->")?.trim();
-    let applies = !reason.starts_with('`') || reason.starts_with(&format!("`{command}`"));
+    let named = reason.strip_prefix('`').and_then(|rest| rest.split('`').next());
+    let applies = named.is_none_or(|words| format!("{command} ").starts_with(&format!("{words} ")));
     (applies && !reason.is_empty()).then(|| reason.to_owned())
 }
 
@@ -152,7 +153,7 @@ See `.ci.yml`, `src/`, [`linked.rs`](x), `self.log` and `cargo: not found`.
 $ make f \\
 G=1   # a comment
 make output
-$ make j
+$ make j K=1
 ```
 <!-- not run: `make j` is slow -->
 
@@ -171,7 +172,7 @@ rsync i
         let texts =
             |commands: Vec<&Command>| Vec::from_iter(commands.iter().map(|command| command.text.clone()));
         assert_eq!(texts(run), ["make a", "make c", "X=1 cargo d", "make z Z=3", "make e", "make f G=1"]);
-        assert_eq!(texts(excused), ["apt install b", "make j", "rsync h", "rsync i"]);
+        assert_eq!(texts(excused), ["apt install b", "make j K=1", "rsync h", "rsync i"]);
         assert_eq!(page.files, [".ci.yml", "src/"]);
     }
 
