@@ -35,7 +35,7 @@ fn encode_with_spare(key: &[u8], spare_bytes: usize) -> Vec<u8> {
 /// Returns the length of the encoded key at the start of `bytes`, or `None` if `bytes` does not start with
 /// one.
 pub fn encoded_len(bytes: &[u8]) -> Option<usize> {
-    for (n, group) in bytes.chunks_exact(GROUP_BYTES + 1).enumerate() {
+    for (n, group) in bytes.as_chunks::<{ GROUP_BYTES + 1 }>().0.iter().enumerate() {
         let padding = usize::from(u8::MAX - group[GROUP_BYTES]);
         if padding == 0 {
             continue;

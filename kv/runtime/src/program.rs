@@ -29,6 +29,11 @@ pub fn init_log(level: LevelFilter) {
     for library in ["fjall", "lsm_tree", "h2", "hyper", "hyper_util", "tonic", "tower"] {
         log.filter_module(library, libraries);
     }
+    // With more than four cores, this module warns at each start that whole Bloom filters may not fit in a shard of the
+    // cache. A store's filters are pinned or partitioned.
+    if level != LevelFilter::Trace {
+        log.filter_module("lsm_tree::tree", level.min(LevelFilter::Error));
+    }
     log.init();
 }
 

@@ -5,7 +5,6 @@
 //! transfers its leaderships, and declines new ones. If the certificates of all stores have expired, every
 //! transfer is declined, and the connected clients are not disturbed.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -46,7 +45,7 @@ impl Monitor {
         }
     }
 
-    async fn check_periodically(&self) -> Infallible {
+    async fn check_periodically(&self) -> ! {
         loop {
             self.stats.set_declines_leaders(self.board.security.blocking_expiry().is_some());
             let kvdb = self.kvdb.clone();
@@ -58,7 +57,7 @@ impl Monitor {
         }
     }
 
-    async fn update_restore_gate(&self) -> Infallible {
+    async fn update_restore_gate(&self) -> ! {
         loop {
             sleep(CHECK_INTERVAL).await;
             if self.board.has_restore_marker() || self.control.restore_gate.is_closed() {
@@ -68,7 +67,7 @@ impl Monitor {
         }
     }
 
-    async fn recheck_mismatches(&self) -> Infallible {
+    async fn recheck_mismatches(&self) -> ! {
         loop {
             sleep(RECHECK_INTERVAL).await;
             let region_ids = self.board.mismatches().region_ids();
@@ -76,7 +75,7 @@ impl Monitor {
         }
     }
 
-    async fn transfer_leaders_while_expired(&self) -> Infallible {
+    async fn transfer_leaders_while_expired(&self) -> ! {
         let (mut attempt, mut previous_count, mut backoff) = (0, 0, CHECK_INTERVAL);
         loop {
             let leaders = if self.stats.declines_leaders() { self.board.leaders() } else { Vec::new() };

@@ -16,7 +16,6 @@
 //! pings. The store then reconnects, so a new scheduler learns all leaders without waiting for the next
 //! interval.
 
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -136,7 +135,7 @@ impl Sources {
         config: &RaftStoreConfig,
         start_time: u32,
         retry: &mut Retry,
-    ) -> pd::Result<Infallible> {
+    ) -> pd::Result<!> {
         self.send_region_heartbeats(stream, config, self.board.leaders()).await?;
         self.send_store_heartbeat(stream, config, start_time).await?;
         retry.on_success();

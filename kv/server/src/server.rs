@@ -10,7 +10,6 @@
 //! A store serves no request until start-up is complete. After a fatal error in any phase, it stops without
 //! sending further responses. Steps 2 and 3 of the shutdown together take at most `shutdown_grace_ms`.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -365,7 +364,7 @@ fn unsupported_routes() -> Routes {
 }
 
 /// Makes the gRPC health service report *not serving* whenever the store is stalled.
-async fn report_stalls(stall: &Stall, health: &HealthReporter) -> Infallible {
+async fn report_stalls(stall: &Stall, health: &HealthReporter) -> ! {
     let report = async |status| {
         // The empty name stands for the whole server. TiKV's clients ask for it.
         for service in ["", <TikvServer<Service> as NamedService>::NAME] {

@@ -51,7 +51,7 @@ impl Reservation {
     pub fn grow(&self, bytes: u64) -> bool {
         let account = &self.budget.0;
         let add_if_fits = |used: u64| used.checked_add(bytes).filter(|used| *used <= account.max);
-        let taken = account.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).is_ok();
+        let taken = account.used.try_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).is_ok();
         if taken {
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
         }

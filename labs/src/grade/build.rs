@@ -502,17 +502,23 @@ fn save_executable(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf
     Ok(saved_path)
 }
 
-/// Deletes an executable that cargo has built, and its original in `deps`. The next submission could otherwise include the
-/// hidden tests in it.
+/// Deletes an executable that cargo has built, and its original. The next submission could otherwise include the hidden
+/// tests in it. The original has the name of the crate, and its folder depends on the course's version of cargo.
 fn remove_executable(artifact: &Path) -> std::io::Result<()> {
-    let start = artifact.file_name().unwrap_or_default().to_string_lossy().replace('-', "_") + "-";
-    for entry in std::fs::read_dir(artifact.with_file_name("deps"))? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(&start) && entry.file_type()?.is_file() {
-            std::fs::remove_file(entry.path())?;
+    let crate_name = artifact.file_name().unwrap_or_default().to_string_lossy().replace('-', "_");
+    std::fs::remove_file(artifact)?;
+    let mut folders = Vec::from_iter(artifact.parent().map(Path::to_owned));
+    while let Some(folder) = folders.pop() {
+        for entry in std::fs::read_dir(folder)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                folders.push(entry.path());
+            } else if entry.file_name().to_string_lossy().starts_with(&crate_name) {
+                std::fs::remove_file(entry.path())?;
+            }
         }
     }
-    std::fs::remove_file(artifact)
+    Ok(())
 }
 
 /// Truncates a compiler message that may be very long.

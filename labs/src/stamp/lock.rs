@@ -10,12 +10,12 @@ pub type Dependencies<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 /// as the lock file names it, its dependencies, and the crates that enable them. The lock file does not
 /// record features, so a test asks cargo whether this list is right.
 const OPTIONAL: &[(&str, &[&str], &[&str])] = &[
-    ("getrandom 0.4.3", &["js-sys", "wasm-bindgen"], &["jsonschema", "zip"]),
-    ("getrandom 0.4.3", &["rand_core"], &["proptest"]),
-    ("hashbrown 0.17.1", &["allocator-api2", "equivalent"], &["jsonschema"]),
-    ("hashbrown 0.17.1", &["foldhash"], &["jsonschema", "hashlink"]),
+    ("getrandom 0.4.4", &["js-sys", "wasm-bindgen"], &["jsonschema", "zip"]),
+    ("getrandom 0.4.4", &["rand_core"], &["proptest"]),
+    ("hashbrown 0.17.2", &["allocator-api2", "equivalent"], &["jsonschema"]),
+    ("hashbrown 0.17.2", &["foldhash"], &["jsonschema", "hashlink"]),
     ("num-traits", &["libm"], &["csscolorparser"]),
-    ("rand 0.10.3", &["getrandom"], &["proptest"]),
+    ("rand 0.10.5", &["getrandom"], &["proptest"]),
     ("tracing", &["tracing-attributes"], &["tonic"]),
     ("zeroize", &["zeroize_derive"], &["zip"]),
 ];

@@ -234,7 +234,8 @@ impl<'a> Assembler<'a> {
         let guard = if is_readable { "" } else { UNSCANNABLE_FILE_ERROR };
         self.assembly.files.insert(file.to_owned(), Content::new(format!("{text}{guard}")));
         self.assembly.own.insert(file.to_owned(), Content::new(text));
-        self.code_to_scan.push((file.to_owned(), text, vec![1..=usize::MAX]));
+        let all_lines = 1..=usize::MAX;
+        self.code_to_scan.push((file.to_owned(), text, vec![all_lines]));
         text.to_owned()
     }
 

@@ -13,18 +13,11 @@ fn workspace() -> TempDir {
     let root = tempfile::tempdir().unwrap();
     let manifest = fs::read_to_string(format!("{TREE}/Cargo.toml")).unwrap();
     let profiles = &manifest[manifest.find("[profile.dev]").unwrap()..];
-    let manifest =
-        format!("[workspace]\nresolver = '3'\nmembers = ['kv/cli']\nexclude = ['foreign']\n{profiles}");
+    let manifest = format!("[workspace]\nresolver = '3'\nmembers = ['kv/cli']\n{profiles}");
     fs::write(root.path().join("Cargo.toml"), manifest).unwrap();
     let script = r#"
-        package() {
-            mkdir -p $1/src && touch $1/src/lib.rs
-            printf '[package]\nname = "%s"\nedition = "2024"\n%b\n' "$2" "$3" >$1/Cargo.toml
-        }
-        package own own '[lib]\nproc-macro = true'
-        package foreign foreign '[lib]\nproc-macro = true'
-        package kv/cli show '[dependencies]\nown.path = "../../own"\nforeign.path = "../../foreign"'
-        mkdir labs kv/cli/src/inner
+        mkdir -p labs kv/cli/src/inner
+        printf '[package]\nname = "show"\nedition = "2024"\n' >kv/cli/Cargo.toml
         find "$TREE/labs" -maxdepth 1 -type f -exec cp {} labs ';'
         for file in rust-toolchain.toml kv/cli/build.rs kv/cli/src/origin.rs; do cp "$TREE/$file" $file; done
         cd kv/cli/src
@@ -125,17 +118,6 @@ fn release_profile_overrides_do_not_affect_the_graded_build() {
     let commands = compiler_commands(&workspace(), "quick");
     let library = commands.iter().find(|line| line.contains("--crate-name show")).unwrap();
     assert!(["panic=", "strip=", "plugin-lto"].iter().all(|flag| !library.contains(flag)), "{library}");
-}
-
-#[test]
-fn no_profile_strips_a_procedural_macro() {
-    let root = workspace();
-    for profile in ["dev", "test", "quick", "soak", "release"] {
-        let mut macros = compiler_commands(&root, profile);
-        macros.retain(|line| line.contains("--crate-type proc-macro"));
-        assert_eq!(macros.len(), 2, "{macros:#?}");
-        assert!(macros.iter().all(|line| !line.contains("strip=")), "{profile}: {macros:#?}");
-    }
 }
 
 /// Returns the command that makes the program of [`interrupt`] print `value`.

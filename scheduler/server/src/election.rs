@@ -14,7 +14,6 @@
 //! Safety does not depend on that, because a clock can stop. etcd rejects a deposed leader's writes, so its ids are
 //! from a range that it had reserved, and it sends timestamps only after etcd has confirmed that it still leads.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -190,7 +189,7 @@ impl Candidate {
 
 /// Logs that this scheduler has rejoined the election after earlier failures, once its new etcd lease has
 /// lasted for `STABLE_AFTER`. Never returns.
-async fn log_recovery(failures: &mut ThrottledLog) -> Infallible {
+async fn log_recovery(failures: &mut ThrottledLog) -> ! {
     let started = Instant::now();
     tokio::time::sleep(STABLE_AFTER).await;
     if let Some(time) = failures.on_success(started) {

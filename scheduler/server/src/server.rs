@@ -1,6 +1,5 @@
 //! Start-up and graceful shutdown of the scheduler's server.
 
-use std::convert::Infallible;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -256,7 +255,7 @@ async fn serve(
 }
 
 /// Shows each stall of the scheduler in the gRPC health service and in the log.
-async fn report_stalls(service: &Service, health: &HealthReporter) -> Infallible {
+async fn report_stalls(service: &Service, health: &HealthReporter) -> ! {
     let mut was_stalled = false;
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;

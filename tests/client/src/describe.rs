@@ -129,7 +129,7 @@ fn response(response: &Response) -> String {
         None => format!("{} = {}", key(&pair.key), value(Some(&pair.value))),
     };
     match response {
-        Response::Get(get) if get.error.is_none() => value(Some(&get.value).filter(|_| !get.not_found)),
+        Response::Get(get) if get.error.is_none() => value((!get.not_found).then_some(&get.value)),
         Response::Get(get) => error_or_ok(&get.error),
         Response::Scan(scan) => format!("[{}]", list(scan.pairs.iter().map(pair))),
         Response::Prewrite(prewrite) if prewrite.errors.is_empty() => "ok".to_owned(),

@@ -98,12 +98,12 @@ pub fn fold(digest: u64, value: u64) -> u64 {
 /// Folds bytes into a running digest, eight at a time.
 pub fn fold_bytes(digest: u64, bytes: &[u8]) -> u64 {
     let mut digest = fold(digest, bytes.len() as u64);
-    let mut chunks = bytes.chunks_exact(8);
-    for chunk in &mut chunks {
-        digest = fold(digest, u64::from_le_bytes(chunk.try_into().expect("chunks of eight")));
+    let (chunks, rest) = bytes.as_chunks();
+    for chunk in chunks {
+        digest = fold(digest, u64::from_le_bytes(*chunk));
     }
     let mut tail = [0; 8];
-    tail[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
+    tail[..rest.len()].copy_from_slice(rest);
     fold(digest, u64::from_le_bytes(tail))
 }
 

@@ -9,9 +9,10 @@ use verdict::{Failure, Hang, Job, Layers, Record, Run, Watchdog};
 
 /// Runs the worker's test `name`, and returns the failure that it reports.
 fn run(name: &str, task: Watchdog) -> Option<Failure> {
-    let program = std::env::current_exe().expect("a test has a path").with_file_name("../examples/hanging");
+    let test = std::env::current_exe().expect("a test has a path");
+    let profile = test.ancestors().nth(5).expect("a test is in PROFILE/build/PACKAGE/HASH/out");
     let (supervisor_end, worker_end) = UnixStream::pair().expect("a socket pair");
-    let mut worker = Command::new(program);
+    let mut worker = Command::new(profile.join("examples/hanging"));
     worker.env(Watchdog::VARIABLE, task.encode()).stdin(OwnedFd::from(worker_end));
     let mut worker = worker.spawn().expect("the example is built");
     let mut channel = Channel::open(supervisor_end, Key::new([0; 32])).expect("the worker accepts the key");

@@ -40,11 +40,11 @@ pub fn chain(before: u64, entry: &Entry) -> u64 {
     for part in [entry.index, entry.term, entry.entry_type as u64, entry.data.len() as u64] {
         digest = mix(digest ^ part);
     }
-    let mut chunks = entry.data.chunks_exact(8);
-    for chunk in &mut chunks {
-        digest = mix(digest ^ u64::from_le_bytes(chunk.try_into().expect("8 bytes")));
+    let (chunks, rest) = entry.data.as_chunks();
+    for chunk in chunks {
+        digest = mix(digest ^ u64::from_le_bytes(*chunk));
     }
-    chunks.remainder().iter().fold(digest, |digest, &byte| mix(digest ^ u64::from(byte)))
+    rest.iter().fold(digest, |digest, &byte| mix(digest ^ u64::from(byte)))
 }
 
 /// Returns a digest of a message's contents.

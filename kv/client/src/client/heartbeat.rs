@@ -6,7 +6,6 @@
 //! A TTL is measured in the scheduler's timestamps. Those jump forward when the scheduler restarts or its
 //! clock is set, so each heartbeat takes the transaction's age from a new timestamp.
 
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -42,7 +41,7 @@ impl Heartbeat {
     }
 
     /// Sends heartbeats until the future is dropped, the first one after `pause`.
-    pub(super) async fn run(&self, router: &Router, mut pause: Duration) -> Infallible {
+    pub(super) async fn run(&self, router: &Router, mut pause: Duration) -> ! {
         let (mut pd, mut skipped) = (router.pd.clone(), Duration::ZERO);
         while self.started_at.elapsed() < AGE_MAX {
             sleep(pause).await;

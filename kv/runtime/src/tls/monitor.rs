@@ -1,6 +1,5 @@
 //! Shows the expiry of a program's certificates in its log, its health check and its metrics.
 
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use super::Security;
@@ -24,8 +23,8 @@ impl Security {
     }
 
     /// Reloads the certificates even while no connection is opened, and logs those that expire.
-    pub async fn monitor_expiry(&self) -> Infallible {
-        let Some(credentials) = &self.0 else { return std::future::pending().await };
+    pub async fn monitor_expiry(&self) -> ! {
+        let Some(credentials) = &self.0 else { std::future::pending::<!>().await };
         let (mut logged, mut logged_at) = (Vec::new(), Instant::now());
         loop {
             credentials.current().await;

@@ -1,6 +1,5 @@
 //! Middleware that counts requests in flight, and enforces a deadline for receiving and serving each one.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
@@ -113,14 +112,14 @@ impl<S: NamedService> NamedService for TimeoutLayer<S> {
 
 impl<S> Service<http::Request<Body>> for TimeoutLayer<S>
 where
-    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = !>,
     S::Future: Send + 'static,
 {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<http::Response<Body>, Infallible>;
+    type Error = !;
+    type Future = BoxFuture<http::Response<Body>, !>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.inner.poll_ready(context)
     }
 

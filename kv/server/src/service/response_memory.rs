@@ -75,7 +75,6 @@ impl<C> AsRef<[u8]> for ReservedBytes<C> {
 // Everything here is test code.
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::convert::Infallible;
     use std::future::{Ready, ready};
 
     use http_body::Frame;
@@ -91,10 +90,10 @@ mod tests {
 
     impl Service<http::Request<()>> for ReservingService {
         type Response = http::Response<Body>;
-        type Error = Infallible;
-        type Future = Ready<Result<Self::Response, Infallible>>;
+        type Error = !;
+        type Future = Ready<Result<Self::Response, !>>;
 
-        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
             Poll::Ready(Ok(()))
         }
 

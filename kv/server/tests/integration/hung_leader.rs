@@ -45,7 +45,7 @@ impl Replica {
             Replica::Hung(callbacks) => callbacks.lock().unwrap().push(Box::new(callback)),
             Replica::Follower(requests_left, storage) => {
                 if requests_left
-                    .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |requests_left| {
+                    .try_update(Ordering::SeqCst, Ordering::SeqCst, |requests_left| {
                         requests_left.checked_sub(1)
                     })
                     .is_err()

@@ -24,7 +24,7 @@ impl FailureCountdown {
     /// operations is used up, in which case the operation must fail.
     fn consume_call(&self) -> bool {
         let left = |calls: usize| calls.checked_sub(1);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
     }
 
     /// Counts one file operation like [`FailureCountdown::consume_call`], and returns an I/O error if it must

@@ -23,7 +23,7 @@ variables:
   FEEDBACK: "$[[ inputs.feedback ]]"
 
 default:
-  image: rust:1.95-bookworm
+  image: rust:1.100-bookworm
 
 # This job only keeps a run without work from downloading the cache.
 check:

@@ -10,7 +10,7 @@ variables:
   TIME_LIMIT: "3000"
 
 grade:
-  image: rust:1.95-bookworm
+  image: rust:1.100-bookworm
   timeout: 60 minutes
   # A new push cancels the job for the previous one, which saves compute minutes.
   interruptible: true

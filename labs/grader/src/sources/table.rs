@@ -67,7 +67,7 @@ pub fn decode(bytes: &[u8]) -> Result<String> {
 /// positive.
 pub fn split_header_and_rows(text: &str, score: impl Fn(&Row, &[Row]) -> usize) -> Option<(Row, Vec<Row>)> {
     let mut best = (0, Vec::new());
-    for delimiter in [b'\t', b';', b',', b'|'] {
+    for delimiter in *b"\t;,|" {
         let mut rows = parse_rows(text, delimiter);
         let scores =
             (0..rows.len().min(TITLE_ROWS_MAX)).map(|index| (score(&rows[index], &rows[index + 1..]), index));

@@ -196,7 +196,9 @@ fn a_submission_cannot_include_a_hidden_test() {
         assert!(output.contains("Permission denied") && !output.contains("Only the hidden test"), "{output}");
     }
     let baseline = crate::root().join("target/grader/baseline-guided/target/debug");
-    assert!(baseline.join("deps").exists() && !baseline.join("raft-worker").exists());
+    let mut find = std::process::Command::new("find");
+    let workers = find.arg(baseline).args(["-type", "f", "-name", "raft?worker*"]).output().unwrap();
+    assert!(workers.status.success() && workers.stdout.is_empty(), "{workers:?}");
 }
 
 /// Returns the versions of Landlock, Linux's file access sandbox, under which the malicious test submissions

@@ -73,7 +73,7 @@ impl Position {
     }
 }
 
-/// Returns `kv` for cargo's line `Running unittests src/lib.rs (target/debug/deps/kv-0123)`, and for
+/// Returns `kv` for cargo's line `Running unittests src/lib.rs (…/out/kv-0123)`, and for
 /// `Doc-tests kv`.
 fn program_name(line: &str) -> Option<&str> {
     let test_program = || line.strip_prefix("Running ")?.rsplit('/').next()?.split('-').next();

@@ -94,8 +94,7 @@ fn a_hanging_step_is_stopped_with_its_processes_and_names_its_test() {
 
 #[test]
 fn the_progress_of_a_step_counts_its_tests_and_names_the_slow_ones() {
-    let program =
-        "     Running unittests src/lib.rs (target/debug/deps/kv-0123)\n\nrunning 3 tests\ntest a ... ok\n";
+    let program = "     Running unittests src/lib.rs (target/debug/build/tinykv-kv/0123/out/kv-0123)\n\nrunning 3 tests\ntest a ... ok\n";
     let slow = format!("{program}test b has been running for over 60 seconds\n");
     for (log, expected) in [
         ("building 70/111: serde, syn, 25 s\n", "building 70/111"),

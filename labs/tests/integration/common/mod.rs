@@ -8,8 +8,8 @@ use labs::manifest::{Course, Part};
 /// Returns the path of the fake test program that misbehaves on purpose, which is built from
 /// `examples/hostile.rs`.
 pub fn hostile() -> PathBuf {
-    let tests = std::env::current_exe().expect("a test has a path");
-    let profile = tests.parent().and_then(|deps| deps.parent()).expect("tests lie in target/debug/deps");
+    let test = std::env::current_exe().expect("a test has a path");
+    let profile = test.ancestors().nth(5).expect("a test is in PROFILE/build/PACKAGE/HASH/out");
     profile.join("examples/hostile")
 }
 

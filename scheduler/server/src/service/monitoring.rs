@@ -1,6 +1,5 @@
 //! The services `controlpb.Monitoring`, behind `tinykv-ctl status`, and `controlpb.Conditions`.
 
-use std::convert::Infallible;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,7 +28,7 @@ impl Service {
     }
 
     /// Reports this scheduler's certificates to the leader, whenever it is a standby.
-    pub(crate) async fn report_as_standby(&self) -> Infallible {
+    pub(crate) async fn report_as_standby(&self) -> ! {
         loop {
             let leader = self.members().leader.filter(|leader| leader.address != self.address());
             if let Some(endpoint) = leader.and_then(|leader| self.security().endpoint(&leader.address).ok()) {

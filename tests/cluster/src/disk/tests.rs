@@ -52,7 +52,7 @@ struct FaultAfterOps(AtomicU8, Passage);
 impl FaultAfterOps {
     fn admit_op(&self) -> Passage {
         let countdown =
-            self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| remaining.checked_sub(1));
+            self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| remaining.checked_sub(1));
         if countdown.is_ok() { Passage::Open } else { self.1 }
     }
 }

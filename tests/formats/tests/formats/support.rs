@@ -34,7 +34,8 @@ pub fn read(file: &Path) -> String {
 /// Returns the path of the binary `name` as built from the current source tree. `cargo test --workspace`
 /// builds all binaries.
 pub fn program(name: &str) -> PathBuf {
-    let program = std::env::current_exe().unwrap().parent().unwrap().with_file_name(name);
+    // A test is in PROFILE/build/PACKAGE/HASH/out.
+    let program = std::env::current_exe().unwrap().ancestors().nth(5).unwrap().join(name);
     assert!(program.exists(), "{name} is not built: run `cargo build --workspace --bins`");
     program
 }

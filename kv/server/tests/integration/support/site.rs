@@ -44,7 +44,8 @@ fn programs() -> PathBuf {
         return dir.into();
     }
     let test = std::env::current_exe().unwrap();
-    let dir = test.ancestors().nth(2).unwrap();
+    // A test is in PROFILE/build/PACKAGE/HASH/out.
+    let dir = test.ancestors().nth(5).unwrap();
     let scheduler = dir.join("tinyscheduler-server");
     assert!(
         scheduler.exists(),

@@ -64,7 +64,7 @@ impl Engine for WatchedEngine {
             return Err(engine::Error::Poisoned);
         }
         let decrement = |left: usize| left.checked_sub(1);
-        if self.batches_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_err() {
+        if self.batches_left.try_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_err() {
             return Err(engine::Error::Poisoned);
         }
         self.batches.fetch_add(1, Ordering::SeqCst);

@@ -88,7 +88,7 @@ impl<'a> Memberships<'a> {
     /// Returns the names of the groups with which `member` shares all work.
     fn sharing_teams(&self, member: &'a Member) -> Vec<&'a str> {
         let team = member.team.as_deref().filter(|_| self.teams == Some(true));
-        let partners = Some(&*member.partners).filter(|_| self.teams != Some(false));
+        let partners = (self.teams != Some(false)).then_some(&*member.partners);
         team.into_iter().chain(partners).filter(|name| !name.is_empty()).collect()
     }
 

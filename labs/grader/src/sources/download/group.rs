@@ -123,9 +123,8 @@ fn describe((parsed, item): &Upload) -> Details {
 /// newest. Returns the other uploads, and a remark if the student may have meant one of them to be used too.
 fn remove_superseded(code: &mut Vec<Upload>) -> (Vec<Upload>, String) {
     // The files of one attempt share a position, except in Canvas, whose download has only one attempt.
-    let attempt = |(parsed, _): &Upload| {
-        (parsed.is_late, Some(parsed.upload_order).filter(|_| parsed.site != Site::Canvas))
-    };
+    let attempt =
+        |(parsed, _): &Upload| (parsed.is_late, (parsed.site != Site::Canvas).then_some(parsed.upload_order));
     let latest = code.last().map(attempt);
     let mut removed: Vec<Upload> = code.extract_if(.., |upload| Some(attempt(upload)) != latest).collect();
     let loose_file_names = |uploads: &[Upload]| -> Option<BTreeSet<String>> {

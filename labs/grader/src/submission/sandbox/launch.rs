@@ -1,6 +1,5 @@
 //! Confines this process at a given sandbox strength, and then executes a test program or the compiler in it.
 
-use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
@@ -24,7 +23,7 @@ const COMPILER_LIMITS: &[(Resource, u64)] = &[
 
 /// Executes a test program (worker) in the sandbox. The arguments are the scratch directory, the program and
 /// the program's arguments.
-pub fn exec_worker(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
+pub fn exec_worker(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<!> {
     let (Some(scratch), Some(worker)) = (arguments.next(), arguments.next()) else {
         bail!("the sandbox needs a scratch directory and a program");
     };
@@ -44,7 +43,7 @@ pub fn exec_worker(level: Level, mut arguments: impl Iterator<Item = OsString>) 
 /// Enters the sandbox, and replaces this process with the command that compiles a submission. `arguments`
 /// holds, in order: a scratch directory, the source directory to build, the program to run (such as cargo),
 /// and that program's arguments.
-pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
+pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<!> {
     let (Some(scratch), Some(tree), Some(program)) = (arguments.next(), arguments.next(), arguments.next())
     else {
         bail!(
@@ -78,7 +77,7 @@ pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>
     execute(level, Role::Compiler, build.args(arguments))
 }
 
-fn execute(level: Level, role: Role, command: &mut Command) -> Result<Infallible> {
+fn execute(level: Level, role: Role, command: &mut Command) -> Result<!> {
     if level != Level::Limits {
         syscalls::restrict(role).context("cannot install the seccomp filter")?;
     }

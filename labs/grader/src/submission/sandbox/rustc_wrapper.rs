@@ -16,7 +16,6 @@
 //!
 //! Cargo's fingerprints do not include `RUSTC_WRAPPER`, so turning this wrapper on or off causes no rebuild.
 
-use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -48,7 +47,7 @@ pub fn run_if_asked(rustc: &OsStr, arguments: impl Iterator<Item = OsString>) ->
     Some(error)
 }
 
-fn run(rustc: &OsStr, arguments: &[OsString], abi: u8, tree: &Path, toolchain: &Path) -> Result<Infallible> {
+fn run(rustc: &OsStr, arguments: &[OsString], abi: u8, tree: &Path, toolchain: &Path) -> Result<!> {
     // Cargo's queries compile nothing, and it caps lints only for third-party crates, which hold no student
     // code.
     let is_exempt = |word: &OsString| word == "-vV" || word == "--print=cfg" || word == "--cap-lints";

@@ -188,7 +188,7 @@ impl World<'_> {
         let is_awaited = txn_client.request_seq == request_seq;
         let result = response.map_or_else(
             |reply| {
-                let awaited = Some(&route).filter(|_| is_awaited);
+                let awaited = is_awaited.then_some(&route);
                 LinkResponse::Failed(
                     txn_client.routing.on_failure(awaited, route.peer.store_id, reply, false).into(),
                 )

@@ -75,7 +75,7 @@ fn check_split(earlier: [StateBeforeSplit; 3], mode: Mode, right_derive: bool, r
         if matches!(earlier, StateBeforeSplit::NewerPeer | StateBeforeSplit::Tombstone) {
             model.skipped.insert(part.id);
         }
-        model.tombstones.extend(Some(part.id).filter(|_| earlier == StateBeforeSplit::Tombstone));
+        model.tombstones.extend((earlier == StateBeforeSplit::Tombstone).then_some(part.id));
     }
     // Only now does the store get the original region, which would have blocked the messages above.
     store.deliver(msg::heartbeat(TWO, ME, 6, 0));
