@@ -14,7 +14,6 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
-use super::cache;
 use super::cargo_dirs::CargoDirs;
 pub use super::selection::Effort;
 use super::selection::Selection;
@@ -351,7 +350,7 @@ pub(super) fn run_build(root: &Path, request: &BuildRequest<'_>) -> Result<Build
     // compile, and each error that is not reported would cost another build.
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
     let profile = profile(effort);
-    // Sandboxed builds belong to the grader, which locks and repairs its own target folder.
+    // Sandboxed builds belong to the grader, which locks its own target folder.
     let find_dirs = || request.dirs.cloned().unwrap_or_else(|| CargoDirs::of(copy_of.unwrap_or(root)));
     let dirs = prefix.is_empty().then(find_dirs);
     let _lock = dirs.as_ref().map(|dirs| lock_profile(&dirs.target, profile, request));
@@ -364,11 +363,7 @@ pub(super) fn run_build(root: &Path, request: &BuildRequest<'_>) -> Result<Build
         added_tests::write_index(root, &request.selection.suite, &added)?;
         cargo.arg("--features=added");
     }
-    // An interruption can only damage the cache of an optimised build.
-    let (built, lines) = match dirs.filter(|_| profile != "quick") {
-        Some(dirs) => run_cargo_with_repairs(&mut cargo, &dirs.build, cancelled)?,
-        None => run_cargo(&mut cargo, cancelled)?,
-    };
+    let (built, lines) = run_cargo(&mut cargo, cancelled)?;
     if built {
         let warning = |line: &CargoMessage| {
             let message = line.message.as_ref().filter(|message| message.level == "warning")?;
@@ -430,21 +425,6 @@ fn run_cargo(
     let (succeeded, output) = run_script(cargo, cancelled).context("cannot run cargo")?;
     let lines = output.split(|b| *b == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
     Ok((succeeded, lines.collect()))
-}
-
-/// Does what [`run_cargo`] does, and recovers from interrupted builds in cargo's `build` folder.
-fn run_cargo_with_repairs(
-    cargo: &mut Command,
-    build: &Path,
-    cancelled: &(dyn Fn() -> bool + Sync),
-) -> Result<(bool, Vec<CargoMessage>)> {
-    cache::repair(build);
-    let (built, lines) = run_cargo(cargo, cancelled)?;
-    let messages = lines.iter().filter_map(|line| line.message.as_ref()?.rendered.as_deref());
-    if !built && cache::repair_after(build, &String::from_iter(messages)) {
-        return run_cargo(cargo, cancelled);
-    }
-    Ok((built, lines))
 }
 
 /// Runs a shell script that stops when its standard input is closed (see [`kill_on_stdin_close`]). Returns

@@ -2,7 +2,6 @@
 //! collects the results.
 
 pub mod build;
-mod cache;
 pub(crate) mod cargo_dirs;
 pub mod confirm;
 mod debug;

@@ -55,7 +55,7 @@ pub(super) fn run(
         build::run_build(root, &request)
             .inspect(|build| show_warnings(build, &mut shown_warnings.borrow_mut()))
     };
-    // This build is never cancelled, because an interrupted optimising compiler loses its incremental cache.
+    // This build is never cancelled, because the next run would have to repeat its work.
     let build_optimised = |suite: &str, in_background| {
         let selection = Selection::simulations(root, suite);
         build::run_build(root, &BuildRequest { jobs, dirs, in_background, ..BuildRequest::new(&selection) })

@@ -16,6 +16,8 @@ const OPTIONAL: &[(&str, &[&str], &[&str])] = &[
     ("hashbrown 0.17.2", &["foldhash"], &["jsonschema", "hashlink"]),
     ("num-traits", &["libm"], &["csscolorparser"]),
     ("rand 0.10.5", &["getrandom"], &["proptest"]),
+    ("tokio", &["bytes", "libc", "mio", "signal-hook-registry"], &["tonic"]),
+    ("tokio", &["socket2", "tokio-macros", "windows-link"], &["tonic"]),
     ("tracing", &["tracing-attributes"], &["tonic"]),
     ("zeroize", &["zeroize_derive"], &["zip"]),
 ];

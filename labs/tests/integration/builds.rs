@@ -40,7 +40,8 @@ fn run(root: &TempDir, script: &str) -> String {
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CARGO_")) {
         shell.env_remove(name);
     }
-    shell.env("CARGO_HOME", root.path().join("home"));
+    // With CI set, cargo does not build incrementally.
+    shell.env_remove("CI").env("CARGO_HOME", root.path().join("home"));
     let output = shell.output().unwrap();
     assert!(output.status.success(), "{script}\n{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -120,92 +121,43 @@ fn release_profile_overrides_do_not_affect_the_graded_build() {
     assert!(["panic=", "strip=", "plugin-lto"].iter().all(|flag| !library.contains(flag)), "{library}");
 }
 
-/// Returns the command that makes the program of [`interrupt`] print `value`.
-fn set_value(value: u8) -> String {
-    format!("echo 'pub fn get(n: usize) -> usize {{ n * {value} }}' >kv/cli/src/inner/value.rs")
-}
-
-/// Interrupts an optimised build after the value has changed from 3 to 5. The compiler has then overwritten the files
-/// `pattern` of its last cache through hard links, and has not replaced that cache.
-///
-/// A signal would not always arrive at that moment, so the build completes, and the old cache is put back.
-fn interrupt(root: &TempDir, pattern: &str) {
-    let (first, second) = (set_value(3), set_value(5));
-    let script = format!(
-        r#"
-        echo 'pub mod inner {{ pub mod value; }}' >kv/cli/src/lib.rs
-        echo 'pub mod user {{ pub fn get(n: usize) -> usize {{ crate::inner::value::get(n) + 10 }} }}' >>kv/cli/src/lib.rs
-        echo 'fn main() {{ print!("{{}}", show::user::get(std::env::args().count()) - 10) }}' >kv/cli/src/main.rs
-        {first}; sh labs/cargo build
-        cache=$(find "$PWD" -path '*/incremental/show-*' -name thin-lto-past-keys.bin | head -n 1)
-        profile=${{cache%/incremental/*}} old=$PWD/old
-        cp -pR "$profile/incremental" old
-        (cd "$profile/incremental"; find . -name '{pattern}' | while read -r file; do ln -f $file "$old/$file"; done)
-        {second}; cargo build
-        rm -r "$profile/incremental"; find "$profile" -name 'libshow-*.rlib' -exec rm {{}} +
-        mv old "$profile/incremental"
-        "#
-    );
-    run(root, &script);
-}
-
-/// Runs `before` and then the optimised program. Returns its output, and whether the build has reported a repair.
-fn run_program_after(root: &TempDir, before: &str) -> (String, bool) {
-    let output = run(root, &format!("{before}; sh labs/run show show 2>errors || true"));
-    (output, run(root, "cat errors").contains("damaged the cache of show,"))
-}
-
+/// A build that is killed leaves its last cache in use, so the compiler must not have changed that cache through hard
+/// links. A signal would not always arrive at the right moment, so the build completes, and the old cache is put back.
 #[test]
 fn an_edit_that_was_undone_after_an_interrupted_build_is_not_run() {
-    let root = workspace();
-    interrupt(&root, "*.bc");
-    assert_eq!(run_program_after(&root, &set_value(3)), ("3".to_owned(), true));
-    let compile_error =
-        format!("echo broken >kv/cli/src/inner/value.rs; ! sh labs/cargo build; {}", set_value(4));
-    assert_eq!(run_program_after(&root, &compile_error), ("4".to_owned(), false), "the cache was intact");
-    assert_eq!(
-        run_program_after(&root, &set_value(6)),
-        ("6".to_owned(), false),
-        "the last build was complete"
-    );
+    let script = r#"
+        set_value() { echo "pub fn get(n: usize) -> usize { n * $1 }" >kv/cli/src/inner/value.rs; }
+        echo 'pub mod user { pub fn get(n: usize) -> usize { crate::inner::value::get(n) + 10 } }' >>kv/cli/src/lib.rs
+        echo 'fn main() { print!("{}", show::user::get(std::env::args().count())) }' >kv/cli/src/main.rs
+        set_value 3; sh labs/cargo build
+        cp -pR target/debug/incremental old
+        (cd target/debug/incremental; find . -name '*.bc' | while read -r file; do ln -f $file "../../../old/$file"; done)
+        set_value 5; cargo build
+        rm -r target/debug/incremental; find target -name 'libshow-*.rlib' -exec rm {} +
+        mv old target/debug/incremental
+        set_value 3; sh labs/run show show
+    "#;
+    assert_eq!(run(&workspace(), script), "13");
 }
 
 #[test]
-fn a_build_recovers_after_cargo_has_used_a_damaged_cache() {
-    let root = workspace();
-    interrupt(&root, "*lto*");
-    assert!(run(&root, "! cargo build 2>&1").contains("ndefined"));
-    assert_eq!(run_program_after(&root, "true"), ("5".to_owned(), true));
-}
-
-#[test]
-fn builds_recover_wherever_cargo_puts_its_files() {
+fn a_restored_file_is_recompiled_wherever_cargo_puts_its_files() {
     let config =
         |folder: &str, line: &str| format!("mkdir -p {folder}; echo 'build.{line}' >{folder}/config.toml");
-    let mut failures = Vec::new();
     for settings in [
         r#"export CARGO_TARGET_DIR='a "b" [c]'"#,
         "export CARGO_BUILD_TARGET_DIR=$PWD/moved",
         &config(".cargo", r#"target-dir = "moved""#),
         &config("home", r#"build-dir = "{cargo-cache-home}/{workspace-path-hash}""#),
         "export CARGO_BUILD_BUILD_DIR='{workspace-root}/moved' CARGO_BUILD_TARGET=host-tuple",
-        "export RUSTC_BOOTSTRAP=1 CARGO_UNSTABLE_BUILD_DIR_NEW_LAYOUT=true",
     ] {
         let root = workspace();
         fs::write(root.path().join("settings"), settings).unwrap();
-        interrupt(&root, "*.bc");
-        let undone = run_program_after(&root, &set_value(3));
-        let restore = format!("{}; touch -t 198001020000 kv/cli/src/inner/value.rs", set_value(4));
-        let restored = run_program_after(&root, &restore);
-        interrupt(&root, "*lto*");
-        let unlinkable = run_program_after(&root, "if cargo build; then exit 1; fi");
-        let shown = [&undone, &restored, &unlinkable].map(|(value, is_repaired)| (&**value, *is_repaired));
-        if shown != [("3", true), ("4", false), ("5", true)] {
-            failures.push(format!("{settings}: {shown:?}"));
-        }
-        assert!(!settings.contains("TARGET_DIR") || !root.path().join("target").exists(), "{settings}");
+        let file = "kv/cli/src/inner/value.rs";
+        let restore = format!("echo 'pub const N: u8 = 4;' >{file}; touch -t 198001020000 {file}");
+        let shown = run(&root, &format!("{RUN_SHOW_PROGRAM}; {restore}; {RUN_SHOW_PROGRAM}"));
+        assert_eq!(shown, "1 None4 None", "{settings}");
     }
-    assert_eq!(failures, [""; 0]);
 }
 
 #[test]
@@ -233,16 +185,4 @@ fn the_check_of_a_submission_does_not_replace_the_students_build() {
     run(&root, &script);
     assert!(labs::grade::build::check(root.path(), "raft").unwrap().is_none());
     assert!(!build_dir.path().join("debug").exists());
-}
-
-#[test]
-fn a_real_linker_error_is_retried_once_and_shown() {
-    let root = workspace();
-    let script = r#"
-        echo 'unsafe extern "C" { safe fn missing(); } fn main() { missing() }' >kv/cli/src/main.rs
-        printf '#!/bin/sh\n[ $1 = -V ] || echo >>runs; exec cargo "$@"' >counting && chmod +x counting
-        ! CARGO=./counting sh labs/cargo build 2>&1
-    "#;
-    assert!(run(&root, script).contains("missing"));
-    assert_eq!(run(&root, "cat runs"), "\n\n");
 }

@@ -150,12 +150,16 @@ fn a_part_without_holes_is_tested_once_the_earlier_parts_are_started() {
     tree.check("-- project2b project2c", false, &["2b", "2c-raft"], "then run `make project2c-store");
 }
 
+fn without_dependencies(manifest: &str) -> String {
+    format!("{}[lints]\n", manifest.split("[dependencies]").next().unwrap())
+}
+
 #[test]
 fn a_students_own_tests_run_before_the_graded_ones() {
     let tree = Tree::new(Level::Guided, "3c");
     // The real crate would take long to compile.
     let manifest = fs::read_to_string(tree.0.path().join("scheduler/Cargo.toml")).unwrap();
-    tree.write("scheduler/Cargo.toml", manifest.split("[dependencies]").next().unwrap());
+    tree.write("scheduler/Cargo.toml", &without_dependencies(&manifest));
     tree.write("scheduler/src/lib.rs", "#[test] fn mine() {}");
     tree.update_lock_file();
     for (arguments, parts) in [("", "3c, 4a"), ("-p tinykv-scheduler", "3c\n")] {
@@ -179,7 +183,7 @@ fn a_filter_selects_the_scripted_tests() {
     let tree = Tree::new(Level::Guided, "2aa");
     // The real crate would take long to compile.
     let manifest = fs::read_to_string(tree.0.path().join("tests/scenarios/Cargo.toml")).unwrap();
-    tree.write("tests/scenarios/Cargo.toml", manifest.split("[dependencies]").next().unwrap());
+    tree.write("tests/scenarios/Cargo.toml", &without_dependencies(&manifest));
     tree.write("tests/scenarios/src/lib.rs", "");
     tree.write("tests/scenarios/tests/mine.rs", "#[test] fn my_good() {} #[test] fn my_bad() { panic!() }");
     tree.update_lock_file();

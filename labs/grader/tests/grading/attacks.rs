@@ -193,7 +193,8 @@ fn a_submission_cannot_include_a_hidden_test() {
             "TINYKV_LANDLOCK_ABI={level} staff grade PART=2aa COURSE=$PLACE/instructor SUBMISSION=$PLACE/cheat"
         );
         let (_, output) = shell.try_run(".", &grade, &[]);
-        assert!(output.contains("Permission denied") && !output.contains("Only the hidden test"), "{output}");
+        let is_denied = output.to_lowercase().contains("permission denied");
+        assert!(is_denied && !output.contains("Only the hidden test"), "{output}");
     }
     let baseline = crate::root().join("target/grader/baseline-guided/target/debug");
     let mut find = std::process::Command::new("find");

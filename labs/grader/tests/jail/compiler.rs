@@ -107,7 +107,8 @@ fn source_cannot_read_outside_the_tree_under_landlock() {
             let (succeeded, output) = build(level, source);
             let has_landlock = level.starts_with("landlock");
             assert_eq!(succeeded, !has_landlock, "{level}: {source}\n{output}");
-            assert_eq!(output.contains("Permission denied"), has_landlock, "{level}: {source}\n{output}");
+            let is_denied = output.to_lowercase().contains("permission denied");
+            assert_eq!(is_denied, has_landlock, "{level}: {source}\n{output}");
         }
         // The assembler reads files after macro expansion, so `landlock-1` depends on this lint.
         let (succeeded, output) =

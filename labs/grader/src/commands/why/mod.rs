@@ -115,7 +115,7 @@ pub fn why(
 fn build_switchable(root: &Path, grader: &Grader, submission: &Path, part: &Part) -> Result<(Swap, PathBuf)> {
     let mut swap = Swap::new(root, &grader.lay_out(submission)?, &grader.course, part)?;
     for _ in 0..BUILDS {
-        // A failed build may have damaged the compiler's cache, so each attempt gets a fresh tree.
+        // Each attempt starts from the submission as it was handed in.
         let tree = &grader.lay_out(submission)?;
         swap.write(tree)?;
         match Selection::of_parts(tree, &part.suite, &[part], &Options::default().kinds)
