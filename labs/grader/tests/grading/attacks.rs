@@ -198,7 +198,9 @@ fn a_submission_cannot_include_a_hidden_test() {
     }
     let baseline = crate::root().join("target/grader/baseline-guided/target/debug");
     let mut find = std::process::Command::new("find");
-    let workers = find.arg(baseline).args(["-type", "f", "-name", "raft?worker*"]).output().unwrap();
+    // A `.d` file only lists the paths of the sources.
+    find.arg(baseline).args(["-type", "f", "-name", "raft?worker*", "!", "-name", "*.d"]);
+    let workers = find.output().unwrap();
     assert!(workers.status.success() && workers.stdout.is_empty(), "{workers:?}");
 }
 
