@@ -10,16 +10,13 @@ use super::memberships::Memberships;
 use super::owners::{Assignment, Owners};
 use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS, key};
 use crate::class::actions::{Action, Problem, blocking_problem, review_notes};
-use crate::class::entry::Entry;
+use crate::class::entry::{Entry, OUTDATED};
 use crate::results::report::{Report, Status};
 use crate::results::store::{Grade, ResultStore, Standing};
 use crate::sources::download::graph::Graph;
 use crate::sources::roster::Student;
 use crate::submission::intake::UNUSED_CODE;
 use crate::submission::prepare::{UNREADABLE, solved_tree_message};
-
-/// The start of the error of a submission whose result comes from other tests than the current ones.
-const OUTDATED: &str = "its result comes from older tests";
 
 /// The submissions for one assignment with their results and owners. A submission is identified by its index.
 pub struct Submissions<'a> {

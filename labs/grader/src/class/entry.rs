@@ -3,6 +3,9 @@
 use crate::results::report::Report;
 use crate::results::store::Grade;
 
+/// The start of the error of a submission whose result comes from other tests than the current ones.
+pub(crate) const OUTDATED: &str = "its result comes from older tests";
+
 /// One submission and its result, as shown in the instructor's HTML report on a class.
 pub struct Entry {
     /// The submission's name.

@@ -24,7 +24,7 @@ use std::collections::HashMap;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::class::entry::Entry;
+use crate::class::entry::{Entry, OUTDATED};
 use crate::class::scores::{Scores, Sheet};
 use crate::results::store::TABLES;
 use links::href;
@@ -112,6 +112,8 @@ fn render_superseded(unused: &[Entry], file: &dyn Fn(&str) -> String) -> Markup 
                     dt { (name) }
                     dd { @match graded {
                         Ok((grade, _)) => a href=(href(&file(name))) { (grade.points) "/" (grade.max) },
+                        // `grade-all` does not repeat a commit that no longer counts, so the advice is left out.
+                        Err(why) if why.starts_with(OUTDATED) => (OUTDATED),
                         Err(why) => (why),
                     } }
                 } }

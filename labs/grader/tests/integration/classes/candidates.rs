@@ -191,6 +191,16 @@ fn statistics_exclude_commits_that_do_not_count() {
     term.assert_page_contains("Graded submissions that do not count (1)");
 }
 
+#[test]
+fn an_outdated_commit_that_does_not_count_has_no_advice() {
+    let term = class(&["ann"], 0);
+    term.push("ann", noon(3), 40).collect(after(3));
+    graded(&term);
+    term.correct_tests("2aa").push("ann", noon(5), 100).collect(after(6));
+    graded(&term);
+    term.assert_page_contains("<dd>its result comes from older tests</dd>");
+}
+
 /// Each student merges two branches. A fifth of the class ends with 80%, and each tenth has one further habit.
 #[test]
 #[ignore = "builds many git repositories"]
