@@ -1,6 +1,6 @@
 //! Tests that a student can debug with `println!`, `eprintln!`, `dbg!` and the `log` crate.
 
-use labs::stamp::{Open, Stamper, tree};
+use labs::stamp::{ALLOW_UNUSED, Open, Stamper, tree};
 
 use crate::ordinary::solution;
 use crate::shell::Shell;
@@ -85,8 +85,9 @@ fn the_first_edit_shows_its_warning_and_needs_no_optimised_build() {
     let shell = Shell::new();
     let stamper = Stamper::new(&crate::root()).unwrap();
     stamper.stamp(&Open::From("2aa".into()), &shell.path("tinykv"), false).unwrap();
-    let edit = r#"change raft/src/raft.rs 'todo!("2aa: raft::raft::Raft::reset")' 'self.log.term(0);'"#;
+    let edit = r#"change raft/src/raft.rs 'todo!("2aa: raft::raft::Raft::reset")' 'self.log.term(term);'"#;
     shell.run("tinykv", edit, "");
+    shell.run("tinykv", &format!("change raft/src/raft.rs '{ALLOW_UNUSED}\n    fn reset(' 'fn reset('"), "");
     // With this setting, an optimised build fails.
     let (_, output) = shell.try_run("tinykv", "CARGO_PROFILE_DEV_OPT_LEVEL=9 make project2aa", &[]);
     assert!(output.contains("/90 points") && output.contains("Result` that must be used"), "{output}");

@@ -145,7 +145,9 @@ impl Fixture {
         let batch = tempfile::tempdir_in(self.0.path()).unwrap();
         let numbered = |n: usize| batch.path().join(format!("{n:02}"));
         let mut grader = Command::new(env!("CARGO_BIN_EXE_grader"));
-        grader.args(["grade-all", "2aa", "--course", "course", "--out"]).arg(batch.path().join("grades"));
+        // By default, each output folder has its own secret seeds.
+        grader.args(["grade-all", "2aa", "--base", "1", "--course", "course"]);
+        grader.arg("--out").arg(batch.path().join("grades"));
         for (n, name) in names.iter().enumerate() {
             create_submission(&self.path(name), &numbered(n));
             grader.arg(numbered(n));
