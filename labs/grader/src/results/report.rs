@@ -224,11 +224,13 @@ impl Report {
     }
 
     /// Returns the grader's remarks about the submission, such as ignored files, as text with one remark per
-    /// line.
+    /// line. Those about single changes come last, because a long text is cut.
     pub fn remarks(&self) -> String {
+        let mut notes = Vec::from_iter(&self.notes);
+        notes.sort_by_key(|note| matches!(&*note.effect, "replaced" | "ignored"));
         let line =
             |note: &Note| format!("{} {}", note.effect, note.at).trim_end().to_owned() + ": " + &note.message;
-        cut(&self.notes.iter().map(line).collect::<Vec<_>>().join("\n"), TEXT_MAX)
+        cut(&notes.into_iter().map(line).collect::<Vec<_>>().join("\n"), TEXT_MAX)
     }
 
     /// Returns the text that explains why no test ran: the submission's compile errors, or the reasons why

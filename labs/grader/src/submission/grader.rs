@@ -373,8 +373,9 @@ fn compile_error(location: String, message: String) -> CompileError {
 /// grader discarded some of the student's changes, or the student's course release is outdated.
 fn explain_compile_errors(prepared: &Prepared, notes: &mut Vec<Note>, errors: &mut CompileErrors) {
     let left_out = notes.iter().filter(|note| matches!(note.effect, Effect::Replaced | Effect::Ignored));
-    let locations: Vec<&str> =
+    let mut locations: Vec<&str> =
         left_out.map(|note| note.at.as_str()).filter(|location| !location.is_empty()).collect();
+    locations.dedup();
     if prepared.assembly.may_break_build && !locations.is_empty() {
         let locations = locations.join(", ");
         let message = format!(

@@ -185,6 +185,18 @@ fn gradescope_output_uses_only_specified_fields() {
     }
 }
 
+#[test]
+fn a_note_that_asks_for_action_is_shown_however_many_changes_were_replaced() {
+    let mut notes =
+        vec![json!({ "effect": "replaced", "at": "raft/src/log.rs:7", "message": "x".repeat(300) }); 50];
+    notes.push(json!({ "effect": "review", "at": "", "message": "Update your tree." }));
+    let mut result = compile_error_result();
+    result["notes"] = notes.into();
+    for format in [Format::Gradescope, Format::Classroom50, Format::Summary] {
+        assert!(render(format, &result).contains("Update your tree."));
+    }
+}
+
 /// Tests that the Classroom 50 runner would accept the result. Each assertion mirrors one of the runner's
 /// checks.
 #[test]
