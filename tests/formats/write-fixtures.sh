@@ -128,7 +128,7 @@ step_plan() {
 step_grades() {
   has_file labs/grader || return 0
   cd "$source"
-  lab stamp --from 2aa "$work/alice"
+  "$stamper" stamp --from 2aa "$work/alice"
   rm -rf "$out/grades" "$out/course.key"
   echo 'This key signs a test fixture, and nothing else.' >"$out/course.key"
   grader grade-all 2aa "$work/alice" --key "$out/course.key" --no-jail --out "$work/grades"
@@ -136,8 +136,8 @@ step_grades() {
   for file in grades.csv alice.json class.toml; do
     [ ! -e "$work/grades/$file" ] || cp "$work/grades/$file" "$out/grades"
   done
-  # This file is not signed, and names the folder of the submission on this machine.
-  [ ! -e "$work/grades/class.toml" ] || sed "s|$cache||" "$work/grades/class.toml" >"$out/grades/class.toml"
+  # This file is not signed, and names the folder of the submission and the key on this machine.
+  [ ! -e "$work/grades/class.toml" ] || sed "s|$cache||; s|$here||" "$work/grades/class.toml" >"$out/grades/class.toml"
 }
 
 rm -rf "$work"
@@ -147,6 +147,9 @@ mkdir -p "$cache/course"
 ln -s "$cache/course" "$source/target"
 programs=(tinykv-server tinykv-ctl tinyscheduler-server lab)
 ! has_file labs/grader || programs+=(grader)
+stamper=lab
+! grep -qs '  Stamp {' "$source/labs/staff/src/lib.rs" || stamper=lab-staff
+programs+=("$stamper")
 build_programs "$commit" "${programs[@]}"
 mkdir -p "$out"
 trap stop_servers EXIT
