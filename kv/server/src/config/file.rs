@@ -200,9 +200,9 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> anyhow::Error {
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes.
 fn decode(bytes: &[u8]) -> Result<String> {
-    let from_bytes = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
+    let text = match bytes {
+        [0xff, 0xfe, ..] => String::from_utf16le(bytes),
+        [0xfe, 0xff, ..] => String::from_utf16be(bytes),
         _ => {
             let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
             let text = valid.split('\0').next().unwrap_or_default();
@@ -212,8 +212,6 @@ fn decode(bytes: &[u8]) -> Result<String> {
             return Ok(text.to_owned());
         }
     };
-    let (pairs, rest) = bytes.as_chunks();
-    let text = String::from_utf16(&pairs.iter().copied().map(from_bytes).collect::<Vec<u16>>()).ok();
-    let text = text.filter(|text| rest.is_empty() && !text.contains('\0'));
+    let text = text.ok().filter(|text| !text.contains('\0'));
     text.context("the file is neither UTF-8 nor valid UTF-16: save it as UTF-8")
 }
