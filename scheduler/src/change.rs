@@ -5,7 +5,7 @@
 //! | `cluster` | cluster id, replicas | the cluster is created, or its number of replicas changes |
 //! | `format` | [`FORMAT_VERSION`]; format 1 has no such key | the cluster is new, or is upgraded |
 //! | `ids` | the exclusive upper bound of reserved ids | a block of ids has been used up |
-//! | `tso` | the exclusive upper bound of reserved time, in milliseconds | a timestamp reaches the bound |
+//! | `tso` | the exclusive upper bound of reserved time, in milliseconds | a timestamp reaches the bound; the revision rises; the scheduler stops |
 //! | `gc` | safe point of garbage collection | the safe point advances |
 //! | `option/…` | a number | an administrator sets that option |
 //! | `store/…` | `metapb::Store` | a store registers or moves |

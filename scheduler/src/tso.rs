@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 /// The number of logical values in one millisecond. A timestamp is encoded as `physical << 18 | logical`.
 pub const LOGICAL_MAX: u64 = 1 << 18;
 /// How far ahead of the current timestamp, in milliseconds, the persisted upper bound of timestamps is set.
-/// Timestamps below that bound need no disk write. A restart skips at most this much time.
+/// Timestamps below that bound need no disk write. A crash skips at most this much time.
 pub const AHEAD_MS: u64 = 3000;
 
 /// Allocates timestamps, which consist of a physical time in milliseconds and a counter within that
@@ -43,6 +43,23 @@ impl Tso {
         self.physical
     }
 
+    /// Raises the persisted bound to at least `bound_ms`.
+    pub(crate) fn reserve(&mut self, bound_ms: u64, changes: &mut Vec<Change>) {
+        if bound_ms > self.saved {
+            self.save(bound_ms, changes);
+        }
+    }
+
+    /// Gives up the reserved time: sets the persisted bound just above the last timestamp, or to `at_least_ms`.
+    pub(crate) fn release(&mut self, at_least_ms: u64, changes: &mut Vec<Change>) {
+        self.save(at_least_ms.max(self.physical + 1), changes);
+    }
+
+    fn save(&mut self, bound_ms: u64, changes: &mut Vec<Change>) {
+        self.saved = bound_ms;
+        changes.push(Change::put_number(change::TSO, bound_ms));
+    }
+
     /// Allocates `count` consecutive timestamps and returns the *last* one. They all have the same physical
     /// part. If the result's logical part is `n`, the caller may use the logical parts from `n - count + 1`
     /// to `n`. `now_ms` is the system time in milliseconds since 1970.
@@ -68,8 +85,7 @@ impl Tso {
         }
         self.logical += count;
         if self.physical >= self.saved {
-            self.saved = self.physical + AHEAD_MS;
-            changes.push(Change::put_number(change::TSO, self.saved));
+            self.save(self.physical + AHEAD_MS, changes);
         }
         debug_assert!(
             self.physical < self.saved,

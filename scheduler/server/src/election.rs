@@ -84,7 +84,10 @@ impl Candidate {
             let reason = match session {
                 Ok(session) => {
                     let reason = tokio::select! {
-                        _ = stopped.wait_for(|stopped| *stopped) => None,
+                        _ = stopped.wait_for(|stopped| *stopped) => {
+                            self.service.resign();
+                            None
+                        }
                         reason = self.lead_or_follow(&session, rebuilds, &mut has_led) => Some(reason),
                         never = log_recovery(&mut failures) => match never {},
                     };

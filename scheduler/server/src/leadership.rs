@@ -277,6 +277,18 @@ impl Leadership {
         reason.unwrap_or_else(|| "the scheduler's etcd lease has expired".to_owned())
     }
 
+    /// Ends the leadership for a planned stop, and queues the changes of [`Cluster::prepare_stop`].
+    pub fn resign(&self) {
+        let mut core = self.core();
+        if self.check_not_ended().is_ok() {
+            self.end("a shutdown was requested");
+            core.cluster.prepare_stop();
+            core.last_batch += 1;
+            let batch = (core.last_batch, core.cluster.take_changes());
+            core.queue.as_ref().map(|queue| queue.send(batch));
+        }
+    }
+
     /// Ends the leadership, and waits until its storage is closed.
     pub async fn close(&self, reason: &str) {
         self.end(reason);

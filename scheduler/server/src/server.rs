@@ -159,7 +159,10 @@ async fn launch(options: Options) -> Result<Running> {
 /// must stop on a shutdown request, or after an error such as a failed disk write.
 async fn run_unreplicated(leadership: Arc<Leadership>, mut stopped: watch::Receiver<bool>) -> Result<()> {
     let outcome = tokio::select! {
-        _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
+        _ = stopped.wait_for(|stopped| *stopped) => {
+            leadership.resign();
+            Ok(())
+        }
         reason = leadership.ended() => match leadership.storage_error() {
             Some(error) if error.is::<LostFile>() || error.is::<Overwritten>() => Err(permanent(anyhow!(reason))),
             _ => Err(anyhow!(reason)),

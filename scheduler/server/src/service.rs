@@ -131,6 +131,12 @@ impl Service {
         }
     }
 
+    /// Ends this scheduler's leadership for a planned stop, if it leads.
+    pub(crate) fn resign(&self) {
+        let leadership = self.role().leadership.clone();
+        leadership.inspect(|leadership| leadership.resign());
+    }
+
     /// Updates the list of members without changing this scheduler's role.
     pub fn set_members(&self, members: Members) {
         self.inner.role.write().unwrap_or_else(PoisonError::into_inner).members = members;

@@ -71,6 +71,10 @@ pub(super) struct Reports {
     /// allocated earlier can be. While this is false, the scheduler's state may be outdated. It therefore
     /// allocates no ids or timestamps, and does not change stores or options.
     pub(super) is_ready: bool,
+    /// The highest bound on timestamps that this process has sent to a store, in milliseconds.
+    highest_time_limit_ms: u64,
+    /// The revision and the bound on timestamps of the state that this process has loaded.
+    pub(super) loaded: (u64, u64),
 }
 
 /// The error of a scheduler that has just started and cannot allocate or decide anything yet, because too few
@@ -178,7 +182,12 @@ impl Cluster {
         if self.reports.reported.insert(store_id) {
             let limits = report.limits.unwrap_or_default();
             self.ids.skip_to(limits.id, &mut self.changes);
-            self.clock.advance(limits.time_ms, now_ms);
+            // A limit from before the loaded revision says nothing new, because each revision is saved with a bound
+            // on all timestamps that the earlier limits cover. Following it would undo `prepare_stop`.
+            let (loaded_revision, loaded_ms) = self.reports.loaded;
+            if report.revision >= loaded_revision || limits.time_ms > loaded_ms + AHEAD_MS {
+                self.clock.advance(limits.time_ms, now_ms);
+            }
             self.update_gc_safe_point(limits.gc_safe_point);
         }
         Ok(true)
@@ -326,6 +335,7 @@ impl Cluster {
             gc_safe_point: self.gc_safe_point,
         };
         self.raise_revision_if_changed();
+        self.reports.highest_time_limit_ms = self.reports.highest_time_limit_ms.max(limits.time_ms);
         let decisions = (report.revision < self.reports.revision).then(|| self.decisions());
         ReportResponse { needs_decisions: false, limits: Some(limits), decisions, outdated_by, is_tombstone }
     }
@@ -353,7 +363,18 @@ impl Cluster {
         }
     }
 
+    /// Gives up the time that is reserved for timestamps, so that the next scheduler need not skip it. A jump would
+    /// make young locks expire. No response may be sent after this call.
+    pub fn prepare_stop(&mut self) {
+        // A scheduler that is not ready may hold an old copy, which a higher revision would hide.
+        if self.reports.is_ready && self.rebuild.is_none() {
+            self.set_revision(self.next_revision());
+        }
+        self.tso.release(self.reports.highest_time_limit_ms.saturating_sub(AHEAD_MS), &mut self.changes);
+    }
+
     fn raise_revision(&mut self) {
+        self.tso.reserve(self.reports.highest_time_limit_ms, &mut self.changes);
         self.set_revision(self.next_revision());
     }
 

@@ -39,6 +39,7 @@ impl Cluster {
         }
         cluster.set_options(Options::default());
         cluster.clock.advance(cluster.tso.physical(), 0);
+        cluster.reports.loaded = (cluster.reports.revision, cluster.tso.physical());
         Ok(Some(cluster))
     }
 

@@ -180,3 +180,46 @@ fn flood_of_large_timestamp_batches_advances_time_by_at_most_a_minute() {
     assert!((60_000..60_010).contains(&served), "{served}");
     assert!(cluster.client_timestamp(1, HOUR).is_ok());
 }
+
+#[test]
+fn a_planned_stop_skips_no_time() {
+    let mut world = World::new();
+    for start_ms in [HOUR, HOUR + 1500, HOUR + 3000] {
+        world.report_all(start_ms, 0);
+        assert_eq!(world.timestamp(start_ms, 0) / LOGICAL_MAX, start_ms);
+        world.report_all(start_ms + 1000, 1000);
+        world.cluster.prepare_stop();
+        let state = world.save();
+        world.restore(state);
+    }
+}
+
+proptest::proptest! {
+    /// Each start finds the system clock far in the past. A restart uses the newest state or any earlier copy.
+    #[test]
+    fn timestamps_increase_across_stops_crashes_and_old_copies(
+        runs in proptest::collection::vec((0..2000u64, 0..2000u64, proptest::arbitrary::any::<[bool; 3]>(), 0..4usize), 1..8),
+    ) {
+        let (mut world, mut copies, mut last) = (World::new(), Vec::new(), 0);
+        world.report_all(HOUR, 0);
+        for (number, (report_ms, allocate_ms, [changes_option, stops, uses_copy], age)) in runs.into_iter().enumerate() {
+            world.report_all(0, 0);
+            world.report_all(0, report_ms);
+            if changes_option {
+                world.cluster.override_option("moves-max", Some(number as u64 + 1)).unwrap();
+            }
+            copies.push(world.save());
+            // The stores do not learn of this timestamp.
+            for now_ms in [report_ms, report_ms + allocate_ms] {
+                let timestamp = world.timestamp(0, now_ms);
+                proptest::prop_assert!(std::mem::replace(&mut last, timestamp) < timestamp);
+            }
+            if stops {
+                world.cluster.prepare_stop();
+            }
+            copies.push(world.save());
+            let age = if uses_copy { age.min(copies.len() - 1) } else { 0 };
+            world.restore(copies[copies.len() - 1 - age].clone());
+        }
+    }
+}

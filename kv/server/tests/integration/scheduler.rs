@@ -2,7 +2,7 @@
 //! id.
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use client::Client;
 use client::pd::Pd;
@@ -170,9 +170,30 @@ async fn stores_and_clients_follow_a_scheduler_failover() {
         assert_ne!(client.pd().leader(), leader);
         let next = client.pd().timestamp().await.unwrap();
         assert!(next > last, "{next} after {last}");
+        assert_not_ahead(next);
         last = next;
     }
     assert_eq!(client.get("", b"k").await.unwrap().as_deref(), Some(&b"v"[..]));
     store.stop().await.unwrap();
     schedulers.remove(0).stop().await.unwrap();
+}
+
+/// Checks that `ts` is not ahead of the system clock, which would shorten the TTL of every lock.
+fn assert_not_ahead(ts: u64) {
+    let (ts_ms, now_ms) = (kv::txn::time::physical_ms(ts), UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
+    // Each restart may skip one millisecond.
+    assert!(ts_ms <= now_ms + 5, "the timestamp is {} ms ahead", ts_ms - now_ms);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timestamps_do_not_jump_after_a_graceful_restart() {
+    let mut cluster = Cluster::start(3).await;
+    let (mut pd, mut last) = (cluster.client().await.pd().clone(), 0);
+    for _ in 0..3 {
+        let ts = poll("a timestamp", async || pd.timestamp().await.ok()).await;
+        assert!(std::mem::replace(&mut last, ts) < ts);
+        assert_not_ahead(ts);
+        restart_scheduler(&mut cluster, 3, Duration::ZERO).await;
+    }
+    cluster.stop().await;
 }
