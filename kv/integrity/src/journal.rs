@@ -123,6 +123,13 @@ fn parse_batch(bytes: &[u8]) -> Result<(u64, usize), BatchError> {
         .ok_or(BatchError::WrongFooter { length })
 }
 
+/// Returns the sequence number of the first batch of the journal at `path`, if it has one that can be read.
+pub(crate) fn first_seqno(path: &Path) -> Option<u64> {
+    let mut header = [0; BATCH_HEADER_BYTES];
+    File::open(path).and_then(|mut file| file.read_exact(&mut header)).ok()?;
+    seqno_of(&header).filter(|_| header[0] == 1)
+}
+
 fn seqno_of(batch: &[u8]) -> Option<u64> {
     batch.get(5..BATCH_HEADER_BYTES).map(little_endian)
 }

@@ -6,6 +6,7 @@
 //! begins, and which older journals are still needed.
 
 mod journal;
+mod loss;
 mod paths;
 mod sync_mark;
 mod unflushed;
@@ -16,13 +17,14 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use journal::Journal;
+pub use loss::accept_loss;
 use paths::{check_names, unexpected};
 pub use paths::{exists, name_denied_file};
 pub use sync_mark::{Overwritten, SyncMark};
 pub use unflushed::Commits;
 use unflushed::{Requirement, Unflushed};
 
-/// The cause of an error of [`check`] if the journals are intact, but lack batches that were synced.
+/// The cause of an error of [`check`] if batches that were synced are missing from the journals, or damaged.
 #[derive(Debug)]
 pub struct LostWrites(String);
 
@@ -35,7 +37,7 @@ impl LostWrites {
 
 impl fmt::Display for LostWrites {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "it has lost writes, because {}, or it was copied from a running server", self.0)
+        formatter.write_str(&self.0)
     }
 }
 
@@ -50,7 +52,7 @@ impl std::error::Error for LostWrites {}
 pub fn check(db: &Path) -> io::Result<(SyncMark, Commits)> {
     check_keyspaces(db)?;
     let mut journals = list_journals(db)?;
-    let (id, path) = journals.pop().ok_or_else(|| corrupt("the database's journal is missing".to_owned()))?;
+    let (id, path) = journals.pop().ok_or_else(|| lost("its journal is missing"))?;
     let (mut seqnos, mut last_of_previous) = (Vec::new(), None);
     // fjall fills and syncs a journal before it starts the next one.
     for (sealed_id, path) in journals {
@@ -72,13 +74,16 @@ pub fn check(db: &Path) -> io::Result<(SyncMark, Commits)> {
     if active.is_damaged(synced) {
         return Err(damaged(id, &active));
     }
-    if active.last_seqno.or(last_of_previous).zip(synced).is_some_and(|(last, synced)| last < synced) {
-        return Err(lost(format!("its newest journal was deleted, or the end of {id}.jnl")));
+    let (used_journal, requirements) = unflushed::read(db)?;
+    let is_gone = id < used_journal || (id == used_journal && active.last_seqno.is_none());
+    if is_gone
+        || active.last_seqno.or(last_of_previous).zip(synced).is_some_and(|(last, synced)| last < synced)
+    {
+        return Err(lost(&format!("its newest journal was deleted, or the end of {id}.jnl")));
     }
-    let requirements = unflushed::read(db)?;
     let missing_batches = |requirement: &Requirement| requirement.missing_batches(&seqnos);
     if let Some(count @ 1..) = requirements.iter().map(missing_batches).max() {
-        return Err(lost(format!(
+        return Err(lost(&format!(
             "an older journal, a file that ends in .jnl, was deleted or shortened (missing write batches: {count})"
         )));
     }
@@ -93,23 +98,6 @@ pub fn check(db: &Path) -> io::Result<(SyncMark, Commits)> {
     let commits = Commits::of_journals(&seqnos, active.seqnos.len());
     let mark = SyncMark::open(db, commits.last_seqnos.start, Unflushed::open(db, &requirements, &seqnos))?;
     Ok((mark, commits))
-}
-
-/// Lets the closed database in `db` open without the writes that it has lost. Returns whether it had lost any. The
-/// caller must hold the directory's lock.
-///
-/// # Errors
-/// The errors of [`check`], except for [`LostWrites`].
-pub fn accept_loss(db: &Path) -> io::Result<bool> {
-    match check(db) {
-        Err(error) if LostWrites::is_cause_of(&error) => {}
-        checked => return checked.map(|_| false),
-    }
-    if exists(&db.join(unflushed::FILE))? {
-        fs::remove_file(db.join(unflushed::FILE))?;
-    }
-    SyncMark::create(db)?;
-    check(db).map(|_| true)
 }
 
 /// Returns whether the database in `db` has a journal that was written to. A half-created database has none.
@@ -176,16 +164,18 @@ fn list_journals(db: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
 }
 
 fn damaged(id: u64, journal: &Journal) -> io::Error {
-    corrupt(format!(
+    let message = format!(
         "the database's journal {id}.jnl is damaged near byte {} (if this directory was copied in several \
          passes, the file may be left from an earlier one: repeat the last pass with `rsync -aS --delete \
          --checksum`)",
         journal.intact_bytes
-    ))
+    );
+    io::Error::new(ErrorKind::InvalidData, LostWrites(message))
 }
 
-fn lost(cause: String) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, LostWrites(cause))
+fn lost(cause: &str) -> io::Error {
+    let message = format!("it has lost writes, because {cause}, or it was copied from a running server");
+    io::Error::new(ErrorKind::InvalidData, LostWrites(message))
 }
 
 fn corrupt(message: String) -> io::Error {

@@ -11,7 +11,7 @@ use fjall::Keyspace;
 use crate::paths::exists;
 use crate::unflushed::{Commits, Unflushed};
 
-const FILE: &str = "synced";
+pub(crate) const FILE: &str = "synced";
 
 /// A sequence number `n` in a file: the journal is synced up to its first batch whose number is at least `n`.
 ///

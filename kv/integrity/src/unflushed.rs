@@ -4,8 +4,11 @@
 //! after a crash. The file therefore holds a [`Requirement`] for each keyspace, which lapses at the keyspace's next
 //! flush. A requirement never becomes false, so the file needs no fsync, and a failure to write it is ignored.
 //!
+//! fjall never deletes its newest journal, so the file also names the newest one that has a synced batch. That covers the
+//! time after a flush, until the requirements are written again.
+//!
 //! ```text
-//! file          FORMAT, a requirement for each keyspace, XXH3 of the previous numbers
+//! file          FORMAT, the id of that journal (not in format 1), a requirement for each keyspace, XXH3 of the previous numbers
 //! requirement   keyspace, version, first sequence number, end sequence number, batches
 //! ```
 //!
@@ -16,13 +19,16 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fjall::{AbstractTree as _, Keyspace};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::journal::first_seqno;
+use crate::list_journals;
+
 pub(crate) const FILE: &str = "unflushed";
-const FORMAT: u64 = 1;
+const FORMAT: u64 = 2;
 
 /// The position of a batch in the journals.
 #[derive(Clone, Copy)]
@@ -106,19 +112,20 @@ impl Requirement {
     }
 }
 
-/// Returns the requirements of the database in `db` that have not lapsed. There are none if the file is missing or
-/// invalid.
-pub(crate) fn read(db: &Path) -> io::Result<Vec<Requirement>> {
+/// Returns the id of the newest journal that is known to have a synced batch, and the requirements of the database in
+/// `db` that have not lapsed. They are 0 and empty if the file is missing or invalid.
+pub(crate) fn read(db: &Path) -> io::Result<(u64, Vec<Requirement>)> {
     let bytes = match fs::read(db.join(FILE)) {
         // The file may belong to root, after `sudo tinykv-ctl inspect`.
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => Vec::new(),
         bytes => bytes?,
     };
     let numbers: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
-    let [FORMAT, fields @ .., _] = &numbers[..] else { return Ok(Vec::new()) };
-    if encode(fields) != bytes {
-        return Ok(Vec::new());
-    }
+    let (journal, fields) = match numbers.split_last().filter(|(_, body)| encode(body) == bytes) {
+        Some((_, [FORMAT, journal, fields @ ..])) => (*journal, fields),
+        Some((_, [1, fields @ ..])) => (0, fields),
+        _ => return Ok((0, Vec::new())),
+    };
     let mut requirements = Vec::new();
     for &[keyspace, version, first, end, batches] in fields.as_chunks().0 {
         let current = match fs::read(db.join(format!("keyspaces/{keyspace}/current"))) {
@@ -130,12 +137,17 @@ pub(crate) fn read(db: &Path) -> io::Result<Vec<Requirement>> {
             requirements.push(Requirement { keyspace, version, seqnos: first..end, batches });
         }
     }
-    Ok(requirements)
+    Ok((journal, requirements))
 }
 
 /// The open file.
 pub(crate) struct Unflushed {
+    db: PathBuf,
     file: Option<File>,
+    /// The id of the newest journal that is known to have a synced batch.
+    used_journal: u64,
+    /// The sum of the keyspaces' versions at the last write, which each flush raises.
+    versions: Option<u64>,
     /// The version and the first batch of each keyspace's last requirement, by the keyspace's id.
     required: BTreeMap<u64, (u64, Position)>,
 }
@@ -150,15 +162,17 @@ impl Unflushed {
             _ => Err(error),
         });
         let entry = |old: &Requirement| (old.keyspace, (old.version, Position::of(old.seqnos.start, seqnos)));
-        Unflushed { file: file.ok(), required: requirements.iter().map(entry).collect() }
+        let required = requirements.iter().map(entry).collect();
+        Unflushed { db: db.to_owned(), file: file.ok(), used_journal: 0, versions: None, required }
     }
 
     /// Writes the requirements of all `keyspaces` of the database. `synced` are its commits that are on the disk.
     pub(crate) fn write<'a>(&mut self, synced: &Commits, keyspaces: impl IntoIterator<Item = &'a Keyspace>) {
-        let mut fields = Vec::new();
+        let (mut fields, mut versions) = (Vec::new(), 0);
         for keyspace in keyspaces {
             // The version is read first: a memtable that is still active afterwards is not part of it.
             let (id, version) = (keyspace.id(), keyspace.tree.current_version().id());
+            versions += version;
             let unchanged = self.required.remove(&id).filter(|(required_at, _)| *required_at == version);
             let active = synced.memtables.get(&id).copied();
             let active = active.filter(|(memtable, _)| *memtable == keyspace.tree.active_memtable().id());
@@ -170,12 +184,27 @@ impl Unflushed {
                 None => [id, version, 0, 0, 0],
             });
         }
-        _ = self.file.as_ref().map(|file| file.write_all_at(&encode(&fields), 0));
+        // Listing the journals would slow every sync. The next one is deleted only after a flush, so none is missed.
+        let has_flushed = self.versions.replace(versions) != Some(versions);
+        if has_flushed || self.db.join(format!("{}.jnl", self.used_journal + 1)).exists() {
+            self.find_used_journal(synced.last_seqnos.end);
+        }
+        let bytes = encode(&[&[FORMAT, self.used_journal][..], &fields].concat());
+        _ = self.file.as_ref().map(|file| file.write_all_at(&bytes, 0));
+    }
+
+    /// Looks for a newer journal whose first batch has a sequence number below `synced_end`.
+    fn find_used_journal(&mut self, synced_end: u64) {
+        let journals = list_journals(&self.db).unwrap_or_default().into_iter();
+        let mut newer = journals.filter(|(id, _)| *id > self.used_journal);
+        let used = newer.rfind(|(_, path)| first_seqno(path).is_some_and(|seqno| seqno < synced_end));
+        self.used_journal = used.map_or(self.used_journal, |(id, _)| id);
     }
 }
 
-fn encode(fields: &[u64]) -> Vec<u8> {
-    let mut bytes: Vec<u8> = [FORMAT].iter().chain(fields).flat_map(|number| number.to_le_bytes()).collect();
+/// Returns `numbers`, followed by their checksum.
+fn encode(numbers: &[u64]) -> Vec<u8> {
+    let mut bytes: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
     bytes.extend(xxh3_64(&bytes).to_le_bytes());
     bytes
 }

@@ -24,7 +24,7 @@ use std::io::{self, ErrorKind};
 use std::iter;
 use std::ops::Bound;
 use std::panic;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -142,15 +142,15 @@ impl FjallEngine {
         Ok(FjallEngine(Arc::new(open(directory, options.worker_threads.max(1))?)))
     }
 
-    /// Lets the closed engine at `path` open without the synced writes that it has lost. Returns whether it had lost
-    /// any.
+    /// Lets the closed engine at `path` open without the synced writes that it has lost. Returns the folder with a
+    /// copy of its journals from before, or `None` if it has lost no write.
     ///
     /// # Errors
     /// As [`FjallEngine::open`], if the engine is in use or has other damage.
-    pub fn accept_loss(path: &Path, cfs: &[Cf]) -> Result<bool> {
+    pub fn accept_loss(path: &Path, cfs: &[Cf]) -> Result<Option<PathBuf>> {
         let create_db = |db: &Path| create_database(path, db, cfs, &FjallOptions::default()).map(drop);
         let (directory, _) = Directory::open_or_create(path, cfs, create_db)?;
-        integrity::accept_loss(&directory.db()).map_err(|error| convert_check_error(path, error))
+        integrity::accept_loss(&directory.db(), path).map_err(|error| convert_check_error(path, error))
     }
 }
 
@@ -231,7 +231,9 @@ fn convert_check_error(path: &Path, error: io::Error) -> Error {
         return convert_io_error(path, error);
     }
     let remedy = match LostWrites::is_cause_of(&error) {
-        true => " (a standalone store starts without them after `tinykv-ctl accept-loss` on its directory)",
+        true => {
+            " (a standalone store starts without those writes after `tinykv-ctl accept-loss` on its directory)"
+        }
         false => "",
     };
     Error::Corrupt { place: path.display().to_string(), what: format!("{error}{remedy}") }

@@ -123,7 +123,7 @@ enum Command {
         /// The region's id
         region: u64,
     },
-    /// Let a stopped standalone store start without the writes that it has lost. Copy its directory first
+    /// Let a stopped standalone store start without the writes that its journals have lost. Keeps a copy of them
     AcceptLoss {
         /// The store's directory
         path: PathBuf,
@@ -172,9 +172,12 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             printer
                 .done(&format!("the replica of region {region} rejoins its region when the store starts"))?;
         }
-        Command::AcceptLoss { path } => printer.done(match accept_loss(&path)? {
-            true => "the store can start, without the writes that it has lost",
-            false => "the store has lost no writes",
+        Command::AcceptLoss { path } => printer.done(&match accept_loss(&path)? {
+            Some(copy) => format!(
+                "the store can start, without the writes that it has lost. {} has its journals as they were",
+                copy.display()
+            ),
+            None => "the store's journals have lost no writes".to_owned(),
         })?,
         Command::Playground(args) => {
             crate::playground::run(args, &playground_scheduler(&flags.scheduler, &security()?)?, flags.json)

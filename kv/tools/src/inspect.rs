@@ -84,7 +84,7 @@ pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
 ///
 /// # Errors
 /// The directory holds no standalone store, is in use, or has other damage.
-pub fn accept_loss(path: &Path) -> Result<bool> {
+pub fn accept_loss(path: &Path) -> Result<Option<PathBuf>> {
     let kvdb = find_kvdb(path)?;
     if exists(&path.join(RAFT_DIR))? || exists(&path.join(SNAP_DIR))? {
         bail!(

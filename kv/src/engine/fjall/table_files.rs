@@ -27,6 +27,8 @@ use crate::watchdog::watch;
 pub(super) struct PinnedTables {
     /// The id of the version that `current` mirrors. Ids are consecutive.
     version_id: Option<u64>,
+    /// The id of the version at the last call of [`FjallEngine::maintain_table_files`].
+    maintained_id: Option<u64>,
     current: BTreeMap<TableId, Table>,
     /// The replaced tables, each with the id of a version that no longer has it.
     replaced: Vec<(Table, u64)>,
@@ -62,7 +64,15 @@ impl FjallEngine {
     /// An fsync has failed. All later calls to the engine then fail too.
     pub fn maintain_table_files(&self) -> Result<()> {
         for (cf, keyspace) in self.0.column_families() {
-            self.0.pinned(cf).update(keyspace);
+            let mut pinned = self.0.pinned(cf);
+            pinned.update(keyspace);
+            let version_id = pinned.version_id;
+            let has_changed = std::mem::replace(&mut pinned.maintained_id, version_id) != version_id;
+            drop(pinned);
+            // A new version ends the record of which journals the keyspace needs, and a sync renews it.
+            if has_changed {
+                self.0.sync()?;
+            }
             if is_merging(keyspace) {
                 self.0.sync_new_tables(cf, keyspace)?;
             }

@@ -4,6 +4,8 @@ use std::fs;
 use std::ops::Bound::Unbounded;
 use std::path::{Path, PathBuf};
 
+use fjall::AbstractTree as _;
+
 use super::super::{Cf, Engine, Error, FjallEngine, Read, WriteBatch};
 use super::{copy_directory, flush_and_compact, journals, wait_until, written_length};
 
@@ -155,6 +157,28 @@ fn a_truncated_journal_opens_only_if_it_has_all_synced_batches() {
     }
 }
 
+#[test]
+fn accepting_a_loss_keeps_the_batches_before_any_damaged_byte() {
+    let image = Image::new(3, 3, b"value");
+    for (name, later) in [("0.jnl", None), ("7.jnl", None), ("7.jnl", Some("8.jnl"))] {
+        // No checksum covers the sequence numbers.
+        for byte in
+            (0..image.journal.len()).step_by(5).filter(|byte| !(5..13).contains(&(byte % image.batch_bytes)))
+        {
+            let (copy, mut journal) = (super::directory(), image.journal.clone());
+            copy_directory(&image.root.path().join("image"), copy.path());
+            journal[byte] ^= 0x10;
+            fs::write(copy.path().join("data/db").join(name), &journal).unwrap();
+            later.inspect(|later| fs::write(copy.path().join("data/db").join(later), "").unwrap());
+            let kept = FjallEngine::accept_loss(copy.path(), &[Cf::Default]).unwrap().unwrap();
+            assert_eq!(fs::read(kept.join(name)).unwrap(), journal);
+            let engine = FjallEngine::open(copy.path(), &[Cf::Default]).unwrap();
+            let count = engine.get(Cf::Default, &[0]).unwrap().map_or(0, |counter| counter[0]);
+            assert_eq!(usize::from(count), byte / image.batch_bytes, "byte {byte} of {name}");
+        }
+    }
+}
+
 const CFS: [Cf; 2] = [Cf::Default, Cf::Lock];
 
 fn put(engine: &FjallEngine, cf: Cf, key: &'static str, value: Vec<u8>) {
@@ -197,8 +221,8 @@ fn a_needed_journal_is_missed_until_the_loss_is_accepted() {
             let error = FjallEngine::open(&path, &CFS).err().expect("the engine has opened").to_string();
             assert!(error.contains("missing write batches: 1") && error.contains("accept-loss"), "{error}");
         }
-        assert!(FjallEngine::accept_loss(&path, &CFS).unwrap());
-        assert!(!FjallEngine::accept_loss(&path, &CFS).unwrap());
+        assert!(FjallEngine::accept_loss(&path, &CFS).unwrap().is_some());
+        assert_eq!(FjallEngine::accept_loss(&path, &CFS).unwrap(), None);
         let engine = FjallEngine::open(&path, &CFS).unwrap();
         assert_eq!(engine.get(Cf::Lock, b"old").unwrap(), None);
         assert_eq!(engine.get(Cf::Lock, b"new").unwrap().unwrap(), [2][..]);
@@ -225,4 +249,32 @@ fn a_journal_is_not_missed_after_a_crash_that_follows_its_flush() {
     fs::write(file, outdated).unwrap();
     let engine = FjallEngine::open(dir.path(), &CFS).unwrap();
     assert_eq!(engine.get(Cf::Default, b"filler").unwrap().unwrap().len(), 1 << 20);
+}
+
+#[test]
+fn an_emptied_journal_is_missed_right_after_a_flush() {
+    let dir = super::directory();
+    let engine = with_two_journals(dir.path());
+    // No sync follows this flush, so the requirements of the last one have lapsed.
+    engine.keyspace_of(Cf::Lock).rotate_memtable_and_wait().unwrap();
+    wait_until("fjall deletes the older journal", || journals(dir.path()).len() == 1);
+    drop(engine);
+    fs::write(&journals(dir.path())[0], "").unwrap();
+    let error = FjallEngine::open(dir.path(), &CFS).err().expect("the engine has opened").to_string();
+    assert!(error.contains("lost writes"), "{error}");
+}
+
+#[test]
+fn an_older_journal_is_missed_once_the_table_files_are_maintained_after_a_merge() {
+    let dir = super::directory();
+    let engine = with_two_journals(dir.path());
+    engine.maintain_table_files().unwrap();
+    // A merge changes the keyspace's version, and flushes nothing.
+    let lock = engine.keyspace_of(Cf::Lock);
+    lock.tree.drop_range("x".."y").unwrap();
+    engine.maintain_table_files().unwrap();
+    drop(engine);
+    fs::remove_file(&journals(dir.path())[0]).unwrap();
+    let error = FjallEngine::open(dir.path(), &CFS).err().expect("the engine has opened").to_string();
+    assert!(error.contains("lost writes"), "{error}");
 }

@@ -75,6 +75,17 @@ fn standalone_store_data_of_all_releases_opens() {
     }
 }
 
+#[test]
+fn each_format_of_the_file_unflushed_reveals_a_lost_write() {
+    for archive in [fixture("700817b8", "data.tar.gz"), fixture("", "unflushed-2.tar.gz")] {
+        let site = Site::new();
+        let damage = "cd data/standalone/kv/data/db; rm synced; truncate -s 0 0.jnl";
+        site.run(&format!("tar -xzf '{}'; {damage}", archive.display())).unwrap();
+        let error = site.run("tinykv-ctl inspect data/standalone").unwrap_err();
+        assert!(error.contains("missing write batches: 1"), "{error}");
+    }
+}
+
 /// Returns the snapshot key and the contents of the snapshot file that `release` wrote. The key is parsed
 /// from the file's name.
 pub fn snapshot_of(release: &str) -> (SnapKey, Vec<u8>) {
