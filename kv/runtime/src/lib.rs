@@ -9,6 +9,7 @@
 //! | [`connections`], [`descriptors`] | limits on connections and file descriptors |
 //! | [`tls`] | opens and accepts connections, with or without mutual TLS |
 //! | [`disk`] | the subdirectories of a store, and disk usage |
+//! | [`mounts`] | the check that a new directory's disk is mounted |
 //! | [`open_directory`] | the check that a running server still has its directory |
 //! | [`deadlocks`] | the graph of the transactions that wait for locks |
 //! | [`metrics`] | the response to `/metrics`, and the metrics of the process |
@@ -24,6 +25,7 @@ pub mod descriptors;
 pub mod disk;
 pub mod hosts;
 pub mod metrics;
+pub mod mounts;
 pub mod open_directory;
 pub mod page;
 pub mod program;

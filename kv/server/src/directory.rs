@@ -14,6 +14,7 @@ use runtime::disk::{
     DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format, deny_other_users, exists,
     replace_file,
 };
+use runtime::mounts::check_mounted;
 
 /// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a store of a cluster. The
 /// format version follows it.
@@ -45,6 +46,11 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
     }
     if has_file("data/db")? {
         bail!("{shown_path} is one of a store's two databases: set --path to its parent directory");
+    }
+    for database in databases(is_standalone).iter().map(|name| path.join(name).join("data")) {
+        if !exists(&database.join("db"))? {
+            check_mounted(&database)?;
+        }
     }
     let recorded = has_file(PURPOSE_FILE)?.then(|| fs::read(&file)).transpose();
     let recorded = recorded.with_context(|| format!("cannot read {}", file.display()))?;

@@ -165,6 +165,7 @@ fn lock(path: &Path) -> Result<File> {
 }
 
 fn create<T>(path: &Path, cfs: &[Cf], create_db: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+    log::info!("creating a new, empty database in {}", std::path::absolute(path)?.display());
     let (marker, data) = (path.join(CREATION_MARKER), path.join(DATA));
     File::create(&marker).map_err(|error| convert_io_error(&marker, error))?;
     sync_directory(path)?;

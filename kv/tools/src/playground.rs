@@ -39,8 +39,12 @@ pub async fn run(args: Args, ctl_scheduler: &str, is_json: bool) -> Result<()> {
     let programs = Programs::find()?;
     let flags = args.config.as_deref().map(|file| check_config(&programs, file)).transpose()?;
     let directory = Directory::lock(&args.dir.clone().map_or_else(Directory::default_path, Ok)?)?;
-    let ports = free_ports(&Ports::plan(&args, directory.load()?.as_ref())?, directory.was_killed)?;
+    let previous_ports = directory.load()?;
+    let ports = free_ports(&Ports::plan(&args, previous_ports.as_ref())?, directory.was_killed)?;
     directory.save(&ports)?;
+    if previous_ports.is_none() {
+        note(&format!("Creating a new, empty cluster in {}.", directory.path.display()));
+    }
 
     let mut signals = Signals::new()?;
     let stores = ports.store_addrs();

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use integrity::{Commits, SyncMark, exists, name_denied_file};
 use runtime::disk::{capacity, check_access, deny_other_users, replace_file};
+use runtime::mounts::check_mounted;
 use runtime::open_directory::OpenDirectory;
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
@@ -68,12 +69,16 @@ impl Disk {
                 path.display()
             );
         }
+        if !exists(&path.join("version"))? {
+            check_mounted(path)?;
+        }
         let lock = lock(path)?;
         let recorded = recorded_format(path)?;
         check_format(recorded).with_context(open_context)?;
         let marker = path.join(CREATING_MARKER);
         let is_new = needs_creation(path).with_context(open_context)?;
         if is_new {
+            log::info!("creating a new, empty database in {}", std::path::absolute(path)?.display());
             File::create(&marker).and_then(|file| file.sync_all()).with_context(open_context)?;
             clear(path).with_context(open_context)?;
         }

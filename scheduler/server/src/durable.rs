@@ -37,7 +37,10 @@ pub trait Durable: Send {
 /// # Errors
 /// Fails if `storage` fails, or if its contents are not a scheduler's state.
 pub fn load(storage: &mut dyn Durable, config: ClusterConfig) -> Result<Cluster> {
-    let mut cluster = read_cluster(storage)?.unwrap_or_else(|| Cluster::new(config));
+    let mut cluster = read_cluster(storage)?.unwrap_or_else(|| {
+        log::info!("the scheduler has no state: creating the new, empty cluster {}", config.cluster_id);
+        Cluster::new(config)
+    });
     cluster.upgrade_format();
     let changes = cluster.take_changes();
     if !changes.is_empty() {

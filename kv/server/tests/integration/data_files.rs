@@ -184,3 +184,60 @@ fn a_server_that_has_lost_writes_starts_only_after_the_owner_of_a_standalone_sto
     server.site.spawn_store(1);
     server.site.expect_failure("store1", "lost writes");
 }
+
+#[test]
+fn accepting_the_loss_cuts_a_damaged_journal_and_keeps_a_copy() {
+    let mut server = Server::store();
+    server.check = format!("{STORE_CTL} put damaged value && {STORE_CTL} put last value");
+    server.start("").unwrap();
+    server.run(
+        "printf X | dd of=$db/0.jnl bs=1 conv=notrunc seek=$(grep -abo damaged $db/0.jnl | cut -d: -f1)",
+    );
+    server.run("cp $db/0.jnl before.jnl");
+    assert_contains(&server.start("").unwrap_err(), &["is damaged near byte", "accept-loss"]);
+    let output = server.site.run("tinykv-ctl accept-loss store").unwrap();
+    assert_contains(&output, &["can start", "store/kv/before-loss-1"]);
+    server.run("cmp before.jnl store/kv/before-loss-1/0.jnl");
+    server.check = format!("{STORE_CTL} get key && ! {STORE_CTL} get last && {STORE_CTL} put new value");
+    server.start("").unwrap();
+
+    server.run("rm $db/0.jnl");
+    assert_contains(&server.start("").unwrap_err(), &["lost writes", "accept-loss"]);
+    assert_contains(&server.site.run("tinykv-ctl accept-loss store").unwrap(), &["can start"]);
+    server.check = format!("{STORE_CTL} put new value");
+    server.start("").unwrap();
+    server.run("cmp before.jnl store/kv/before-loss-1/0.jnl");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn no_database_is_created_below_a_listed_mount_point_that_is_not_mounted() {
+    let mut site = Site::new();
+    let root = site.path("").canonicalize().unwrap();
+    let root = root.display();
+    let fstab = format!(
+        "# {root}/spare\n/dev/sda1 / ext4 defaults 0 1\nproc /proc proc defaults\n/swap none swap sw\n\
+         UUID=1 {root}/my\\040disk/ ext4 nofail\nUUID=2 {root}/split/raft ext4 nofail\n"
+    );
+    std::fs::write(site.path("fstab"), fstab).unwrap();
+    site.set_env("LIBMOUNT_FSTAB", &format!("{root}/fstab"));
+    site.run("mkdir 'my disk'; ln -s 'my disk' link").unwrap();
+    let store = "tinykv-server --addr 127.0.0.1:20161 --status-addr= --scheduler 127.0.0.1:2379";
+    let standalone = STORE.trim_end_matches("store");
+    for command in [
+        format!("{standalone} 'my disk'"),
+        format!("{standalone} link/new/store"),
+        format!("{store} --path link/store"),
+        format!("{store} --path split"),
+        "tinyscheduler-server --addr 127.0.0.1:2379 --path link/scheduler".to_owned(),
+        "tinykv-ctl playground --dir link/playground".to_owned(),
+    ] {
+        site.spawn("server", &command);
+        site.expect_failure("server", "mount its disk");
+        assert_eq!(site.run("ls -A 'my disk'; ! test -e split").unwrap(), "", "{command}");
+    }
+    site.spawn("server", &format!("{standalone} spare"));
+    site.expect_log("server", &format!("creating a new, empty database in {root}/spare/kv"));
+    site.start_scheduler("");
+    site.expect_log("scheduler", "creating a new, empty database");
+}

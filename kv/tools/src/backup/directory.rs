@@ -46,6 +46,7 @@ impl Directory {
     /// returns that backup's description (manifest), so that it can be resumed.
     pub fn open_for_backup(path: &Path) -> Result<(Directory, Option<Manifest>)> {
         let name = path.display();
+        runtime::mounts::check_mounted(path)?;
         create_durably(path).with_context(|| format!("cannot create the directory {name}"))?;
         let directory = Directory::lock(path, File::try_lock)?;
         let manifest = directory.read_manifest()?;

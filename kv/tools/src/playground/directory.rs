@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use runtime::disk::{deny_other_users, exists, is_system_entry, replace_file};
+use runtime::mounts::check_mounted;
 use serde::{Deserialize, Serialize};
 
 use super::ports::Ports;
@@ -49,6 +50,9 @@ impl Directory {
     /// the directory already contains files but was not set up by a playground.
     pub(super) fn lock(path: &Path) -> Result<Directory> {
         let bad_dir = || format!("cannot use {} as a directory: choose another --dir", path.display());
+        if !exists(&path.join(STATE_FILE)).with_context(bad_dir)? {
+            check_mounted(path)?;
+        }
         fs::create_dir_all(path).with_context(bad_dir)?;
         let path = fs::canonicalize(path).with_context(bad_dir)?;
         let entries: Vec<_> = fs::read_dir(&path).and_then(Iterator::collect).with_context(bad_dir)?;

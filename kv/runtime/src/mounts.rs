@@ -1,0 +1,91 @@
+//! Keeps new data out of the empty directory that an unmounted disk leaves behind. A server there would look like a
+//! new, healthy one, and mounting the disk would hide its data.
+
+use std::ffi::OsString;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+
+/// The folder of the mount units that an administrator has written for systemd.
+const MOUNT_UNITS: &str = "/etc/systemd/system";
+
+/// Checks that `path`, which need not exist, is not below a mount point that the system lists and has not mounted. The
+/// lists are systemd's mount units and `/etc/fstab`, which `LIBMOUNT_FSTAB` overrides as it does for `mount`. Only
+/// Linux is checked.
+///
+/// # Errors
+/// [`ErrorKind::InvalidInput`], which names the mount point.
+pub fn check_mounted(path: &Path) -> io::Result<()> {
+    let Ok(mounted) = fs::read("/proc/self/mounts") else { return Ok(()) };
+    let (mounted, path) = (mount_points(&mounted), resolve(path));
+    // A mount hides the mount points above it. In a chroot, the root directory is not among the mounts.
+    let depth = |point: &PathBuf| point.components().count();
+    let mounted_depth = mounted.iter().filter(|point| path.starts_with(point)).map(depth).max().unwrap_or(1);
+    // A mounted file system is not accessed, because it may hang.
+    let unmounted = listed().into_iter().filter(|(point, _)| !mounted.contains(point));
+    let mut unmounted = unmounted.map(|(point, list)| (resolve(&point), list));
+    let Some((point, list)) =
+        unmounted.find(|(point, _)| path.starts_with(point) && depth(point) > mounted_depth)
+    else {
+        return Ok(());
+    };
+    let (path, point, list) = (path.display(), point.display(), list.display());
+    let message = format!(
+        "will not create {path}, because {point} is not mounted: mount its disk, or remove it from {list} to use the \
+         directory without one"
+    );
+    Err(io::Error::new(ErrorKind::InvalidInput, message))
+}
+
+/// Returns the mount points that the system lists, each with the file that does.
+fn listed() -> Vec<(PathBuf, PathBuf)> {
+    let fstab = PathBuf::from(std::env::var_os("LIBMOUNT_FSTAB").unwrap_or_else(|| "/etc/fstab".into()));
+    let points = mount_points(&fs::read(&fstab).unwrap_or_default());
+    let mut listed: Vec<_> = points.into_iter().map(|point| (point, fstab.clone())).collect();
+    let units = fs::read_dir(MOUNT_UNITS).into_iter().flatten().flatten().map(|entry| entry.path());
+    for unit in units.filter(|unit| unit.extension() == Some("mount".as_ref())) {
+        let text = fs::read_to_string(&unit).unwrap_or_default();
+        let settings = text.lines().filter_map(|line| line.split_once('='));
+        let points = settings.filter(|(name, _)| name.trim() == "Where");
+        listed.extend(points.map(|(_, point)| (point.trim().into(), unit.clone())));
+    }
+    listed
+}
+
+/// Returns the mount points of a table in the format of `/etc/fstab`.
+fn mount_points(table: &[u8]) -> Vec<PathBuf> {
+    let entries =
+        table.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.starts_with(b"#"));
+    let points = entries
+        .filter_map(|line| line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty()).nth(1));
+    points.map(unescape).filter(|point| point.is_absolute()).collect()
+}
+
+/// Replaces octal escapes, such as `\040` for a space.
+fn unescape(field: &[u8]) -> PathBuf {
+    let mut parts = field.split(|byte| *byte == b'\\');
+    let mut bytes = parts.next().unwrap_or_default().to_vec();
+    for part in parts {
+        match part.get(..3).and_then(|digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 8).ok()) {
+            Some(byte) => bytes.extend([&[byte], &part[3..]].concat()),
+            None => bytes.extend([b"\\", part].concat()),
+        }
+    }
+    OsString::from_vec(bytes).into()
+}
+
+/// Makes `path` absolute, and resolves the links in the part of it that exists.
+fn resolve(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolve_up_to = |base: &Path| {
+        Some(
+            base.canonicalize()
+                .ok()?
+                .components()
+                .chain(path.strip_prefix(base).ok()?.components())
+                .collect(),
+        )
+    };
+    path.ancestors().find_map(resolve_up_to).unwrap_or_else(|| path.clone())
+}
