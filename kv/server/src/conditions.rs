@@ -19,6 +19,8 @@ use crate::status::Board;
 use crate::stopping::Stopping;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause between two failed attempts to find out whether a restore is unfinished.
+const GATE_BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// The interval between the consistency checks of a region whose replicas disagree, which notice its repair.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The first pause between two attempts to transfer the leaderships. It doubles while no transfer succeeds.
@@ -58,12 +60,13 @@ impl Monitor {
     }
 
     async fn update_restore_gate(&self) -> ! {
+        let (gate, mut pause) = (&self.control.restore_gate, CHECK_INTERVAL);
         loop {
-            sleep(CHECK_INTERVAL).await;
-            if self.board.has_restore_marker() || self.control.restore_gate.is_closed() {
-                // After an error, the gate stays as it is.
-                _ = self.control.restore_gate.read_marker().await;
-            }
+            sleep(pause).await;
+            // After an error, the gate stays as it is.
+            let has_failed =
+                (self.board.has_restore_marker() || gate.is_closed()) && gate.read_marker().await.is_err();
+            pause = if has_failed { (2 * pause).min(GATE_BACKOFF_MAX) } else { CHECK_INTERVAL };
         }
     }
 

@@ -17,14 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::pd::Pd;
-use client::{Client, Options};
 use kv::client::resolve_locks;
 use kv::service::KvService;
 use kv::txn::time;
 use proto::recoverypb::KeyFormat;
-use rpc::Caller;
 use tokio::sync::{oneshot, watch};
 
+use crate::internal_client;
 use crate::service::View;
 use crate::status::Board;
 use crate::stopping::Stopping;
@@ -137,7 +136,7 @@ impl Collector {
         {
             return;
         }
-        let mut client = Client::new(self.pd.clone(), Options::default()).with_caller(Caller::Store);
+        let mut client = internal_client::new(self.pd.clone());
         let advanced = match resolve_locks(&mut client, target_ts).await {
             Ok(resolved_ts) => {
                 if resolved_ts < target_ts {

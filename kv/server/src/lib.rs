@@ -16,6 +16,7 @@
 //! | `stall` | takes the store out of its cluster while a thread makes no progress |
 //! | `conditions` | watches for an expired certificate and an unfinished restore |
 //! | `restore_gate` | rejects clients during a restore |
+//! | `internal_client` | the client for the store's own requests |
 //! | `compaction` | returns the disk space of deleted data |
 //! | `garbage` | garbage collection of old MVCC versions |
 //! | [`service`] | the service `tikvpb.Tikv`: requests of clients, streams of other stores |
@@ -39,6 +40,7 @@ mod directory;
 mod failure;
 mod garbage;
 mod heartbeat;
+mod internal_client;
 mod key_format;
 mod limits;
 mod merge_space;

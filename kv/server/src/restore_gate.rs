@@ -17,17 +17,20 @@ use std::time::Duration;
 use anyhow::Result;
 use client::pd::Pd;
 use client::{Client, Options};
+use kv::client::Link;
 use kv::engine::{Cf, Engine};
+use proto::kvrpcpb::RawGetRequest;
 use rpc::Caller;
 use rpc::conditions::{NO_RESTORE, RESTORE_MARKER, unfinished_restore};
 use runtime::disk::{exists, replace_file};
 use tokio::sync::Mutex;
 
+use crate::internal_client;
 use crate::key_format::Rejection;
 
 /// The empty file that a store's directory has while the gate is closed.
 const CLOSED_FILE: &str = "restoring";
-/// The timeout for reading the marker.
+/// The timeout of one attempt to read the marker.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A store's knowledge of whether a restore may be unfinished.
@@ -45,7 +48,10 @@ impl RestoreGate {
         let has_marker = kvdb.get(Cf::Default, RESTORE_MARKER.as_bytes())?.is_some();
         Ok(RestoreGate {
             directory: directory.to_owned(),
-            client: Client::new(pd, Options { timeout: READ_TIMEOUT, ..Options::default() }),
+            client: internal_client::with_options(
+                pd,
+                Options { timeout: READ_TIMEOUT, ..Options::default() },
+            ),
             is_closed: AtomicBool::new(has_marker || exists(&directory.join(CLOSED_FILE))?),
             closings: Mutex::default(),
         })
@@ -71,11 +77,21 @@ impl RestoreGate {
     /// Returns whether the marker exists, and closes or opens the gate accordingly.
     pub(crate) async fn read_marker(&self) -> Result<bool, Rejection> {
         let closings_before = *self.closings.lock().await;
-        let marker = self.client.clone().get(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await;
-        let marker = marker.map_err(|error| {
-            Rejection::Unavailable(format!("cannot check whether a restore is unfinished: {error}"))
-        })?;
-        if marker.is_some() {
+        let (mut client, key) = (self.client.clone(), RESTORE_MARKER.as_bytes());
+        let get = RawGetRequest { key: key.into(), ..RawGetRequest::default() };
+        // The first attempt may only find the new leader. The caller retries beyond that, with its own backoff.
+        let response = match client.send(key, get.clone()).await {
+            Err(_) => client.send(key, get).await,
+            sent => sent,
+        };
+        let unavailable = |reason: String| {
+            Rejection::Unavailable(format!("cannot check whether a restore is unfinished: {reason}"))
+        };
+        let response = response.map_err(|error| unavailable(error.why))?;
+        if !response.error.is_empty() {
+            return Err(unavailable(response.error));
+        }
+        if !response.not_found {
             self.close().await;
             return Ok(true);
         }

@@ -20,6 +20,7 @@ use proto::recoverypb::KeyFormat;
 use tokio::sync::oneshot;
 
 use super::conflicts::is_transactional_key;
+use crate::internal_client;
 
 /// The column families in which transactions store locks and write records.
 const FAMILIES: [Cf; 2] = [Cf::Lock, Cf::Write];
@@ -92,8 +93,8 @@ async fn sample_all_regions(pd: &Pd, findings: &mut Findings) -> Result<()> {
     bounds.push(Bytes::new());
     let ranges: Vec<(Bytes, Bytes)> = bounds.iter().cloned().zip(bounds.iter().skip(1).cloned()).collect();
 
-    let mut client = Client::new(pd.clone(), Options { timeout: TIMEOUT, ..Options::default() })
-        .with_caller(rpc::Caller::Store);
+    let mut client =
+        internal_client::with_options(pd.clone(), Options { timeout: TIMEOUT, ..Options::default() });
     // Each range is read by a clone of this client, and clones share the connections that exist already.
     client.connect_to_stores().await;
     let samples = stream::iter(ranges).map(move |(start, end)| sample_range(client.clone(), start, end));

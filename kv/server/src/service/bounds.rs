@@ -9,12 +9,12 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use client::pd::Pd;
-use client::{Client, Options};
 use kv::client::{Link, RpcError};
 use kv::codec::encode_key;
 use kv::txn::time::physical_ms;
 use proto::kvrpcpb::{CheckTxnStatusRequest, ScanLockRequest};
 
+use crate::internal_client;
 use crate::key_format::Rejection;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -119,7 +119,7 @@ impl ClusterTime {
         let unavailable = |error: RpcError| {
             Rejection::Unavailable(format!("cannot check a commit timestamp: {}", error.why))
         };
-        let mut client = Client::new(self.pd.clone(), Options::default());
+        let mut client = internal_client::new(self.pd.clone());
         let scan =
             ScanLockRequest { max_version: start_ts, start_key: key.clone(), limit: 1, ..Default::default() };
         let locks = client.send(&encode_key(key), scan).await.map_err(unavailable)?.locks;

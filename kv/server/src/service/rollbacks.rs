@@ -8,17 +8,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use client::{Client, Options};
 use kv::client::Link;
 use kv::codec::encode_key;
 use kv::service::{KvService, finished_txns, into_response};
 use proto::kvrpcpb::*;
-use rpc::Caller;
 use tonic::{Response, Status};
 
 use super::Service;
 use super::admission::{Access, HasAccess};
 use super::execute::{execute, status};
+use crate::internal_client;
 use crate::key_format::Rejection;
 
 /// The number of locks that one step of the search for primary keys reads.
@@ -92,7 +91,7 @@ impl Service {
         };
         let response = match &self.control {
             Some(control) => {
-                let mut client = Client::new(control.pd(), Options::default()).with_caller(Caller::Store);
+                let mut client = internal_client::new(control.pd());
                 client.send(&encode_key(&lock.primary_lock), check).await.map_err(|error| error.why)?
             }
             None => {
