@@ -354,7 +354,7 @@ async fn wait_for(receiver: ResponseReceiver) -> Result<RaftCmdResponse, Status>
     let response = tokio::time::timeout(TIMEOUT, receiver).await.map_err(|_| timed_out())?;
     response.ok().flatten().ok_or_else(|| {
         Status::unknown(
-            "the outcome of the admin command is unknown: it may or may not have changed the region",
+            "the store has lost track of the admin command: it may or may not have changed the region",
         )
     })
 }

@@ -48,6 +48,12 @@ impl CancelGuard {
         self.0.response.clone()
     }
 
+    /// Cancels the request. Returns `true` if it was waiting for its latches, and so has had no effect.
+    pub fn cancel(&self) -> bool {
+        let phase = std::mem::replace(&mut *self.0.phase(), Phase::Cancelled);
+        matches!(phase, Phase::Queued(id) if self.0.latches.cancel(id))
+    }
+
     pub(super) fn state(&self) -> Arc<RequestState> {
         self.0.clone()
     }
@@ -55,10 +61,7 @@ impl CancelGuard {
 
 impl Drop for CancelGuard {
     fn drop(&mut self) {
-        let phase = std::mem::replace(&mut *self.0.phase(), Phase::Cancelled);
-        if let Phase::Queued(id) = phase {
-            self.0.latches.cancel(id);
-        }
+        self.cancel();
     }
 }
 
@@ -77,7 +80,7 @@ impl RequestState {
     pub(super) fn on_queued(&self, id: CommandId) {
         let phase = &mut *self.phase();
         match phase {
-            Phase::Cancelled => self.latches.cancel(id),
+            Phase::Cancelled => _ = self.latches.cancel(id),
             Phase::Running | Phase::Queued(_) => *phase = Phase::Queued(id),
         }
     }

@@ -140,9 +140,9 @@ impl Latches {
         Some(id)
     }
 
-    /// Cancels a command that is still waiting for its latches. Does nothing if the command has already
-    /// started.
-    pub fn cancel(&self, id: CommandId) {
+    /// Cancels a command that is still waiting for its latches. Returns `false`, and does nothing, if the command has
+    /// already started.
+    pub fn cancel(&self, id: CommandId) -> bool {
         let mut state = self.lock();
         let is_waiting = state.commands.get(&id).is_some_and(|command| command.continuation.is_some());
         let cancelled = if is_waiting { state.remove(id) } else { None };
@@ -150,6 +150,7 @@ impl Latches {
         // Dropping the continuation can run arbitrary destructors, so do it after the mutex is unlocked.
         drop(cancelled);
         self.run_ready();
+        is_waiting
     }
 
     /// Returns the number of commands that hold or wait for latches.

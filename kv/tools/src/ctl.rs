@@ -25,14 +25,14 @@ use crate::input::InputLimit;
 use crate::inspect::{accept_loss, clear_corruption_mark, inspect};
 use crate::key_format::show_or_set;
 use crate::show::{Printer, is_broken_pipe};
-use crate::tuning;
+use crate::{outcome, tuning};
 use output::Output;
 
 /// Reads, writes and administers a cluster, and inspects stopped stores.
 ///
 /// Keys and values are text, in which a backslash starts an escape: `\\`, `\n`, `\r`, `\t`, `\'`, `\"`, or a
 /// byte such as `\xff`. Exit status: 0 for success, 1 if a key is missing or has an unexpected value, 2 for
-/// an error. The help of `status` lists its own exit statuses.
+/// an error, and 4 if a change may or may not have taken effect. The help of `status` lists its own exit statuses.
 #[derive(Parser)]
 #[command(name = "tinykv-ctl", max_term_width = 108)]
 struct Flags {
@@ -149,7 +149,7 @@ pub fn main() -> ExitCode {
         Err(error) if !needs_reader && is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("tinykv-ctl: {error:#}");
-            ExitCode::from(2)
+            ExitCode::from(if outcome::is_unknown(&error) { 4 } else { 2 })
         }
     }
 }

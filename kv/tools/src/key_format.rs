@@ -37,7 +37,11 @@ pub async fn show_or_set(
         Some(Choice::Transactional) => KeyFormat::Transactional,
         Some(Choice::Mixed) => KeyFormat::Mixed,
     };
-    let name = pd.claim_key_format(requested, choice.is_some()).await?.as_str_name().to_lowercase();
+    let format = match pd.claim_key_format(requested, choice.is_some()).await {
+        Err(error) if choice.is_some() => return Err(crate::outcome::of_scheduler_change(error)),
+        format => format?,
+    };
+    let name = format.as_str_name().to_lowercase();
     let line = if is_json { json!({ "key_format": name }).to_string() } else { name };
     Ok(writeln!(out, "{line}")?)
 }

@@ -4,6 +4,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`ctl`], `show` | the program `tinykv-ctl`, and its output |
+//! | `outcome` | the errors after which a change may have taken effect |
 //! | [`regions`] | splits, membership changes and leadership transfers |
 //! | [`tuning`] | the scheduler's run-time options |
 //! | `key_format` | prints or overrides the cluster's key format |
@@ -32,6 +33,7 @@ mod input;
 pub mod inspect;
 mod key_format;
 pub mod local;
+mod outcome;
 mod playground;
 mod prompt;
 mod recovery;

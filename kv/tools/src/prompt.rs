@@ -11,6 +11,7 @@ use client::{Client, Transaction};
 use runtime::text::readable;
 
 use crate::input::InputLimit;
+use crate::outcome::is_unknown;
 use crate::show::is_broken_pipe;
 
 /// The maximum number of pairs that one scan prints.
@@ -88,6 +89,9 @@ async fn run_session(
             Ok(ControlFlow::Continue(())) => {}
             Ok(ControlFlow::Break(())) => break,
             Err(error) if is_broken_pipe(&error) => return Err(error),
+            Err(error) if is_script && is_unknown(&error) => {
+                return Err(error.context(format!("line {number}")));
+            }
             Err(error) if is_script => {
                 bail!("line {number}: {error:#}{}", if session.open.is_some() { "; rolled back" } else { "" })
             }

@@ -16,11 +16,13 @@ use proto::raft_cmdpb::RaftRequestHeader;
 use proto::{errorpb, metapb};
 use rpc::controlpb::control_client::ControlClient;
 use rpc::tikvpb::tikv_client::TikvClient;
-use tonic::Code;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The time that each voter gets to take over from a leader that is being removed.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An error from an administrator's operation on a region, such as a split or a leader transfer.
 #[derive(Debug, thiserror::Error)]
@@ -31,11 +33,8 @@ pub enum Error {
     /// The change is invalid, so retrying does not help.
     #[error("{0}")]
     Refused(String),
-    /// The change was not confirmed in time. It may still have taken effect, so check the region.
-    #[error(
-        "the change to the region was not confirmed within {} s, and may still take effect. Reason: {}",
-        .0.as_secs_f64(), .1
-    )]
+    /// The change was not confirmed in time.
+    #[error("the change to the region was not confirmed within {} s: {}", .0.as_secs_f64(), .1)]
     Timeout(Duration, String),
 }
 
@@ -43,6 +42,8 @@ pub enum Error {
 pub struct Regions {
     pd: Pd,
     timeout: Duration,
+    /// Whether a request has got no response, or was accepted without a visible result.
+    has_unconfirmed_request: bool,
 }
 
 /// The reason why one attempt failed, and whether to retry.
@@ -55,7 +56,12 @@ impl Regions {
     /// Creates a client that splits and moves the regions of the cluster whose scheduler is `pd`. The client
     /// retries each such operation for at most `timeout`.
     pub fn new(pd: Pd, timeout: Duration) -> Regions {
-        Regions { pd, timeout }
+        Regions { pd, timeout, has_unconfirmed_request: false }
+    }
+
+    /// Converts the `error` of this client's only change, and says if that may still take effect.
+    pub(crate) fn explain(&self, error: Error) -> anyhow::Error {
+        if self.has_unconfirmed_request { crate::outcome::unknown(error) } else { error.into() }
     }
 
     /// Returns all regions in key order.
@@ -135,6 +141,7 @@ impl Regions {
             let admin = AdminCommand::TransferLeader { to: peer_on(&info.region, store_id)? };
             // An accepted request does not mean that the transfer has happened, so check again.
             let result = self.send_admin_command(&info, admin).await;
+            self.has_unconfirmed_request |= result.is_ok();
             let failure = result
                 .err()
                 .unwrap_or_else(|| Failure::Retry("the peer has not become the leader yet".to_owned()));
@@ -172,7 +179,17 @@ impl Regions {
     /// # Errors
     /// See [`Error`].
     pub async fn remove_peer(&mut self, region_id: u64, store_id: u64) -> Result<(), Error> {
-        let peer = peer_on(&self.pd.region(region_id).await?.region, store_id)?;
+        let RegionInfo { region, leader } = self.pd.region(region_id).await?;
+        let peer = peer_on(&region, store_id)?;
+        // A leader that removes itself never learns the outcome of the writes that it has proposed since.
+        if leader.is_some_and(|leader| leader.id == peer.id) {
+            let mut transfers = Regions::new(self.pd.clone(), self.timeout.min(TRANSFER_TIMEOUT));
+            for target in region.peers.iter().filter(|other| other.id != peer.id && !other.is_learner()) {
+                if transfers.transfer_leader(region_id, target.store_id).await.is_ok() {
+                    break;
+                }
+            }
+        }
         let is_done = |region: &Region| region.peers.iter().all(|member| member.id != peer.id);
         self.change_peer(region_id, ConfChangeType::RemoveNode, peer, is_done).await
     }
@@ -238,11 +255,7 @@ impl Regions {
             ..SplitRegionRequest::default()
         };
         let response = TikvClient::new(channel).split_region(request).await;
-        let response = response.map_err(|status| match status.code() {
-            Code::InvalidArgument => Failure::Refused(status.message().to_owned()),
-            _ => Failure::Retry(status.message().to_owned()),
-        });
-        let response = response?.into_inner();
+        let response = response.map_err(|status| self.failure_of(&status))?.into_inner();
         check_region_error(response.region_error).map(|()| response.regions)
     }
 
@@ -257,8 +270,17 @@ impl Regions {
         let command = Command::new(header, CommandBody::Admin(admin));
         let request = command.map_err(|error| Failure::Refused(error.to_string()))?.to_request();
         let response = ControlClient::new(channel).command(request).await;
-        let response = response.map_err(|status| Failure::Retry(status.message().to_owned()))?.into_inner();
+        let response = response.map_err(|status| self.failure_of(&status))?.into_inner();
         check_region_error(response.header.and_then(|header| header.error))
+    }
+
+    /// Classifies the gRPC error of a request that was sent.
+    fn failure_of(&mut self, status: &Status) -> Failure {
+        if status.code() == Code::InvalidArgument {
+            return Failure::Refused(status.message().to_owned());
+        }
+        self.has_unconfirmed_request = true;
+        Failure::Retry(status.message().to_owned())
     }
 
     async fn connect_to_leader(&mut self, info: &RegionInfo) -> Result<(metapb::Peer, Channel), Failure> {

@@ -70,7 +70,7 @@ pub(crate) async fn run<W: Write>(pd: &mut Pd, args: Args, printer: &mut Printer
     if let Some(warning) = value.and_then(|value| recommended_range(&name)?.warning(&name, value)) {
         eprintln!("tinykv-ctl: warning: {warning}");
     }
-    Ok(pd.set_option(&name, value).await?)
+    pd.set_option(&name, value).await.map_err(crate::outcome::of_scheduler_change)
 }
 
 /// Returns the option `name` among the scheduler's `settings`, or an error that suggests a similar name.

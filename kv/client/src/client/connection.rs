@@ -11,6 +11,8 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared};
 use kv::client::Failure;
 use proto::tikvpb::batch_commands_request::{Request as Command, request::Cmd};
 use proto::tikvpb::batch_commands_response::Response as BatchedResponse;
@@ -27,7 +29,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use super::message::{Body, BytesCodec, Request, Response};
-use super::status::classify;
+use super::status::{classify, classify_stream_end, is_excluded_by_goaway};
 use crate::cause::describe;
 use crate::keepalive::Keepalive;
 
@@ -45,6 +47,8 @@ pub(super) struct Connection {
     caller: Caller,
     commands: mpsc::UnboundedSender<QueuedRequest>,
     in_flight: InFlight,
+    /// Whether the store closes the `BatchCommands` stream gracefully. It completes when that stream has ended.
+    ends_gracefully: Shared<BoxFuture<'static, bool>>,
 }
 
 /// A queued request and the channel for its response. If the channel is dropped without a response, the store
@@ -54,7 +58,7 @@ struct QueuedRequest {
     response: ResponseSender,
 }
 
-type ResponseSender = oneshot::Sender<Result<BatchedResponse, Status>>;
+type ResponseSender = oneshot::Sender<Result<BatchedResponse, Failure>>;
 
 impl Connection {
     /// Connects to the store at `address`.
@@ -82,12 +86,13 @@ impl Connection {
         let responses =
             responses.unwrap_or_else(|_| Err(Status::unavailable("opening the request stream timed out")));
         let responses = responses.map_err(|status| Failure::NoEffect(describe(&status)))?;
-        tokio::spawn(in_flight.clone().receive_responses(responses.into_inner()));
+        let receiver = tokio::spawn(in_flight.clone().receive_responses(responses.into_inner()));
         Ok(Connection {
             grpc: Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX),
             caller,
             commands,
             in_flight,
+            ends_gracefully: receiver.map(Result::unwrap_or_default).boxed().shared(),
         })
     }
 
@@ -98,14 +103,10 @@ impl Connection {
 
     /// Sends `request` to the store, and waits at most `timeout` for the response.
     pub(super) async fn send(&self, request: Request, timeout: Duration) -> Result<Response, Failure> {
-        let Request { body, is_read, .. } = request;
         let response = async {
-            match body {
-                Body::Batched(command) => self.send_batched(command, is_read).await,
-                Body::Unary(path, message) => {
-                    let response = Box::pin(self.send_unary(path, message, timeout)).await;
-                    response.map(Response::Unary).map_err(|status| classify(&status, is_read))
-                }
+            match request.body {
+                Body::Batched(command) => self.send_batched(command).await,
+                Body::Unary(path, message) => Box::pin(self.send_unary(path, message, timeout)).await,
             }
         };
         let result = tokio::time::timeout(timeout, response).await;
@@ -117,29 +118,47 @@ impl Connection {
         path: &'static str,
         message: Bytes,
         timeout: Duration,
-    ) -> Result<Bytes, Status> {
-        let (mut grpc, mut request) = (self.grpc.clone(), self.caller.request(message));
+    ) -> Result<Response, Failure> {
+        // Either the connection takes the message, or a failure does, which then knows that nothing was sent.
+        let unsent = Arc::new(Mutex::new(Some(message)));
+        let take_message = move || unsent.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let body = tokio_stream::iter(std::iter::from_fn(take_message.clone()));
+        let (mut grpc, mut request) = (self.grpc.clone(), self.caller.request(body));
         request.set_timeout(timeout);
         // A response that is not read would use up the connection's flow-control window, so a task reads it.
         // Dropping the set cancels the request.
         let mut task = JoinSet::new();
         task.spawn(async move {
             grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            Ok(grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
+            Ok(grpc
+                .client_streaming(request, PathAndQuery::from_static(path), BytesCodec)
+                .await?
+                .into_inner())
         });
         let joined = task.join_next().await.expect("the set holds one task");
-        joined.map_err(|error| Status::unavailable(error.to_string()))?
+        let response = joined.unwrap_or_else(|error| Err(Status::unavailable(error.to_string())));
+        let status = match response {
+            Ok(response) => return Ok(Response::Unary(response)),
+            Err(status) => status,
+        };
+        // Only a store that is known to stop gracefully is believed when it says that it has ignored the call.
+        let is_ignored = async || is_excluded_by_goaway(&status) && self.ends_gracefully.clone().await;
+        Err(match classify(&status) {
+            Failure::Unknown(reason) if take_message().is_some() || is_ignored().await => {
+                Failure::NoEffect(reason)
+            }
+            failure => failure,
+        })
     }
 
-    async fn send_batched(&self, command: Cmd, is_read: bool) -> Result<Response, Failure> {
+    async fn send_batched(&self, command: Cmd) -> Result<Response, Failure> {
         let not_sent = || Failure::NoEffect("the connection to the store was closed".to_owned());
         let (response, receiver) = oneshot::channel();
         self.commands.send(QueuedRequest { command, response }).map_err(|_| not_sent())?;
-        let response = receiver.await.map_err(|_| not_sent())?;
-        let response = response.map_err(|status| classify(&status, is_read))?;
+        let response = receiver.await.map_err(|_| not_sent())??;
         if let Some(rejection) = response.refusal {
             let status = Status::new(Code::from_i32(rejection.code), rejection.message);
-            return Err(classify(&status, is_read));
+            return Err(classify(&status));
         }
         Ok(Response::Batched(response.cmd))
     }
@@ -195,28 +214,29 @@ impl InFlight {
 
     /// Delivers responses to their callers until the stream ends. Requests that are still in flight then have
     /// an unknown outcome, unless the store closed the stream gracefully: in that case it has responded to
-    /// every request that it processed.
-    async fn receive_responses(self, mut responses: Streaming<BatchCommandsResponse>) {
+    /// every request that it processed, and the result is `true`.
+    async fn receive_responses(self, mut responses: Streaming<BatchCommandsResponse>) -> bool {
         let error = loop {
             match responses.message().await {
                 Ok(Some(message)) => self.deliver(message),
                 // Without gRPC trailers, the stream was cut off rather than closed by the store.
                 Ok(None) => match responses.trailers().await {
                     Ok(Some(_)) => break None,
-                    _ => break Some("the connection to the store was closed".to_owned()),
+                    _ => break Some(Failure::Unknown("the connection to the store was closed".to_owned())),
                 },
-                Err(status) => break Some(describe(&status)),
+                Err(status) => break Some(classify_stream_end(&status)),
             }
         };
         let mut in_flight = self.lock();
         in_flight.is_closed = true;
         let senders = std::mem::take(&mut in_flight.senders);
         drop(in_flight);
-        let Some(reason) = error else { return };
+        let Some(failure) = error else { return true };
         for response in senders.into_values() {
             // Sending fails only if the caller has stopped waiting.
-            let _ = response.send(Err(Status::unavailable(&reason)));
+            let _ = response.send(Err(failure.clone()));
         }
+        false
     }
 
     fn deliver(&self, message: BatchCommandsResponse) {

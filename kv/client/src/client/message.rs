@@ -17,7 +17,6 @@ const SMALL_BYTES_MAX: usize = 1 << 10;
 /// A request to a store.
 pub(super) struct Request {
     pub(super) body: Body,
-    pub(super) is_read: bool,
     /// Whether the request may occupy a slow link for long.
     pub(super) is_large: bool,
 }
@@ -43,7 +42,7 @@ impl Request {
         let command = if bytes > BATCHED_BYTES_MAX { Err(call) } else { call.into_command() };
         let body =
             command.map_or_else(|call| Body::Unary(C::PATH, call.encode_to_vec().into()), Body::Batched);
-        Request { body, is_read: C::IS_READ, is_large: bytes > SMALL_BYTES_MAX }
+        Request { body, is_large: bytes > SMALL_BYTES_MAX }
     }
 }
 

@@ -41,12 +41,12 @@ fn delivery_of(status: &Status) -> Delivery {
 /// | no connection was established | any | no effect; retry |
 /// | the connection broke or timed out | any | unknown |
 /// | the store responded | `InvalidArgument`, `Unimplemented`, `OutOfRange` | rejected before it was executed |
-/// | the store responded | `ResourceExhausted` | for a read: no effect; retry |
+/// | the store responded | `ResourceExhausted` | not executed for lack of memory; retry |
 /// | the store responded | any other | unknown |
 ///
 /// The code proves nothing after a broken connection, because tonic then makes it up from the HTTP/2 error.
 /// For example, a GOAWAY frame can become `ResourceExhausted`.
-pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
+pub(super) fn classify(status: &Status) -> Failure {
     let reason = describe(status);
     match (delivery_of(status), status.code()) {
         (Delivery::NotSent, _) => Failure::NoEffect(reason),
@@ -56,7 +56,7 @@ pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
         (Delivery::Responded, Code::InvalidArgument | Code::Unimplemented | Code::OutOfRange) => {
             Failure::Rejected(reason)
         }
-        (Delivery::Responded, Code::ResourceExhausted) if is_read => Failure::NoEffect(reason),
+        (Delivery::Responded, Code::ResourceExhausted) => Failure::NoEffect(reason),
         (
             Delivery::Responded,
             Code::Ok
@@ -66,7 +66,6 @@ pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
             | Code::NotFound
             | Code::AlreadyExists
             | Code::PermissionDenied
-            | Code::ResourceExhausted
             | Code::FailedPrecondition
             | Code::Aborted
             | Code::Internal
@@ -74,6 +73,26 @@ pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
             | Code::DataLoss
             | Code::Unauthenticated,
         ) => Failure::Unknown(reason),
+    }
+}
+
+/// Returns whether a call has failed because the server is shutting its connection down, and says that it accepts only
+/// earlier calls. A call that it has accepted fails with another error.
+pub(super) fn is_excluded_by_goaway(status: &Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+    let error = causes.find_map(|cause| cause.downcast_ref::<h2::Error>());
+    error.is_some_and(|error| {
+        error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
+    })
+}
+
+/// Classifies the requests without a response on a `BatchCommands` stream that has ended with `status`.
+pub(super) fn classify_stream_end(status: &Status) -> Failure {
+    match classify(status) {
+        // A store that stops reading a stream first responds to every request that it has started.
+        no_effect @ Failure::NoEffect(_) if delivery_of(status) == Delivery::Responded => no_effect,
+        // The other codes may also describe a response that this client could not read.
+        _ => Failure::Unknown(describe(status)),
     }
 }
 
@@ -92,17 +111,14 @@ mod tests {
     }
 
     #[test]
-    fn only_three_status_codes_prove_that_a_write_had_no_effect() {
-        let no_effect_codes = |is_read| {
+    fn only_four_status_codes_prove_that_a_request_had_no_effect() {
+        let no_effect_codes = |classify: fn(&Status) -> Failure| {
             let codes = (0..CODES).map(Code::from_i32);
-            let no_effect_codes =
-                codes.filter(|code| had_no_effect(&classify(&Status::new(*code, "reason"), is_read)));
-            no_effect_codes.collect::<Vec<_>>()
+            Vec::from_iter(codes.filter(|code| had_no_effect(&classify(&Status::new(*code, "reason")))))
         };
-        assert_eq!(no_effect_codes(false), [Code::InvalidArgument, Code::OutOfRange, Code::Unimplemented]);
-        let read_codes =
-            [Code::InvalidArgument, Code::ResourceExhausted, Code::OutOfRange, Code::Unimplemented];
-        assert_eq!(no_effect_codes(true), read_codes);
+        let codes = [Code::InvalidArgument, Code::ResourceExhausted, Code::OutOfRange, Code::Unimplemented];
+        assert_eq!(no_effect_codes(classify), codes);
+        assert_eq!(no_effect_codes(classify_stream_end), [Code::ResourceExhausted]);
     }
 
     #[test]
@@ -110,7 +126,7 @@ mod tests {
         for code in (0..CODES).map(Code::from_i32) {
             let mut status = Status::new(code, "broken");
             status.set_source(std::sync::Arc::new(std::io::Error::other("the wire")));
-            assert!(matches!(classify(&status, false), Failure::Unknown(_)), "{code:?}");
+            assert!(matches!(classify(&status), Failure::Unknown(_)), "{code:?}");
         }
     }
 
@@ -121,6 +137,6 @@ mod tests {
         drop(listener);
         let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
         let status = TikvClient::new(channel).raw_put(RawPutRequest::default()).await.unwrap_err();
-        assert!(matches!(classify(&status, false), Failure::NoEffect(_)), "{status:?}");
+        assert!(matches!(classify(&status), Failure::NoEffect(_)), "{status:?}");
     }
 }

@@ -10,6 +10,11 @@ use super::error::CLUSTER_STORE;
 use super::{Pd, RegionInfo, Result};
 
 impl Pd {
+    /// Returns whether the server is a standalone store instead of a scheduler.
+    pub fn is_standalone(&self) -> bool {
+        self.is_standalone
+    }
+
     /// Checks that the server, which is not a scheduler, is a standalone store. Only such a store serves a request
     /// that names no region.
     pub(super) async fn into_standalone(self) -> Result<Pd> {

@@ -12,6 +12,7 @@ use tonic::{Code, Response, Status};
 use super::Service;
 use super::admission::HasAccess;
 use super::read_pools::{KeyCount, Pool};
+use crate::key_format::Rejection;
 use crate::metrics::TxnCounters;
 
 /// Serves one request, and records the outcome in the metrics of the RPC `name`. Checks that the request is
@@ -20,7 +21,8 @@ use crate::metrics::TxnCounters;
 ///
 /// The request is abandoned after the timeout of `service`. If the client has set a shorter deadline
 /// (`grpc-timeout`), tonic drops this future at that deadline. In both cases, a write that still waits for
-/// its latches is cancelled, but one that has got further may take effect.
+/// its latches is cancelled, but one that has got further may take effect. After the first timeout, the response
+/// says which.
 ///
 /// The memory of the response is reserved in the store's budget. The reservation is attached to the response
 /// as a tonic extension, and [`super::response_memory`] holds it until the response has been sent.
@@ -35,6 +37,7 @@ pub(super) async fn execute<R: HasAccess, A: MeteredResponse>(
     let start_time = Instant::now();
     let (sender, receiver) = oneshot::channel();
     let (cancel_guard, releasing_txn) = (pool.kv.cancel_guard(), request.access().releasing_txn());
+    let mut has_started = false;
     let execution = async {
         let access = request.access();
         if let Some(admission) = &service.admission
@@ -49,6 +52,7 @@ pub(super) async fn execute<R: HasAccess, A: MeteredResponse>(
             // Sending fails only if the request was cancelled or has timed out.
             let _ = sender.send(result);
         };
+        has_started = true;
         start(
             &kv.with_cancel_guard(&cancel_guard).with_lock_hints(service.lock_hints.clone()),
             request,
@@ -63,6 +67,11 @@ pub(super) async fn execute<R: HasAccess, A: MeteredResponse>(
         Ok(Ok(Err(error))) => Err(status(&error)),
         Ok(Err(_)) => {
             Err(Status::unavailable("the store is stopping: a write may or may not have taken effect"))
+        }
+        Err(_) if !has_started || cancel_guard.cancel() => {
+            let reason =
+                format!("the request has waited for {} ms, and was not executed", timeout.as_millis());
+            into_response(Err(Rejection::Unavailable(reason).into())).map_err(|error| status(&error))
         }
         Err(_) => Err(Status::deadline_exceeded(format!(
             "the request timed out after {} ms: a write may or may not take effect",
@@ -119,7 +128,9 @@ pub(super) fn status(error: &Error) -> Status {
             Status::unavailable(format!("the store is stopping after a storage error: {reason}"))
         }
         Error::Region(error) => Status::unavailable(&error.message),
-        Error::Undetermined(_) => Status::unavailable(error.to_string()),
+        Error::Undetermined(reason) => {
+            Status::unavailable(format!("{reason}: a write may or may not take effect"))
+        }
     }
 }
 

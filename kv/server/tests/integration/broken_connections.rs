@@ -1,6 +1,9 @@
 //! Tests that the client reports a write's outcome as unknown if the connection ends after the write took
 //! effect. The tests cover every HTTP/2 error code and every way of ending a connection.
 
+use std::fs::File;
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -31,6 +34,8 @@ enum Disconnect {
     /// The server sends an HTTP/2 GOAWAY frame with this error code. The frame's last stream id falsely tells
     /// the client that none of its requests were processed.
     GoAwayFromAll(u32),
+    /// The server begins a graceful shutdown, in which it accepts the request, and then closes the socket.
+    KilledWhileStopping,
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
@@ -80,6 +85,10 @@ async fn serve(mut socket: TcpStream, end: Disconnect, effects: &AtomicUsize) ->
             Disconnect::Reset(code) => frame(RST_STREAM, 0, stream, &code.to_be_bytes()),
             Disconnect::GoAway(code) => go_away(stream, code),
             Disconnect::GoAwayFromAll(code) => go_away(0, code),
+            Disconnect::KilledWhileStopping => {
+                // HPACK: the trailer `grpc-status: 0`.
+                [frame(HEADERS, 5, 1, b"\x00\x0bgrpc-status\x010"), go_away(stream, 0)].concat()
+            }
         })
         .await?;
     socket.shutdown().await?;
@@ -101,10 +110,10 @@ async fn register(scheduler: &str, address: String) {
     pd.open_heartbeats().await.unwrap().exchange(vec![heartbeat]).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn connection_loss_after_a_write_reports_an_unknown_outcome() {
-    let dir = tempfile::tempdir().unwrap();
-    let scheduler = scheduler::start(support::scheduler_options(dir.path(), 1)).await.unwrap();
+/// Starts a scheduler and a fake store. Returns the scheduler, the number of requests that the store has read, and
+/// the setting for how it ends its connections.
+async fn start(dir: &Path) -> (scheduler::Running, Arc<AtomicUsize>, watch::Sender<Disconnect>) {
+    let scheduler = scheduler::start(support::scheduler_options(dir, 1)).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     register(&scheduler.addr.to_string(), listener.local_addr().unwrap().to_string()).await;
 
@@ -119,6 +128,47 @@ async fn connection_loss_after_a_write_reports_an_unknown_outcome() {
             tokio::spawn(async move { serve(socket, end, &effect_count).await });
         }
     });
+    (scheduler, effects, set_disconnect)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_outcome_has_an_exit_status_of_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let (scheduler, _, _) = start(dir.path()).await;
+    let script = dir.path().join("script");
+    std::fs::write(&script, "begin\nput k v\ncommit\n").unwrap();
+    let commands = [
+        ("put k v", 4),
+        ("delete k", 4),
+        ("cas k v", 4),
+        ("txn", 4),
+        ("region split --raw m", 4),
+        ("get k", 2),
+    ];
+    for (command, status) in commands {
+        let mut ctl = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"));
+        ctl.args(["--scheduler", &scheduler.addr.to_string(), "--timeout", "1"]).args(command.split(' '));
+        // With such a short timeout, a slow machine may send nothing.
+        support::wait::until(command, async || {
+            let output =
+                tokio::task::block_in_place(|| ctl.stdin(File::open(&script).unwrap()).output()).unwrap();
+            let message = String::from_utf8(output.stderr).unwrap();
+            let mentions = message.matches("unknown").count();
+            assert!(
+                [(Some(4), 1), (Some(2), 0)].contains(&(output.status.code(), mentions)),
+                "{command}: {message}"
+            );
+            output.status.code() == Some(status)
+        })
+        .await;
+    }
+    scheduler.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_loss_after_a_write_reports_an_unknown_outcome() {
+    let dir = tempfile::tempdir().unwrap();
+    let (scheduler, effects, set_disconnect) = start(dir.path()).await;
     // A long timeout ensures that the reported error is the closed connection, even on a slow machine.
     let options = crate::support::wait::client_options();
     let codes = (0..CODES).flat_map(|code| {
@@ -138,5 +188,9 @@ async fn connection_loss_after_a_write_reports_an_unknown_outcome() {
         assert!(matches!(result, Err(Error::Unknown(_))), "{end:?}: {result:?}");
         effects.fetch_sub(1, Ordering::SeqCst);
     }
+    set_disconnect.send_replace(Disconnect::KilledWhileStopping);
+    let mut client = Client::connect(&scheduler.addr.to_string(), options).await.unwrap();
+    let result = client.compare_and_swap("", b"k", None, b"v").await;
+    assert!(matches!(result, Err(Error::Unknown(_))), "{result:?}");
     scheduler.stop().await.unwrap();
 }

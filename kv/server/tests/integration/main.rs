@@ -48,3 +48,4 @@ mod tls;
 mod torn_reads;
 mod transactions;
 mod transport;
+mod unknown_outcomes;

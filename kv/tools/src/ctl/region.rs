@@ -9,6 +9,7 @@ use clap::Subcommand;
 use client::pd::{Pd, RegionInfo};
 use runtime::text::parse;
 
+use crate::outcome::of_scheduler_change;
 use crate::regions::Regions;
 use crate::show::Printer;
 
@@ -146,27 +147,27 @@ pub(super) async fn run<W: Write>(
                 );
             }
             let keys = keys.iter().map(|key| Ok(kind.key(key)?.into())).collect::<Result<Vec<_>>>()?;
-            let parts = regions.split(&keys).await?;
+            let parts = regions.split(&keys).await.map_err(|error| regions.explain(error))?;
             let parts: Vec<String> = parts.iter().map(|part| part.id.to_string()).collect();
             format!("split into regions {}", parts.join(" and "))
         }
         RegionCommand::Transfer { region, store } => {
-            regions.transfer_leader(region, store).await?;
+            regions.transfer_leader(region, store).await.map_err(|error| regions.explain(error))?;
             format!("region {region} is led by store {store}")
         }
         RegionCommand::Scatter { region } => {
-            pd.scatter(region).await?;
+            pd.scatter(region).await.map_err(of_scheduler_change)?;
             format!(
                 "region {region} is being scattered to the least loaded stores: `tinykv-ctl operators` \
                  shows the progress"
             )
         }
         RegionCommand::AddPeer { region, store, learner } => {
-            regions.add_peer(region, store, learner).await?;
+            regions.add_peer(region, store, learner).await.map_err(|error| regions.explain(error))?;
             format!("region {region} has a peer on store {store}, which is receiving the data")
         }
         RegionCommand::RemovePeer { region, store } => {
-            regions.remove_peer(region, store).await?;
+            regions.remove_peer(region, store).await.map_err(|error| regions.explain(error))?;
             format!("region {region} no longer has a peer on store {store}")
         }
     };

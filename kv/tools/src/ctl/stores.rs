@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use client::pd::Pd;
 use serde_json::json;
 
+use crate::outcome::of_scheduler_change;
 use crate::show::Printer;
 
 #[derive(clap::Subcommand)]
@@ -72,18 +73,18 @@ pub(super) async fn run<W: Write>(command: Command, pd: &mut Pd, printer: &mut P
             anyhow::bail!("the store id {id} must follow the subcommand, as in `store delete {id}`")
         }
         Command::Leave { store } | Command::Store { command: Some(StoreCommand::Delete { store }), .. } => {
-            pd.set_leaving(store, true).await?;
+            pd.set_leaving(store, true).await.map_err(of_scheduler_change)?;
             printer.done(&format!(
                 "store {store} is being decommissioned: `tinykv-ctl stores` lists it until it is empty"
             ))?;
         }
         Command::Stay { store }
         | Command::Store { command: Some(StoreCommand::CancelDelete { store }), .. } => {
-            pd.set_leaving(store, false).await?;
+            pd.set_leaving(store, false).await.map_err(of_scheduler_change)?;
             printer.done(&format!("store {store} stays in the cluster"))?;
         }
         Command::ConfirmMissing { stores } => {
-            let response = pd.confirm_missing(stores).await?;
+            let response = pd.confirm_missing(stores).await.map_err(of_scheduler_change)?;
             ensure!(response.waits_for.is_empty(), "{}", response.waits_for);
             printer.done(if response.was_rebuilding {
                 "the rebuild has ended, and the scheduler serves again"
