@@ -1,60 +1,109 @@
-//! Deletes a key range in [batches](super::pieces). Each batch deletes the first keys that a scan of the
-//! remaining range finds.
+//! Deletes a key range in [batches](super::pieces). Clients can read between any two batches, and the deletion can
+//! stop there, so no batch may expose an older value of a key or remove data that a remaining record needs.
 
 use bytes::Bytes;
 
-use super::pieces::{BatchLimits, NextBatch, RangeBatch};
-use crate::codec::encode_key;
+use super::pieces::{BatchLimits, NextBatch, RangeBatch, in_order};
+use super::txn::lock_batches;
+use crate::codec::{encode_key, split_version};
 use crate::engine::Cf;
-use crate::storage::{Modify, Reader, Result};
+use crate::storage::{KeyRange, Modify, Result};
+use crate::txn;
+use crate::txn::commands::commit_key;
+use crate::txn::mvcc::{Kind, Lock, MvccTxn, Write};
 
 /// Returns a function that yields the next batch of deletions for `start..end` on each call. An empty `end`
 /// means the end of the region.
 pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: BatchLimits) -> NextBatch {
     Box::new(move |reader| {
-        let (modifies, next) = next_deletions(reader, cf, (&start, &end), max)?;
-        let is_last = next.is_none();
-        start = next.unwrap_or_default();
-        Ok(RangeBatch { modifies, is_last })
+        let (batch, last) = first_deletions(reader.scan_cf(cf, &start, &end)?, cf, |_, _| None, max)?;
+        start = [&last[..], &[0]].concat().into();
+        Ok(batch)
     })
 }
 
 /// Returns a function that yields, batch by batch, the deletions of all locks and versions of the
-/// transactional keys in `start..end`. The values in the column family `default` are deleted last, so that no
-/// remaining lock or write record refers to a deleted value.
-pub(super) fn version_deletions(start: &[u8], end: &[u8], max: BatchLimits) -> NextBatch {
+/// transactional keys in `range`. It takes these steps:
+///
+/// 1. It commits the locks of each transaction that has committed a primary key in the range. Without the primary
+///    key's write record, a reader would roll them back. The server does the same in the other regions.
+/// 2. It deletes the write records, each key's oldest first.
+/// 3. It deletes the locks, each of which may be the newest version of its key.
+/// 4. It deletes the values that no record referred to. The others were deleted together with their records.
+pub(super) fn version_deletions(range: KeyRange, max: BatchLimits) -> NextBatch {
     let encode = |key: &[u8]| if key.is_empty() { Bytes::new() } else { encode_key(key).into() };
-    let mut remaining = Vec::from(
-        [Cf::Lock, Cf::Write, Cf::Default].map(|cf| deletions(cf, encode(start), encode(end), max)),
-    );
-    Box::new(move |reader| {
-        let RangeBatch { modifies, is_last } = remaining[0](reader)?;
-        if is_last {
-            drop(remaining.remove(0));
+    let (start, end) = (encode(&range.start), encode(&range.end));
+    let commit = move |txn: &mut MvccTxn<'_>, key: Bytes, lock: &Lock| {
+        // A reader finds no write record of a key in another region.
+        if range.contains(&lock.primary)
+            && lock.for_update_ts().is_none()
+            && let Some((commit_ts, outcome)) = txn.reader.current_write(&lock.primary, lock.ts)?
+            && outcome.kind != Kind::Rollback
+        {
+            commit_key(txn, &key, lock, commit_ts);
         }
-        Ok(RangeBatch { modifies, is_last: remaining.is_empty() })
+        txn::Result::Ok(())
+    };
+    in_order([
+        lock_batches(commit, max),
+        record_deletions(Cf::Write, value_of_write, (start.clone(), end.clone()), max),
+        record_deletions(Cf::Lock, value_of_lock, (start.clone(), end.clone()), max),
+        deletions(Cf::Default, start, end, max),
+    ])
+}
+
+/// A function that takes a stored pair, and returns the key in `default` of the long value that it refers to.
+type ValueOf = fn(&[u8], Bytes) -> Option<Bytes>;
+
+fn value_of_write(key: &[u8], record: Bytes) -> Option<Bytes> {
+    let Write { kind: Kind::Put, start_ts, short_value: None } = Write::decode(record).ok()? else {
+        return None;
+    };
+    Some([split_version(key)?.0, &(!start_ts).to_be_bytes()].concat().into())
+}
+
+fn value_of_lock(key: &[u8], record: Bytes) -> Option<Bytes> {
+    let Lock { kind: Kind::Put, ts, short_value: None, .. } = Lock::decode(record).ok()? else { return None };
+    Some([key, &(!ts).to_be_bytes()].concat().into())
+}
+
+/// Works like [`deletions`], but also deletes the records' values. It runs backwards, because a key's versions sort
+/// from new to old.
+fn record_deletions(
+    cf: Cf,
+    value_of: ValueOf,
+    (start, mut end): (Bytes, Bytes),
+    max: BatchLimits,
+) -> NextBatch {
+    Box::new(move |reader| {
+        let batch;
+        (batch, end) = first_deletions(reader.scan_cf(cf, &start, &end)?.rev(), cf, value_of, max)?;
+        Ok(batch)
     })
 }
 
-/// Returns one batch of deletions for the first keys of `start..end`, as many as the size limits in `max`
-/// allow. Also returns the key at which the next batch starts, or `None` if no key remains.
-fn next_deletions(
-    reader: &dyn Reader,
+/// Returns one batch that deletes the first `pairs`, as many as the limits in `max` allow, and the last key that it
+/// deletes.
+fn first_deletions(
+    pairs: impl Iterator<Item = crate::engine::Result<(Bytes, Bytes)>>,
     cf: Cf,
-    (start, end): (&[u8], &[u8]),
+    value_of: ValueOf,
     max: BatchLimits,
-) -> Result<(Vec<Modify>, Option<Bytes>)> {
-    let (mut deletions, mut bytes) = (Vec::new(), 0);
-    for pair in reader.scan_cf(cf, start, end)? {
+) -> Result<(RangeBatch, Bytes)> {
+    let (mut modifies, mut bytes, mut last) = (Vec::new(), 0, Bytes::new());
+    for pair in pairs {
         let (key, value) = pair?;
+        bytes += value.len() as u64;
         let deletion = Modify::Delete { cf, key: key.clone() };
-        bytes += deletion.bytes() + value.len() as u64;
-        if !deletions.is_empty() && (deletions.len() == max.keys || bytes > max.bytes) {
-            return Ok((deletions, Some(key)));
+        let long_value = value_of(&key, value).map(|key| Modify::Delete { cf: Cf::Default, key });
+        bytes += deletion.bytes() + long_value.as_ref().map_or(0, Modify::bytes);
+        if !modifies.is_empty() && (modifies.len() >= max.keys || bytes > max.bytes) {
+            return Ok((RangeBatch { modifies, is_last: false }, last));
         }
-        deletions.push(deletion);
+        modifies.extend([deletion].into_iter().chain(long_value));
+        last = key;
     }
-    Ok((deletions, None))
+    Ok((RangeBatch { modifies, is_last: true }, last))
 }
 
 #[cfg(test)]
@@ -69,7 +118,7 @@ mod tests {
     use super::super::pieces::RangeTask;
     use super::*;
     use crate::engine::{Engine as _, MemEngine, Read as _, WriteBatch};
-    use crate::storage::{Callback, Error, KeyRange, StandaloneStorage, Storage};
+    use crate::storage::{Callback, Error, Reader, StandaloneStorage, Storage};
 
     /// A storage that records the size of each batch, and rejects writes after a set number of batches.
     struct RecordingStorage {

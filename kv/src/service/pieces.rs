@@ -8,6 +8,7 @@
 //! Each entry lists its keys explicitly, so only this store has to scan. Otherwise all replicas would scan at
 //! once, on apply threads that they share with other regions.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use proto::kvrpcpb::Context;
@@ -46,10 +47,26 @@ pub(super) struct RangeBatch {
 /// that part, and the caller writes them.
 pub(super) type NextBatch = Box<dyn FnMut(&dyn Reader) -> Result<RangeBatch> + Send>;
 
+/// Returns a function that yields all batches of the first of `steps`, then those of the second, and so on.
+pub(super) fn in_order(steps: impl Into<VecDeque<NextBatch>>) -> NextBatch {
+    let mut steps = steps.into();
+    Box::new(move |reader| {
+        loop {
+            let RangeBatch { modifies, is_last } = steps[0](reader)?;
+            steps.pop_front_if(|_| is_last);
+            // A step that had nothing left to write needs no new snapshot for the next one.
+            if !is_last || !modifies.is_empty() || steps.is_empty() {
+                return Ok(RangeBatch { modifies, is_last: steps.is_empty() });
+            }
+        }
+    })
+}
+
 /// An operation on a key range that is carried out batch by batch.
 ///
-/// The change to each key is atomic, but the operation as a whole is not. After any error, including a region
-/// error, part of the range may already be processed. Retrying the request is safe, and processes the rest.
+/// The operation is not atomic. After any error, including a region error, part of the range may already be
+/// processed, and a retry processes the rest. After every batch, each key must read as before the operation or as
+/// after it, which `tests/batches.rs` checks.
 pub(super) struct RangeTask {
     /// The storage to read and write.
     pub storage: Arc<dyn Storage>,

@@ -33,7 +33,7 @@ use super::write;
 use super::{KvService, LatchGuard, Projection, ResponseMeter, empty_response, is_still_awaited};
 use crate::codec::encode_key;
 use crate::engine::Cf;
-use crate::storage::{Callback, Error, Modify, Reader, Result};
+use crate::storage::{Callback, Error, KeyRange, Modify, Reader, Result};
 use crate::txn;
 use crate::txn::last_change::{ValueReader, add_pointers};
 use crate::txn::mvcc::{Direction, Lock, MvccReader, MvccTxn};
@@ -184,7 +184,7 @@ impl KvService {
             return respond(Ok(DeleteRangeResponse::default()));
         }
         let checked = check_txn_scan_key(&start).and(check_txn_scan_key(&end));
-        self.in_batches(context, checked, |max| version_deletions(&start, &end, max), respond);
+        self.in_batches(context, checked, |max| version_deletions(KeyRange { start, end }, max), respond);
     }
 
     /// Rolls back a transaction on several keys. See [`commands::batch_rollback`].
@@ -464,7 +464,7 @@ fn resolve_keys(txn: &mut MvccTxn<'_>, request: &ResolveLockRequest) -> txn::Res
 ///
 /// The caller holds a latch on the whole region. No new lock can therefore appear in the part that has
 /// already been scanned.
-fn lock_batches(
+pub(super) fn lock_batches(
     change: impl Fn(&mut MvccTxn<'_>, Bytes, &Lock) -> txn::Result<()> + Send + 'static,
     max: BatchLimits,
 ) -> NextBatch {

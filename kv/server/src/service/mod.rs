@@ -44,6 +44,7 @@ mod read_pools;
 mod request_memory;
 mod response_memory;
 mod rollbacks;
+mod secondary_locks;
 mod streams;
 mod tikv;
 mod views;

@@ -58,6 +58,18 @@ impl Service {
         execute(self, pool, NAME, request, KvService::raw_delete_range).await
     }
 
+    /// Deletes all versions of a range of transactional keys in one region.
+    pub(super) async fn delete_txn_range(
+        &self,
+        request: DeleteRangeRequest,
+    ) -> Result<Response<DeleteRangeResponse>, Status> {
+        if let Err(error) = self.resolve_secondary_locks(&request).await {
+            return into_response(Err(error)).map(Response::new).map_err(|error| status(&error));
+        }
+        execute(self, self.pools.delete_range(&request), "KvDeleteRange", request, KvService::kv_delete_range)
+            .await
+    }
+
     /// Deletes all versions of a range of transactional keys, in all regions. The deletion goes through each
     /// region's leader and Raft log, which keeps the replicas equal at every log index. This differs from
     /// TiKV, where each store deletes its own files directly.
@@ -72,9 +84,8 @@ impl Service {
         } else if let Some(control) = &self.control {
             delete_in_all_regions(Client::new(control.pd(), Options::default()), request).await?
         } else {
-            let pool = self.pools.delete_range(&request);
-            let response = execute(self, pool, "KvDeleteRange", request, KvService::kv_delete_range).await?;
-            let DeleteRangeResponse { region_error, error } = response.into_inner();
+            let DeleteRangeResponse { region_error, error } =
+                self.delete_txn_range(request).await?.into_inner();
             region_error.map_or(error, |error| error.message)
         };
         Ok(Response::new(UnsafeDestroyRangeResponse { region_error: None, error }))

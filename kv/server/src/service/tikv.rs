@@ -79,7 +79,7 @@ macro_rules! with_methods {
                 { metric: "KvTxnHeartBeat", pool: inline } batched TxnHeartBeat;
             kv_cleanup(CleanupRequest) -> CleanupResponse { metric: "KvCleanup", pool: inline } batched Cleanup;
             kv_delete_range(DeleteRangeRequest) -> DeleteRangeResponse
-                { metric: "KvDeleteRange", pool: delete_range } batched DeleteRange;
+                { handler: delete_txn_range } batched DeleteRange;
             unsafe_destroy_range(UnsafeDestroyRangeRequest) -> UnsafeDestroyRangeResponse
                 { handler: destroy_range };
         }

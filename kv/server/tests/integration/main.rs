@@ -33,6 +33,7 @@ mod placement;
 mod playground;
 mod programs;
 mod protocol;
+mod range_deletion;
 mod regions;
 mod restarts;
 mod restored;

@@ -2,6 +2,7 @@
 //! tells it to. The tests that grade part 1 of the course (`tests/cluster/src/unit/p1`) cover the handlers'
 //! responses.
 
+mod batches;
 mod bounds;
 mod latches;
 mod limits;
