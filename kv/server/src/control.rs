@@ -31,7 +31,7 @@ use proto::raft_cmdpb::{
 };
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::key_format::KeyFormats;
 use crate::reporter::Reporter;
@@ -291,7 +291,12 @@ impl Control {
 
 /// Runs the raftstore's requests to the scheduler as background tasks, so that they block no raftstore
 /// thread.
-pub struct PlacementClient(pub Arc<Control>);
+pub struct PlacementClient {
+    /// The service that executes the requests.
+    pub control: Arc<Control>,
+    /// The size above which a region is split.
+    pub region_bytes_max: u64,
+}
 
 impl Placement for PlacementClient {
     fn shows_sizes(&self) -> bool {
@@ -299,10 +304,14 @@ impl Placement for PlacementClient {
     }
 
     fn ask_split(&self, region: Arc<Region>, leader: Peer, split_keys: Vec<Bytes>) {
-        let control = self.0.clone();
-        self.0.runtime.spawn(async move {
-            let keys = control.formats.choose_split_keys(&region, split_keys);
-            let rejection = match async { control.split(&region, leader, keys.await?).await }.await {
+        let (control, bytes_max) = (self.control.clone(), self.region_bytes_max);
+        self.control.runtime.spawn(async move {
+            let keys = control.formats.choose_split_keys(&region, split_keys).await;
+            if let Some(status) = keys.as_ref().err().filter(|status| status.code() == Code::InvalidArgument)
+            {
+                return control.board.unsplittable.insert(&region, bytes_max, status.message());
+            }
+            let rejection = match async { control.split(&region, leader, keys?).await }.await {
                 Ok(response) => response.header.and_then(|header| header.error).map(|error| error.message),
                 Err(status) => Some(status.message().to_owned()),
             };
@@ -313,8 +322,8 @@ impl Placement for PlacementClient {
     }
 
     fn validate_peer(&self, region: Arc<Region>, peer: Peer) {
-        let control = self.0.clone();
-        self.0.runtime.spawn(async move { control.check_membership(&region, peer).await });
+        let control = self.control.clone();
+        self.control.runtime.spawn(async move { control.check_membership(&region, peer).await });
     }
 }
 

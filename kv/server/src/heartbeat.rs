@@ -231,6 +231,7 @@ impl Sources {
             has_restore_marker: self.board.has_restore_marker(),
             halted_peer_ids: self.board.halted_peer_ids(),
             mismatches: self.board.mismatches().entries(),
+            unsplittable_regions: self.board.unsplittable_regions(),
             ..ReportConditionsRequest::default()
         };
         let response = self.pd.exchange_conditions(conditions).await?;

@@ -118,7 +118,10 @@ impl Node {
             engines: engines.clone(),
             snap_files: Arc::new(RealFiles::open(path.join(SNAP_DIR))?),
             transport: board.stall.fence(transport.clone()),
-            placement: Arc::new(PlacementClient(control.clone())),
+            placement: Arc::new(PlacementClient {
+                control: control.clone(),
+                region_bytes_max: config.raftstore.region_bytes_max,
+            }),
             clock: Arc::new(SystemClock::new()),
             observer: reporter.clone(),
         };

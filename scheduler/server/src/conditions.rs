@@ -1,5 +1,5 @@
-//! The problems that servers report beside their heartbeats: damaged replicas, certificates that expire, and
-//! an unfinished restore. They are not persisted, because every server repeats its report.
+//! The problems that servers report beside their heartbeats: damaged replicas, regions that cannot be split,
+//! certificates that expire, and an unfinished restore. They are not persisted, because every server repeats its report.
 
 use std::collections::BTreeMap;
 
@@ -127,6 +127,10 @@ impl Reports {
             shortened(mismatched.iter().map(mismatch).collect(), "regions have replicas that disagree");
         let mut problems = [Vec::from_iter(storage.problem()), mismatches, problems(&health)].concat();
         problems.extend(has_unfinished_restore.then(unfinished_restore));
+        let reports = health.stores.iter().filter(|store| health.leaders_on(store.id) > 0);
+        let reports = reports.filter_map(|store| self.stores.get(&store.id));
+        let unsplittable = reports.flat_map(|report| report.unsplittable_regions.clone()).collect();
+        problems.extend(shortened(unsplittable, "regions cannot be split"));
         let certificates = certificates.into_iter().map(|(_, problem)| problem).collect();
         problems.extend(shortened(certificates, "certificates need to be renewed"));
         if is_locked_out || has_unfinished_restore || storage.is_stalled() {

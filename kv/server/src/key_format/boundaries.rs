@@ -10,10 +10,13 @@ use kv::raftstore::command::{AdminCommand, Command, CommandBody};
 use kv::raftstore::meta::region::check_key_in_region_exclusive;
 use proto::metapb::Region;
 use proto::recoverypb::KeyFormat;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{KeyFormats, Rejection};
 use crate::status::Board;
+
+/// The number of bytes of a key that a health report shows.
+const SHOWN_KEY_BYTES: usize = 40;
 
 impl KeyFormats {
     /// Checks that `region` may be split at `keys`.
@@ -50,11 +53,19 @@ impl KeyFormats {
     /// - Rounding cannot separate raw keys that share their first eight bytes, because the encoding works in
     ///   groups of eight bytes. If a region is full of such keys and the cluster allows raw requests, the
     ///   candidates are used unchanged.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, with the cause and the remedy, if the region cannot be split until an administrator acts.
     pub(crate) async fn choose_split_keys(
         &self,
         region: &Region,
         keys: Vec<Bytes>,
     ) -> Result<Vec<Bytes>, Status> {
+        if keys.is_empty() {
+            return Err(Status::invalid_argument(
+                "the versions of one key fill it. Write that key less often, or lower version_life_ms",
+            ));
+        }
         if self.refresh().await == KeyFormat::Raw {
             return Ok(keys);
         }
@@ -65,9 +76,15 @@ impl KeyFormats {
         if !encoded.is_empty() {
             return Ok(encoded);
         }
-        let advice = "The region is too large, but can only be split at a raw key, because no \
-                      transactional key lies between its raw keys. Move the raw keys to another cluster";
-        self.check_split(region, &keys, advice).await.map(|()| keys)
+        match self.check_split(region, &keys, "").await {
+            Err(status) if status.code() == Code::InvalidArgument => Err(Status::invalid_argument(format!(
+                "it is full of raw keys such as \"{}\", and the cluster's key format allows only splits at \
+                 transactional keys. Move the raw keys to another cluster. Or, unless TiKV's clients run transactions \
+                 here, allow the split with `tinykv-ctl key-format mixed` (docs/src/key-formats.md#splits)",
+                keys[0].slice(..keys[0].len().min(SHOWN_KEY_BYTES)).escape_ascii()
+            ))),
+            checked => checked.map(|()| keys),
+        }
     }
 
     async fn check_split(&self, region: &Region, keys: &[Bytes], advice: &str) -> Result<(), Status> {

@@ -13,6 +13,7 @@ use rpc::conditions::Mismatches;
 use runtime::tls::Security;
 use tokio::sync::{Notify, watch};
 
+use super::unsplittable::Unsplittable;
 use crate::merge_space::MergeSpace;
 use crate::metrics::{CompactionMetrics, Counter};
 use crate::stall::Stall;
@@ -110,6 +111,7 @@ pub struct Board {
     has_restore_marker: AtomicBool,
     halted_peer_ids: Mutex<BTreeSet<u64>>,
     mismatches: Mutex<Mismatches>,
+    pub(crate) unsplittable: Unsplittable,
     fatal: watch::Sender<Option<String>>,
     has_failed_permanently: AtomicBool,
 }
@@ -150,6 +152,11 @@ impl Board {
     /// Locks and returns the cluster's regions whose replicas disagree.
     pub(crate) fn mismatches(&self) -> MutexGuard<'_, Mismatches> {
         lock(&self.mismatches)
+    }
+
+    /// Returns a sentence for each region that this store leads and cannot split.
+    pub(crate) fn unsplittable_regions(&self) -> Vec<String> {
+        self.unsplittable.problems(|region_id| self.peer(region_id))
     }
 
     /// Returns the store's identity.

@@ -14,6 +14,7 @@ mod metrics;
 mod page;
 mod problems;
 mod sources;
+mod unsplittable;
 
 pub use board::{Board, Identity};
 pub use runtime::program::SERVING;

@@ -49,6 +49,7 @@ pub fn find(status: &Status) -> Vec<(Severity, String)> {
     problems.extend(
         board.security.expiries().iter().filter_map(|expiry| Some((Severity::Warn, expiry.problem()?))),
     );
+    problems.extend(board.unsplittable_regions().into_iter().map(|problem| (Severity::Warn, problem)));
     let incomplete = peers.iter().filter(|peer| !peer.down.is_empty()).count();
     if incomplete > 0 {
         problems.push((

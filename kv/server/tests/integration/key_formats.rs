@@ -355,3 +355,26 @@ async fn a_standalone_store_keeps_its_format_across_restarts() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_that_cannot_split_is_reported_until_its_remedy_has_run() {
+    let cluster = Cluster::start_with(1, small_regions).await;
+    let mut client = cluster.client().await;
+    commit(&mut client, "a", b"1").await.unwrap();
+    for n in 0..40 {
+        client.put("", format!("user:profile:{n:02}").as_bytes(), LONG_VALUE).await.unwrap();
+    }
+    let health = support::wait::poll("the region is reported", async || {
+        client.pd().health(0).await.ok().filter(|health| health.problems.concat().contains("cannot be split"))
+    })
+    .await;
+    assert_eq!(health.state, "degraded");
+    support::assert_contains(&health.problems[0], &["`tinykv-ctl key-format mixed`"]);
+    let (_, page) = support::http(cluster.stores[0].as_ref().unwrap().status_addr.unwrap(), "/").await;
+    support::assert_contains(&page, &["cannot be split"]);
+    cluster.set_key_format(KeyFormat::Mixed).await;
+    until("the cluster is healthy", async || client.pd().health(0).await.unwrap().state == "healthy").await;
+    let is_inside_prefix = |key: &Bytes| key.starts_with(b"user:profile:");
+    until("the data is split", async || boundaries(&mut client).await.iter().any(is_inside_prefix)).await;
+    cluster.stop().await;
+}

@@ -50,8 +50,7 @@ impl Peer {
     fn start_growth_check(&mut self, ctx: &StoreContext) -> bool {
         let threshold = match ctx.config.region_bytes_max {
             0 => RESCAN_BYTES_MIN.max(self.size.bytes() / 4),
-            // Growth by less than a sixteenth of the size limit is not worth another scan.
-            limit => limit / 16,
+            limit => self.size.growth_threshold(limit),
         };
         self.start_size_scan(ctx, threshold)
     }
@@ -78,6 +77,14 @@ impl Peer {
     pub fn on_split_check_result(&mut self, ctx: &StoreContext, found: Option<SizeFound>) {
         let version = self.region().region_epoch.unwrap_or_default().version;
         self.size.finish_scan(found.filter(|found| found.version == version));
+        if self.is_leader() && !self.split_keys().is_empty() {
+            log::info!(
+                "leader {} finds that its region holds {} bytes, and requests a split into {} regions",
+                self.tag(),
+                self.size.bytes(),
+                self.split_keys().len() + 1
+            );
+        }
         self.ask_for_split(ctx);
     }
 
@@ -88,14 +95,10 @@ impl Peer {
     }
 
     fn ask_for_split(&self, ctx: &StoreContext) {
-        let keys = self.split_keys();
-        if !keys.is_empty() && self.is_leader() {
-            log::info!(
-                "leader {} finds that its region holds {} bytes, and requests a split into {} regions",
-                self.tag(),
-                self.size.bytes(),
-                keys.len() + 1
-            );
+        let (keys, limit) = (self.split_keys(), ctx.config.region_bytes_max);
+        // A region of twice the limit lacks split keys only if one key's versions fill it. The store reports that.
+        let is_far_too_large = limit > 0 && self.size.measured_above(limit.saturating_mul(2)).is_some();
+        if self.is_leader() && (!keys.is_empty() || is_far_too_large) {
             ctx.placement.ask_split(self.region().clone(), self.peer(), keys.to_vec());
         }
     }

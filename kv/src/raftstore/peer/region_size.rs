@@ -102,6 +102,18 @@ impl RegionSize {
         self.bytes() >= SMALL_BYTES && self.deleted > 0 && self.deleted >= measured / 4
     }
 
+    /// Returns the size that the last scan found, if that exceeds `limit` bytes and is expensive to scan.
+    pub(crate) fn measured_above(&self, limit: u64) -> Option<u64> {
+        self.measured.as_ref().map(|measured| measured.bytes).filter(|bytes| *bytes > limit.max(SMALL_BYTES))
+    }
+
+    /// Returns the bytes that must be written before a region with the size limit `limit` is scanned again.
+    pub(crate) fn growth_threshold(&self, limit: u64) -> u64 {
+        // Growth by less than a sixteenth of the limit is not worth another scan. A region that stays above the limit
+        // cannot be split, and its scans would otherwise cost the square of its size.
+        self.measured_above(limit).map_or(limit / 16, |bytes| bytes / 2)
+    }
+
     /// Returns whether a scan of the region's size is running.
     pub(crate) fn is_being_measured(&self) -> bool {
         self.is_being_measured
@@ -174,6 +186,19 @@ mod tests {
         assert_eq!(size.bytes(), 1000, "what was known before");
         size.forget();
         assert!(size.bytes() == 0 && size.maybe_begin_scan(100));
+    }
+
+    #[test]
+    fn the_scans_of_a_region_that_never_splits_cost_a_small_multiple_of_its_size() {
+        let (mut size, limit, mut scanned) = (RegionSize::default(), 144 << 20, 0);
+        for bytes in (1..=10_000).map(|mib| mib << 20) {
+            size.on_written(1 << 20);
+            if size.maybe_begin_scan(size.growth_threshold(limit)) {
+                size.finish_scan(Some(SizeFound { version: 1, bytes, split_keys: Vec::new() }));
+                scanned += bytes;
+            }
+        }
+        assert!(scanned < 4 * size.bytes(), "{scanned} bytes were scanned");
     }
 
     #[test]
