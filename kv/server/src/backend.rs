@@ -24,7 +24,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::periodic::Periodic;
 use crate::recovery::RecoveryService;
-use crate::service::{Admission, RaftStreams};
+use crate::service::{Admission, RaftStreams, RawWrites};
 use crate::space::Guarded;
 use crate::status::{Board, Identity};
 use crate::stopping::Stopping;
@@ -115,12 +115,12 @@ impl Backend {
 
     /// Returns the gRPC service through which an administrator can compact this store's databases. `path` is
     /// the store's data directory.
-    pub(crate) fn maintenance(&self, path: PathBuf) -> MaintenanceService {
+    pub(crate) fn maintenance(&self, path: PathBuf, raw_writes: Arc<RawWrites>) -> MaintenanceService {
         let databases = match &self.kind {
             Kind::Standalone(database) => vec![database],
             Kind::Node(node) => node.databases().to_vec(),
         };
-        MaintenanceService::new(path, databases.into_iter().filter_map(Database::compaction))
+        MaintenanceService::new(path, raw_writes, databases.into_iter().filter_map(Database::compaction))
     }
 
     /// Creates the `Admission`, which checks each request before this store executes it.

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use kv::engine::{self, CompactionPolicy, CompactionReport, Compactor};
 use rpc::controlpb::maintenance_server::Maintenance;
-use rpc::controlpb::{CompactRequest, CompactResponse};
+use rpc::controlpb::{CompactRequest, CompactResponse, CountRawWritesRequest, CountRawWritesResponse};
 use runtime::disk::{capacity, used};
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
@@ -26,6 +26,7 @@ use tonic::{Request, Response, Status};
 use crate::config::Config;
 use crate::merge_space::MergeSpace;
 use crate::metrics::CompactionMetrics;
+use crate::service::RawWrites;
 use crate::status::Board;
 
 /// The percentage of deleted or overwritten data at which a key range is compacted, if an administrator
@@ -194,6 +195,7 @@ pub(crate) struct MaintenanceService {
     /// The store's directory.
     path: PathBuf,
     databases: Vec<mpsc::Sender<Task>>,
+    raw_writes: Arc<RawWrites>,
 }
 
 impl MaintenanceService {
@@ -201,9 +203,14 @@ impl MaintenanceService {
     /// compaction threads of the store's databases.
     pub(crate) fn new<'a>(
         path: PathBuf,
+        raw_writes: Arc<RawWrites>,
         threads: impl Iterator<Item = &'a CompactionThread>,
     ) -> MaintenanceService {
-        MaintenanceService { path, databases: threads.map(|thread| thread.tasks.clone()).collect() }
+        MaintenanceService {
+            path,
+            raw_writes,
+            databases: threads.map(|thread| thread.tasks.clone()).collect(),
+        }
     }
 
     fn used_bytes(&self) -> u64 {
@@ -213,6 +220,13 @@ impl MaintenanceService {
 
 #[tonic::async_trait]
 impl Maintenance for MaintenanceService {
+    async fn count_raw_writes(
+        &self,
+        _: Request<CountRawWritesRequest>,
+    ) -> Result<Response<CountRawWritesResponse>, Status> {
+        Ok(Response::new(self.raw_writes.counts()))
+    }
+
     async fn compact(&self, _: Request<CompactRequest>) -> Result<Response<CompactResponse>, Status> {
         let mut response = CompactResponse { bytes_before: self.used_bytes(), ..CompactResponse::default() };
         for database in &self.databases {

@@ -234,13 +234,14 @@ impl StoreContext {
         let (health, health_service) = tonic_health::server::health_reporter();
         health.set_serving::<TikvServer<Service>>().await;
         let (end, serving_ended) = stopping::channel();
-        let service = self.service(&backend, &requests, &requests_in_flight, serving_ended.clone());
+        let pools = ReadPools::new(&requests, backend.storage());
+        let maintenance = backend.maintenance(self.config.server.path.clone(), pools.raw_writes.clone());
+        let service = self.service(&backend, pools, &requests_in_flight, serving_ended.clone());
         let router =
             self.server().add_routes(unsupported_routes()).add_service(service).add_service(health_service);
         let router = router.add_optional_service(backend.control().map(ControlServer::from_arc));
         let router = router.add_optional_service(backend.recovery().map(StoreRecoveryServer::from_arc));
-        let router =
-            router.add_service(MaintenanceServer::new(backend.maintenance(self.config.server.path.clone())));
+        let router = router.add_service(MaintenanceServer::new(maintenance));
         self.collect_garbage(&backend, requests, serving_ended.clone());
         let mut server = tokio::spawn(self.serve(router, listener, serving_ended));
         self.board.set_phase(SERVING);
@@ -314,12 +315,11 @@ impl StoreContext {
     fn service(
         &self,
         backend: &Backend,
-        requests: &KvService,
+        pools: ReadPools,
         requests_in_flight: &Arc<InFlightRequests>,
         serving_ended: Stopping,
     ) -> TimeoutLayer<ResponseMemoryLayer<RequestMemoryLayer<TikvServer<Service>>>> {
         let timeout = Duration::from_millis(self.config.server.request_timeout_ms);
-        let pools = ReadPools::new(requests, backend.storage());
         let admission = backend.admission(serving_ended.clone());
         let commands = CommandStreams {
             requests_max: self.config.server.requests_per_connection_max as usize,

@@ -9,6 +9,7 @@
 //! | `mvcc.rs` | recognizing the records of transactions, and resolving their locks |
 //! | `locked.rs` | reading past locks that full disks keep from being resolved |
 //! | `raw_filter.rs` | separating raw pairs from the values of transactions |
+//! | `raw_writes.rs` | finding out whether raw keys were written during the backup |
 //! | `settings.rs` | the cluster's options and key format |
 //! | `cluster.rs` | requests with retries, scans in pages of bounded size, the rate limit |
 //! | `directory.rs` | locking, writing and verifying a backup directory |
@@ -23,6 +24,7 @@ mod locked;
 mod manifest;
 mod mvcc;
 mod raw_filter;
+mod raw_writes;
 mod settings;
 mod snapshot;
 
@@ -41,6 +43,7 @@ use serde_json::json;
 use cluster::Cluster;
 use directory::Directory;
 use manifest::Manifest;
+use raw_writes::RawWrites;
 
 /// The subcommands of `tinykv-ctl` that work on backups.
 #[derive(Subcommand)]
@@ -82,7 +85,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs the command and returns its summary: one line of text, or a JSON object if `is_json`. Progress
+    /// Runs the command and returns its summary: text, or a JSON object if `is_json`. Progress
     /// goes to standard error. A failing request is retried for `timeout`.
     ///
     /// # Errors
@@ -123,10 +126,22 @@ fn parse_rate(text: &str) -> Result<NonZeroU64, String> {
 }
 
 fn summary(verb: &str, path: &Path, manifest: &Manifest, is_json: bool) -> String {
-    let Manifest { cluster_id, snapshot_ts, txn_keys, raw_keys, chunks, bytes, .. } = manifest;
+    let Manifest { cluster_id, snapshot_ts, txn_keys, raw_keys, raw_writes, chunks, bytes, .. } = manifest;
+    let snapshot = if *txn_keys > 0 { format!(" (snapshot timestamp {snapshot_ts})") } else { String::new() };
+    let consistency = match raw_writes {
+        RawWrites::Some => {
+            "\nRaw keys were written, or a range was deleted, during the backup. Those keys are from different moments, \
+             and a record that was renamed meanwhile may be missing."
+        }
+        _ if *raw_keys == 0 => "",
+        RawWrites::None => "\nNo raw key was written during the backup.",
+        RawWrites::Unknown => {
+            "\nThe raw keys may be from different moments: a store was down, restarted or too old to say whether any \
+             was written during the backup."
+        }
+    };
     let line = format!(
-        "{verb} {txn_keys} transactional and {raw_keys} raw keys ({} in {}, \
-         snapshot timestamp {snapshot_ts})",
+        "{verb} {txn_keys} transactional keys{snapshot} and {raw_keys} raw keys, {} in {}{consistency}",
         HumanBytes(*bytes),
         path.display()
     );
@@ -135,7 +150,7 @@ fn summary(verb: &str, path: &Path, manifest: &Manifest, is_json: bool) -> Strin
     }
     let object = json!({
         "done": line, "cluster_id": cluster_id, "snapshot_ts": snapshot_ts, "txn_keys": txn_keys,
-        "raw_keys": raw_keys, "chunks": chunks, "bytes": bytes,
+        "raw_keys": raw_keys, "raw_writes": raw_writes, "chunks": chunks, "bytes": bytes,
     });
     object.to_string()
 }

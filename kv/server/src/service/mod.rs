@@ -14,6 +14,8 @@
 //! | `lock_waits.rs` | waiting for locks, and deadlock detection |
 //! | `oracle.rs` | the timestamps of one-phase commits |
 //! | `ranges.rs` | range deletions that take several steps |
+//! | `secondary_locks.rs` | resolves the locks that depend on a range before it is deleted |
+//! | `raw_writes.rs` | counts the writes that a backup's snapshot does not cover |
 //! | `rollbacks.rs` | checks a rollback of a whole region against the primary key |
 //! | `streams.rs` | Raft messages and snapshots from other stores |
 //! | `off_thread.rs` | moves reads and responses off the raftstore's threads |
@@ -26,6 +28,7 @@
 //!
 //! - `InvalidArgument`: the request is invalid.
 //! - `OutOfRange`: the request or its response is too large.
+//! - `ResourceExhausted`: the store lacks the memory for the request, and has not executed it.
 //! - `DeadlineExceeded`: the request timed out. A write may or may not take effect.
 //! - `Unavailable`: the store is shutting down.
 
@@ -40,6 +43,7 @@ mod lock_waits;
 mod off_thread;
 mod oracle;
 mod ranges;
+mod raw_writes;
 mod read_pools;
 mod request_memory;
 mod response_memory;
@@ -59,6 +63,7 @@ pub use streams::RaftStreams;
 
 pub(crate) use admission::Admission;
 pub(crate) use oracle::SchedulerOracle;
+pub(crate) use raw_writes::RawWrites;
 pub(crate) use views::View;
 
 use std::sync::Arc;

@@ -8,6 +8,7 @@ use proto::kvrpcpb::*;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::off_thread::{LONG_READS_MAX, LongReads, OffThread};
+use super::raw_writes::RawWrites;
 use super::views::View;
 
 /// The maximum number of keys that a request may look up directly on a Tokio worker thread, which is about a
@@ -32,6 +33,7 @@ pub struct ReadPools {
     many_keys: Pool,
     scans: Pool,
     range_deletes: Pool,
+    pub(crate) raw_writes: Arc<RawWrites>,
 }
 
 /// The request handlers for one class of requests, such as small lookups or scans. One handler serves raw
@@ -56,8 +58,9 @@ impl ReadPools {
     /// key-value service, so they all share its latches and limits.
     pub fn new(requests: &KvService, storage: Arc<dyn Storage>) -> ReadPools {
         let permits = Some(Arc::new(Semaphore::new(LONG_READS_MAX)));
+        let raw_writes = RawWrites::new();
         let pool = |kv: &KvService, permits| Pool {
-            kv: kv.clone(),
+            kv: raw_writes.count_in(kv),
             txn: View::Transactional.of(kv),
             is_small_batch_get: false,
             permits,
@@ -73,7 +76,11 @@ impl ReadPools {
             },
             many_keys: pool(&many_keys, None),
             scans: pool(&long_reads, permits),
-            range_deletes: pool(&long_reads, None),
+            range_deletes: Pool {
+                txn: View::Transactional.of(&raw_writes.count_in(&long_reads)),
+                ..pool(&long_reads, None)
+            },
+            raw_writes,
         }
     }
 

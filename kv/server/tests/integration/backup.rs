@@ -3,6 +3,7 @@
 mod exclusive;
 mod full_disks;
 mod processes;
+mod raw_writes;
 mod settings;
 
 use std::fs;

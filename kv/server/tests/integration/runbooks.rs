@@ -369,3 +369,19 @@ fn a_lost_cluster_is_restored_from_a_backup() {
     site.follow("backup.md", "Restore");
     site.expect_letters("1");
 }
+
+#[test]
+fn a_standalone_store_is_restored_from_its_backup() {
+    let (mut site, ctl) = (Site::new(), "--standalone 127.0.0.1:20161");
+    let store = "tinykv-server --standalone --addr 127.0.0.1:20161 --status-addr= --path data/single";
+    site.spawn("store", store);
+    site.ctl(&format!("{ctl} put a 1"));
+    let rejection = site.run(&format!("tinykv-ctl {ctl} backup backups/online")).unwrap_err();
+    assert!(rejection.contains("backup.md#back-up-a-standalone-store"), "{rejection}");
+    site.stop("store");
+    site.follow("backup.md", "Back up a standalone store");
+    site.run("rm -r data/single/kv/data/db/keyspaces").unwrap();
+    site.follow("backup.md", "Restore a standalone store");
+    site.spawn("store", store);
+    assert_eq!(site.ctl(&format!("{ctl} scan")), "a\t1\n");
+}

@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use client::pd::{self, Pd};
 use client::{Client, Options, Security};
@@ -49,7 +49,12 @@ impl Cluster {
     ) -> Result<Cluster> {
         // A backup writes no raw key, and a restore is the only writer.
         let options = Options { timeout, repeat_unknown: true, ..Options::default() };
-        let client = Client::connect_with(scheduler, options, security).await?;
+        let mut client = Client::connect_raw(scheduler, options, security).await?;
+        ensure!(
+            !client.pd().is_standalone(),
+            "{scheduler} is a standalone store, whose backup is a copy of its directory: see \
+             docs/src/backup.md#back-up-a-standalone-store"
+        );
         let allowed_at = Arc::new(Mutex::new(Instant::now()));
         Ok(Cluster { client, timeout, waits_for_space: true, rate_limit, allowed_at })
     }

@@ -42,7 +42,7 @@ use super::directory::Directory;
 use super::manifest::{Manifest, Pass, Position};
 use super::raw_filter::RawFilter;
 use super::snapshot::Snapshot;
-use super::{locked, mvcc, settings};
+use super::{locked, mvcc, raw_writes, settings};
 
 /// The number of scanned pages of keys after which the backup saves the position from which it can resume,
 /// even if those pages have not filled a data file (chunk).
@@ -95,6 +95,8 @@ pub(super) async fn run(
     export.checkpoint()?;
     snapshot.release(&mut export.cluster).await?;
     export.copy(Pass::Default).await?;
+    let raw_writes_after = raw_writes::count(&mut export.cluster).await?;
+    export.manifest.raw_writes = raw_writes::between(&export.position.raw_writes_before, &raw_writes_after);
     export.manifest.unfinished = None;
     export.directory.commit(&mut export.manifest, &export.chunk)?;
     Ok(export.manifest)
@@ -104,12 +106,13 @@ async fn start_backup(cluster: &mut Cluster, directory: &Directory, hold_ttl: Du
     let marker = cluster.client.get(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await?;
     check_no_restore(marker.is_some())?;
     let settings = settings::read(cluster).await?;
+    let raw_writes_before = raw_writes::count(cluster).await?;
     let mut manifest = Manifest {
         cluster_id: cluster.client.pd().cluster_id(),
         snapshot_ts: Snapshot::take(cluster, hold_ttl).await?.ts,
         raw_only: settings.key_format == KeyFormat::Raw.as_str_name(),
         settings,
-        unfinished: Some(Position::default()),
+        unfinished: Some(Position { raw_writes_before, ..Position::default() }),
         ..Manifest::default()
     };
     if let Err(error) = directory.commit(&mut manifest, &[]) {
@@ -180,7 +183,8 @@ impl Export {
         for (pass, next) in [(Pass::Lock, Pass::Write), (Pass::Write, Pass::Default)] {
             if self.position.pass == pass {
                 self.copy(pass).await?;
-                self.position = Position { pass: next, ..Position::default() };
+                let raw_writes_before = std::mem::take(&mut self.position.raw_writes_before);
+                self.position = Position { pass: next, raw_writes_before, ..Position::default() };
             }
         }
         Ok(())

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use super::raw_writes::{Counts, RawWrites};
+
 /// The format version that this program writes, and the highest that it reads.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 const MAGIC: &str = "tinykv-backup ";
 /// The end of every error message about a damaged backup.
 pub(super) const DAMAGE_ADVICE: &str = "use another copy of the backup, or take a new one";
@@ -29,6 +31,9 @@ pub(super) struct Manifest {
     pub settings: Settings,
     pub txn_keys: u64,
     pub raw_keys: u64,
+    /// Whether the raw keys may be from different moments. Formats 1 and 2 do not say.
+    #[serde(default)]
+    pub raw_writes: RawWrites,
     /// Whether the backup contains a raw key-value pair that could be mistaken for transactional data. There
     /// are two kinds of such pairs:
     ///
@@ -64,6 +69,9 @@ pub(super) struct Position {
     /// The expired transactions that could not be rolled back, because the disks were full.
     #[serde(default)]
     pub omitted: Vec<OmittedTxn>,
+    /// The stores' counts of raw writes when the backup began.
+    #[serde(default)]
+    pub raw_writes_before: Counts,
 }
 
 /// A transaction whose outcome was undecided when the backup read its keys.
@@ -141,7 +149,7 @@ mod tests {
     #[test]
     fn every_flipped_bit_and_every_other_length_is_rejected() {
         let (last_key, last_txn_key) = (vec![0, 255], vec![0]);
-        let unfinished = Some(Position { pass: Pass::Write, last_key, last_txn_key, omitted: Vec::new() });
+        let unfinished = Some(Position { pass: Pass::Write, last_key, last_txn_key, ..Position::default() });
         let manifest = Manifest { cluster_id: u64::MAX, unfinished, ..Manifest::default() };
         let bytes = manifest.encode().unwrap();
         assert_eq!(Manifest::decode(&bytes).unwrap(), manifest);
