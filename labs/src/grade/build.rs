@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -86,6 +86,10 @@ struct CargoMessage {
     target: Option<Target>,
     message: Option<Message>,
     executable: Option<PathBuf>,
+    /// Whether an artifact was up to date.
+    fresh: Option<bool>,
+    #[serde(default)]
+    filenames: Vec<PathBuf>,
 }
 
 #[derive(Deserialize)]
@@ -363,7 +367,9 @@ pub(super) fn run_build(root: &Path, request: &BuildRequest<'_>) -> Result<Build
         added_tests::write_index(root, &request.selection.suite, &added)?;
         cargo.arg("--features=added");
     }
+    let started_at = SystemTime::now();
     let (built, lines) = run_cargo(&mut cargo, cancelled)?;
+    redate_reused_metadata(&lines, started_at)?;
     if built {
         let warning = |line: &CargoMessage| {
             let message = line.message.as_ref().filter(|message| message.level == "warning")?;
@@ -396,6 +402,22 @@ pub(super) fn run_build(root: &Path, request: &BuildRequest<'_>) -> Result<Build
          again with JOBS=1"
     );
     Ok(Build::Broken(limit_exceeded_error()))
+}
+
+/// Gives the metadata of each rebuilt crate a modification time of at least `started_at`, the start of its build.
+///
+/// The compiler may take that file from its incremental cache, with the old time. In the grader, this cache is from
+/// another build than the libraries. Cargo would then not rebuild the crate's dependents for the next suite, which
+/// would fail to link.
+fn redate_reused_metadata(lines: &[CargoMessage], started_at: SystemTime) -> Result<()> {
+    let files = lines.iter().filter(|line| line.fresh == Some(false)).flat_map(|line| &line.filenames);
+    for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "rmeta")) {
+        if file.metadata().and_then(|metadata| metadata.modified()).is_ok_and(|time| time < started_at) {
+            let redated = File::open(file).and_then(|file| file.set_modified(started_at));
+            redated.with_context(|| format!("cannot set the modification time of {}", file.display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns a command that runs cargo in the folder `root`. `command_prefix` is a command to run cargo under,
