@@ -19,8 +19,6 @@ use crate::tasks::{self, Tasks};
 /// The file that stores the last result of each part. It is only a cache: if it cannot be read, the parts
 /// count as not run.
 const FILE: &str = ".progress.json";
-/// The place of that file in earlier releases, where `cargo clean` deletes it.
-const OLD_FILE: &str = "target/progress.json";
 
 /// The last result of one part.
 #[derive(Default, Deserialize, Serialize)]
@@ -33,10 +31,8 @@ struct LastResult {
     /// A hash of the source code of the crates that students edit, taken when the result was recorded.
     sources: String,
     /// The last result of each task that has run, by its number.
-    #[serde(default)]
     tasks: BTreeMap<usize, TaskResult>,
     /// The number of tasks that the part had then. If an update changes it, `tasks` no longer applies.
-    #[serde(default)]
     task_count: usize,
 }
 
@@ -54,7 +50,7 @@ impl LastResult {
 
     /// Adds the results of `tasks`, which ran on the code with the hash `sources`.
     fn add(&mut self, tasks: BTreeMap<usize, TaskResult>, sources: &str) {
-        // An earlier release did not divide a part's points among its tasks.
+        // A part keeps its points when an update renumbers its tasks, whose results are then dropped.
         let part_points = if self.points > self.task_points() { self.points } else { 0 };
         if part_points == 0 && self.tasks.keys().all(|number| tasks.contains_key(number)) {
             self.sources = sources.to_owned();
@@ -69,8 +65,7 @@ impl LastResult {
 }
 
 fn load(root: &Path) -> BTreeMap<String, LastResult> {
-    let bytes =
-        std::fs::read(root.join(FILE)).or_else(|_| std::fs::read(root.join(OLD_FILE))).unwrap_or_default();
+    let bytes = std::fs::read(root.join(FILE)).unwrap_or_default();
     let mut results: BTreeMap<String, LastResult> = serde_json::from_slice(&bytes).unwrap_or_default();
     for (_, last) in results.iter_mut().filter(|(id, last)| last.task_count != task_count(id)) {
         last.tasks.clear();
@@ -442,22 +437,22 @@ mod tests {
     #[test]
     fn the_results_of_renumbered_tasks_are_dropped() {
         let tree = tempfile::tempdir().unwrap();
-        let old =
-            r#"{"2aa": {"points": 90, "sources": "", "tasks": {"1": {"points": 90, "has_passed": true}}}}"#;
+        let old = r#"{"2aa": {"points": 90, "sources": "", "task_count": 1,
+            "tasks": {"1": {"points": 90, "has_passed": true}}}}"#;
         std::fs::write(tree.path().join(FILE), old).unwrap();
         let last = &load(tree.path())["2aa"];
         assert_eq!((last.points, last.tasks.len()), (90, 0));
     }
 
     #[test]
-    fn task_points_add_up_without_losing_points_saved_by_an_earlier_release() {
+    fn task_points_add_up_without_losing_the_points_of_renumbered_tasks() {
         let task = |number, points| [(number, TaskResult { points, has_passed: true })].into();
         let mut last = LastResult::default();
         last.add(task(1, 9), "first");
         last.add(task(2, 7), "second");
         last.add(task(2, 5), "third");
         assert_eq!((last.points, last.sources.as_str()), (14, "first"));
-        last = serde_json::from_str(r#"{"points": 90, "problem": null, "sources": "old"}"#).unwrap();
+        last = LastResult { points: 90, sources: "old".into(), ..LastResult::default() };
         last.add(task(1, 9), "new");
         assert_eq!((last.points, last.sources.as_str()), (90, "old"));
     }

@@ -8,6 +8,7 @@
 //! An engine with background threads should also run the suite with memtables of a few kilobytes, so that
 //! flushes and compactions finish while the cases write and read.
 
+use std::assert_matches;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -166,13 +167,11 @@ fn bad_keys_are_refused_and_do_no_harm(rig: &mut dyn Rig) {
         let mut batch = WriteBatch::new();
         batch.put(Cf::Default, "good", "1");
         batch.put(Cf::Default, invalid_key.clone(), "1");
-        assert!(
-            matches!(engine.write(batch), Err(Error::InvalidKey { bytes }) if bytes == invalid_key.len())
-        );
+        assert_matches!(engine.write(batch), Err(Error::InvalidKey { bytes }) if bytes == invalid_key.len());
         let mut batch = WriteBatch::new();
         batch.delete(Cf::Default, invalid_key.clone());
-        assert!(matches!(engine.write(batch), Err(Error::InvalidKey { .. })));
-        assert!(matches!(engine.get(Cf::Default, &invalid_key), Err(Error::InvalidKey { .. })));
+        assert_matches!(engine.write(batch), Err(Error::InvalidKey { .. }));
+        assert_matches!(engine.get(Cf::Default, &invalid_key), Err(Error::InvalidKey { .. }));
         assert_eq!(get(&*engine, Cf::Default, "good"), None, "a rejected batch was partly written");
     }
     let mut batch = WriteBatch::new();
