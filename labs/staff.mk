@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff pages ci check-part check-options test-full grader-tests init-course init-class return-feedback publish collect gradebook grade grade-all check-off audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab bugs mutants soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults sweep proof kill9 failover placement compat
+.PHONY: help-staff pages ci check-part check-options test-full init-course init-class return-feedback publish collect gradebook grade grade-all check-off audit attacks guide bench-scheduler bench-regions bench-edit lab bugs mutants soak soak-store bench-raft bench-requests bench-kv bench-txn limits sweep kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -47,7 +47,13 @@ help-staff:
 	@echo '  make check-part PART=2ac  checks a change to the tests or solution of a part'
 	@echo '  make check-options        checks the options, and rewrites their reference'
 	@echo '  make test-full            the slow checks that CI leaves out;'
+	@echo '                            QUICK=1 runs the small size of each;'
 	@echo '                            resumable; SHARD=i/n ONLY=name FLAGS=--list'
+	@echo '  make guide                runs the commands of the manual; ONLY=page QUICK=1'
+	@echo '  make attacks              grades submissions that cheat; ATTACKS=name'
+	@echo '  make check-macos          type-checks the course for Apple silicon'
+	@echo '  make bugs                 rewrites the kill matrix of the planted bugs'
+	@echo '  make mutants              rewrites the table of mutants; PART=2ab,3c'
 	@echo ''
 	@echo 'Benchmarks and long runs:'
 	@echo '  make bench-raft           compares our Raft core with raft-rs'
@@ -56,10 +62,12 @@ help-staff:
 	@echo '  make bench-txn            compares our transactions with those of etcd'
 	@echo '  make bench-scheduler      the throughput and memory use of a scheduler'
 	@echo '  make bench-regions        the cost of 10,000 regions; QUICK=1: 1,000'
+	@echo '  make bench-edit PART=2b   the time from an edit to the scorecard'
 	@echo '  make limits               tests memory limits, full disks and outages;'
 	@echo '                            ONLY=scan,backup SCALE=0.1 DATA=dir REGIONS=30'
-	@echo '  make faults               crosses faults of one server with five features;'
-	@echo '                            ONLY=hung,frozen/backup'
+	@echo '  make soak                 simulates Raft groups; RUNS=n TEST=name'
+	@echo '  make soak-store           simulates whole clusters; RUNS=n TEST=name'
+	@echo '  make sweep                makes each file operation fail once'
 	@echo '  make kill9                kills stores a hundred times under load;'
 	@echo '                            KILLS=n TXN=1; GONE=1 kills one permanently'
 	@echo '  make failover             kills the leader of three schedulers thirty'
@@ -71,6 +79,7 @@ help-staff:
 	@echo 'Releases:'
 	@echo '  make dist                 the crate packages and an archive of the programs,'
 	@echo '                            in target/dist'
+	@echo '  make upgrades             a rolling upgrade from the last release'
 	@echo '  make install-check        installs by each route and uses the programs;'
 	@echo '                            needs bubblewrap; QUICK=1 does not optimise'
 
@@ -129,34 +138,11 @@ publish:
 # With these packages and a test, the crates have the same features as in `make ci`, and are not built again.
 TESTED := --workspace $(addprefix --exclude ,tinykv-raft tinykv-kv tinykv-percolator tinykv-scheduler)
 BUILT := "$$(sh labs/cargo-dirs target)"/debug
-GRADINGS := $(RUN_CARGO) test --no-run $(TESTED) --test grading
-GRADING := cargo test $(TESTED) --test grading -- --nocapture
-
-# Each end-to-end test of the grader, at its smallest size. FLAGS=name selects tests. The next four targets run one of
-# them in full.
-grader-tests:
-	$(GRADINGS)
-	$(GRADING) $(FLAGS)
 
 # Submissions that try to cheat. ATTACKS=name selects attacks.
 attacks:
-	$(GRADINGS)
-	ATTACKS="$${ATTACKS:-all}" $(GRADING) attacks
-
-# One correct solution, edited and packed in ordinary ways. ONLY=text runs the cases whose ids contain the text.
-submissions:
-	$(GRADINGS)
-	ORDINARY="$${ONLY:-all}" $(GRADING) ordinary
-
-# Grades a generated class, kills the grader halfway, and measures the cost of the sandbox.
-class:
-	$(GRADINGS)
-	CLASS="$${CLASS:-200}" ALONE="$${ALONE:-200}" TURNS="$${TURNS:-4}" PART="$${PART:-2aa}" $(GRADING) class:: --skip git_class::
-
-# Checks that `grader why` finds planted bugs.
-why:
-	$(GRADINGS)
-	BLAMED="$${BLAMED:-50}" $(GRADING) blame::
+	$(RUN_CARGO) test --no-run $(TESTED) --test grading
+	ATTACKS="$${ATTACKS:-all}" cargo test $(TESTED) --test grading -- --nocapture attacks
 
 # Runs the commands of the manual, and the files for each grading platform. QUICK=1 leaves out the slow ones.
 guide:
@@ -174,7 +160,7 @@ pages:
 	@$(STAFF) pages
 
 check-part:
-	@$(STAFF) sample part $(call need,PART,make check-part needs PART=2ac or another part)
+	@$(STAFF) check-part $(call need,PART,make check-part needs PART=2ac or another part)
 	@$(STAFF) pages
 
 check-options:
@@ -245,20 +231,10 @@ limits:
 		$(if $(ONLY),--only "$$ONLY") $(if $(SCALE),--scale "$$SCALE") $(if $(DATA),--data "$$DATA") \
 		$(if $(REGIONS),--regions "$$REGIONS")
 
-# Crosses faults with features on real processes, and prints the table. ONLY=hung,frozen/backup chooses cells.
-faults:
-	$(RUN_CARGO) test --no-run $(TESTED) --test integration
-	CELLS="$${ONLY:-all}" cargo test $(TESTED) --test integration -- --nocapture faults:: --skip client_faults::
-	$(if $(ONLY),,TIMED=1 cargo test $(TESTED) --test integration client_faults::)
-
 # Makes each file operation of a server's start, a restore and the writing of a gradebook fail once.
 sweep:
 	$(RUN_CARGO) build --profile test $(TESTED) --bins --test formats
 	SWEEP=all cargo test $(TESTED) --test formats -- --nocapture io_errors::
-
-# Model checks the threads and locks of the store, under the interleavings that shuttle explores.
-proof:
-	$(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
 
 kill9:
 	$(RUN_CARGO) test --no-run $(TESTED) --test kill9
@@ -322,4 +298,4 @@ test ci:
 	@$(CHECKS) $(STAFF) $@
 
 test-full:
-	@$(CHECKS) $(STAFF) test-full $(if $(SHARD),--shard="$$SHARD") $(if $(ONLY),--only="$$ONLY") $(FLAGS)
+	@$(CHECKS) $(STAFF) test-full $(if $(filter-out 0,$(QUICK)),--quick) $(if $(SHARD),--shard="$$SHARD") $(if $(ONLY),--only="$$ONLY") $(FLAGS)

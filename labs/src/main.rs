@@ -169,7 +169,7 @@ fn main() -> ExitCode {
 }
 
 /// Runs a maintainer command by replacing this process with the program `lab-staff`, which students do not
-/// have. A leading `exec_lab_staff` in `arguments` is skipped, so `lab staff check` and `lab check` do the
+/// have. A leading `staff` in `arguments` is skipped, so `lab staff check` and `lab check` do the
 /// same.
 fn exec_lab_staff(root: &Path, arguments: &[OsString]) -> Result<u8> {
     let command = arguments[0].display();

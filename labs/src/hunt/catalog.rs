@@ -33,7 +33,7 @@ pub struct Hunt {
     pub(super) explanation: Explanation,
     /// The edits that plant the bug.
     pub bug: Vec<Edit>,
-    /// Edits to the code with the bug that remove the harm only from some runs. `lab-staff selftest hunts` checks
+    /// Edits to the code with the bug that remove the harm only from some runs. `lab-staff step hunts` checks
     /// that they do not solve the hunt.
     pub wrong_fix: Vec<Edit>,
 }

@@ -18,7 +18,7 @@ use labs::syntax::{Crates, is_rust};
 /// testing.
 ///
 /// Also checks that starter code can be generated for a student who begins at any course part, and that its
-/// text is true and complete ([`text`]).
+/// text is true and complete.
 pub fn check(root: &Path) -> Result<u8> {
     let progress = Progress::new("checking", 0);
     let stamper = Stamper::new(root)?;

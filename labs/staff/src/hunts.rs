@@ -7,25 +7,37 @@ use anyhow::{Result, ensure};
 use labs::hunt::{self, Hunt, Outcome};
 use labs::stamp::{Level, Open, Stamper, tree};
 
-use super::levels::{self, REFERENCE};
+use crate::grading::say;
+use crate::scope::Scope;
+use crate::{levels, trees};
 
-/// Checks the hunts whose names contain `only`, with `solution` or with all solutions. Returns the exit status.
-pub fn check_all(root: &Path, solution: Option<&str>, only: &str) -> Result<u8> {
-    let (student_tree, mut checked, mut problems) = (&root.join("target/stamped/tree"), 0, 0);
-    let solutions = std::iter::once(REFERENCE.to_owned()).chain(levels::cores(root)?);
-    for name in solutions.filter(|name| solution.is_none_or(|wanted| wanted == name)) {
-        let (stamper, parts) = write_solution(root, &name, student_tree)?;
+/// The name of our solution.
+const REFERENCE: &str = "reference";
+
+/// Plays each hunt with each solution, under the name `SOLUTION/HUNT`. Returns the number of problems.
+pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
+    let (student_tree, mut checked, mut problems) = (&root.join(trees::FOLDER), 0, 0);
+    for solution in std::iter::once(REFERENCE.to_owned()).chain(levels::cores(root)?) {
+        let name = |hunt: &Hunt| format!("{solution}/{}", hunt.name);
+        let mut hunts = Hunt::all(root)?;
+        hunts.retain(|hunt| scope.has_part(&hunt.part) && scope.selects(&name(hunt)));
+        if hunts.is_empty() {
+            continue;
+        }
+        let (stamper, parts) = write_solution(root, &solution, student_tree)?;
         let is_open = hunt::is_open_level(student_tree);
-        let applies = |hunt: &Hunt| parts.contains(&hunt.part) && !(hunt.guided_only && is_open);
-        for hunt in Hunt::all(student_tree)?.iter().filter(|hunt| hunt.name.contains(only) && applies(hunt)) {
-            let problem = check(&stamper, student_tree, hunt, name == REFERENCE)?;
-            println!("{} with {name}: {}", hunt.name, problem.as_deref().unwrap_or("passed"));
+        for hunt in hunts.iter().filter(|hunt| parts.contains(&hunt.part) && !(hunt.guided_only && is_open)) {
+            let problem = play(&stamper, student_tree, hunt, solution == REFERENCE)?;
+            say(
+                if problem.is_none() { '✔' } else { '✘' },
+                &name(hunt),
+                problem.as_deref().unwrap_or("passed"),
+            );
             (checked, problems) = (checked + 1, problems + usize::from(problem.is_some()));
         }
     }
-    ensure!(checked > 0, "no hunt was checked: correct the solution's name or `--only`");
-    println!("hunts: {}/{checked} passed", checked - problems);
-    Ok(u8::from(problems > 0))
+    ensure!(checked > 0, "no hunt was checked: correct the parts or `--only`");
+    Ok(problems)
 }
 
 /// Writes a student tree with the solution `name` to `out`. Returns its stamper, and the parts that run its code.
@@ -40,14 +52,14 @@ fn write_solution(root: &Path, name: &str, out: &Path) -> Result<(Stamper, Vec<S
 }
 
 /// Plays `hunt` in `student_tree`, and returns the first unexpected outcome. The wrong fix is written for our solution.
-fn check(
+fn play(
     stamper: &Stamper,
     student_tree: &Path,
     hunt: &Hunt,
     tries_wrong_fix: bool,
 ) -> Result<Option<String>> {
     // All hunts use one folder, so that each build is incremental.
-    let copy = &student_tree.join("target/hunts/selftest");
+    let copy = &student_tree.join("target/hunts/check");
     let part = stamper.course().part(&hunt.part)?;
     let mut files = hunt::files_of_copy(student_tree, hunt)?;
     tree::write(&files, copy, true)?;

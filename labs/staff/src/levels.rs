@@ -1,6 +1,4 @@
-//! Checks the starter code of the harder ("open") difficulty level, at which students get only the interfaces
-//! and design the rest. The unedited starter code must score 0, and any correct solution must score full
-//! points.
+//! Writes student trees that hold an alternative solution, or the reference solution at the open level.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +6,6 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::selftest::{Examined, examine};
 use labs::stamp::{Level, Open, Stamper, tree};
 
 /// The folder of alternative solutions (*cores*), which show that the tests accept designs other
@@ -18,9 +15,6 @@ const CORES: &str = "labs/cores";
 const CORE_MANIFEST: &str = "core.toml";
 /// The name of the optional file with the solver's edits to the starter code.
 const PATCH: &str = "solution.patch";
-
-/// The name that selects the check of the open level with the reference solution's files in it.
-pub const REFERENCE: &str = "reference";
 
 /// The description of an alternative solution that is used to test the course's tests. It is read
 /// from `core.toml` in that implementation's folder.
@@ -36,50 +30,6 @@ struct Core {
     /// Whether the solution is for the guided level.
     #[serde(default)]
     guided: bool,
-}
-
-/// Checks the starter code of the harder ("open") difficulty level, at which students design the internals.
-///
-/// There is one edition of the starter code for each course part, with all earlier parts already solved. Each
-/// edition must build without warnings, pass the solved parts and score 0 in the others. The reference
-/// solution and the alternative solutions must get full points when they are copied in. `only` selects one
-/// part or solution, and `seeds` sets the number of seeds for each simulation.
-pub fn open(root: &Path, only: Option<&str>, seeds: Option<u64>) -> Result<u8> {
-    let (guided, stamper) = (Stamper::new(root)?, Stamper::new(root)?.open_level()?.in_one_place("stamped"));
-    let parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
-    let cores = cores(root)?;
-    let names: Vec<&str> = parts.iter().chain(&cores).map(String::as_str).chain([REFERENCE]).collect();
-    if let Some(only) = only {
-        ensure!(
-            names.contains(&only),
-            "there is no part or alternative solution named `{only}`: give a part's id, the name of a \
-             folder in labs/cores, or `{REFERENCE}`"
-        );
-    }
-    let out = root.join("target/stamped/tree");
-    let tree = Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds };
-    let mut problems = 0;
-    for (n, name) in names.into_iter().enumerate() {
-        if only.is_some_and(|only| only != name) {
-            continue;
-        }
-        problems += if n < parts.len() {
-            stamper.stamp(&Open::From(name.into()), &out, true)?;
-            let name = &format!("unsolved from part {name}");
-            examine(&Examined { name, ..tree }, |part| Some(parts[..n].contains(&part.id)))?
-        } else if name == REFERENCE {
-            // One check is enough, because all trees are identical once the reference's files are in them.
-            stamper.stamp(&Open::From(parts[0].clone()), &out, true)?;
-            restore_reference_files(root, &guided, &out)?;
-            examine(&tree, |_| Some(true))?
-        } else {
-            let (stamper, tested) = &write_core_tree(root, name, &out)?;
-            let tree = Examined { name: &format!("core `{name}`"), stamper, ..tree };
-            examine(&tree, |part| tested.contains(&part.id).then_some(true))?
-        };
-    }
-    println!("open level: {}", if problems == 0 { "passed".into() } else { format!("{problems} problems") });
-    Ok(u8::from(problems > 0))
 }
 
 /// Returns the names of the alternative solutions in `labs/cores`, sorted.

@@ -3,12 +3,15 @@
 
 mod pages;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::{Result, ensure};
 use clap::{Parser, Subcommand};
-use staff::Staff;
-use staff::sample::{self, Sample};
+use labs::stamp::{Level, Open, Stamper};
+use staff::scope::Scope;
+use staff::switchable::SwitchableBuild;
+use staff::{check, check_off, check_part, checks, grading, matrix, mutants, soak, wait};
 
 /// Generates student trees and tests the course.
 #[derive(Parser)]
@@ -20,13 +23,92 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    #[command(flatten)]
-    Staff(Staff),
-    /// Run a short form of a self-test, as `make test` and `make test-full` do.
-    #[command(subcommand)]
-    Sample(Sample),
-    /// Run only the part of `check` that compares the book and the doc comments with the tests and the code.
-    CheckText,
+    /// Write a student tree.
+    Stamp {
+        /// The first part that students must write. The parts before it are solved.
+        #[arg(long, value_name = "PART", required_unless_present = "solved")]
+        from: Option<String>,
+        /// The solved parts, separated by commas. Students must write all other parts.
+        #[arg(long, value_name = "PARTS", value_delimiter = ',', conflicts_with = "from")]
+        solved: Option<Vec<String>>,
+        /// Update a student tree that was generated earlier, instead of requiring a new folder.
+        #[arg(long)]
+        again: bool,
+        /// How much code students are given in the parts that they must implement.
+        #[arg(long, default_value = "guided")]
+        level: Level,
+        /// Obfuscate the code of the parts that students receive already solved, and award no points for
+        /// those parts.
+        #[arg(long)]
+        sealed: bool,
+        /// The folder to write the tree to.
+        out: PathBuf,
+    },
+    /// Check that the part descriptions, planted bugs and alternative solutions match the source, and that
+    /// generating a student tree changes only the functions that students write.
+    Check,
+    /// Run the checks of `make test`.
+    Test,
+    /// Run the checks of `make ci`.
+    Ci,
+    /// Run the checks of `make test-full`, except those that have passed in this unchanged tree.
+    TestFull(checks::FullOptions),
+    /// Run one check of `make test-full` that needs no other program, or a share of it.
+    Step {
+        /// The check's name, such as `variants`.
+        name: String,
+        #[command(flatten)]
+        scope: Scope,
+    },
+    /// Check one part's solution, planted bugs and variants, after a change to its tests or functions.
+    CheckPart {
+        /// The part, such as 2ac.
+        part: String,
+    },
+    /// Grade every part with two seeds, and with test executables that are already built.
+    CourseSample {
+        /// The folder with the executables, such as target/quick.
+        workers: PathBuf,
+    },
+    /// Find out which checks catch each planted bug, and write this kill matrix to labs/bugs/matrix.md.
+    Bugs {
+        /// Test only the planted bugs whose ids contain this text, and do not write labs/bugs/matrix.md.
+        #[arg(long)]
+        only: Option<String>,
+        /// Test only the planted bugs that have no current row in labs/bugs/matrix.md, and update their rows.
+        #[arg(long, conflicts_with = "only")]
+        missing: bool,
+        /// Skip the slow measurement of how reliably simulations catch planted bugs. It takes 100 gradings
+        /// with different base seeds, and covers the bugs that no unit test catches.
+        #[arg(long)]
+        quick: bool,
+    },
+    /// Run simulation tests on the reference solution until `--runs` runs have succeeded. Resumes after an
+    /// interruption.
+    Soak {
+        /// The test suite: `raft` or `cluster`.
+        #[arg(default_value = "raft")]
+        suite: String,
+        /// The number of simulation runs that must pass before the soak test ends.
+        #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u64).range(1..))]
+        runs: u64,
+        /// Run only the simulations whose names contain this text.
+        #[arg(long)]
+        test: Option<String>,
+    },
+    /// Measure the time from a student's edit to the test results, for each function that students write in a
+    /// part.
+    BenchEdit {
+        /// The part, such as `2b`.
+        part: String,
+    },
+    /// Run mutation tests on the functions that students write. Resumes after an interruption. A run over
+    /// whole parts rewrites their rows in labs/mutants/table.md.
+    Mutants(mutants::Wanted),
+    /// Build test executables with switchable changes to the reference solution, and list the changes. Each
+    /// is a planted bug, an alternative solution, or a function body replaced by `todo!`. To switch one on at
+    /// run time, set `TINYKV_PLANTED` to its listed value.
+    Zoo,
     /// Rewrite the excerpts, tasks and other generated text in the book's pages.
     Pages {
         /// Change nothing, and fail if a page is stale.
@@ -44,22 +126,65 @@ enum Command {
         /// A new or empty folder to write to.
         out: PathBuf,
     },
-    /// Run the checks of `make ci`.
-    Ci,
-    /// Fill in the solution in each chapter's order, and check that each task ends with newly passing tests.
-    /// Also measure how many first reports of planted bugs lead to the faulty function.
-    Feedback(staff::feedback::FeedbackOptions),
 }
 
 fn main() -> ExitCode {
     let arguments = labs::version::parse::<Arguments>();
-    labs::run_at_root(|root| match arguments.command {
-        Command::Staff(command) => staff::run(root, command),
-        Command::Sample(kind) => sample::run(root, kind),
+    labs::run_at_root(|root| run(root, arguments.command))
+}
+
+/// Runs a command in the tree at `root`, and returns the exit status.
+fn run(root: &Path, command: Command) -> Result<u8> {
+    match command {
+        Command::Stamp { from, solved, again: overwrite, level, sealed, out } => {
+            let stamper = level.stamper(root)?;
+            let stamper = if sealed { stamper.sealed() } else { stamper };
+            let open = match (from, solved) {
+                (Some(from), _) => Open::From(from),
+                (None, solved) => Open::AllBut(solved.unwrap_or_default()),
+            };
+            ensure!(
+                out != root,
+                "cannot write the student tree over the reference solution that it is generated from. \
+                 Choose another folder"
+            );
+            let holes = stamper.for_students()?.hand_out(&open, &out, overwrite)?;
+            println!("{}: {holes} functions are yours to write", out.display());
+            Ok(0)
+        }
+        Command::Check => check::check(root),
+        Command::Test => checks::test(root),
+        Command::Ci => checks::ci(root),
+        Command::TestFull(options) => checks::test_full(root, &options),
+        Command::Step { name, scope } => checks::list::run(root, &name, &scope).map(report),
+        Command::CheckPart { part } => check_part::check(root, &part).map(report),
+        Command::CourseSample { workers } => grading::grade_course(root, &workers),
         Command::Pages { check } => pages::run(root, check),
-        Command::CheckOff { part, seed, out } => staff::check_off::run(root, &part, seed, &out),
-        Command::Ci => staff::checks::ci(root),
-        Command::CheckText => staff::text::check(root),
-        Command::Feedback(options) => staff::feedback::run(root, &options),
-    })
+        Command::CheckOff { part, seed, out } => check_off::run(root, &part, seed, &out),
+        Command::Bugs { missing: true, quick, .. } => matrix::add_missing(root, !quick),
+        Command::Bugs { only, quick, .. } => matrix::run(root, only.as_deref(), !quick),
+        Command::Soak { suite, runs, test } => soak::soak(root, &suite, runs, test.as_deref()),
+        Command::BenchEdit { part } => wait::measure(root, &part),
+        Command::Mutants(options) => mutants::run(root, &options),
+        Command::Zoo => {
+            let switchable = SwitchableBuild::open(root, &Stamper::new(root)?)?;
+            for injection in &switchable.injections {
+                println!(
+                    "{:4}  {:8} {:7} {:42} {}",
+                    injection.number,
+                    format!("{:?}", injection.kind),
+                    injection.part,
+                    injection.id,
+                    injection.title
+                );
+            }
+            Ok(0)
+        }
+    }
+}
+
+/// Prints the number of `problems`, and returns the exit status.
+fn report(problems: usize) -> u8 {
+    println!("{problems} problems found");
+    u8::from(problems > 0)
 }

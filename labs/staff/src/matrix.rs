@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use verdict::{Layers, TestKind};
 
 use super::checksum;
-use super::selftest::{catches, cause};
+use super::grading::{catches, cause};
 use super::switchable::{self, Injection, Kind, SwitchableBuild};
 use labs::grade::build::Effort;
 use labs::grade::{Options, TestResult};

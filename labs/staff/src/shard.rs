@@ -1,13 +1,11 @@
 //! Shards, which divide a long check between several machines.
 
 use std::str::FromStr;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Error, Result, ensure};
 
 /// One machine's share of a long check, written `i/n`. It contains every work item whose index equals `i`
-/// modulo `n`, so shards may be numbered from 0 or from 1. With `today/n`, the date selects `i`, so that each
-/// day checks a different share.
+/// modulo `n`, so shards may be numbered from 0 or from 1.
 #[derive(Clone, Copy, Debug)]
 pub struct Shard {
     remainder: usize,
@@ -34,10 +32,7 @@ impl FromStr for Shard {
         const USAGE: &str = "write a shard as i/n with i from 1 to n, such as 2/4";
         let (index, count) = text.split_once('/').context(USAGE)?;
         let count: usize = count.parse().ok().filter(|count| *count > 0).context(USAGE)?;
-        let index = match index {
-            "today" => (SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() / 86_400) as usize % count,
-            number => number.parse().context(USAGE)?,
-        };
+        let index: usize = index.parse().context(USAGE)?;
         ensure!(index <= count, USAGE);
         Ok(Shard { remainder: index % count, count })
     }

@@ -4,47 +4,50 @@
 //! that plan, the student would keep failing the test after fixing the bug.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use verdict::{Plan, TestKind};
 
-use super::selftest::{cause, judge, say, time_limit};
-use super::switchable::{Injection, Kind, SwitchableBuild};
+use crate::grading::{cause, judge, say};
+use crate::matrix;
+use crate::scope::Scope;
+use crate::switchable::{Kind, SwitchableBuild};
 use labs::grade::Options;
 use labs::parallel;
 use labs::stamp::Stamper;
 
 /// The folder in which the plans that the reference solution fails are saved.
 const FOLDER: &str = "target/shrinking";
+/// The number of seeds with which a planted bug must fail for its failing run to be shrunk.
+const SEEDS: u64 = 8;
+/// The maximum number of a part's planted bugs whose runs are shrunk.
+const BUGS_MAX: usize = 5;
+/// The CPU time after which a simulation is assumed to be in an endless loop.
+const TIME_LIMIT: Duration = Duration::from_secs(30);
 
-/// Runs `seeds` seeds of each simulation with each planted bug of `part`, or of every part, whose id contains
-/// `only`. Shrinks the first failing run as a student's grading does, and checks that the reference solution
-/// passes the shrunk plan. Returns the exit status.
-pub fn check(root: &Path, only: &str, part: Option<&str>, seeds: u64) -> Result<u8> {
-    check_bugs(root, &|id| id.contains(only), part, seeds)
-}
-
-/// Does the work of [`check`] for the bugs whose ids `is_wanted` accepts.
-pub(crate) fn check_bugs(
-    root: &Path,
-    is_wanted: &dyn Fn(&str) -> bool,
-    part: Option<&str>,
-    seeds: u64,
-) -> Result<u8> {
-    let stamper = Stamper::new(root)?;
-    let wanted = part.map(|id| stamper.course().part(id)).transpose()?;
-    let switchable = SwitchableBuild::open(root, &stamper)?;
+/// Takes planted bugs that, according to the kill matrix, a simulation catches. Shrinks the first failing run of each
+/// as a student's grading does, and returns the number of shrunk plans that the reference solution fails.
+pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
+    let (stamper, seeds) = (Stamper::new(root)?, scope.seeds.unwrap_or(SEEDS));
+    let parts = scope.parts(stamper.course())?;
+    let switchable = SwitchableBuild::open_for(root, &stamper, &parts)?;
     let find_and_shrink = Options {
         kinds: vec![TestKind::Simulation],
         seeds: Some(seeds),
-        limit: Some(time_limit(TestKind::Simulation)),
+        limit: Some(TIME_LIMIT),
         stop_early: true,
         save: false,
         jobs: 1,
         ..Options::default()
     };
-    let is_chosen = |bug: &&Injection| is_wanted(&bug.id) && wanted.is_none_or(|part| part.id == bug.part);
-    let bugs: Vec<&Injection> = switchable.of(Kind::Bug).filter(is_chosen).collect();
+    let mut bugs = Vec::new();
+    for part in parts {
+        let mut caught = matrix::caught_by_simulations(root, &part.id)?;
+        caught.retain(|id| scope.selects(id));
+        let caught_bugs = switchable.of(Kind::Bug).filter(|bug| caught.contains(&bug.id));
+        bugs.extend(caught_bugs.step_by(caught.len().div_ceil(BUGS_MAX).max(1)));
+    }
     // The result for a bug is whether the reference solution passes its plan, if there is a plan.
     let passed = parallel::map(bugs.into_iter(), Options::bare().jobs, |bug| {
         let part = stamper.course().part(&bug.part)?;
@@ -69,7 +72,7 @@ pub(crate) fn check_bugs(
         replayed - failed
     );
     ensure!(replayed > 0, "no plan was checked: select bugs that a simulation catches, or use more seeds");
-    Ok(u8::from(failed > 0))
+    Ok(failed)
 }
 
 /// Saves the shrunk `plan` of the planted bug `bug_id`, and returns the file's path relative to `root`.

@@ -72,10 +72,12 @@ pub struct Injection {
     /// A one-line description of how this planted bug or other change makes the code behave differently from
     /// the reference solution.
     pub title: String,
-    /// For a planted bug, the misunderstanding that leads to it. For an alternative solution, the reason why
-    /// it is correct.
-    #[serde(default, alias = "why_legal")]
+    /// For a planted bug, the misunderstanding that leads to it.
+    #[serde(default)]
     pub misconception: String,
+    /// For a variant, the reason why it is correct.
+    #[serde(default)]
+    pub why_legal: String,
     #[serde(default)]
     path: String,
     #[serde(default)]
@@ -211,9 +213,9 @@ impl SwitchableBuild {
         SwitchableBuild::open_with(root, stamper, &stamper.course().suites(), Effort::Usual)
     }
 
-    /// Does what [`SwitchableBuild::open`] does, but builds only the suite of `part`.
-    pub(crate) fn open_for(root: &Path, stamper: &Stamper, part: &Part) -> Result<SwitchableBuild> {
-        SwitchableBuild::open_with(root, stamper, &[&part.suite], Effort::Usual)
+    /// Does what [`SwitchableBuild::open`] does, but builds only the suites of `parts`.
+    pub(crate) fn open_for(root: &Path, stamper: &Stamper, parts: &[&Part]) -> Result<SwitchableBuild> {
+        SwitchableBuild::open_with(root, stamper, &Part::suites(parts), Effort::Usual)
     }
 
     /// Does what [`SwitchableBuild::open`] does for `suites`, at the optimisation level `effort`.

@@ -32,7 +32,7 @@ const FAILING_EDIT: &str = "assert!((0..7).map(|n| [n; 5]).collect::<Vec<[u16; 5
 /// Measures how long a student waits for test results after an edit. In a student tree that is solved up to
 /// and including `part`, edits each function that students write in `part`, and prints how long the grading
 /// after each edit takes.
-pub(crate) fn measure(root: &Path, part: &str) -> Result<u8> {
+pub fn measure(root: &Path, part: &str) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let part = stamper.course().part(part)?;
     let solved = stamper.course().parts.iter().filter(|other| other.order <= part.order);

@@ -1,4 +1,4 @@
-//! Tests the bug hunts as far as that needs no build. `lab-staff selftest hunts` plays them.
+//! Tests the bug hunts as far as that needs no build. `lab-staff step hunts` plays them.
 
 use std::path::Path;
 use std::process::Command;

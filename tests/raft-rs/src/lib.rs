@@ -1,6 +1,6 @@
 //! The course's Raft interface, implemented by TiKV's unmodified crate `raft` 0.7 (raft-rs).
 //!
-//! `lab-staff sample raft-rs` puts this crate in the place of `tinykv-raft` and grades it, to check the graded
+//! `lab-staff step raft-rs` puts this crate in the place of `tinykv-raft` and grades it, to check the graded
 //! tests against a Raft that was written without them. `losses.toml` lists the tests that it fails.
 //!
 //! Each public method has the contract of the method with the same name in `tinykv-raft`. Most only convert types

@@ -1,7 +1,7 @@
 //! Crosses the client's operations with faults. The faults pull its time limits in opposite directions: a slow
 //! link needs them long, and a dead connection or a frozen leader needs them short.
 //!
-//! With `TIMED=1`, which `make faults` sets, each operation must succeed within a short timeout and within the
+//! With `TIMED=1`, which `make test-full` sets, each operation must succeed within a short timeout and within the
 //! default one. That needs an idle machine.
 
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Tests the threaded batch system under the Shuttle model checker. Run them with `make proof`.
+//! Tests the threaded batch system under the Shuttle model checker. Run them with `make test-full ONLY=proof`.
 //!
 //! The checker chooses the next thread at every lock, wait and thread start. A lost wake-up appears as a
 //! deadlock, because all threads then wait. The tests count the handled messages, to detect a lost or

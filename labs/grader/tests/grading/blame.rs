@@ -2,8 +2,7 @@
 //! plants a bug in an early part of the course and grades a later part. The command must name the function
 //! with the bug.
 //!
-//! `make why` runs this test with fifty different bugs. The environment variable `BLAMED` changes that
-//! number.
+//! The environment variable `BLAMED` is the number of bugs.
 
 use std::fs;
 

@@ -2,7 +2,7 @@
 //! correct solutions, unfinished and broken code, solutions with planted or generated bugs, and malicious
 //! code.
 //!
-//! `make class` runs this test with 200 submissions. These environment variables control it:
+//! These environment variables control the test:
 //!
 //! | variable | meaning |
 //! |---|---|

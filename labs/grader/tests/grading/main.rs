@@ -1,5 +1,4 @@
-//! End-to-end tests of the grader on generated submissions: `make attacks`, `make class`, `make why` and
-//! `make submissions`.
+//! End-to-end tests of the grader on generated submissions. `make test-full` runs them.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 

@@ -2,8 +2,8 @@
 //! in `ordinary.toml` edits and packs one correct solution. The grader must give it the points that the
 //! student sees when running `make project2aa` locally.
 //!
-//! By default, the first case of each section runs. `make submissions` runs all cases. With `ONLY=text`, the
-//! cases whose ids contain the text run.
+//! By default, the first case of each section runs. `ORDINARY=all` runs all cases, and `ORDINARY=text` those
+//! whose ids contain the text.
 
 use std::fs;
 
@@ -83,7 +83,7 @@ fn ordinary_submissions_get_the_points_that_their_students_saw() {
             .collect(),
         Err(_) => include_str!("ordinary.toml").split("\n# ----").map(first_of_section).collect(),
     };
-    assert!(!selected_ids.is_empty(), "ONLY selects no case of ordinary.toml");
+    assert!(!selected_ids.is_empty(), "ORDINARY selects no case of ordinary.toml");
     let is_selected = |(n, case): &(usize, Case)| *n == 0 || selected_ids.contains(&case.id);
     let is_possible = |case: &Case| {
         let needs_zip = case.pack.as_ref().is_some_and(|pack| pack.contains("zip -"));

@@ -1,14 +1,14 @@
 //! `make test`, `make ci` and `make test-full`.
 //!
-//! A *step* is a named shell command. [`steps`] lists the steps of each target, `runner` runs them, and
-//! [`passed`] records which steps of `make test-full` have passed, so that an interrupted run can resume.
-//! `inputs` says which files each step depends on.
+//! A *step* is a named shell command. `steps` has those of the first two targets, and [`list`] those of the third.
+//! `runner` runs them, and `passed` records which steps of `make test-full` have passed, so that an interrupted run
+//! can resume.
 
-mod inputs;
-pub mod passed;
+pub mod list;
+mod passed;
 mod position;
-pub(crate) mod runner;
-pub mod steps;
+mod runner;
+mod steps;
 mod tally;
 
 use std::path::Path;
@@ -22,6 +22,9 @@ use runner::{Outcome, Runner, Step, TimeLimits};
 /// Options of `make test-full`.
 #[derive(clap::Args)]
 pub struct FullOptions {
+    /// Run the small size of each check.
+    #[arg(long)]
+    quick: bool,
     /// Split the checks of `make test-full` into `n` shards and run only shard `i`, such as `2/4`. Shards 1
     /// to `n` together run every check once.
     #[arg(long, value_name = "I/N", default_value = "1/1")]
@@ -44,8 +47,8 @@ pub fn test(root: &Path) -> Result<u8> {
         steps::course_checks(),
     )?;
     println!(
-        "`make ci` adds the tests of the servers, clients and course tools, all seeds of the\n\
-         simulations, the lints and the book. See docs/src/testing.md."
+        "`make ci` adds the tests of the servers, clients and course tools, a grading with all\n\
+         seeds, the lints and the book. See docs/src/testing.md."
     );
     Ok(status)
 }
@@ -82,10 +85,9 @@ fn run_tier(runner: &Runner, builds: Vec<Step>, tests: Vec<Step>, concurrent: Ve
     Ok(runner.summarize(&outcomes))
 }
 
-/// Runs the steps of `make test-full` that have not yet passed with their current inputs, and returns the
-/// exit status.
-pub(crate) fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
-    let chosen = select_steps(steps::full(root)?, options)?;
+/// Runs the steps of `make test-full` that have not yet passed in this tree, and returns the exit status.
+pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
+    let chosen = select_steps(list::steps(root, options.quick)?, options)?;
     let passed = Passed::open(root)?;
     if options.list {
         for step in &chosen {
@@ -95,16 +97,19 @@ pub(crate) fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
         return Ok(0);
     }
     let mut runner = Runner::new(root, "test-full")?;
-    runner.limits = TimeLimits::of_hours(5);
-    let outcomes = run_pending_steps(&runner, &passed, &chosen)?;
-    Ok(runner.summarize(&outcomes))
+    runner.limits = TimeLimits::of_hours(if options.quick { 1 } else { 5 });
+    let status = runner.summarize(&run_pending_steps(&runner, &passed, &chosen)?);
+    if options.quick {
+        println!("These were the small sizes. Without QUICK=1, the checks run in full.");
+    }
+    Ok(status)
 }
 
 /// Returns the steps of `make test-full` that `options` select. Fails if there are none, so that a mistyped
 /// filter does not look like a successful run.
 fn select_steps(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
     let count = all.len();
-    // The name `guide` must not also select the many slow steps whose names start with `guided-`.
+    // The name `faults` must not also select `client-faults`.
     let is_name = all.iter().any(|step| step.name == options.only);
     let matches = |name: &str| if is_name { name == options.only } else { name.contains(&options.only) };
     let in_shard = all.into_iter().enumerate().filter(|(index, _)| options.shard.contains(*index));
@@ -122,7 +127,7 @@ fn select_steps(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
 fn run_pending_steps(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
     let (done, pending): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
     println!(
-        "skipping {} of {} test steps, which have passed and whose inputs have not changed",
+        "skipping {} of {} test steps, which have passed in this unchanged tree",
         done.len(),
         steps.len()
     );

@@ -7,7 +7,11 @@ use std::time::Duration;
 use super::*;
 
 fn options(shard: &str, only: &str) -> FullOptions {
-    FullOptions { shard: shard.parse().unwrap(), only: only.into(), list: false }
+    FullOptions { quick: false, shard: shard.parse().unwrap(), only: only.into(), list: false }
+}
+
+fn course() -> &'static Path {
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
 fn tree() -> tempfile::TempDir {
@@ -26,15 +30,25 @@ fn run(root: &Path, steps: &[Step]) -> (u8, Vec<String>) {
 }
 
 #[test]
-fn a_second_run_repeats_only_the_failed_steps_until_their_inputs_change() {
+fn a_second_run_repeats_only_the_failed_steps_until_the_tree_changes() {
     let root = tree();
     let steps = [Step::new("a", "test -e target/fixed"), Step::new("b", "true")];
     assert_eq!(run(root.path(), &steps), (1, vec!["a".into(), "b".into()]));
     fs::write(root.path().join("target/fixed"), "").unwrap();
     assert_eq!(run(root.path(), &steps), (0, vec!["a".into()]));
     assert_eq!(run(root.path(), &steps), (0, vec![]));
-    fs::write(root.path().join("Makefile"), "second").unwrap();
-    assert_eq!(run(root.path(), &steps), (0, vec!["a".into(), "b".into()]));
+    for file in ["Makefile", "README.md", "deploy/alerts.yml", ".ci/run", "labs/cores/second/core.toml"] {
+        fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
+        fs::write(root.path().join(file), "second").unwrap();
+        assert_eq!(run(root.path(), &steps), (0, vec!["a".into(), "b".into()]), "{file}");
+    }
+}
+
+#[test]
+fn a_pass_of_one_size_does_not_count_for_the_other() {
+    let root = tree();
+    let (small, full) = ([Step::new("a", "true small")], [Step::new("a", "true full")]);
+    assert_eq!([&small, &full, &small, &full].map(|steps| run(root.path(), steps).1.len()), [1, 1, 0, 0]);
 }
 
 #[test]
@@ -121,7 +135,7 @@ fn cpu_time_sums_the_shell_and_its_children() {
 
 #[test]
 fn the_shards_together_have_every_step_once() {
-    let all = steps::full(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))).unwrap();
+    let all = list::steps(course(), false).unwrap();
     let mut names: Vec<String> = all.iter().map(|step| step.name.clone()).collect();
     names.sort();
     names.dedup();
@@ -135,12 +149,28 @@ fn the_shards_together_have_every_step_once() {
     assert!(select_steps(all, &options("1/1", "no such step")).is_err());
 }
 
+#[test]
+fn make_lists_every_target_that_the_manual_names() {
+    let help = std::process::Command::new("make").current_dir(course()).output().unwrap().stdout;
+    let help = String::from_utf8(help).unwrap();
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    let pages = fs::read_dir(course().join("docs/src")).unwrap().map(|entry| entry.unwrap().path());
+    for page in pages.chain(["README.md", "CONTRIBUTING.md"].map(|name| course().join(name))) {
+        let text = if page.is_file() { fs::read_to_string(&page).unwrap() } else { continue };
+        for command in text.split("`make ").skip(1) {
+            let target = command.split(|c| !is_in_name(c)).next().unwrap();
+            let is_listed = target == "projectX" || help.contains(&format!("  make {target} "));
+            assert!(is_listed, "{} names `make {target}`", page.display());
+        }
+    }
+}
+
 /// The steps select the core's test programs by name, so they would miss a new one.
 #[test]
 fn every_test_program_of_the_core_crates_is_run_by_a_step() {
-    let steps = [steps::workspace_tests(), steps::ci_workspace_checks(), steps::ci_course_checks()].concat();
+    let steps = [steps::workspace_tests(), list::steps(course(), true).unwrap()].concat();
     for package in ["raft", "kv", "kv/percolator", "scheduler"] {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(package).join("tests");
+        let folder = course().join(package).join("tests");
         for path in fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()) {
             let is_program = labs::syntax::is_rust(&path) || path.join("main.rs").exists();
             let option = format!("--test {}", path.file_stem().unwrap().display());
@@ -161,28 +191,4 @@ fn the_name_of_a_step_selects_only_that_step() {
     };
     assert_eq!(names("guide"), ["guide"]);
     assert_eq!(names("guided"), ["guided-1", "guided-2aa"]);
-}
-
-#[test]
-fn an_edit_repeats_only_the_steps_that_read_the_file() {
-    let course = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
-    let steps: Vec<Step> =
-        steps::full(course).unwrap().into_iter().map(|step| Step::new(step.name, "true")).collect();
-    let root = tree();
-    let repeated_after_editing = |file: &str| {
-        let passed = Passed::open(root.path()).unwrap();
-        fs::create_dir_all(root.path().join("target/test-full")).unwrap();
-        steps.iter().for_each(|step| passed.insert(step).unwrap());
-        fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
-        fs::write(root.path().join(file), "edited").unwrap();
-        let passed = Passed::open(root.path()).unwrap();
-        steps.iter().filter(|step| !passed.contains(step)).map(|step| step.name.as_str()).collect::<Vec<_>>()
-    };
-    assert_eq!(repeated_after_editing("CONTRIBUTING.md"), [""; 0]);
-    assert_eq!(repeated_after_editing("README.md"), ["guide-1", "guide-2", "guide-3", "guide-4", "guide-5"]);
-    assert!(repeated_after_editing("docs/src/2b-store.md").contains(&"feedback"));
-    assert_eq!(repeated_after_editing("labs/staff/src/checks/steps.rs"), [""; 0]);
-    assert_eq!(repeated_after_editing("labs/mutants/2b.toml"), ["mutants"]);
-    assert!(repeated_after_editing("labs/grader/src/main.rs").contains(&"attacks-1"));
-    assert_eq!(repeated_after_editing("labs/src/lib.rs").len(), steps.len());
 }

@@ -1,4 +1,4 @@
-//! `lab-staff feedback`: measures the feedback that a student gets who follows the tasks.
+//! Measures the feedback that a student gets who follows the tasks.
 //!
 //! - The reference solution is filled in, in the order of each chapter. A test must newly pass after the first
 //!   few functions, and after each task. The tests of finished tasks must keep passing.
@@ -16,9 +16,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use verdict::{TestInfo, TestKind};
 
-use crate::selftest::{cause, say};
+use crate::grading::{cause, say};
+use crate::scope::Scope;
 use crate::switchable::{self, Injection, Kind, Only, SwitchableBuild};
-use labs::grade::build::Effort;
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
 use labs::grade::{Options, Status, TestResult};
@@ -35,26 +35,12 @@ const USEFUL_PERCENT_MIN: usize = 90;
 /// The file that receives the [`Review`] of each bug's first report.
 const FILE: &str = "target/first-reports.json";
 
-/// The options of `lab-staff feedback`.
-#[derive(clap::Args)]
-pub struct FeedbackOptions {
-    /// Measure only these parts.
-    parts: Vec<String>,
-    /// Use an unoptimised build, which compiles faster and runs slower.
-    #[arg(long)]
-    quick: bool,
-}
-
-/// Prints the results, and returns the exit status.
-pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
+/// Prints the results, and returns the number of problems.
+pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
     let stamper = Stamper::new(root)?;
-    let course = stamper.course();
-    options.parts.iter().try_for_each(|id| course.part(id).map(drop))?;
-    let book = Book::read(root, &stamper)?;
-    let effort = if options.quick { Effort::Quick } else { Effort::Usual };
-    let mut parts = Vec::from_iter(&course.parts);
-    parts.retain(|part| options.parts.is_empty() || options.parts.contains(&part.id));
-    let build = &SwitchableBuild::open_with(root, &stamper, &Part::suites(&parts), effort)?;
+    let (course, book) = (stamper.course(), Book::read(root, &stamper)?);
+    let parts = scope.parts(course)?;
+    let build = &SwitchableBuild::open_for(root, &stamper, &parts)?;
     let paths = |injection: &Injection| {
         Ok((injection.number, switchable::bodies(&stamper, injection)?.into_keys().collect()))
     };
@@ -80,10 +66,9 @@ pub fn run(root: &Path, options: &FeedbackOptions) -> Result<u8> {
         std::fs::write(root.join(FILE), serde_json::to_vec_pretty(&reviews)?)
             .with_context(|| format!("cannot write {FILE}"))?;
     }
-    println!("tasks: {problems} problems");
     // The share is a target for the whole course, not for each part.
-    let are_useful = summarize(&reviews) || !options.parts.is_empty();
-    Ok(u8::from(!are_useful || problems > 0))
+    let are_useful = summarize(&reviews) || !scope.parts.is_empty();
+    Ok(problems + usize::from(!are_useful))
 }
 
 /// Prints the share of useful reports, and returns whether it is large enough.
@@ -198,7 +183,7 @@ impl PartChecker<'_> {
 
     /// Prints and counts the legal variants that do not pass the task with this `number`.
     fn false_positives(&self, number: usize) -> Result<usize> {
-        // After the last task, the part is complete, which `selftest variants` covers.
+        // After the last task, the part is complete, which the check `variants` covers.
         let is_last = number == self.tasks.numbered().count();
         let is_relevant = |injection: &&Injection| {
             !is_last && injection.only == Only::All && self.task_of(injection).is_some()

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use verdict::TestKind;
 
 use super::mutant::Mutant;
-use crate::selftest::{cause, detections};
+use crate::grading::{cause, detections};
 use labs::grade::worker::Program;
 use labs::grade::{Options, TestResult};
 use labs::manifest::Part;

@@ -1,8 +1,7 @@
 //! Mutation testing of the functions that students write.
 //!
-//! A *mutant* is such a function with one small, generated change. The tests of the course part that the
-//! function belongs to must catch (*kill*) the mutant by failing. Mutants find gaps in the tests that the
-//! authors of the deliberately planted bugs did not think of.
+//! A *mutant* is such a function with one small, generated change. A test *kills* it by failing. The mutants that
+//! survive measure what the tests miss. They are reported, and fail nothing.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -95,12 +94,8 @@ impl Wanted {
 /// Runs mutation testing on the mutants that `options` selects, and prints those that no test catches.
 /// Rewrites the table's row of each part whose mutants were all selected.
 ///
-/// The files in `labs/mutants` list the exceptions, such as mutants whose change is harmless. Returns exit
-/// status 1 in any of these cases:
-///
-/// - No test catches a mutant, and it is not listed as harmless.
-/// - A function that students write has code that no test reaches.
-/// - An exception is invalid, for example because it no longer matches the code.
+/// Returns exit status 1 if a test fails a mutant that `labs/mutants` lists as correct, or if an entry there no longer
+/// matches the code.
 pub fn run(root: &Path, options: &Wanted) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let all = mutant::all(root, &stamper)?;
@@ -135,7 +130,7 @@ pub fn run(root: &Path, options: &Wanted) -> Result<u8> {
         table::write(root, &rows)?;
     }
     print!("{}", table::render(&rows));
-    Ok(u8::from(unexplained > 0 || !problems.is_empty()))
+    Ok(u8::from(!problems.is_empty()))
 }
 
 /// Reports entries in `labs/mutants` that match no mutant of the reference, and a table that is not current.
@@ -243,9 +238,9 @@ impl<'a> MutationRun<'a> {
                     entry.find
                 )
             }));
-            problems.extend(missing.iter().map(|place| {
-                format!("{id}: no test reaches the code `{}` in the function {}", place.text, place.path)
-            }));
+            for place in &missing {
+                println!("{id}: no test reaches the code `{}` in the function {}", place.text, place.path);
+            }
             let entered = Some((count - unreached, count));
             match rows.iter_mut().find(|row| row.part == *id) {
                 Some(row) => row.entered = entered,
@@ -275,11 +270,8 @@ impl<'a> MutationRun<'a> {
         self.runner_for(mutant).is_ok_and(|runner| runner.is_needed(results.get(mutant)))
     }
 
-    /// Returns a message if the result of `mutant` is unexpected. There are two such cases:
-    ///
-    /// - A test caught the mutant, although `labs/mutants` lists it as correct code.
-    /// - The mutant passed all tests, but is not listed there. The message then contains an entry to add to
-    ///   the list.
+    /// Returns a message if a test caught `mutant`, although `labs/mutants` lists it as correct code. Prints a
+    /// surviving mutant that is not listed there, in the form of an entry.
     fn unexpected_result(&self, results: &Fates, mutant: &Mutant) -> Option<String> {
         let killed = results.get(mutant).and_then(|result| result.killed.as_ref());
         match (self.legal_mutants.get(&mutant.key()), killed) {

@@ -12,17 +12,6 @@ use anyhow::Result;
 use labs::stamp::{Level, Open, Stamper};
 use stamped::Stamped;
 
-/// Runs only the checks of the text, and prints the problems.
-///
-/// # Errors
-/// A student tree cannot be generated.
-pub fn check(root: &Path) -> Result<u8> {
-    let problems = complaints(root)?;
-    problems.iter().for_each(|problem| println!("  ✘ {problem}"));
-    println!("check-text: {} problems found", problems.len());
-    Ok(u8::from(!problems.is_empty()))
-}
-
 pub(crate) fn complaints(root: &Path) -> Result<Vec<String>> {
     let mut trees = Vec::new();
     for (level, name) in [(Level::Guided, "guided"), (Level::Open, "open")] {

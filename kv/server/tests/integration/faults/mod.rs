@@ -2,7 +2,7 @@
 //! table, the healthy majority serves, the health reports are true, no healthy process is blamed, and no
 //! acknowledged write is lost.
 //!
-//! `CELLS=all` runs the whole table, as `make faults` does. `CELLS=hung,frozen/backup` runs the cells whose
+//! `CELLS=all` runs the whole table, as `make test-full` does. `CELLS=hung,frozen/backup` runs the cells whose
 //! names contain one of these texts.
 
 mod cluster;

@@ -3,17 +3,17 @@
 use std::path::Path;
 
 use anyhow::Result;
+use labs::grade::Options;
 use labs::grade::run::Runner;
-use labs::grade::{Options, TestResult};
 use labs::stamp::Stamper;
 
-use super::variants;
-use crate::selftest::{cause, check_injections_are_caught, judge, say};
-use crate::switchable::{self, Injection, Kind, SwitchableBuild};
-use crate::{check, matrix};
+use crate::grading::{cause, judge, say};
+use crate::scope::Scope;
+use crate::switchable::{self, SwitchableBuild};
+use crate::{check, detection, matrix, variants};
 
 /// Checks the part `id`, and adds new planted bugs to the kill matrix. Returns the number of problems.
-pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
+pub fn check(root: &Path, id: &str) -> Result<usize> {
     let stamper = Stamper::new(root)?;
     let part = stamper.course().part(id)?;
     // Nothing can be built until all edits apply, so list everything that is out of date.
@@ -22,7 +22,7 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
         stale.iter().for_each(|problem| println!("  ✘ {problem}"));
         return Ok(stale.len());
     }
-    let build = SwitchableBuild::open_for(root, &stamper, part)?;
+    let build = SwitchableBuild::open_for(root, &stamper, &[part])?;
     let options = Options { judges: build.judges(), ..Options::bare() };
     let tests = Runner::new(build.reference(part), stamper.course(), &options, &|_, _, _| ()).list(id)?;
     let points: u32 = tests.iter().map(|test| test.points).sum();
@@ -40,12 +40,8 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
         return Ok(1);
     }
     say('✔', "the reference solution", "passes");
-    let bugs = build.of(Kind::Bug).filter(|bug| bug.part == id).collect();
-    let report = |bug: &Injection, failed: Option<&TestResult>| match failed {
-        Some(test) => say('✔', &bug.id, &format!("caught by {}", test.info.name)),
-        None => say('✘', &bug.id, &format!("NOT CAUGHT: {}", bug.title)),
-    };
-    let (_, missed) = check_injections_are_caught(&stamper, &build, bugs, report)?;
+    let scope = Scope { parts: vec![id.to_owned()], ..Scope::default() };
+    let missed = detection::check_bugs(root, &scope)?;
     let stale = matrix::add_missing(root, true)? + check::check(root)?;
-    Ok(missed + usize::from(stale) + variants::check(root, id)?)
+    Ok(missed + usize::from(stale) + variants::check(root, &scope)?)
 }

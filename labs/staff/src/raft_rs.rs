@@ -12,7 +12,8 @@ use labs::report::explain;
 use labs::stamp::tree::{self, Content, Files};
 use serde::Deserialize;
 
-use crate::selftest::say;
+use crate::grading::say;
+use crate::scope::Scope;
 
 const LOSSES: &str = "tests/raft-rs/losses.toml";
 /// The label of the copy of the course in which the adapter replaces our core.
@@ -43,10 +44,10 @@ enum Cause {
     MissingExtension,
 }
 
-/// Grades the parts `ids`. Returns the number of tests whose result differs from the list.
-pub(super) fn check(root: &Path, ids: &[String]) -> Result<usize> {
+/// Returns the number of tests whose result differs from the list.
+pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
     let course = Course::load(root)?;
-    let parts = ids.iter().map(|id| course.part(id)).collect::<Result<Vec<_>>>()?;
+    let parts = scope.parts(&course)?;
     let losses: Losses =
         toml::from_str(&labs::read_text(root.join(LOSSES))?).with_context(|| format!("in {LOSSES}"))?;
     let listed: BTreeMap<&str, &Loss> = losses
@@ -63,7 +64,10 @@ pub(super) fn check(root: &Path, ids: &[String]) -> Result<usize> {
         if !workers.contains_key(&part.suite) {
             workers.insert(&part.suite, build_suite(root, &copy, &part.suite)?);
         }
-        let options = Options { seeds: (part.suite != "raft").then_some(STORE_SEEDS), ..Options::bare() };
+        let options = Options {
+            seeds: scope.seeds.or((part.suite != "raft").then_some(STORE_SEEDS)),
+            ..Options::bare()
+        };
         let program = grade::program(workers[&part.suite].clone());
         let (_, results) = run_part(part, program, &course, &options, &Silent)?;
         let mut unmatched =
