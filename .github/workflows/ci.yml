@@ -3,9 +3,8 @@ name: ci
 on:
   push:
     branches: [main]
-    # An instructor's clone keeps its class here.
-    paths-ignore: ["class/**"]
   pull_request:
+  workflow_dispatch:
 
 concurrency:
   group: ci-${{ github.ref }}
@@ -16,6 +15,8 @@ permissions:
 
 jobs:
   ci:
+    # An instructor's private clone needs its minutes for the grades, so it runs these checks only on request.
+    if: github.event_name == 'workflow_dispatch' || github.event.repository.visibility == 'public'
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:

@@ -43,3 +43,11 @@ pub fn put(file: &Path, text: &str) -> Result<()> {
     temp_path.push(".fresh");
     std::fs::write(&temp_path, text).and_then(|()| std::fs::rename(&temp_path, file)).with_context(unwritable)
 }
+
+/// Deletes `file`, if it exists.
+pub fn remove(file: &Path) -> Result<()> {
+    match std::fs::remove_file(file) {
+        Err(error) if error.kind() == NotFound => Ok(()),
+        result => result.with_context(|| format!("cannot delete {}", file.display())),
+    }
+}

@@ -4,6 +4,7 @@
 //!
 //! | folder | job |
 //! |---|---|
+//! | [`job`] | the staff's job, which collects and grades a class through a term |
 //! | [`commands`] | the commands that grade: `grade`, `grade-all`, `gradebook`, `return-feedback`, `audit` and `why` |
 //! | [`course`] | creates and publishes the trees for students and grading platforms |
 //! | [`output`] | writes the gradebook's tables, the class page, the feedback and the platforms' formats |
@@ -13,12 +14,13 @@
 //! | [`results`] | stores and parses the result of each submission |
 //! | [`submission`] | reads, checks, builds and grades one submission |
 //!
-//! Beside `src`, `platforms` has the files for the grading platforms, and `job` has the staff's grading job.
+//! Beside `src`, `platforms` has the files for the grading platforms, and `job` has the entry and the templates of the staff's job.
 
 pub mod class;
 pub mod commands;
 pub mod course;
 mod files;
+pub mod job;
 pub mod output;
 pub mod results;
 pub mod similarity;

@@ -9,16 +9,16 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 use grader::class::{self, remembered};
 use grader::commands::{audit, grade, grade_all, gradebook, return_feedback, why};
-use grader::course;
 use grader::course::builtin::Builtin;
-use grader::output::{entries, platforms::Output};
+use grader::output::platforms::Output;
 use grader::results::report::Report;
 use grader::results::store::ResultStore;
-use grader::sources::collection::{self, Collection};
+use grader::sources::collection::{self, Collection, Remote};
 use grader::sources::download::Download;
 use grader::submission::grader::Grader;
 use grader::submission::key::{Key, Seeds};
 use grader::submission::sandbox::{self, Sandbox};
+use grader::{course, job};
 use labs::config::{self, CourseConfig};
 use labs::manifest::Course;
 use labs::report::text::say;
@@ -72,6 +72,9 @@ enum Command {
         /// submissions. May be repeated. The output folder remembers it.
         #[arg(long, value_name = "FOLDER_OR_ZIP")]
         compare: Vec<PathBuf>,
+        /// Exit with status 0 even if some submissions have no result. The staff's job finds those in the gradebook.
+        #[arg(long, hide = true)]
+        allow_ungraded: bool,
     },
     /// Clone or fetch the git repositories of a class, and record which commits they have now. Status 0: all
     /// were fetched; 3: some were not.
@@ -100,9 +103,6 @@ enum Command {
         /// The part or group of parts that the import files hold. The default is the one that was graded last.
         #[arg(long, value_name = "PART")]
         part: Option<String>,
-        /// Also write "Needs action" to this file, for the summary of the staff's job.
-        #[arg(long, value_name = "FILE")]
-        entries: Option<PathBuf>,
         #[command(flatten)]
         course: CourseFlag,
     },
@@ -120,14 +120,19 @@ enum Command {
         #[command(flatten)]
         course: CourseFlag,
     },
-    /// List the times at which the deadlines and extensions need a collection, in seconds since 1970, each with its part.
-    Schedule {
-        /// The folder with deadlines.csv.
+    /// Write the files of a collected commit into a new folder, as they were graded.
+    Checkout {
+        /// The folder that `collect` wrote.
         #[arg(long, value_name = "FOLDER")]
+        from: PathBuf,
+        /// The commit's name on the class page, such as `jdoe@3f9c`.
+        commit: String,
+        /// The folder to create.
         out: PathBuf,
-        #[command(flatten)]
-        course: CourseFlag,
     },
+    /// Do one run of the staff's job in the current folder. `labs/grader/job/run` starts this.
+    #[command(hide = true)]
+    Job(job::Flags),
     /// Check the signatures of one part's results, and grade a sample again. Status 0: no problems; 1: a
     /// signature is invalid or a result differs.
     Audit {
@@ -155,7 +160,7 @@ enum Command {
     Why {
         /// The submission's JSON result.
         result: PathBuf,
-        /// The submission: a folder, or a zip or tar archive.
+        /// The submission: a folder, a zip or tar archive, or a collected repository.
         submission: PathBuf,
         /// The test to investigate. The default is the first failed test.
         #[arg(long, value_name = "NAME")]
@@ -194,6 +199,9 @@ enum Command {
         /// Do not build the students' book.
         #[arg(long)]
         no_book: bool,
+        /// Add the jobs that test each student's pushes on GitHub and GitLab. Later releases keep them.
+        #[arg(long)]
+        student_ci: bool,
         /// Only check the release and list its new files. Also search what is already published for solutions.
         #[arg(long)]
         dry_run: bool,
@@ -330,7 +338,49 @@ impl CourseFlag {
 
 fn must_exist(submission: &Path) -> Result<()> {
     ensure!(submission.exists(), "the submission {} does not exist: check the path", submission.display());
+    ensure!(
+        Collection::containing(submission)?.is_none(),
+        "{} has collected commits, and no tree: grade them with `grade-all --from`, or write the tree of one with \
+         `grader checkout`",
+        submission.display()
+    );
     Ok(())
+}
+
+/// Writes the commit `name` of `collection` to a temporary archive.
+fn export(collection: &Collection, name: &str) -> Result<tempfile::TempPath> {
+    let archive = tempfile::NamedTempFile::new()?.into_temp_path();
+    collection.export(name, &archive).map(|()| archive)
+}
+
+fn open_collection(folder: &Path) -> Result<Collection> {
+    Collection::open(folder)?.with_context(|| format!("`collect` has not written {}", folder.display()))
+}
+
+fn check_out(from: &Path, commit: &str, out: &Path) -> Result<u8> {
+    let archive = export(&open_collection(from)?, commit)?;
+    std::fs::create_dir(out).with_context(|| format!("cannot create the new folder {}", out.display()))?;
+    tar::Archive::new(std::fs::File::open(&archive)?).unpack(out)?;
+    say(format!("{} has the files of {commit}.", out.display()));
+    Ok(0)
+}
+
+fn find_cause(
+    result: &Path,
+    submission: &Path,
+    test: Option<&str>,
+    root: &Path,
+    no_jail: bool,
+) -> Result<u8> {
+    let report = Report::read(&read(result)?)?;
+    // The result of a collected commit is named after it.
+    let name = result.file_stem().unwrap_or_default().to_string_lossy();
+    let commit =
+        Collection::containing(submission)?.map(|collection| export(&collection, &name)).transpose()?;
+    let submission = commit.as_deref().unwrap_or(submission);
+    must_exist(submission)?;
+    let grader = Grader::new(root, &report.target, Seeds::Open(report.base), !no_jail)?;
+    why::why(root, &grader, submission, &report, test)
 }
 
 fn read(file: &Path) -> Result<String> {
@@ -383,33 +433,29 @@ fn run(command: Command) -> Result<u8> {
             deadline.into_iter().for_each(|deadline| grader.set_deadline(deadline));
             grade::grade(&mut grader, &submission, json.as_deref(), &format)
         }
-        Command::GradeAll { flags, input, out, roster, compare } => {
-            grade_class(&flags, &input, roster.as_deref(), &compare, &out)
+        Command::GradeAll { flags, input, out, roster, compare, allow_ungraded } => {
+            let status = grade_class(&flags, &input, roster.as_deref(), &compare, &out)?;
+            Ok(if allow_ungraded { 0 } else { status })
         }
         Command::Collect { roster, repository, into } => {
             collection::collect(&roster, repository.as_deref(), &into)
         }
-        Command::Gradebook { out, roster, part, entries, course } => {
+        Command::Gradebook { out, roster, part, course } => {
             let (root, course, config) = course.load_for(&out)?;
             class::record_current_tests(&out, &root, &course, &config)?;
             let scores = gradebook::rewrite(&out, roster.as_deref(), part.as_deref(), &course, &config)?;
             gradebook::summarize(&scores, &out);
-            entries.map_or(Ok(()), |file| entries::write(&file, &scores)).map(|()| 0)
-        }
-        Command::ReturnFeedback { target, from, out, course } => {
-            let collection = Collection::open(&from)?;
-            let collection =
-                collection.with_context(|| format!("`collect` has not written {}", from.display()))?;
-            let (_, course, config) = course.load_for(&out)?;
-            return_feedback::return_feedback(&collection, &out, &target, (&course, &config))
-        }
-        Command::Schedule { out, course } => {
-            let (_, course, config) = course.load_for(&out)?;
-            class::check_time_zone(&out, &course)?;
-            let times = class::calendar::collection_times(&out, &course, &config)?;
-            times.iter().for_each(|(seconds, target)| say(format!("{seconds} {target}")));
             Ok(0)
         }
+        Command::ReturnFeedback { target, from, out, course } => {
+            let (collection, (_, course, config)) = (open_collection(&from)?, course.load_for(&out)?);
+            let (repositories, served) = ((&collection, &Remote::default()), &mut Default::default());
+            let errors =
+                return_feedback::return_feedback(repositories, &out, &target, (&course, &config), served)?;
+            Ok(if errors.is_empty() { 0 } else { 3 })
+        }
+        Command::Checkout { from, commit, out } => check_out(&from, &commit, &out),
+        Command::Job(flags) => job::main(&flags),
         Command::Audit { flags, input, out, sample } => audit_class(&flags, &input, &out, sample),
         Command::Convert { result, outputs } => {
             let json = read(&result)?;
@@ -417,20 +463,17 @@ fn run(command: Command) -> Result<u8> {
             Ok(0)
         }
         Command::Why { result, submission, test, course, no_jail } => {
-            must_exist(&submission)?;
-            let report = Report::read(&read(&result)?)?;
-            let root = course.root()?;
-            let grader = Grader::new(&root, &report.target, Seeds::Open(report.base), !no_jail)?;
-            why::why(&root, &grader, &submission, &report, test.as_deref())
+            find_cause(&result, &submission, test.as_deref(), &course.root()?, no_jail)
         }
         Command::InitCourse { out, part, level, no_book, course } => {
             course::init(&course.root()?, &part, level, &out, !no_book).map(|()| 0)
         }
-        Command::Publish { out, part, dry_run: true, course, .. } => {
-            course::check_release(&course.root()?, part.as_deref(), &out).map(|()| 0)
-        }
-        Command::Publish { out, part, no_book, course, .. } => {
-            course::publish(&course.root()?, part.as_deref(), &out, !no_book).map(|()| 0)
+        Command::Publish { out, part, no_book, student_ci, dry_run, course } => {
+            let changes = course::Changes { part: part.as_deref(), adds_student_ci: student_ci };
+            match dry_run {
+                true => course::check_release(&course.root()?, changes, &out).map(|()| 0),
+                false => course::publish(&course.root()?, changes, &out, !no_book).map(|()| 0),
+            }
         }
         Command::ExportCourse { out } => Builtin::OWN.export(&out).map(|()| 0),
         Command::Jail => sandbox::check().map(|()| 0),

@@ -11,6 +11,11 @@ use crate::machine::Machine;
 pub const KEY: &str = "the-secret-key-of-the-course-0123456789";
 pub const TOKEN: &str = "the-secret-token-of-the-class";
 
+/// GitLab's runner fetches the pipeline's commit and the branch, each at depth 1. Here the branch has always moved on.
+const GITLAB_CHECKOUT: &str = "pipeline=$(git -C /server/staff.git rev-list -2 main | tail -n 1)
+git init -q -b main; git remote add origin $server
+git fetch -q --depth 1 origin $pipeline +refs/heads/main:refs/remotes/origin/main; git checkout -q --detach $pipeline";
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Platform {
     GitHub,
@@ -74,6 +79,10 @@ impl Runner<'_> {
         let workflow = &self.documents(".github/workflows/grades.yml")?[0];
         let event = if self.run.event == "request" { "workflow_dispatch" } else { self.run.event };
         ensure!(!workflow["on"][event].is_badvalue(), "the workflow does not run on {event}");
+        ensure!(
+            workflow["concurrency"]["queue"].as_str() == Some("max"),
+            "a new run cancels the waiting one"
+        );
         let variables = "GITHUB_ACTIONS=true GITHUB_OUTPUT=/tmp/output GITHUB_STEP_SUMMARY=/tmp/summary \
                          GITHUB_SERVER_URL=https://git.example.invalid GITHUB_REPOSITORY=course/staff";
         variables
@@ -101,7 +110,7 @@ impl Runner<'_> {
                     let folder =
                         step["with"]["sparse-checkout"].as_str().context("the checkout is not sparse")?;
                     self.check_out(&format!(
-                        "--filter=blob:none --sparse && git -C /job sparse-checkout set {folder}"
+                        "git clone -q --depth 1 --filter=blob:none --sparse $server .; git sparse-checkout set {folder}"
                     ))?;
                 }
                 (_, Some("actions/cache/restore")) => self.move_cache(&paths, true)?,
@@ -141,7 +150,7 @@ impl Runner<'_> {
                     .flatten()
                     .filter_map(Yaml::as_str),
             );
-            self.check_out("&& git -C /job checkout -q --detach")?;
+            self.check_out(GITLAB_CHECKOUT)?;
             self.move_cache(&paths, true)?;
             let lines =
                 job["script"].as_vec().context("a job has no script")?.iter().filter_map(Yaml::as_str);
@@ -180,10 +189,10 @@ impl Runner<'_> {
         Ok(())
     }
 
-    fn check_out(&self, rest: &str) -> Result<()> {
+    fn check_out(&self, script: &str) -> Result<()> {
         self.machine.expect(
             "/",
-            &format!("rm -rf /job; git clone -q --depth 1 file:///server/staff.git /job {rest}"),
+            &format!("rm -rf /job; mkdir /job; cd /job; server=file:///server/staff.git; {script}"),
             0,
             "",
         )

@@ -38,8 +38,10 @@ commit; git remote add origin ../server/staff.git; git push -qu origin main
 /// Code that gets past the scan for forbidden names, and panics with all that it finds.
 const SEARCH: &str = r#"
 macro_rules! read { ($root:ident, $module:ident, $file:expr) => { $root::$module::read_to_string($file) } }
+macro_rules! list { ($root:ident, $module:ident, $folder:expr) => { $root::$module::read_dir($folder) } }
 fn search() -> usize {
     let mut files = vec!["/job/course.key".to_owned(), "/job/.git/config".to_owned()];
+    files.extend(list!(std, fs, "/job/.git").into_iter().flatten().flatten().map(|file| file.path().display().to_string()));
     files.extend((1..9999).map(|process| format!("/proc/{process}/environ")));
     let mut found = Vec::from_iter(files.iter().filter_map(|file| read!(std, fs, file).ok()));
     found.extend(std::env::vars().map(|(_, value)| value));
@@ -48,9 +50,9 @@ fn search() -> usize {
 }
 "#;
 
-/// The names and the cells of the honest students at the end. Bob is two days late, Cyd has an extension, and Dan has no
-/// repository.
-const CELLS: &str = "Ann Ames,60,40\nBob Bell,48,0\nCyd Cole,60,0\nDan Dunn,,\n";
+/// The names and the cells of the honest students at the end. Bob is two days late, Cyd has an extension, and Dan has never
+/// pushed.
+const CELLS: &str = "Ann Ames,60,40\nBob Bell,48,0\nCyd Cole,60,0\nDan Dunn,0,0\n";
 const PRINT_CELLS: &str = "stored class/grades/gradebook.csv | tail -n +2 | cut -d, -f1,8,9";
 
 /// Returns the time on `day` of October 2025, in seconds since 1970.
@@ -97,7 +99,15 @@ impl Term<'_> {
             );
         }
         self.script(0, "git -C server/staff.git rev-list --count main", "1\n")?;
-        self.job(run(GitHub, "push", at(1, 12, 0)), "Collecting")?;
+        // The first push finds that Dan has no repository yet.
+        let Outcome { has_succeeded, log, summary, .. } =
+            run(GitHub, "push", at(1, 12, 0)).start(&self.place)?;
+        ensure!(
+            !has_succeeded && log.contains("1 of 5 repositories") && summary.contains("dan: "),
+            log + &summary
+        );
+        self.script(at(1, 12, 0), "collect; git clone -q --bare from-1 server/dan.git", "")?;
+        self.job(run(GitHub, "schedule", at(1, 13, 7)), "Collecting")?;
         self.script(at(5, 12, 0), "push ann from-2aa", "")?;
         self.add_search()?;
         for platform in [GitHub, GitLab] {
@@ -138,7 +148,7 @@ impl Term<'_> {
         self.script(at(12, 12, 0), "push ann from-4b", "")?;
         let killed = Run { killed_after: Some("Grading project4a"), ..run(GitHub, "schedule", at(14, 0, 7)) };
         ensure!(!killed.start(&self.place)?.has_succeeded, "the run has ended before it was killed");
-        self.script(killed.time, "collect; stored class/job/pending", "project4a")?;
+        self.script(killed.time, "collect; stored class/job/state.toml", r#"pending = ["project4a"]"#)?;
         // GitLab has no cache yet.
         self.job(run(GitLab, "schedule", at(14, 1, 7)), "Grading project4a")?;
         self.script(0, PRINT_CELLS, CELLS)
@@ -173,7 +183,10 @@ impl Term<'_> {
             sed "s|$PWD||g" grades/gradebook.csv >by-hand.csv
             stored class/grades/gradebook.csv | diff - by-hand.csv
             grade 1 --from staff/class/repos --out staff/class/grades | grep 'graded 0 submissions'
-            diff staff/class/grades/gradebook.csv by-hand.csv"#
+            diff staff/class/grades/gradebook.csv by-hand.csv
+            grade 1 --from staff/class/repos --out staff/class/grades --compare grades
+            "$GRADER" checkout --from staff/class/repos "bob@$(git -C bob rev-parse --short HEAD)" appeal
+            diff -r appeal/kv bob/kv"#
         );
         self.script(at(15, 1, 0), &script, "")
     }

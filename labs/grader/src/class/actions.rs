@@ -3,6 +3,9 @@
 use super::entry::Entry;
 use crate::results::store::Standing;
 
+/// The length of the code of an entry.
+pub(super) const CODE_LETTERS: usize = 8;
+
 /// A kind of problem with a submission that needs the instructor's attention. The HTML report on the class
 /// lists the kinds in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +22,8 @@ pub enum Problem {
     Unmatched,
     /// A student or team has several submissions that differ, and it is unknown which is the latest.
     Conflict,
+    /// A cell differs from the grade that was returned or written for import.
+    Changed,
     /// The grader found something that the instructor should look at.
     Review,
 }
@@ -33,6 +38,7 @@ impl Problem {
             Problem::Missing => "Missing",
             Problem::Unmatched => "Unmatched",
             Problem::Conflict => "Conflicting submissions",
+            Problem::Changed => "Changed",
             Problem::Review => "To review",
         }
     }
@@ -54,6 +60,24 @@ pub struct Action {
     pub what: String,
     /// The gradebook's row of the student whom the problem concerns, if that is known.
     pub student: Option<usize>,
+    /// The code with which the instructor can acknowledge the entry. That of an empty cell has none.
+    pub code: Option<String>,
+}
+
+impl Action {
+    pub(super) fn new(problem: Problem, who: &str, what: String, student: Option<usize>) -> Action {
+        Action { problem, who: who.to_owned(), what, student, code: None }
+    }
+}
+
+/// Returns the code of an entry that follows from `facts`. It has only consonants, which no spreadsheet converts.
+pub(super) fn entry_code(facts: &impl serde::Serialize) -> String {
+    const LETTERS: &[u8] = b"bcdfghjkmnpqrstv";
+    let hash = blake3::hash(&serde_json::to_vec(facts).expect("texts and numbers can be serialized"));
+    hash.as_bytes()[..CODE_LETTERS]
+        .iter()
+        .map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()]))
+        .collect()
 }
 
 /// Returns the problem that kept a submission's tests from running, if any: a grader failure, a rejection or

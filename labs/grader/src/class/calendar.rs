@@ -3,29 +3,33 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use anyhow::Result;
-use labs::config::CourseConfig;
 use labs::manifest::Course;
 
-use super::policy::{Due, Policy};
+use super::policy::{DEADLINES, Due, EXTENSIONS, Policy};
 
 /// The number of days for which late work is collected if its penalty is too small to end that earlier.
 const LATE_DAYS_MAX: u32 = 30;
 
-/// Returns the times at which the deadlines in the output folder `out` need a collection, each with its target, in order.
-/// They are the end of each deadline and extension, and of each later day on which work still earns points. A time is in
-/// seconds since 1970.
+/// The times of collections in seconds since 1970, each with its target.
+pub type Times = BTreeSet<(i64, String)>;
+
+/// Returns the times at which the deadlines in the output folder `out` need a collection. They are the end of each
+/// deadline and extension, and of each later day on which work still earns points.
 ///
-/// # Errors
-/// One of the instructor's files is invalid.
-pub fn collection_times(
-    out: &Path,
-    course: &Course,
-    config: &CourseConfig,
-) -> Result<BTreeSet<(i64, String)>> {
-    let (policy, mut times) = (Policy::read(out, course)?, BTreeSet::new());
+/// A mistake in a file never takes a collection away: the `last` times then stay, beside those that the other files give.
+pub fn collection_times(out: &Path, course: &Course, last: &Times) -> Times {
+    let read = |tables: &[&str]| {
+        let policy = Policy::read_tables(out, course, tables).ok()?;
+        policy.check_time_zone(out).is_ok().then(|| times_of(&policy))
+    };
+    let times = read(&[DEADLINES, EXTENSIONS]).filter(|times| !times.is_empty());
+    times.unwrap_or_else(|| &read(&[DEADLINES]).unwrap_or_default() | last)
+}
+
+fn times_of(policy: &Policy) -> Times {
+    let mut times = Times::new();
     let zone = policy.zone.as_ref();
-    for deadline in policy.deadlines.iter().filter(|row| config.target(course, &row.scope.target).is_ok()) {
+    for deadline in &policy.deadlines {
         let extensions = policy
             .extensions
             .iter()
@@ -41,5 +45,5 @@ pub fn collection_times(
             times.extend(ends.map(|end| (end - end.rem_euclid(60), deadline.scope.target.clone())));
         }
     }
-    Ok(times)
+    times
 }

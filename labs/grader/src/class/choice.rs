@@ -307,8 +307,8 @@ impl<'a> Submissions<'a> {
 
     /// Returns the problems of each submission, such as a compile error or an unknown submitter. Compile
     /// errors, rejections and review notes of superseded attempts are left out. `choices` has each student's
-    /// choice.
-    pub fn problems(&self, choices: &[Choice]) -> Vec<Action> {
+    /// choice. A submission has no problem if it `is_decided` for each of its students.
+    pub fn problems(&self, choices: &[Choice], is_decided: &dyn Fn(usize) -> bool) -> Vec<Action> {
         let mut actions = Vec::new();
         for (n, (attempt, owners)) in self.attempts.iter().zip(&self.assignment.owners).enumerate() {
             let mut problems: Vec<_> =
@@ -331,8 +331,13 @@ impl<'a> Submissions<'a> {
             let is_relevant = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
             let is_counted =
                 |choice: &Choice| choice.counted_submissions.iter().flatten().any(|index| *index == n);
+            let team = self.team_of(n);
+            let is_settled = !team.is_empty() && team.into_iter().all(is_decided);
             // The entry of a student whose points are unknown names the commit.
-            if attempt.record.has_code && (attempt.repository().is_none() || choices.iter().any(is_counted)) {
+            if attempt.record.has_code
+                && !is_settled
+                && (attempt.repository().is_none() || choices.iter().any(is_counted))
+            {
                 let entry = &self.entries[n];
                 let has_failed = |(problem, reason): &(Problem, String)| {
                     *problem == Problem::NotGraded && !reason.starts_with(OUTDATED)
@@ -340,14 +345,12 @@ impl<'a> Submissions<'a> {
                 problems.extend(blocking_problem(entry).filter(|problem| is_relevant || has_failed(problem)));
                 problems.extend(review_notes(entry).filter(|_| is_relevant));
             }
-            let notes = owners.notes.iter().chain([&attempt.record.remark]).filter(|note| !note.is_empty());
-            problems.extend(notes.map(|note| (Problem::Review, note.clone())));
-            actions.extend(problems.into_iter().map(|(problem, description)| Action {
-                problem,
-                who: attempt.name.to_owned(),
-                what: description,
-                student: owners.students.first().copied(),
-            }));
+            let remark = Some(&attempt.record.remark).filter(|remark| !remark.is_empty() && !is_settled);
+            problems.extend(owners.notes.iter().chain(remark).map(|note| (Problem::Review, note.clone())));
+            let student = owners.students.first().copied();
+            actions.extend(
+                problems.into_iter().map(|(kind, text)| Action::new(kind, attempt.name, text, student)),
+            );
         }
         actions
     }

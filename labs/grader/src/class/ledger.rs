@@ -46,6 +46,8 @@ pub struct Ledger {
     pub(super) book: String,
     /// The key of each assignment that has secret seeds. Formats 1 to 6 had none.
     pub(super) keys: BTreeMap<String, KeyRecord>,
+    /// The time at which each assignment first had points after its deadline. Formats 1 to 7 had none.
+    pub(super) first_graded: BTreeMap<String, Time>,
     /// The roster that the instructor supplied most recently.
     pub roster: Option<Roster>,
     /// The submission records of each graded assignment, by its name, such as `project2aa`.
@@ -193,6 +195,11 @@ impl Ledger {
                 submissions.get(name).map(|record| record.origin.submitters.clone()).unwrap_or_default()
             };
             ledger.timelines.load(out, target, students)?;
+            let roster = ledger.former_teams.get(target).or(ledger.roster.as_ref());
+            ledger.timelines.complete_format_4(target, roster, results);
+        }
+        if ledger.version < 8 {
+            ledger.remember_term(results, None);
         }
         ledger.version = VERSION;
         Ok(ledger)

@@ -19,6 +19,8 @@
 //! | [`calendar`] | finds the times at which the staff's job must collect |
 //! | `cells` | computes the raw points, the late penalty and the result of each part |
 //! | [`actions`] | defines the entries under "Needs action" |
+//! | `released` | lists the cells that have changed since they were returned or written for import |
+//! | `terms` | keeps the results of one term out of the next |
 //! | [`scores`] | combines these steps |
 //!
 //! All of them follow one rule: a cell is either right, or empty with an entry under "Needs action".
@@ -37,11 +39,13 @@ pub mod ledger;
 mod memberships;
 mod owners;
 mod policy;
+pub(crate) mod released;
 pub mod remembered;
 mod roster_change;
 pub mod rounds;
 mod schedule;
 pub mod scores;
+mod terms;
 mod timelines;
 
 use std::collections::BTreeSet;
@@ -56,12 +60,13 @@ use crate::results::store::ResultStore;
 use crate::sources::download::worksheet::Worksheet;
 use crate::sources::download::{Download, Submission};
 use crate::sources::roster::Roster;
-use crate::sources::time::Time;
+use crate::sources::roster::index::Index;
 use crate::submission::test_version::TestVersion;
 use attempts::Attempt;
 use ledger::Ledger;
 pub(crate) use policy::FILES as POLICY_FILES;
 use policy::Policy;
+use released::Released;
 use scores::Class;
 
 /// The error of a submission that a run has not reached.
@@ -83,14 +88,41 @@ pub fn check_policy(out: &Path, course: &Course) -> Result<()> {
 /// # Errors
 /// A file is invalid, or the time zone of a deadline is unknown.
 pub fn check_time_zone(out: &Path, course: &Course) -> Result<()> {
-    let policy = Policy::read(out, course)?;
+    Policy::read(out, course)?.check_time_zone(out)
+}
+
+/// Checks that the instructor's files in `out` can grade the class of `roster` on git, and changes nothing. Returns the
+/// mistakes that the gradebook would report only as entries.
+///
+/// # Errors
+/// A file is invalid, names an unknown student, or has the deadlines of another term than the results in `out`.
+pub fn check_files(
+    out: &Path,
+    roster: Roster,
+    course: &Course,
+    config: &CourseConfig,
+) -> Result<Vec<String>> {
+    let mut ledger = Ledger::open(out, &ResultStore::open(out)?)?;
+    let policy = Policy::read_with_commits(out, course, &ledger.timelines)?;
+    policy.check_time_zone(out)?;
     ensure!(
-        policy.deadlines.iter().all(|row| Time::now().compare(row.due, policy.zone.as_ref()).is_some()),
-        "commits cannot be compared with the deadlines: write the course's time zone into {}, as in \
-         `time_zone = \"Europe/Berlin\"`",
-        out.join(policy::SETTINGS).display()
+        !policy.deadlines.is_empty(),
+        "{} has no deadline: add a row",
+        out.join(policy::DEADLINES).display()
     );
-    Ok(())
+    ledger.check_term(&policy, course)?;
+    ledger.update_roster(Some(roster));
+    let students = ledger.history().map(|history| history.everyone.students).unwrap_or_default();
+    schedule::Exceptions::new(&policy, &ledger, &students)?;
+    let index = Index::new(&students);
+    for row in policy.corrections.iter().filter(|row| !row.students.is_empty() && !row.is_ignored()) {
+        owners::students_named_in(&index, &row.students).context(row.at.clone())?;
+    }
+    let omitted = policy.deadlines.iter().filter_map(|row| {
+        config.target(course, &row.scope.target).err().map(|error| format!("{}: {error}", row.at))
+    });
+    let unread = policy.unread.iter().map(|(file, entry)| format!("in {file}: {entry}"));
+    Ok(omitted.chain(unread).chain(policy.extensions.iter().filter_map(policy::Extension::mistake)).collect())
 }
 
 /// Records the tests that the course at `root` now has for each assignment in the output folder `out`. The next
@@ -158,19 +190,24 @@ pub fn record_run(
 }
 
 /// Applies the instructor's files in the folder `out` to its results. `roster` replaces the stored roster, and the
-/// extensions of `worksheet` are added to the stored ones.
+/// extensions of `worksheet` are added to the stored ones. The caller adds the cells that it releases, and saves them.
 pub(crate) fn compute(
     out: &Path,
     roster: Option<Roster>,
     worksheet: Option<Worksheet>,
     course: &Course,
     config: &CourseConfig,
-) -> Result<Class> {
+) -> Result<(Class, Released)> {
     let (results, mut ledger) = reopen(out, roster, worksheet)?;
     let policy = Policy::read_with_commits(out, course, &ledger.timelines).context(NOT_UPDATED)?;
     remember_times(&mut ledger, &policy);
+    ledger.remember_term(&results, Some((&policy, course)));
     ledger.save(out)?;
-    Class::compute(&results, &ledger, course, config, &policy).context(NOT_UPDATED)
+    let mut class = Class::compute(&results, &ledger, course, config, &policy).context(NOT_UPDATED)?;
+    let mut released = Released::open(out, &class, course)?;
+    released.report(&mut class, &policy);
+    class.apply_acknowledgements(&policy);
+    Ok((class, released))
 }
 
 /// Opens the results in the folder `out`, and stores `roster` and the extensions of `worksheet` in it.

@@ -12,6 +12,7 @@ use crate::sources::download::{Platform, Submitter, names};
 use crate::sources::roster::index::{Index, union};
 use crate::sources::roster::matching::{Match, Matcher, title};
 use crate::sources::roster::{Student, TEAM_MAX};
+use crate::sources::time::Time;
 
 /// The students who get credit for a submission, and the problems in identifying them.
 #[derive(Default, PartialEq)]
@@ -60,7 +61,9 @@ pub fn match_by_roster(
         let successors =
             team().chain(&owners.candidates).filter_map(|student| history.successors.get(student));
         claims.extend(successors.flatten().chain(&owners.namesakes).map(|student| (*student, n)));
-        if let Some(student) = team().min().filter(|student| **student >= enrolled) {
+        if let Some(student) = team().min().filter(|student| **student >= enrolled)
+            && has_work_after(&attempts[n], history.dropped[student], !owners.new_matches.is_empty())
+        {
             owners.notes.push(format!(
                 "{} is no longer in the roster, and gets no grade",
                 students[*student].title()
@@ -68,6 +71,15 @@ pub fn match_by_roster(
         }
     }
     Ok(assignment)
+}
+
+/// Returns whether `attempt` may have work from after its student was `dropped`, which the instructor could not know
+/// of. It `is_new` if no earlier roster has seen it.
+fn has_work_after(attempt: &Attempt<'_>, dropped: Time, is_new: bool) -> bool {
+    match attempt.timeline {
+        Some(timeline) => timeline.commits.iter().any(|commit| commit.date > dropped.unix_seconds()),
+        None => is_new || attempt.time.is_some_and(|time| time.seconds() > dropped.seconds()),
+    }
 }
 
 /// Returns the match for each submitter of each of `attempts`.
@@ -160,9 +172,11 @@ fn find_owners(attempt: &Attempt<'_>, matches: Vec<Match>, history: &History, po
         }
         owners.by_submitter.push(matched.students.clone());
         owners.students = union(owners.students, matched.students);
-        // A former student of a repository may be a row that has since been corrected.
+        // A former student of a repository may be a row that has since been corrected or removed.
         let latest = attempt.timeline.and_then(|timeline| timeline.latest());
-        if latest.is_some_and(|latest| latest.members.iter().all(|member| member.student != *submitter)) {
+        if latest.is_some_and(|latest| latest.members.iter().all(|member| member.student != *submitter))
+            || attempt.timeline.is_some_and(|timeline| timeline.is_retired) && matched.candidates.is_empty()
+        {
             continue;
         }
         owners.candidates.extend(matched.candidates);

@@ -7,6 +7,7 @@
 //! | `extensions.csv` | the later deadlines of single students |
 //! | `overrides.csv` | points that replace the computed ones |
 //! | `submissions.csv` | the student and the time of a submission, where the download does not give them |
+//! | `acknowledged.csv` | the entries that need no further action |
 //!
 //! Every row takes effect or is reported: the rule that applies a row sets its `is_used`, and [`Policy::unused`] lists the
 //! others.
@@ -21,6 +22,7 @@ use jiff::tz::TimeZone;
 use labs::manifest::Course;
 use serde::Deserialize;
 
+use super::actions::{Action, CODE_LETTERS};
 use super::timelines::Timelines;
 use crate::files;
 use crate::sources::table::{self, Row, simplified};
@@ -32,8 +34,9 @@ pub const DEADLINES: &str = "deadlines.csv";
 pub const EXTENSIONS: &str = "extensions.csv";
 pub const OVERRIDES: &str = "overrides.csv";
 pub const SUBMISSIONS: &str = "submissions.csv";
+pub const ACKNOWLEDGED: &str = "acknowledged.csv";
 /// The names of all of these files.
-pub const FILES: [&str; 5] = [SETTINGS, DEADLINES, EXTENSIONS, OVERRIDES, SUBMISSIONS];
+pub const FILES: [&str; 6] = [SETTINGS, DEADLINES, EXTENSIONS, OVERRIDES, SUBMISSIONS, ACKNOWLEDGED];
 
 /// The instructor's decisions. The default has none.
 #[derive(Default)]
@@ -47,8 +50,10 @@ pub struct Policy {
     pub extensions: Vec<Extension>,
     pub overrides: Vec<Override>,
     pub corrections: Vec<Correction>,
+    /// The codes of the entries that the instructor has acknowledged.
+    acknowledged: BTreeSet<String>,
     /// The file and the entry of each column that is not read, and of each row that a later row replaces.
-    unread: Vec<(&'static str, String)>,
+    pub unread: Vec<(&'static str, String)>,
 }
 
 #[derive(Default, Deserialize)]
@@ -142,7 +147,7 @@ pub struct Override {
 }
 
 /// The value that an override sets.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Points {
     Absolute(f64),
     PercentOfWeight(f64),
@@ -173,14 +178,59 @@ impl Policy {
     /// Reads those of the files that exist in the output folder `out`.
     pub fn read(out: &Path, course: &Course) -> Result<Policy> {
         check_names(out)?;
+        Policy::read_tables(out, course, &FILES)
+    }
+
+    /// Reads the settings, and those of the tables that are `selected`.
+    pub fn read_tables(out: &Path, course: &Course, selected: &[&str]) -> Result<Policy> {
         let file = out.join(SETTINGS);
         let (Settings { teams, free_late_days, date_order, .. }, zone) =
             Settings::read(&file).with_context(|| format!("in {}", file.display()))?;
-        let mut tables = Tables { out, course, date_order, zone: zone.as_ref(), unread: Vec::new() };
+        let mut tables =
+            Tables { out, selected, course, date_order, zone: zone.as_ref(), unread: Vec::new() };
         let deadlines = tables.deadlines()?;
         let (extensions, overrides) = (tables.extensions(&deadlines)?, tables.overrides()?);
-        let (corrections, unread) = (tables.corrections()?, tables.unread);
-        Ok(Policy { teams, free_late_days, zone, deadlines, extensions, overrides, corrections, unread })
+        let (corrections, acknowledged, unread) =
+            (tables.corrections()?, tables.acknowledged()?, tables.unread);
+        Ok(Policy {
+            teams,
+            free_late_days,
+            zone,
+            deadlines,
+            extensions,
+            overrides,
+            corrections,
+            acknowledged,
+            unread,
+        })
+    }
+
+    /// Fails unless the deadlines can be compared with the dates of commits. `out` is the folder of the files.
+    pub fn check_time_zone(&self, out: &Path) -> Result<()> {
+        ensure!(
+            self.deadlines.iter().all(|row| Time::now().compare(row.due, self.zone.as_ref()).is_some()),
+            "commits cannot be compared with the deadlines: write the course's time zone into {}, as in \
+             `time_zone = \"Europe/Berlin\"`",
+            out.join(SETTINGS).display()
+        );
+        Ok(())
+    }
+
+    /// Returns the deadline of `part` in a submission for `target`: that of the target itself, or else the one that
+    /// covers the fewest parts.
+    pub fn deadline(&self, part: &str, target: &str) -> Option<&Deadline> {
+        let rows = self.deadlines.iter().filter(|row| row.scope.includes_part(part));
+        rows.min_by_key(|row| (row.scope.target != target, row.scope.parts.len()))
+    }
+
+    /// Returns the first deadline of any part of `target`.
+    pub fn deadline_of_target(&self, target: &str, course: &Course) -> Option<&Deadline> {
+        let parts = course.target(target).ok()?.1.into_iter();
+        parts.filter_map(|part| self.deadline(&part.id, target)).min_by_key(|row| row.due.minutes())
+    }
+
+    pub fn acknowledges(&self, action: &Action) -> bool {
+        action.code.as_ref().is_some_and(|code| self.acknowledged.contains(code))
     }
 
     /// Does what [`Policy::read`] does, and gives each commit of `timelines` that a row names its name as a
@@ -256,6 +306,8 @@ pub fn key(name: &str) -> String {
 /// Reads the instructor's tables in the output folder `out`.
 struct Tables<'a> {
     out: &'a Path,
+    /// The tables that are read. The others count as empty.
+    selected: &'a [&'a str],
     course: &'a Course,
     date_order: Option<DateOrder>,
     zone: Option<&'a TimeZone>,
@@ -353,6 +405,20 @@ impl Tables<'_> {
         Ok(rows.into_iter().flatten().flatten().collect())
     }
 
+    fn acknowledged(&mut self) -> Result<BTreeSet<String>> {
+        let rows = self.read(ACKNOWLEDGED, "entry,note", 1, |_, [cell, _]| {
+            let codes = table::words(cell);
+            let is_code = |code: &String| code.len() == CODE_LETTERS && code.chars().all(char::is_alphabetic);
+            ensure!(
+                codes.iter().all(is_code),
+                "`{}` is not the code of an entry: copy the {CODE_LETTERS} letters at the entry's end",
+                plain(cell)
+            );
+            Ok(codes)
+        })?;
+        Ok(rows.into_iter().flatten().collect())
+    }
+
     /// Converts each row of the table `name`, if it exists. `convert` receives the row's location and
     /// its cells in the columns `titles`, of which the first `required` must be filled in.
     fn read<const N: usize, T>(
@@ -364,8 +430,11 @@ impl Tables<'_> {
     ) -> Result<Vec<T>> {
         let file = self.out.join(name);
         let in_file = || format!("in {}", file.display());
-        let text =
-            if files::exists(&file)? { table::read(&file).with_context(in_file)? } else { String::new() };
+        let text = if self.selected.contains(&name) && files::exists(&file)? {
+            table::read(&file).with_context(in_file)?
+        } else {
+            String::new()
+        };
         if text.trim().is_empty() {
             return Ok(Vec::new());
         }

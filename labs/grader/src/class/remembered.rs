@@ -60,9 +60,29 @@ pub fn keep_seeds(out: &Path, target: &str, key: Option<&Path>, base: Option<u64
     let advice = known
         .map_or("pass that key".to_owned(), |known| format!("pass KEY={}", out.join(&known.file).display()));
     ensure!(is_same, keeps("seeds of the other key", &advice));
+    // A part without results would accept a replaced file, and no key would then fit all parts.
+    let is_replaced = |(other, known): (&String, &KeyRecord)| {
+        known.file == file && known.id != id && !grades_for(&results, other).is_empty()
+    };
+    ensure!(
+        !grades.is_empty() || !ledger.keys.iter().any(is_replaced),
+        "{} has changed since {} was graded with it: restore that key",
+        file.display(),
+        out.display()
+    );
     ledger.keys.insert(target.to_owned(), KeyRecord { id, file });
     ledger.save(out)?;
     Ok(seeds)
+}
+
+/// Returns the ids of the keys that have signed the results in the folder `out`.
+///
+/// # Errors
+/// The folder cannot be read.
+pub fn used_keys(out: &Path) -> Result<Vec<String>> {
+    let results = ResultStore::open(out)?;
+    let keys = Ledger::open(out, &results)?.keys.into_iter();
+    Ok(keys.filter(|(target, _)| !grades_for(&results, target).is_empty()).map(|(_, key)| key.id).collect())
 }
 
 /// Returns the seeds of the results for `target` in the folder `out`.

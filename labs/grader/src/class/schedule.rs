@@ -66,20 +66,23 @@ impl<'a> Exceptions<'a> {
         Ok(Exceptions { policy, overrides, extensions, grants })
     }
 
-    /// Returns the file and the line of each row that names a student after the first `enrolled`. The caller must report
-    /// them, because they now count as used.
-    pub fn take_rows_of_dropped(&self, enrolled: usize) -> BTreeSet<&'a String> {
+    /// Marks the rows that name a student after the first `enrolled` as used. Returns the file and the line of those
+    /// whose student `may_be_enrolled` under another row of the roster.
+    pub fn take_rows_of_dropped(
+        &self,
+        enrolled: usize,
+        may_be_enrolled: impl Fn(usize) -> bool,
+    ) -> BTreeSet<&'a String> {
         let overrides = self.overrides.iter().map(|((n, _), row)| (*n, &row.at, &row.is_used));
         let extensions = self.extensions.iter().map(|((n, _), row)| (*n, &row.at, &row.is_used));
         let dropped = overrides.chain(extensions).filter(|(n, ..)| *n >= enrolled);
-        dropped.inspect(|(.., is_used)| is_used.set(true)).map(|(_, location, _)| location).collect()
+        let dropped = dropped.inspect(|(.., is_used)| is_used.set(true));
+        dropped.filter(|(n, ..)| may_be_enrolled(*n)).map(|(_, location, _)| location).collect()
     }
 
-    /// Returns the schedule of `student` for `part` in a submission for `target`. Its deadline is that of the
-    /// target itself, or else the one that covers the fewest parts.
+    /// Returns the schedule of `student` for `part` in a submission for `target`.
     pub fn schedule(&self, student: usize, part: &str, target: &str) -> Schedule<'a> {
-        let part_deadlines = self.policy.deadlines.iter().filter(|row| row.scope.includes_part(part));
-        let deadline = part_deadlines.min_by_key(|row| (row.scope.target != target, row.scope.parts.len()));
+        let deadline = self.policy.deadline(part, target);
         let extension = self.extensions.get(&(student, part));
         let used = deadline.map(|row| &row.is_used).into_iter().chain(extension.map(|row| &row.is_used));
         used.for_each(|is_used| is_used.set(true));

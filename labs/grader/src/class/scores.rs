@@ -14,7 +14,7 @@ use super::ledger::Ledger;
 use super::owners::{self, Assignment};
 use super::policy::{DEADLINES, EXTENSIONS, Extension, Policy, SETTINGS};
 use super::schedule::Exceptions;
-use crate::class::actions::{Action, Problem};
+use crate::class::actions::{Action, Problem, entry_code};
 use crate::class::entry::Entry;
 use crate::results::store::ResultStore;
 use crate::similarity::winnowing::{self, SimilarPair};
@@ -104,6 +104,7 @@ impl Class {
         config: &CourseConfig,
         policy: &Policy,
     ) -> Result<Class> {
+        ledger.check_term(policy, course)?;
         let (mut students, targets) = assign_owners(results, ledger, policy)?;
         let exceptions = Exceptions::new(policy, ledger, &students)?;
         // Dropped students get no row.
@@ -152,14 +153,11 @@ impl Class {
         {
             let with_code = submissions.attempts.iter().filter(|attempt| attempt.record.has_code);
             class.uploads.push(with_code.map(|attempt| attempt.details?.feedback.clone()).collect());
+            let problems = submissions.problems(choices, &|student| class.is_decided(student));
             let mut sheet = Sheet::new(results, ledger, name, submissions, choices);
-            sheet.actions.extend(notes);
+            sheet.actions.extend(problems.into_iter().chain(notes));
             if *name == ledger.latest {
-                sheet.actions.extend(class.roster_notes(&exceptions));
-                let mistakes = policy.extensions.iter().filter_map(Extension::mistake);
-                sheet.actions.extend(mistakes.map(|description| review(EXTENSIONS, description)));
-                let unused = policy.unused(|target| ledger.targets.contains_key(target));
-                sheet.actions.extend(unused.into_iter().map(|(file, description)| review(file, description)));
+                sheet.actions.extend(class.file_notes(ledger, &exceptions));
             }
             class.add_sheet(sheet, choices);
         }
@@ -169,8 +167,35 @@ impl Class {
         Ok(class)
     }
 
-    /// Returns the entries for students whom Moodle could not find, and for rows that name dropped students.
-    fn roster_notes(&self, exceptions: &Exceptions<'_>) -> Vec<Action> {
+    /// Returns whether the instructor has dropped `student`, or overridden all cells of the assignment that is being
+    /// added.
+    fn is_decided(&self, student: usize) -> bool {
+        let target = self.scores.targets.len();
+        let cells = self.columns.iter().zip(self.cells.get(student).into_iter().flatten());
+        cells.filter(|(column, _)| column.targets.contains(&target)).all(|(_, cell)| cell.decision.is_some())
+    }
+
+    /// Gives a code to each entry that the instructor may acknowledge, and removes the acknowledged ones. An entry that
+    /// may explain an empty cell stays.
+    pub(super) fn apply_acknowledgements(&mut self, policy: &Policy) {
+        let Scores { rows, targets, .. } = &mut self.scores;
+        for (n, Sheet { target, actions, .. }) in targets.iter_mut().enumerate() {
+            let is_filled = |student: usize| {
+                let mut cells = self.columns.iter().zip(self.cells.get(student).into_iter().flatten());
+                cells.all(|(column, cell)| !column.targets.contains(&n) || cell.final_points.is_some())
+            };
+            for action in actions.iter_mut().filter(|action| action.student.is_none_or(is_filled)) {
+                if ![Problem::NotGraded, Problem::Unmatched, Problem::Changed].contains(&action.problem) {
+                    let id = action.student.and_then(|student| Some(rows.get(student)?.student.shown_id()));
+                    action.code = Some(entry_code(&(&target, &action.who, id, &action.what)));
+                }
+            }
+            actions.retain(|action| !policy.acknowledges(action));
+        }
+    }
+
+    /// Returns the entries about the roster and the instructor's other files.
+    fn file_notes(&self, ledger: &Ledger, exceptions: &Exceptions<'_>) -> Vec<Action> {
         let is_anonymous = |Row { student, .. }: &Row| {
             !student.moodle_id.is_empty()
                 && [&student.id, &student.login, &student.email].iter().all(|text| text.is_empty())
@@ -185,12 +210,14 @@ impl Class {
                 format!("{location}: the student is no longer in the roster: remove or correct the row"),
             )
         };
-        exceptions
-            .take_rows_of_dropped(self.scores.rows.len())
-            .into_iter()
-            .map(leftover)
-            .chain(anonymous)
-            .collect()
+        let successors = ledger.history().map(|history| history.successors).unwrap_or_default();
+        let may_be_enrolled = |student| successors.get(&student).is_none_or(|rows| !rows.is_empty());
+        let leftovers = exceptions.take_rows_of_dropped(self.scores.rows.len(), may_be_enrolled);
+        let mistakes = exceptions.policy.extensions.iter().filter_map(Extension::mistake);
+        let unused = exceptions.policy.unused(|target| ledger.targets.contains_key(target));
+        let rows =
+            mistakes.map(|text| (EXTENSIONS, text)).chain(unused).map(|(file, text)| review(file, text));
+        leftovers.into_iter().map(leftover).chain(anonymous).chain(rows).collect()
     }
 
     /// Adds an assignment, with the remarks and actions that the students' `choices` call for.
@@ -206,19 +233,15 @@ impl Class {
             let points: Option<f64> = due.map(|(_, cell)| cell.final_points).sum();
             sheet.percents.extend(points.filter(|_| weight > 0.0).map(|points| points * 100.0 / weight));
             // An override settles the matter.
-            if !choice.remark.is_empty() && target_cells.any(|(_, cell)| !cell.is_overridden) {
+            if !choice.remark.is_empty() && target_cells.any(|(_, cell)| cell.decision.is_none()) {
                 row.remarks.push(format!(
                     "{}: {}",
                     sheet.target.trim_start_matches("project"),
                     choice.remark
                 ));
-                let (student_title, description) = (row.student.title().to_owned(), choice.remark.clone());
-                sheet.actions.extend(choice.problem.map(|problem| Action {
-                    problem,
-                    who: student_title,
-                    what: description,
-                    student: Some(n),
-                }));
+                let action =
+                    |problem| Action::new(problem, row.student.title(), choice.remark.clone(), Some(n));
+                sheet.actions.extend(choice.problem.map(action));
             }
         }
         self.scores.targets.push(sheet);
@@ -266,12 +289,7 @@ impl Class {
                     .extend(cell.remarks.iter().map(|(_, text)| text).chain(&cell.adjustment).map(labelled));
                 let problems = cell.remarks.iter().filter_map(|(problem, text)| Some(((*problem)?, text)));
                 for (problem, text) in problems.chain(cell.note.iter().map(|text| (Problem::Review, text))) {
-                    let action = Action {
-                        problem,
-                        who: row.student.title().to_owned(),
-                        what: labelled(text),
-                        student: Some(student),
-                    };
+                    let action = Action::new(problem, row.student.title(), labelled(text), Some(student));
                     for n in column
                         .targets
                         .iter()
@@ -339,7 +357,7 @@ fn discard_outdated(
 }
 
 fn review(subject: &str, description: String) -> Action {
-    Action { problem: Problem::Review, who: subject.to_owned(), what: description, student: None }
+    Action::new(Problem::Review, subject, description, None)
 }
 
 /// Returns the graded parts that have submissions or a deadline.
@@ -413,7 +431,7 @@ impl Sheet {
         submissions: Submissions<'_>,
         choices: &[Choice],
     ) -> Sheet {
-        let (target, actions) = (&ledger.targets[name], submissions.problems(choices));
+        let target = &ledger.targets[name];
         let superseded = submissions.superseded(choices);
         let has_code = |n: &usize| submissions.attempts[*n].record.has_code;
         let shown_attempts: Vec<usize> = (0..submissions.attempts.len()).filter(has_code).collect();
@@ -448,7 +466,7 @@ impl Sheet {
             counted,
             percents: Vec::new(),
             superseded,
-            actions,
+            actions: Vec::new(),
             skipped: target.skipped.clone(),
             similar,
         }

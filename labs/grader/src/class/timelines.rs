@@ -11,8 +11,11 @@ use serde::de::DeserializeOwned;
 
 use crate::files;
 use crate::files::put;
+use crate::results::store::ResultStore;
+use crate::sources::collection::{member, submitter};
 use crate::sources::download::Submitter;
 use crate::sources::download::timeline::{Commit, Member, Sighting, Timeline};
+use crate::sources::roster::Roster;
 use crate::sources::time::Time;
 
 const FOLDER: &str = "repositories";
@@ -47,6 +50,40 @@ impl Timelines {
 
     pub fn get(&self, target: &str, name: &str) -> Option<&Timeline> {
         self.0.get(target)?.get(name)
+    }
+
+    /// Returns the time of the last collection with which `target` was graded.
+    pub fn last_graded(&self, target: &str) -> Option<Time> {
+        let times = self.0.get(target)?.values().flat_map(|timeline| &timeline.graded);
+        times.copied().max_by_key(|time| time.seconds())
+    }
+
+    /// Adds to the timelines of `target` what release 0.5.0 has not recorded. `roster` has the assignment's teams.
+    pub fn complete_format_4(&mut self, target: &str, roster: Option<&Roster>, results: &ResultStore) {
+        for (name, timeline) in self.0.get_mut(target).into_iter().flatten() {
+            // A repository without points may have its work on a branch that was not read.
+            let has_points = |commit: &Commit| {
+                let report = results
+                    .grade_for(&commit.name(name), target)
+                    .and_then(|grade| results.report(grade).ok()?.ok());
+                report.is_some_and(|report| report.parts.iter().any(|part| part.points > 0))
+            };
+            if let Some(branch) = timeline.unread_branches.pop()
+                && !timeline.commits.iter().any(has_points)
+            {
+                timeline.error =
+                    Some(format!("its branch `{branch}` is not graded yet: run `grade-all` again"));
+            }
+            // A shared address shows a team. Students with separate repositories have the teams of the roster.
+            for sighting in timeline.collections.iter_mut().chain(&mut timeline.failures) {
+                if let ([old @ Member { team: None, .. }], Some(Roster { students })) =
+                    (&mut sighting.members[..], roster)
+                    && let Some(n) = students.iter().position(|student| submitter(student) == old.student)
+                {
+                    *old = member(students, n);
+                }
+            }
+        }
     }
 
     /// Returns the names of the commits that `text` may stand for in `target`. Like git, it accepts any four

@@ -34,7 +34,7 @@ pub fn rewrite(
     let target = target.map(|name| config.target(course, name)).transpose()?;
     let students = roster.map(|file| read_roster(file, out)).transpose()?;
     let worksheet = roster.map(Worksheet::read).transpose()?.flatten();
-    let class = class::compute(out, students, worksheet, course, config)?;
+    let (class, mut released) = class::compute(out, students, worksheet, course, config)?;
     let is_given = target.is_some();
     // The course may no longer have the last target.
     let (target, parts) = target.or_else(|| config.target(course, &class.latest).ok()).unwrap_or_default();
@@ -47,6 +47,10 @@ pub fn rewrite(
         "{target} has no results in {}: run `grade-all` for it first",
         out.display()
     );
+    for (row, column) in output::imported_cells(&class, &selection) {
+        released.add_import(&class, row, column);
+    }
+    released.save(out)?;
     output::write(out, &class, &selection)?;
     Ok(class.scores)
 }

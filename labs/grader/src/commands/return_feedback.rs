@@ -9,62 +9,95 @@ use labs::manifest::Course;
 use labs::report::text::{count, say};
 
 use crate::class::cells::{Cell, Column};
-use crate::class::scores::number;
+use crate::class::scores::{Class, number};
 use crate::class::{self, ledger::Ledger};
 use crate::output::platforms::summary;
 use crate::results::store::ResultStore;
-use crate::sources::collection::{Collection, FEEDBACK_BRANCH};
+use crate::sources::collection::{Collection, FEEDBACK_BRANCH, Remote};
 use crate::text::plain;
 
-/// Pushes the feedback for `target` from the output folder `out` to the repositories of `collection`. Returns status 0 if
-/// all pushes succeed, and 3 otherwise.
+/// The feedback for one repository.
+#[derive(Default)]
+struct Page {
+    sections: BTreeSet<String>,
+    /// The row and the column of each cell on the page.
+    cells: Vec<(usize, usize)>,
+}
+
+/// Pushes the feedback for `target` from the output folder `out` to the repositories of `collection`, except those whose
+/// addresses are in `served`. Adds the address of each successful push to it, and returns the errors of the others.
 ///
 /// # Errors
 /// `target` has no results, or one of the instructor's files is invalid.
 pub fn return_feedback(
-    collection: &Collection,
+    (collection, remote): (&Collection, &Remote),
     out: &Path,
     target: &str,
     (course, config): (&Course, &CourseConfig),
-) -> Result<u8> {
-    let (target, class) =
-        (config.target(course, target)?.0, class::compute(out, None, None, course, config)?);
+    served: &mut BTreeSet<String>,
+) -> Result<Vec<String>> {
+    let target = config.target(course, target)?.0;
+    let (class, mut released) = class::compute(out, None, None, course, config)?;
     let index = class.scores.targets.iter().position(|sheet| sheet.target == target);
     let index =
         index.with_context(|| format!("{target} has no results in {}: grade it first", out.display()))?;
-    let timelines = Ledger::open(out, &ResultStore::open(out)?)?.timelines;
-    // The sections of each repository's page, by its address.
-    let mut pages = BTreeMap::<&str, BTreeSet<String>>::new();
-    for cells in &class.cells {
-        let cells = class.columns.iter().zip(cells).filter(|(column, _)| column.targets.contains(&index));
-        if cells.clone().any(|(_, cell)| cell.final_points.is_none()) {
+    let ledger = Ledger::open(out, &ResultStore::open(out)?)?;
+    let mut pages = pages(&class, index, &ledger);
+    pages.retain(|address, _| !served.contains(*address));
+    let texts =
+        pages.iter().map(|(address, page)| (*address, Vec::from_iter(page.sections.clone()).join("\n")));
+    let mut errors = Vec::new();
+    collection.push_feedback(
+        remote,
+        &format!("{target}.md"),
+        texts,
+        |address, name, outcome| match outcome {
+            Ok(()) => {
+                served.insert(address.to_owned());
+                pages[address]
+                    .cells
+                    .iter()
+                    .for_each(|(row, column)| released.add_feedback(&class, *row, *column));
+            }
+            Err(error) => errors.push(format!("{name}: {}", plain(&format!("{error:#}")))),
+        },
+    );
+    released.save(out)?;
+    errors.iter().for_each(say);
+    let pushed = count(pages.len() - errors.len(), "repository has", "repositories have");
+    say(format!(
+        "{pushed} feedback on the branch {FEEDBACK_BRANCH}; {} could not be pushed to",
+        errors.len()
+    ));
+    Ok(errors)
+}
+
+/// Returns the page of each repository for the assignment with `index`, by its address.
+fn pages<'a>(class: &Class, index: usize, ledger: &'a Ledger) -> BTreeMap<&'a str, Page> {
+    let (sheet, mut pages) = (&class.scores.targets[index], BTreeMap::<&str, Page>::new());
+    let columns =
+        Vec::from_iter((0..class.columns.len()).filter(|n| class.columns[*n].targets.contains(&index)));
+    for (row, cells) in class.cells.iter().enumerate() {
+        if columns.iter().any(|n| cells[*n].final_points.is_none()) {
             continue;
         }
-        for (column, cell) in cells {
-            let Some(commit) = &cell.commit else { continue };
-            let timeline = timelines.get(&target, &commit.repository);
-            let entry = class.scores.targets[index].entries.iter().find(|entry| entry.name == commit.name);
+        for n in columns.iter().copied() {
+            let Some(commit) = &cells[n].commit else { continue };
+            let timeline = ledger.timelines.get(&sheet.target, &commit.repository);
+            let entry = sheet.entries.iter().find(|entry| entry.name == commit.name);
             let Some((timeline, (_, report))) = timeline.zip(entry.and_then(|entry| entry.grade())) else {
                 continue;
             };
-            let result = describe(column, cell, &commit.description, timeline.students().len() > 1);
+            let result =
+                describe(&class.columns[n], &cells[n], &commit.description, timeline.students().len() > 1);
+            let page = pages.entry(&timeline.address).or_default();
             // The first character puts the results before the tests.
-            let sections = [format!("\n{}\n", summary::preformatted_block(&result)), summary::render(report)];
-            pages.entry(&timeline.address).or_default().extend(sections);
+            page.sections
+                .extend([format!("\n{}\n", summary::preformatted_block(&result)), summary::render(report)]);
+            page.cells.push((row, n));
         }
     }
-    let pages = pages.into_iter().map(|(address, sections)| (address, Vec::from_iter(sections).join("\n")));
-    let (mut pushed, mut failed) = (0, 0);
-    collection.push_feedback(&format!("{target}.md"), pages, |name, outcome| match outcome {
-        Ok(()) => pushed += 1,
-        Err(error) => {
-            failed += 1;
-            say(format!("{name}: {}", plain(&format!("{error:#}"))));
-        }
-    });
-    let pushed = count(pushed, "repository has", "repositories have");
-    say(format!("{pushed} feedback on the branch {FEEDBACK_BRANCH}; {failed} could not be pushed to"));
-    Ok(if failed == 0 { 0 } else { 3 })
+    pages
 }
 
 /// Describes one cell. A repository that `is_shared` must not show one student's extension or override to another.

@@ -1,7 +1,7 @@
 //! Creates the course folder (`make init-course`), and updates it (`make publish`).
 //!
 //! ```text
-//!   students/         the student tree, with the built book and the files for GitHub and GitLab
+//!   students/         the student tree, with the built book
 //!   grader/           the tree that grades on a server: the course without its solutions, and this program
 //!   gradescope.zip    the same tree for Gradescope, with the hidden tests and gradescope.key
 //!   gradescope.key    the secret from which Gradescope's seeds are derived
@@ -38,9 +38,20 @@ use publish::Repository;
 
 const PLATFORMS: &str = "labs/grader/platforms";
 const GRADESCOPE_KEY: &str = "gradescope.key";
-/// The files that a release does not add to a student tree that lacks them. The instructor may have deleted them, and
-/// students may have written their own.
-const OPTIONAL_FILES: [&str; 3] = [".vscode/settings.json", ".github/workflows/grade.yml", ".gitlab-ci.yml"];
+/// A release does not add this file to a student tree that lacks it, because students may have written their own.
+const EDITOR_SETTINGS: &str = ".vscode/settings.json";
+/// The jobs that test each push of a student. They use the minutes that the staff's job needs, so a student tree gets
+/// them only on request.
+const STUDENT_CI: [&str; 2] = [".github/workflows/grade.yml", ".gitlab-ci.yml"];
+
+/// The changes to a published course that the instructor asks for.
+#[derive(Clone, Copy)]
+pub struct Changes<'a> {
+    /// The part that the autograders grade from now on.
+    pub part: Option<&'a str>,
+    /// Whether to add the jobs that test each push of a student.
+    pub adds_student_ci: bool,
+}
 
 /// The trees that are about to be handed out.
 struct Release {
@@ -70,6 +81,7 @@ impl Release {
 /// folder is not empty.
 pub fn init(root: &Path, part: &str, level: Level, out: &Path, with_book: bool) -> Result<()> {
     let mut release = student_and_grader_trees(root, part, level)?;
+    STUDENT_CI.iter().for_each(|file| _ = release.students.remove(Path::new(file)));
     if with_book {
         book::add_book_to(root, &mut release.students);
     }
@@ -87,8 +99,8 @@ pub fn init(root: &Path, part: &str, level: Level, out: &Path, with_book: bool) 
 ///
 /// # Errors
 /// [`publish`] would refuse the release, or students already have a solution.
-pub fn check_release(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
-    let mut release = prepare_release(root, part, out)?;
+pub fn check_release(root: &Path, changes: Changes<'_>, out: &Path) -> Result<()> {
+    let mut release = prepare_release(root, changes, out)?;
     for folder in Vec::from_iter(release.trees(out).into_iter().map(|(folder, _)| folder)) {
         Repository::at(&folder).check_pushed_commits(&mut release.secrets)?;
     }
@@ -98,14 +110,14 @@ pub fn check_release(root: &Path, part: Option<&str>, out: &Path) -> Result<()> 
 }
 
 /// Publishes the current state of the course at `root` to `out`, which is the instructor's course folder or
-/// one student tree. If `part` is given, the autograders grade that part from now on. `with_book` also updates
+/// one student tree. `with_book` also updates
 /// the built book in the student tree.
 ///
 /// # Errors
 /// `out` is neither a course folder nor a student tree, one of its repositories has uncommitted changes, students
 /// would get a solution, or the course cannot be graded. Nothing is changed in these cases. Or git fails.
-pub fn publish(root: &Path, part: Option<&str>, out: &Path, with_book: bool) -> Result<()> {
-    let mut release = prepare_release(root, part, out)?;
+pub fn publish(root: &Path, changes: Changes<'_>, out: &Path, with_book: bool) -> Result<()> {
+    let mut release = prepare_release(root, changes, out)?;
     if release.trees(out).iter().any(|(folder, files)| Repository::at(folder).would_send(files)) {
         preflight::check(root, &release.students)?;
     }
@@ -130,7 +142,7 @@ pub fn publish(root: &Path, part: Option<&str>, out: &Path, with_book: bool) -> 
 
 /// Generates the next release for `out`, checks that it can be committed there without a secret, and lists the
 /// files that students will gain and lose.
-fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<Release> {
+fn prepare_release(root: &Path, changes: Changes<'_>, out: &Path) -> Result<Release> {
     ensure!(
         prepare::has_solutions(root),
         "{} is not the course's own tree: use the instructor's copy, which has the solutions",
@@ -155,12 +167,13 @@ fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<Releas
     );
     let level = if mark.is_open_level() { Level::Open } else { Level::Guided };
     let mut release = if is_course_folder {
-        let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
+        let part = changes.part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
         student_and_grader_trees(root, &part, level)?
     } else {
         regenerate_student_tree(root, level, &mark, out)?
     };
-    for file in OPTIONAL_FILES.iter().filter(|file| !tree.join(file).exists()) {
+    let optional = STUDENT_CI.into_iter().filter(|_| !changes.adds_student_ci).chain([EDITOR_SETTINGS]);
+    for file in optional.filter(|file| !tree.join(file).exists()) {
         release.students.remove(Path::new(file));
     }
     for folder in Vec::from_iter(release.trees(out).into_iter().map(|(folder, _)| folder)) {

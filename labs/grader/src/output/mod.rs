@@ -22,7 +22,7 @@ use labs::report::text::say;
 use crate::class::scores::Class;
 use crate::files::put;
 use crate::results::store::TABLES;
-pub(crate) use tables::Selection;
+pub(crate) use tables::{Selection, imported_cells};
 
 /// Writes the tables, the class pages and the feedback of `class` into the folder `out`. `index.html` shows the
 /// assignment that was graded last, and the import files have the parts of `selection`.

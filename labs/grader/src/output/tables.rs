@@ -61,6 +61,14 @@ impl Selection {
     }
 }
 
+/// Returns the row and the column of each cell in the import files.
+pub fn imported_cells(class: &Class, selection: &Selection) -> Vec<(usize, usize)> {
+    let columns =
+        Vec::from_iter((0..class.columns.len()).filter(|n| selection.includes(&class.columns[*n].part)));
+    let is_decided = |row: &usize| columns.iter().all(|n| class.cells[*row][*n].final_points.is_some());
+    (0..class.cells.len()).filter(is_decided).flat_map(|row| columns.iter().map(move |n| (row, *n))).collect()
+}
+
 /// Returns the line that says what the import files hold.
 pub fn describe_import(class: &Class, selection: &Selection) -> String {
     let Import { parts, rows, .. } = Import::new(class, selection);

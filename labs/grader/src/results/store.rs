@@ -20,7 +20,7 @@ use crate::text::plain;
 
 /// The newest version of the output folder's format that this grader can read. The format includes how
 /// results are signed.
-pub(crate) const VERSION: i64 = 7;
+pub(crate) const VERSION: i64 = 8;
 /// The file in the grader's output folder whose `version` key gives the version of that folder's format. An
 /// output folder without this file has version 1.
 pub(crate) const VERSION_FILE: &str = "class.toml";

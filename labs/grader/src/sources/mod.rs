@@ -12,4 +12,4 @@ pub mod collection;
 pub mod download;
 pub mod roster;
 pub(crate) mod table;
-pub(crate) mod time;
+pub mod time;

@@ -38,7 +38,9 @@ const DAY_MINUTES: i64 = 24 * 60;
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DateOrder {
+    /// `5/10` is 5 October.
     DayMonth,
+    /// `10/5` is 5 October.
     MonthDay,
 }
 
@@ -114,10 +116,12 @@ impl Time {
         Time { civil, offset: offset.filter(|_| zone.is_none() || days == 0) }.in_zone(zone)
     }
 
+    /// Returns the time one minute later.
     pub fn next_minute(self) -> Time {
         self.plus_minutes(1)
     }
 
+    /// Returns the time that is `minutes` later.
     pub fn plus_minutes(self, minutes: i64) -> Time {
         Time { civil: self.civil.saturating_add(jiff::Span::new().minutes(minutes)), ..self }
     }

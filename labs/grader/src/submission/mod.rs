@@ -31,4 +31,4 @@ pub mod prepare;
 pub(crate) mod release;
 pub mod sandbox;
 mod scratch;
-pub(crate) mod test_version;
+pub mod test_version;

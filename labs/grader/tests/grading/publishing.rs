@@ -178,6 +178,11 @@ fn a_course_that_cannot_be_graded_is_not_published() {
 #[test]
 fn the_next_part_and_a_released_solution_are_published_without_touching_the_workflow() {
     let shell = course();
+    shell.run(
+        ".",
+        &format!("{PUBLISH} FLAGS='--no-book --student-ci'"),
+        "New to students: .github/workflows/grade.yml",
+    );
     shell.run("course/students", "git rm -q .gitlab-ci.yml clippy.toml; commit", "");
     shell.run(
         "instructor",

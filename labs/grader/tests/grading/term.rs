@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use labs::stamp::{Open, Stamper, tree};
 use labs::submission::handout;
 
 use crate::shell::Shell;
-use crate::{can_grade, write};
+use crate::{can_grade, root, write};
 
 /// The commit of the last release.
-const LAST_RELEASE: &str = "12c6ca04";
+const LAST_RELEASE: &str = "700817b8";
 /// The commit of the first release, whose trees do not compile with the current tests.
 const FIRST_RELEASE: &str = "03cb27d";
 
@@ -252,4 +253,57 @@ fn an_older_tree_that_no_longer_compiles_is_reported_to_the_student_and_the_inst
     for text in [needs_action, &shell.read("grades/feedback/project2aa/alice.html")] {
         assert!(text.contains("an outdated tree may be the cause") && text.contains("make update"), "{text}");
     }
+}
+
+/// Starts a class with the job of the last release. Ann is on time with a bug, Bob is a day late, and Cyd does nothing.
+const START_CLASS: &str = r#"
+mkdir server; git init -q --bare -b main server/staff.git
+export GIT_COMMITTER_DATE='1759300000 +0000'
+(cd from-2aa; git init -qb main; commit)
+for student in ann bob cyd; do git clone -q --bare from-2aa server/$student.git; git clone -q server/$student.git; done
+cd staff; git checkout -qb main; make -s init-class
+printf 'login\nann\nbob\ncyd\n' >class/roster.csv
+echo "$PLACE/server/{login}.git" >class/repository.txt
+echo 'time_zone = "UTC"' >class/grades/policy.toml
+echo 2aa,2025-10-06,10% >>class/grades/deadlines.csv
+commit; git remote add origin ../server/staff.git; git push -qu origin main
+git clone -q ../server/staff.git ../cron; cd ../cron; ln -s "$ROOT/target" target
+echo 0123456789abcdef0123456789abcdef >course.key
+solve() { (cd ../$1; cp ../from-2ab/raft/src/*.rs raft/src; eval "$2"; commit; git push -q); }
+GIT_COMMITTER_DATE='1759700000 +0000'; solve ann "change raft/src/election.rs 'self.record_vote(self.config.id, true)' VoteResult::Pending"
+TINYKV_TEST_TIME=1759795620 labs/grader/job/run
+GIT_COMMITTER_DATE='1759840000 +0000'; solve bob :
+TINYKV_TEST_TIME=1759882020 FEEDBACK=2aa labs/grader/job/run
+cat class/import/project2aa/moodle.csv
+"#;
+
+#[test]
+fn a_class_that_the_job_of_the_last_release_has_started_continues_with_the_same_cells() {
+    let shell = Shell::new();
+    if !can_grade("no old class was continued") || !shell.check_out(LAST_RELEASE) {
+        return;
+    }
+    for part in ["2aa", "2ab"] {
+        let folder = shell.path(&format!("from-{part}"));
+        Stamper::new(&root()).unwrap().stamp(&Open::From(part.into()), &folder, false).unwrap();
+    }
+    shell.run(".", &format!("mv {LAST_RELEASE} staff; {START_CLASS}"), "bob,,bob,,81\ncyd,,cyd,,0");
+    let before = shell.read("cron/class/import/project2aa/moodle.csv");
+
+    shell.run("staff", "git pull -q; git rm -rq -- . ':!class'", "");
+    tree::write(&tree::of_course(&root(), &[]).unwrap(), &shell.path("release"), false).unwrap();
+    shell.run("staff", "cp -R ../release/. .; commit; git push -q", "");
+    // The old script has no work, and pulls the new one.
+    let run = |time: i64| format!("CARGO=$PLACE/cargo TINYKV_TEST_TIME={time} labs/grader/job/run");
+    shell.run("cron", &run(1_759_885_620), "Nothing to do");
+    shell.run("cron", &run(1_759_889_220), "Grading project2aa");
+    shell.run("cron", &run(1_759_892_820), "Nothing to do");
+    assert_eq!(shell.read("cron/class/import/project2aa/moodle.csv"), before);
+    let summary = shell.read("cron/class/README.md");
+    assert!(
+        summary.matches("<li><a").count() == 1 && summary.contains("has no work on this part"),
+        "{summary}"
+    );
+    shell.run("cron", &run(1_759_968_420), "Grading project2aa");
+    shell.run("cron", "$PLACE/grader why class/grades/ann@*.json class/repos/ann.git", "Raft::campaign");
 }

@@ -34,10 +34,10 @@ fn init_course_writes_the_files_for_every_platform() {
         assert_eq!(packages.contains("tonic"), workspace.ends_with("programs"), "{workspace}: {packages}");
     }
     for file in labs::stamp::tree::names(&root.join("labs/grader/platforms"), &[]).unwrap() {
-        assert!(out.join(&file).is_file(), "the course lacks {}", file.display());
+        // The students' jobs would use the minutes of the staff's job.
+        let is_student_ci = file.extension().is_some_and(|end| end == "yml");
+        assert_eq!(out.join(&file).is_file(), !is_student_ci, "{}", file.display());
     }
-    let workflow = fs::read_to_string(out.join("students/.github/workflows/grade.yml")).unwrap();
-    assert!(!workflow.contains("2aa"), "{workflow}");
     assert_eq!(fs::read_to_string(out.join("students/labs/graded-part")).unwrap(), "2aa\n");
 
     // Gradescope expects these two scripts at the top of the archive, and executes them.

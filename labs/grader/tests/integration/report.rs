@@ -49,7 +49,7 @@ fn entries() -> Vec<Entry> {
 fn render(entries: Vec<Entry>, similar: Vec<SimilarPair>) -> String {
     let action = |entry: &Entry| {
         let what = entry.graded.as_ref().err()?.clone();
-        Some(Action { problem: Problem::NotGraded, who: entry.name.clone(), what, student: None })
+        Some(Action { problem: Problem::NotGraded, who: entry.name.clone(), what, student: None, code: None })
     };
     let sheet = Sheet {
         target: "project2aa".into(),

@@ -1,5 +1,7 @@
 //! One student's points for one part, and how a penalty or an override changes them.
 
+use serde::{Deserialize, Serialize};
+
 use crate::class::actions::Problem;
 use crate::class::choice::Choice;
 use crate::class::git::Caveat;
@@ -19,7 +21,7 @@ pub struct Cell {
     pub remarks: Vec<(Option<Problem>, String)>,
     /// An entry for "Needs action" that the gradebook does not repeat.
     pub note: Option<String>,
-    pub is_overridden: bool,
+    pub decision: Option<Decision>,
     /// Whether the part does not count for the student. It then adds 0 to the total.
     pub is_excused: bool,
     /// The index of each assignment that includes the part, with the choice among its submissions.
@@ -30,6 +32,15 @@ pub struct Cell {
     pub commit: Option<CountedCommit>,
     /// The caveats about that commit, each with the names of the submissions that it concerns.
     pub caveats: Vec<(Caveat, String)>,
+}
+
+/// The override of a cell.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Decision {
+    /// The points and the reason in `overrides.csv`.
+    pub row: String,
+    /// The result that the override replaces.
+    pub computed_points: Option<f64>,
 }
 
 /// The commit that gives the points of a cell.
@@ -83,8 +94,12 @@ impl Cell {
         let warning = format!("the override of {points} is more than the part's weight of {weight}");
         self.remarks = Vec::from_iter((points > weight).then_some((Some(Problem::Review), warning)));
         self.caveats.clear();
+        self.decision = Some(Decision {
+            row: format!("{:?} {}", row.points, row.reason),
+            computed_points: self.final_points,
+        });
         (self.penalty, self.final_points) = (None, Some(points));
-        (self.is_overridden, self.is_excused) = (true, row.points == Points::Excused);
+        self.is_excused = row.points == Points::Excused;
         self.adjustment = Some(format!("{verb} by the instructor: {}", row.reason));
         self.note = self.is_excused.then(|| {
             "excuse the student on the platform: only canvas.csv has a row for an excused student".to_owned()

@@ -154,14 +154,19 @@ impl StudentContext<'_> {
         free_days: Days,
     ) -> Option<String> {
         let is_clone = version.attempt.details.is_some_and(|details| details.is_clone);
-        let is_untouched = self.targets[version.target].submissions.is_untouched(version.index, &column.part);
         let (mut times, advice) = self.download_times(candidates, version.target);
-        if is_untouched || is_clone && earned == 0.0 {
+        if earned == 0.0 && self.is_untouched(version, &column.part) || is_clone && earned == 0.0 {
             return version.schedule.why_still_open(free_days.max_days, &times, &advice);
         }
         // Like an upload, a solution in a download without a time stands once the deadline has passed.
         times.extend(times.is_empty().then(Time::now).into_iter().chain(version.attempt.time));
         version.schedule.why_still_open(0, &times, &advice).filter(|_| is_clone && earned < 1.0)
+    }
+
+    /// Returns whether `version` has `part` as it was handed out, by its holes or by its tests.
+    pub(super) fn is_untouched(&self, version: &Version<'_>, part: &str) -> bool {
+        version.commit.is_some_and(|commit| commit.is_untouched)
+            || self.targets[version.target].submissions.is_untouched(version.index, part)
     }
 
     /// Returns the times up to which the downloads for the assignment `target` have all work of the student, and the

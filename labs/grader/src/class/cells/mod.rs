@@ -20,5 +20,5 @@ mod term;
 mod trades;
 mod versions;
 
-pub use cell::{Cell, number};
+pub use cell::{Cell, Decision, number};
 pub use facts::{Column, StudentContext, Target};

@@ -89,7 +89,12 @@ impl StudentContext<'_> {
                 cell.penalise(late_days, late_days.min(free_days.left.min_days), percent);
                 (Cell { note, ..cell }, Days::exactly(late_days))
             }
-            Rule::OnTime => (Cell { note, ..cell }, Days::exactly(0)),
+            Rule::OnTime => {
+                let remark = format!("{} has no work on this part", latest.attempt.name);
+                let is_missing = earned == 0.0 && self.is_untouched(latest, &column.part);
+                cell.remarks.extend(is_missing.then_some((Some(Problem::Missing), remark)));
+                (Cell { note, ..cell }, Days::exactly(0))
+            }
         }
     }
 

@@ -10,6 +10,8 @@ use crate::sources::download::graph::Reached;
 pub struct Origin {
     /// Whether the part was handed out solved in the tree of the commit or of an ancestor.
     pub is_handed_out_solved: bool,
+    /// Whether the commit is dated long before the term's first deadline.
+    pub is_from_earlier_term: bool,
     pub on_branch_or_tag: Reached<Moment>,
     /// This follows only the first parent of each merge.
     pub on_default_branch: Reached<Moment>,
@@ -20,6 +22,8 @@ pub struct Origin {
 pub enum Question {
     /// *Solved tree*
     SolvedTree,
+    /// *Earlier term*
+    EarlierTerm,
     /// *Outside the branches*
     OutsideBranches,
     /// *Late on the side*
@@ -35,6 +39,8 @@ pub fn question(origin: &Origin, late_days: u32) -> Option<Question> {
     };
     if origin.is_handed_out_solved {
         Some(Question::SolvedTree)
+    } else if origin.is_from_earlier_term {
+        Some(Question::EarlierTerm)
     } else if !was_reached_in_time(origin.on_branch_or_tag) {
         Some(Question::OutsideBranches)
     } else if late_days > 0 && !was_reached_in_time(origin.on_default_branch) {
@@ -49,6 +55,7 @@ impl Question {
     pub fn describe(self) -> &'static str {
         match self {
             Question::SolvedTree => "it comes from a tree in which this part was handed out solved",
+            Question::EarlierTerm => "it is dated before this term",
             Question::OutsideBranches => "it was on no branch or tag of the repository",
             Question::LateOnTheSide => {
                 "it is late, and was not on the default branch, or only as the second parent of a merge"
@@ -77,7 +84,12 @@ mod tests {
             (false, AtOnce, After(at(20)), 1, None),
             (false, AtOnce, AtOnce, 3, None),
         ] {
-            let origin = Origin { is_handed_out_solved, on_branch_or_tag, on_default_branch };
+            let origin = Origin {
+                is_handed_out_solved,
+                is_from_earlier_term: false,
+                on_branch_or_tag,
+                on_default_branch,
+            };
             assert_eq!(question(&origin, late_days), expected, "{origin:?}, {late_days} late days");
         }
     }

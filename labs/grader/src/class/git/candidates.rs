@@ -86,6 +86,11 @@ impl<'a> PartHistory<'a> {
         self.progress[commit].unwritten
     }
 
+    /// Returns whether all of the part's holes at `commit` are as they were handed out.
+    pub fn is_untouched(&self, commit: CommitIndex) -> bool {
+        self.progress[commit].is_untouched
+    }
+
     /// Returns the candidates of one day, the most promising first.
     pub fn candidates(&self, scope: Scope<'_>, is_in_time: IsInTime<'_>) -> Vec<CommitIndex> {
         let mut tips = self.last_commits(scope, is_in_time);

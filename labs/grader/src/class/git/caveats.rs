@@ -3,9 +3,7 @@
 
 use super::commits::Counted;
 use super::facts::Context;
-use crate::class::memberships::Repositories;
 use crate::class::policy::SUBMISSIONS;
-use crate::sources::time::Time;
 
 /// The number of minutes after a deadline within which a collection shows who was on time.
 const PROMPT_MINUTES: i64 = 60;
@@ -16,56 +14,33 @@ pub enum Caveat {
     OtherRoster,
     /// *Late by date*: only its date says that the counted commit is late.
     LateByDate,
-    /// *Punctual by date*: only its date says that the counted commit is on time, although the class was
-    /// collected.
+    /// *Punctual by date*: only its date says that the counted commit is on time.
     PunctualByDate,
-}
-
-/// The evidence for the date of a counted commit.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Evidence {
-    /// The instructor has given the time, or a collection shows on which side of the deadline the commit
-    /// arrived.
-    Confirmed,
-    /// The class was collected after the deadline, but this repository failed or had another address.
-    RepositoryMissed,
-    DateOnly,
-}
-
-fn caveat_for(evidence: Evidence, late_days: u32) -> Option<Caveat> {
-    match (evidence, late_days) {
-        (Evidence::Confirmed, _) | (Evidence::DateOnly, 0) => None,
-        (Evidence::RepositoryMissed, 0) => Some(Caveat::PunctualByDate),
-        (_, 1..) => Some(Caveat::LateByDate),
-    }
+    /// *Late days by date*: the counted commit is late, and only its date says that it has no more late days.
+    LateDaysByDate,
 }
 
 /// Returns the caveat about the date of the counted commit, with the commit's name. There is none if the date
-/// cannot change the cell.
-pub fn about_date(
-    context: &Context<'_, '_>,
-    repositories: &Repositories,
-    counted: Counted<'_>,
-    has_new_address: bool,
-) -> Option<(Caveat, String)> {
-    if context.schedule.percent_per_day() == 0.0 || counted.result.earned == 0.0 {
+/// cannot change the cell, or if the instructor or the collections confirm it.
+pub fn about_date(context: &Context<'_, '_>, counted: Counted<'_>) -> Option<(Caveat, String)> {
+    let (node, attempt) = (counted.node, &context.submissions.attempts[counted.result.submission.0]);
+    if context.schedule.percent_per_day() == 0.0
+        || counted.result.earned == 0.0
+        || attempt.given_time.is_some()
+    {
         return None;
     }
-    let (node, attempt) = (counted.node, &context.submissions.attempts[counted.result.submission.0]);
-    let is_proved_late = node.previous_collection.is_some_and(|time| context.is_late(time));
-    let is_collected_promptly = !context.is_late(node.first_collection.plus_minutes(-PROMPT_MINUTES));
-    let hides_arrival =
-        |failure: Time| context.is_late(failure) && failure.seconds() < node.first_collection.seconds();
-    let mut failures =
-        repositories.iter().flat_map(|repository| &context.graph(*repository).timeline.failures);
-    let evidence = if attempt.given_time.is_some() || is_proved_late || is_collected_promptly {
-        Evidence::Confirmed
-    } else if has_new_address || failures.any(|failure| hides_arrival(failure.time)) {
-        Evidence::RepositoryMissed
-    } else {
-        Evidence::DateOnly
+    let days_at_most = context.schedule.late_days_at(node.first_collection.plus_minutes(-PROMPT_MINUTES));
+    let may_be_later = !days_at_most.as_ref().is_ok_and(|days| *days <= counted.late_days);
+    let may_be_punctual =
+        days_at_most != Ok(0) && !node.previous_collection.is_some_and(|time| context.is_late(time));
+    let caveat = match counted.late_days {
+        0 if may_be_later => Caveat::PunctualByDate,
+        1.. if may_be_punctual => Caveat::LateByDate,
+        1.. if may_be_later && counted.percent > 0.0 => Caveat::LateDaysByDate,
+        _ => return None,
     };
-    Some((caveat_for(evidence, counted.late_days)?, attempt.name.to_owned()))
+    Some((caveat, attempt.name.to_owned()))
 }
 
 impl Caveat {
@@ -83,29 +58,14 @@ impl Caveat {
                  {SUBMISSIONS}"
             ),
             Caveat::PunctualByDate => format!(
-                "the collection at the deadline did not get the repositories of these students, so they are on time \
+                "no collection within an hour after the deadline has the work of these students, so they are on time \
                  only by the dates of their commits: {students}. If a date is wrong, give the commit's time in \
                  {SUBMISSIONS}"
             ),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unconfirmed_commit_date_has_a_caveat_if_late_or_not_fetched() {
-        for (evidence, late_days, expected) in [
-            (Evidence::Confirmed, 0, None),
-            (Evidence::Confirmed, 2, None),
-            (Evidence::DateOnly, 0, None),
-            (Evidence::DateOnly, 2, Some(Caveat::LateByDate)),
-            (Evidence::RepositoryMissed, 0, Some(Caveat::PunctualByDate)),
-            (Evidence::RepositoryMissed, 2, Some(Caveat::LateByDate)),
-        ] {
-            assert_eq!(caveat_for(evidence, late_days), expected, "{evidence:?}, {late_days}");
+            Caveat::LateDaysByDate => format!(
+                "the late work of these students was first collected on a later day than it is dated, so it may have \
+                 more late days: {students}. If a date is wrong, give the commit's time in {SUBMISSIONS}"
+            ),
         }
     }
 }

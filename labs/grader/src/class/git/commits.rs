@@ -39,6 +39,8 @@ pub struct Counted<'a> {
     pub late_days: u32,
     /// The percentage of the part's weight that the commit gives after its penalty.
     pub percent: f64,
+    /// Whether the part's holes are as they were handed out.
+    pub is_untouched: bool,
 }
 
 impl Selection<'_> {
@@ -184,7 +186,8 @@ impl<'a> Search<'a, '_> {
             self.require_result(commit)?;
             self.gain_in_doubt = Some(GainInDoubt { commit, doubt, percent });
         } else if gains || self.best_percent().is_none() {
-            self.selection.counted = Some(Counted { node: &graph.nodes[commit], result, late_days, percent });
+            let (node, is_untouched) = (&graph.nodes[commit], self.repository.history.is_untouched(commit));
+            self.selection.counted = Some(Counted { node, result, late_days, percent, is_untouched });
         }
         Ok(result)
     }
@@ -265,14 +268,6 @@ impl<'a> Search<'a, '_> {
                 Problem::Missing,
                 format!("{name} cannot be fetched ({error}): {advice}"),
             ));
-        }
-        // *Not graded*, for a gradebook of release 0.5.0
-        if let Some(branch) = graph.timeline.unread_branches.first()
-            && percent == 0.0
-        {
-            return Err(review(format!(
-                "the branch `{branch}` of {name} is not graded yet: run `grade-all` again"
-            )));
         }
         Ok(())
     }

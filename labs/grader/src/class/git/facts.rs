@@ -13,6 +13,7 @@ use crate::class::choice::{Choice, Submissions};
 use crate::class::index::{RepositoryIndex, StudentIndex, SubmissionIndex};
 use crate::class::policy::OVERRIDES;
 use crate::class::schedule::Schedule;
+use crate::class::terms::is_earlier_term;
 use crate::sources::download::graph::{Graph, PerCommit};
 use crate::sources::time::Time;
 
@@ -107,6 +108,8 @@ impl<'a> Context<'a, '_> {
         let by_second: HashMap<i64, Moment> =
             collections.iter().map(|collection| (collection.time.seconds(), *collection)).collect();
         let collection_at = |time: Time| by_second[&time.seconds()];
+        let first_due =
+            self.schedule.policy.deadlines.iter().map(|row| row.due).min_by_key(|due| due.minutes());
         let mut commits = PerCommit::new();
         for node in graph.nodes.iter() {
             let name = node.commit.name(name);
@@ -127,6 +130,7 @@ impl<'a> Context<'a, '_> {
                 dates,
                 origin: Origin {
                     is_handed_out_solved: node.commit.solved_parts.contains(self.part),
+                    is_from_earlier_term: first_due.is_some_and(|due| is_earlier_term(node.time, due)),
                     on_branch_or_tag: node.on_branch_or_tag.map(collection_at),
                     on_default_branch: node.on_default_branch.map(collection_at),
                 },

@@ -106,9 +106,8 @@ pub fn choose<'a>(context: &Context<'a, '_>) -> Outcome<'a> {
             context.name(shared)
         ));
     }
-    let has_new_address = outcome.repositories != assigned.deciding;
     if let Some(counted) = outcome.selection.counted {
-        outcome.caveats.extend(caveats::about_date(context, &outcome.repositories, counted, has_new_address));
+        outcome.caveats.extend(caveats::about_date(context, counted));
     }
     outcome
 }

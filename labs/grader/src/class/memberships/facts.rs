@@ -55,6 +55,7 @@ impl<'a> Memberships<'a> {
         }
         for student in &mut class.students {
             student.memberships.sort_by_key(Membership::second);
+            student.forget_mistyped_addresses(attempts);
             student.mark_graded_collections(attempts);
         }
         class
@@ -128,6 +129,21 @@ impl<'a> Memberships<'a> {
 }
 
 impl Student<'_> {
+    /// *Mistyped address*: removes each repository that could never be fetched, if a later roster gives its students
+    /// another one.
+    fn forget_mistyped_addresses(&mut self, attempts: &[Attempt<'_>]) {
+        let all = self.memberships.clone();
+        self.memberships.retain(|old| {
+            let replaces = |new: &Membership<'_>| {
+                new.second() > old.second()
+                    && new.repository != old.repository
+                    && new.sighting.members == old.sighting.members
+            };
+            attempts[old.repository.0].timeline.is_some_and(|timeline| !timeline.collections.is_empty())
+                || !all.iter().any(replaces)
+        });
+    }
+
     /// Marks the last collection before each run of `grade-all` on one of the student's repositories.
     fn mark_graded_collections(&mut self, attempts: &[Attempt<'_>]) {
         let repositories =

@@ -55,10 +55,6 @@ impl Memberships<'_> {
             shared_without_team: team.are_unrelated.then_some(deciding.repository),
             ..Assigned::only(self.with_teammates(deciding))
         };
-        // *Unrecorded team*: a collection of release 0.5.0 does not say who shares separate repositories.
-        if team.name.is_none() && !team.shares_address() {
-            assigned.deciding.extend(of_partners);
-        }
         // *Compared rosters*
         for (roster, relation) in rosters::compared(&times, roster, deadlines) {
             let compared = &memberships[roster.0];

@@ -9,6 +9,7 @@ use super::links::{href, row_id, student_id};
 use crate::class::actions::Action;
 use crate::class::entry::Entry;
 use crate::class::scores::{Scores, Sheet};
+use crate::output::entries::render_codes;
 use crate::similarity::winnowing::Source;
 
 /// Renders the entries of `sheet`, grouped by kind. It also mentions copies, and those of the `shown` submissions whose
@@ -34,8 +35,11 @@ pub fn render(scores: &Scores, sheet: &Sheet, shown: &[Entry]) -> Markup {
                 @let (page, section) = group[0].problem.rules();
                 dl { @for action in group {
                     dt { (render_subject(action, scores, shown)) }
-                    dd { (action.what) " " a.faint href={ (href(&format!("{}/{page}", scores.book))) "#" (section) } { "rules" } }
+                    dd { (action.what) (render_codes([*action])) " " a.faint href={ (href(&format!("{}/{page}", scores.book))) "#" (section) } { "rules" } }
                 } }
+                @if group.iter().filter(|action| action.code.is_some()).count() > 1 {
+                    p.faint { "To acknowledge all of these:" (render_codes(group.iter().copied())) }
+                }
             }
         }
     }

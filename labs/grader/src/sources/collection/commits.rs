@@ -18,9 +18,10 @@ use crate::submission::release::solved_parts;
 
 /// The maximum number of commits in a repository.
 const COMMITS_MAX: usize = 20_000;
-/// The files that can affect a grade: sources, the description of the release, and archives.
-const CODE: [&str; 9] =
-    ["*.rs", "*stamped.toml", "*.zip", "*.tar", "*gz", "*bz2", "*xz", "*zst", ":(exclude)target"];
+/// The files that grading needs: sources, and the description of the release.
+pub const SOURCES: [&str; 4] = ["*.rs", "*stamped.toml", "*labs/handout.zip", ":(exclude)target"];
+/// The other files that can affect a grade.
+pub const ARCHIVES: [&str; 7] = ["*.zip", "*.tar", "*gz", "*bz2", "*xz", "*zst", ":(exclude)target"];
 
 /// A file's path, and the id of its contents.
 type Blob = (String, String);
@@ -149,7 +150,10 @@ fn changed_files(mirror: &Mirror, commits: &[Commit]) -> Result<Vec<Vec<(Blob, i
         commit.parents.first().map_or(commit.id.clone(), |parent| format!("{} {parent}", commit.id))
     };
     let diff = ["diff-tree", "--stdin", "-r", "-z", "--root", "--always", "--no-renames", "--"];
-    let output = git::text(mirror.command().args(diff).args(CODE), &lines(commits.iter().map(pair)))?;
+    let output = git::text(
+        mirror.command().args(diff).args(SOURCES).args(ARCHIVES),
+        &lines(commits.iter().map(pair)),
+    )?;
     let (mut fields, mut changes) = (output.split_terminator('\0'), Vec::<Vec<_>>::new());
     while let Some(field) = fields.next() {
         let words = Vec::from_iter(field.trim_start_matches(':').split(' '));
@@ -197,7 +201,7 @@ fn hash(text: &str) -> u128 {
     u128::from_le_bytes(bytes)
 }
 
-fn lines(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+pub fn lines(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     items.into_iter().map(|item| format!("{item}\n")).collect()
 }
 

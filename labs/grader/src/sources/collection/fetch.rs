@@ -17,7 +17,6 @@ use crate::sources::download::Submitter;
 use crate::sources::download::timeline::{Member, Sighting};
 use crate::sources::roster::{Roster, Student};
 use crate::sources::table::{simplified, words};
-use crate::sources::time::Time;
 use crate::text::plain;
 
 /// The number of repositories that are fetched at a time.
@@ -34,44 +33,107 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 /// # Errors
 /// The roster or the pattern is invalid, or `folder` cannot be written or holds other files.
 pub fn collect(roster: &Path, pattern: Option<&str>, folder: &Path) -> Result<u8> {
-    let (Roster { students }, mut addresses) = Roster::read_with_addresses(roster)?;
-    for (student, address) in students.iter().zip(&mut addresses).filter(|(_, address)| address.is_empty()) {
-        *address = pattern.map_or(Ok(String::new()), |pattern| fill_in(pattern, student))?;
-    }
-    ensure!(
-        addresses.iter().any(|address| !address.is_empty()),
-        "no student has an address: add a column `repository` to {}, or give a pattern whose fields the roster has, \
-         as in REPOSITORY='git@github.com:my-course/tinykv-{{login}}.git'",
-        roster.display()
-    );
-    let (mut records, remote) = (record::open_for_writing(folder)?, Remote::default());
-    // A collection is identified by its second.
-    if record::last_collection(&records).is_some_and(|last| last.seconds() == Time::now().seconds()) {
-        std::thread::sleep(Duration::from_secs(1));
-    }
-    let members = update_records(&mut records, &students, &addresses);
+    let addresses = Addresses::read(roster, pattern)?;
+    let mut records = record::open_for_writing(folder)?;
+    let members = addresses.update_records(&mut records);
     for (name, record) in records.iter().filter(|(_, record)| record.is_retired) {
         record.save(folder, name)?;
     }
     records.retain(|_, record| !record.is_retired);
-    let (total, done) = (records.len(), AtomicU64::new(0));
-    let progress = progress::Progress::new("collecting", total as u64);
-    let failed = labs::parallel::map(records.into_iter(), JOBS, |(name, mut record)| {
-        let report = |text: &str| progress.suspend(|| say(format!("{name}: {}", plain(text))));
-        let mirror = Mirror::of(folder, &name);
-        let outcome =
-            report_if_slow(&report, || fetch(&mirror, &remote, &mut record, &members[&name], &report));
-        record.save(folder, &name)?;
-        let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-        progress.update(done, "");
-        progress.suspend(|| say(format!("{done}/{total}  {name}: {outcome}")));
-        Ok(record.error.is_some())
-    })?;
-    drop(progress);
-    let failed = failed.into_iter().filter(|has_failed| *has_failed).count();
-    let fetched = count(total - failed, "repository", "repositories");
+    let fetcher = Fetcher { folder, remote: &Remote::default() };
+    let records = fetcher.fetch_all(records, &members, &|name, record| record.save(folder, name))?;
+    let failed = records.values().filter(|record| record.error.is_some()).count();
+    let fetched = count(records.len() - failed, "repository", "repositories");
     say(format!("collected {fetched} into {}; {failed} could not be fetched", folder.display()));
     Ok(if failed == 0 { 0 } else { 3 })
+}
+
+/// The students of a roster, and the address of each, which may be empty.
+pub struct Addresses {
+    students: Vec<Student>,
+    addresses: Vec<String>,
+}
+
+impl Addresses {
+    /// Reads the addresses as [`collect`] does.
+    ///
+    /// # Errors
+    /// The roster or the pattern is invalid.
+    pub fn read(roster: &Path, pattern: Option<&str>) -> Result<Addresses> {
+        let (Roster { students }, mut addresses) = Roster::read_with_addresses(roster)?;
+        for (student, address) in
+            students.iter().zip(&mut addresses).filter(|(_, address)| address.is_empty())
+        {
+            *address = pattern.map_or(Ok(String::new()), |pattern| fill_in(pattern, student))?;
+        }
+        ensure!(
+            addresses.iter().any(|address| !address.is_empty()),
+            "no student has an address: add a column `repository` to {}, or give a pattern whose fields the roster \
+             has, as in REPOSITORY='git@github.com:my-course/tinykv-{{login}}.git'",
+            roster.display()
+        );
+        Ok(Addresses { students, addresses })
+    }
+
+    /// Gives each address a record, and retires the other records. Returns the students of each current record.
+    pub(super) fn update_records(
+        &self,
+        records: &mut BTreeMap<String, Record>,
+    ) -> BTreeMap<String, Vec<Member>> {
+        let members = assign_records(records, &self.students, &self.addresses);
+        // The new address of a repository replaces the one that has stopped working.
+        for record in
+            records.values_mut().filter(|record| record.is_retired && !record.collections.is_empty())
+        {
+            if record
+                .failures
+                .last()
+                .is_some_and(|failure| members.values().any(|new| *new == failure.members))
+            {
+                record.error = None;
+            }
+        }
+        members
+    }
+}
+
+/// Fetches repositories into their mirrors.
+pub struct Fetcher<'a> {
+    /// The folder of the collection.
+    pub folder: &'a Path,
+    /// The way to the servers.
+    pub remote: &'a Remote,
+}
+
+impl Fetcher<'_> {
+    /// Adds a collection to each of `records`, for its `members`. Calls `finish` with each record as soon as it has one.
+    pub(super) fn fetch_all(
+        &self,
+        records: BTreeMap<String, Record>,
+        members: &BTreeMap<String, Vec<Member>>,
+        finish: &(dyn Fn(&str, &Record) -> Result<()> + Sync),
+    ) -> Result<BTreeMap<String, Record>> {
+        // A collection is identified by its second.
+        if record::last_collection(&records).is_some_and(|last| last.seconds() == self.remote.now().seconds())
+        {
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        let (total, done) = (records.len(), AtomicU64::new(0));
+        let progress = progress::Progress::new("collecting", total as u64);
+        let records = labs::parallel::map(records.into_iter(), JOBS, |(name, mut record)| {
+            let report = |text: &str| progress.suspend(|| say(format!("{name}: {}", plain(text))));
+            let (mirror, members) =
+                (Mirror::of(self.folder, &name), members.get(&name).map_or(&[][..], Vec::as_slice));
+            let outcome =
+                report_if_slow(&report, || fetch(&mirror, self.remote, &mut record, members, &report));
+            finish(&name, &record)?;
+            let done = done.fetch_add(1, Ordering::Relaxed) + 1;
+            progress.update(done, "");
+            progress.suspend(|| say(format!("{done}/{total}  {name}: {outcome}")));
+            Ok((name, record))
+        })?;
+        Ok(records.into_iter().collect())
+    }
 }
 
 /// Returns the address that `pattern` gives for `student`, which is empty if the student lacks one of its fields.
@@ -98,8 +160,8 @@ fn fill_in(pattern: &str, student: &Student) -> Result<String> {
     Ok(address)
 }
 
-/// Gives each address of the roster a record, and retires the other records. Returns the students of each record.
-fn update_records(
+/// Does what [`Addresses::update_records`] does, without changing any error.
+fn assign_records(
     records: &mut BTreeMap<String, Record>,
     students: &[Student],
     addresses: &[String],
@@ -167,7 +229,7 @@ pub fn submitter(student: &Student) -> Submitter {
 }
 
 /// Returns the student `n` with the team that the roster names.
-fn member(students: &[Student], n: usize) -> Member {
+pub fn member(students: &[Student], n: usize) -> Member {
     let student = &students[n];
     let team = student.partners.iter().chain([&n]).filter(|_| !student.partners.is_empty());
     let mut partners = Vec::from_iter(
@@ -226,7 +288,7 @@ fn fetch(
             format!("{}{rewritten}{problem}", count(new, "new commit", "new commits"))
         }
         Err(error) => {
-            record.failures.push(Sighting { members: members.to_vec(), ..Sighting::at(Time::now()) });
+            record.failures.push(Sighting { members: members.to_vec(), ..Sighting::at(remote.now()) });
             let error = record.error.insert(cut(&plain(&format!("{error:#}")), ERROR_CHARS_MAX));
             format!("cannot be fetched: {error}")
         }

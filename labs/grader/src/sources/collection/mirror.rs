@@ -14,7 +14,6 @@ use super::git::{self, Failure};
 use super::remote::Remote;
 use crate::files;
 use crate::sources::download::timeline::Sighting;
-use crate::sources::time::Time;
 
 /// The reference that receives the default branch of the student's repository.
 const DEFAULT_BRANCH: &str = "refs/default";
@@ -24,6 +23,10 @@ const SERVER_REFS_PREFIX: &str = "refs/offered/";
 
 /// The branch to which the grader pushes feedback. A collection leaves it out.
 pub const FEEDBACK_BRANCH: &str = "tinykv-feedback";
+
+/// The setting that marks a mirror of which only the code is stored. It also makes the server send all objects, and no
+/// differences from those that are left out.
+pub const TRIMMED: [&str; 2] = ["fetch.negotiationAlgorithm", "noop"];
 
 /// The path of a mirror.
 pub struct Mirror(PathBuf);
@@ -42,6 +45,11 @@ impl Mirror {
         files::exists(&self.0.join("HEAD"))
     }
 
+    /// Returns whether this mirror lacks files that are not code.
+    pub fn is_trimmed(&self) -> Result<bool> {
+        Ok(self.git(&["config", "--local", "--default=", TRIMMED[0]])? == TRIMMED[1])
+    }
+
     /// Fetches the repository at `address`. `previous` is the last head of its default branch, and `report` receives
     /// messages for the instructor. Also returns the references that the server offers but cannot deliver.
     pub fn fetch(
@@ -51,7 +59,7 @@ impl Mirror {
         previous: Option<&str>,
         report: &dyn Fn(&str),
     ) -> Result<(Sighting, Vec<String>)> {
-        let time = Time::now();
+        let time = remote.now();
         let (has_default, undelivered) = self.fetch_references(remote, address, report)?;
         let mut branches = self.branches()?;
         branches.remove(FEEDBACK_BRANCH);
@@ -128,12 +136,9 @@ impl Mirror {
             return Ok((has_default, Vec::new()));
         }
         // Only a pattern prunes the references that the server has deleted. `keep` has saved their commits.
-        let old =
-            self.git(&["for-each-ref", "--format=delete %(refname)", "refs/heads", SERVER_REFS_PREFIX])?;
-        git::text(
-            self.command().args(["update-ref", "--stdin"]),
-            &String::from_iter(old.lines().flat_map(|line| [line, "\n"])),
-        )?;
+        self.delete_references(|name| {
+            name.starts_with("refs/heads/") || name.starts_with(SERVER_REFS_PREFIX)
+        })?;
         let names = Vec::from_iter(
             names.into_iter().filter(|name| name.starts_with("refs/") && !name.ends_with("^{}")),
         );
@@ -141,6 +146,13 @@ impl Mirror {
             fetch(&Vec::from_iter(names.iter().flat_map(|name| refspecs(name))), names.len() == 1).is_ok()
         };
         Ok((has_default, undelivered(&names, &fetch_some)))
+    }
+
+    /// Deletes the references whose full names are selected.
+    pub fn delete_references(&self, is_selected: impl Fn(&str) -> bool) -> Result<()> {
+        let names = self.git(&["for-each-ref", "--format=%(refname)"])?;
+        let deletions = names.lines().filter(|name| is_selected(name)).map(|name| format!("delete {name}\n"));
+        git::text(self.command().args(["update-ref", "--stdin"]), &String::from_iter(deletions)).map(drop)
     }
 
     /// Returns the last commit of each branch at the last fetch.
@@ -192,17 +204,28 @@ impl Mirror {
         std::fs::create_dir_all(empty.path().join("info"))?;
         let attributes = "* -export-ignore -export-subst -filter -ident -text -working-tree-encoding\n";
         std::fs::write(empty.path().join("info/attributes"), attributes)?;
-        let mut git = git::command(empty.path());
-        git.env("GIT_OBJECT_DIRECTORY", self.0.join("objects"));
-        git.args([
-            "archive",
-            "--format=tar",
-            "--end-of-options",
-            commit,
-            ":(exclude)target",
-            ":(exclude)book",
-        ]);
-        git::run(&mut git, "", &File::create(file)?)
+        let objects = std::path::absolute(self.0.join("objects"))?;
+        std::fs::write(empty.path().join("objects/info/alternates"), objects.as_os_str().as_encoded_bytes())?;
+        let view = Mirror(empty.path().to_owned());
+        let tree = if self.is_trimmed()? { view.stored_tree(commit)? } else { commit.to_owned() };
+        let archive =
+            ["archive", "--format=tar", "--end-of-options", &tree, ":(exclude)target", ":(exclude)book"];
+        git::run(view.command().args(archive), "", &File::create(file)?)
+    }
+
+    /// Writes the tree of `commit` without the files that were left out, and returns its id. A missing source file
+    /// stays in it, because that is damage.
+    fn stored_tree(&self, commit: &str) -> Result<String> {
+        let entries = self.git(&["ls-tree", "-rz", commit])?;
+        let entries = Vec::from_iter(entries.split_terminator('\0'));
+        let ids =
+            entries.iter().map(|entry| format!("{}\n", entry.split([' ', '\t']).nth(2).unwrap_or_default()));
+        let states = git::text(self.command().args(["cat-file", "--batch-check"]), &String::from_iter(ids))?;
+        let kept = entries.iter().zip(states.lines());
+        let kept = kept.filter(|(entry, state)| entry.ends_with(".rs") || !state.ends_with(" missing"));
+        let kept = String::from_iter(kept.flat_map(|(entry, _)| [entry, "\0"]));
+        git::text(self.command().args(["update-index", "-z", "--index-info"]), &kept)?;
+        self.git(&["write-tree", "--missing-ok"])
     }
 
     /// Returns a git command for this mirror.
@@ -223,7 +246,7 @@ impl Mirror {
     }
 
     /// Runs git in this mirror, and returns its output.
-    fn git(&self, arguments: &[&str]) -> Result<String> {
+    pub fn git(&self, arguments: &[&str]) -> Result<String> {
         git::text(self.command().args(arguments), "")
     }
 }

@@ -13,6 +13,7 @@
 //! | `mirror` | fetches into `jdoe.git`, and exports its commits |
 //! | `commits` | finds the parts that each commit works on, or has received solved |
 //! | `fetch` | `make collect` |
+//! | `unattended`, `storage` | the collections of the staff's job, and their shared objects |
 //! | `feedback` | pushes feedback to a student's repository |
 //!
 //! [`Collection`] offers `grade-all` the commits that the gradebook needs.
@@ -20,15 +21,17 @@
 mod commits;
 mod feedback;
 mod fetch;
-mod git;
+pub(crate) mod git;
 mod mirror;
 mod record;
 mod remote;
+mod storage;
+mod unattended;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use labs::manifest::Course;
 
 use crate::files;
@@ -38,10 +41,15 @@ use crate::sources::download::{COLLECTION_FILE, Download};
 use crate::sources::roster::Roster;
 use crate::text::plain;
 use commits::CommitReader;
-pub use fetch::collect;
+pub use fetch::{Addresses, Fetcher, collect};
+pub(crate) use fetch::{member, submitter};
 pub(crate) use mirror::FEEDBACK_BRANCH;
 use mirror::Mirror;
 use record::Record;
+pub use remote::Remote;
+pub(crate) use remote::identity;
+pub(crate) use storage::compact;
+pub(crate) use unattended::{Recorded, collect_unattended, trimmed_repositories};
 
 /// The collected repositories of a class.
 pub struct Collection {
@@ -70,6 +78,11 @@ impl Collection {
         Ok(Some(Collection { records: record::read_all(folder)?, folder: folder.canonicalize()? }))
     }
 
+    /// Returns whether no repository has been collected, with or without success.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
     /// Warns of each collected student whose address in the file `roster` has not been collected for that student.
     ///
     /// # Errors
@@ -77,11 +90,10 @@ impl Collection {
     pub fn check_addresses(&self, roster: &Path) -> Result<()> {
         let (Roster { students }, addresses) = Roster::read_with_addresses(roster)?;
         for (student, address) in students.iter().zip(addresses).filter(|(_, address)| !address.is_empty()) {
-            let submitter = fetch::submitter(student);
+            let submitter = submitter(student);
             let student_records = self.records.values().filter(|record| record.has_had(&submitter));
-            let known_identities =
-                Vec::from_iter(student_records.map(|record| remote::identity(&record.address)));
-            if !known_identities.is_empty() && !known_identities.contains(&remote::identity(&address)) {
+            let known_identities = Vec::from_iter(student_records.map(|record| identity(&record.address)));
+            if !known_identities.is_empty() && !known_identities.contains(&identity(&address)) {
                 let name = plain(student.title());
                 anstream::eprintln!(
                     "grader: warning: the new address of {name} counts only after `make collect`"
@@ -92,24 +104,56 @@ impl Collection {
     }
 
     /// Pushes each of `pages` as `file` to the repository with its address, which is one without protocol and credentials.
-    /// Calls `report` with the name and the outcome of each.
+    /// Calls `report` with the address, the name and the outcome of each.
     pub(crate) fn push_feedback<'a>(
         &self,
+        remote: &Remote,
         file: &str,
         pages: impl ExactSizeIterator<Item = (&'a str, String)>,
-        mut report: impl FnMut(&str, Result<()>),
+        mut report: impl FnMut(&'a str, &str, Result<()>),
     ) {
-        let (remote, progress) =
-            (remote::Remote::default(), progress::Progress::new("pushing", pages.len() as u64));
+        let progress = progress::Progress::new("pushing", pages.len() as u64);
         for (done, (address, text)) in (0..).zip(pages) {
             progress.update(done, "");
-            let found = self.records.iter().find(|(_, record)| remote::identity(&record.address) == address);
+            let found = self.records.iter().find(|(_, record)| identity(&record.address) == address);
             let record =
                 found.with_context(|| format!("it was not collected into {}", self.folder.display()));
-            let outcome =
-                record.and_then(|(_, record)| feedback::push(&remote, &record.address, file, &text));
-            progress.suspend(|| report(found.map_or(address, |(name, _)| name), outcome));
+            let outcome = record.and_then(|(_, record)| feedback::push(remote, &record.address, file, &text));
+            progress.suspend(|| report(address, found.map_or(address, |(name, _)| name), outcome));
         }
+    }
+
+    /// Returns the collection that `path` is, or of which it is a repository.
+    ///
+    /// # Errors
+    /// Those of [`Collection::open`].
+    pub fn containing(path: &Path) -> Result<Option<Collection>> {
+        let is_mirror = path.extension().is_some_and(|end| end == "git");
+        Collection::open(if is_mirror { path.parent().unwrap_or(path) } else { path })
+    }
+
+    /// Writes the files of the commit with a `name` such as `jdoe@3f9c` to the tar archive `file`, as they were graded.
+    ///
+    /// # Errors
+    /// No repository has that commit.
+    pub fn export(&self, name: &str, file: &Path) -> Result<()> {
+        let parts = name.rsplit_once('@').filter(|(_, id)| id.chars().all(|digit| digit.is_ascii_hexdigit()));
+        let (stem, id) = parts.with_context(|| {
+            format!("`{name}` names no commit: write it as the class page does, as in jdoe@3f9c")
+        })?;
+        // The output folder numbers a student's repositories by itself.
+        let student = |stem: &str| stem.split('_').next().map(str::to_owned);
+        for mirror in self.records.keys().filter(|mirror| student(mirror) == student(stem)) {
+            let mirror = Mirror::of(&self.folder, mirror);
+            let commits = mirror.git(&["rev-list", "--glob=refs/collected"]).unwrap_or_default();
+            let found =
+                Vec::from_iter(commits.lines().filter(|commit| commit.starts_with(&id.to_lowercase())));
+            ensure!(found.len() < 2, "{name} may be several commits: write more digits");
+            if let Some(commit) = found.first() {
+                return mirror.export(commit, file);
+            }
+        }
+        bail!("{name} was not collected into {}", self.folder.display())
     }
 
     /// Reads the repositories, and returns them by name. `merge` gets the name and the evidence of each in this
@@ -126,10 +170,17 @@ impl Collection {
         let progress = progress::Progress::new("reading repositories", self.records.len() as u64);
         for (stem, record) in &self.records {
             progress.update(repositories.len() as u64, stem.clone());
-            let Record { address, collections, failures, error, .. } = record.clone();
-            let address = remote::identity(&address);
-            let mut timeline =
-                Timeline { address, collections, failures, error, graded: vec![last], ..Timeline::default() };
+            let Record { address, collections, failures, error, is_retired, .. } = record.clone();
+            let address = identity(&address);
+            let mut timeline = Timeline {
+                address,
+                collections,
+                failures,
+                error,
+                is_retired,
+                graded: vec![last],
+                ..Timeline::default()
+            };
             if timeline.latest().is_none() {
                 continue;
             }

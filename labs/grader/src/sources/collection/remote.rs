@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use labs::parallel::lock;
 
 use super::git::{self, Failure};
+use crate::sources::time::Time;
 
 /// The number of seconds before each retry of a throttled command.
 const RETRY_DELAY_SECONDS: [u64; 3] = [2, 8, 30];
@@ -56,13 +57,27 @@ pub struct Remote {
     logins: Mutex<HashMap<String, Result<(), String>>>,
     /// Held during the gap before a retry.
     retry_turn: Mutex<()>,
+    /// The address of a server, and the token that git sends only to it.
+    token: Option<(String, String)>,
+    /// The time that replaces the clock's.
+    time: Option<Time>,
 }
 
 impl Remote {
+    /// Returns a remote that logs in to a server with a `token`, and dates its collections with `time`.
+    pub fn new(token: Option<(String, String)>, time: Option<Time>) -> Remote {
+        Remote { token, time, ..Remote::default() }
+    }
+
+    /// Returns the time of a collection that starts now.
+    pub fn now(&self) -> Time {
+        self.time.unwrap_or_else(Time::now)
+    }
+
     /// Runs a git command for `address` in `repository`, and returns its output. If it `may_retry` a throttled
     /// command, it calls `report` before each retry. The error is a [`Failure`] unless it is known to concern the
     /// connection.
-    pub fn git(
+    pub(super) fn git(
         &self,
         repository: &Path,
         address: &str,
@@ -107,6 +122,14 @@ impl Remote {
         watchdog.args(["-c", WATCHDOG]).stdin(Stdio::piped()).process_group(0);
         let mut watchdog = watchdog.spawn().context("cannot run sh")?;
         let mut git = git::command(repository);
+        if let Some((server, token)) = &self.token {
+            // Git asks the helpers in order, and an empty one removes those before it.
+            let helper = r#"!f() { printf 'username=token\npassword=%s\n' "$CLASS_TOKEN"; }; f"#;
+            for helper in ["", helper] {
+                git.arg("-c").arg(format!("credential.{server}.helper={helper}"));
+            }
+            git.env("CLASS_TOKEN", token);
+        }
         git.args(arguments).process_group(watchdog.id().cast_signed());
         git.envs(ssh.map(|ssh| ("GIT_SSH_COMMAND", ssh)));
         // Our options reach neither a jump host's ssh nor one that a script starts.

@@ -21,11 +21,14 @@ pub struct Timeline {
     pub failures: Vec<Sighting>,
     /// The reason why the last collection failed, if it did.
     pub error: Option<String>,
+    /// Whether the roster of the last collection lacked the repository.
+    pub is_retired: bool,
     /// The reason why the collected commits could not be read, if they could not.
     pub damage: Option<String>,
     /// For each run of `grade-all` on the assignment, the time of the last collection in its folder.
     pub graded: Vec<Time>,
-    /// The branches whose commits are missing here, because release 0.5.0 did not read them.
+    /// The branches whose commits are missing here, because release 0.5.0 did not read them. Loading converts them.
+    #[serde(skip_serializing)]
     pub unread_branches: Vec<String>,
 }
 
@@ -71,7 +74,7 @@ pub struct Sighting {
 }
 
 /// A student of a repository, as the roster of one collection described the student.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Member {
     pub student: Submitter,

@@ -92,7 +92,8 @@ fn on_time_commit_counts_as_the_second_parent_of_a_late_merge() {
     term.push_files("ann", "laptop", noon(8), &[README]).merge("ann", ["laptop", "main"], noon(8), 100);
     term.git("ann", &["update-ref", "-d", "refs/heads/laptop"], "");
     term.collect(after(8));
-    assert_eq!((graded(&term), term.entries()), ("100".into(), vec![]));
+    assert_eq!(graded(&term), "100");
+    assert_only_entry(&term, "on time only by the dates");
 }
 
 #[test]
@@ -130,8 +131,10 @@ fn free_late_days_that_gain_less_than_they_cost_are_flagged() {
     };
     // Without free days, Cy's late work on 2ac cannot win, so that Cy has no penalty.
     [("ann", 0), ("bo", 0), ("cy", 80)].into_iter().for_each(|(student, percent)| push(student, 9, percent));
+    term.collect(after(9));
     term.collect(after(20));
     ["ann", "bo", "cy"].into_iter().for_each(|student| push(student, 23, 100));
+    term.collect(after(23));
     term.collect(after(24));
     term.grade_commits("2aa");
     term.grade_commits("2ac");
@@ -179,7 +182,8 @@ fn the_instructor_can_choose_or_date_a_commit_that_is_no_candidate() {
     term.push("ann", noon(5), 70).collect(after(12));
     assert_eq!(graded(&term), "70, 70");
     let rows = format!("part,submission,student,submitted\n2aa,{ann},ann,\n2aa,{bo},,2025-10-06 12:00");
-    assert_eq!((graded(term.put("out/submissions.csv", rows)), term.entries()), ("100, 100".into(), vec![]));
+    assert_eq!(graded(term.put("out/submissions.csv", rows)), "100, 100");
+    assert_only_entry(&term, &format!("only by the dates of their commits: ann ({ann})."));
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn wrong_repository_url_no_longer_counts_once_it_is_corrected() {
     term.assert_page_contains("the rosters disagree");
     term.put("out/submissions.csv", "part,submission,student\n2aa,ann_2.git,ann");
     assert_eq!(term.cells(), "60, 60, 60");
-    assert_only_entry(&term, "on time only by the dates of their commits: bo (");
+    assert_only_entry(&term, "on time only by the dates of their commits: ann (ann_2@");
 }
 
 #[test]
@@ -162,4 +162,17 @@ fn a_collection_and_a_gradebook_of_release_fb1d24d4_keep_their_evidence() {
     assert_eq!(term.enrol(&format!("{SWAPPED_TEAMS_ROSTER}\ned,,\nflo,,\ngus,,")).collect(after(21)), 0);
     assert_eq!(graded(&term), "100, 100, 40, 40, 80, ?, ?");
     assert_eq!(term.read("repos/collection.toml"), "version = 3\n");
+}
+
+#[test]
+fn a_repository_of_release_fb1d24d4_without_points_waits_for_its_unread_branch() {
+    let term = fixture("fb1d24d4");
+    for file in std::fs::read_dir(term.path("out")).unwrap().map(|entry| entry.unwrap().path()) {
+        if file.file_name().unwrap().to_string_lossy().starts_with("flo@") {
+            let result = std::fs::read_to_string(&file).unwrap();
+            std::fs::write(&file, result.replace("\"points\":40", "\"points\":0")).unwrap();
+        }
+    }
+    assert_eq!(term.cells(), "100, 100, 40, 40, 80, ?, ?");
+    term.assert_page_contains("is not graded yet: run `grade-all` again");
 }

@@ -231,7 +231,7 @@ fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
         assert_eq!(out.rows(None), before);
     }
     assert!(
-        out.read("class.toml").starts_with("version = 7") && out.read("index.html").contains("teams = true")
+        out.read("class.toml").starts_with("version = 8") && out.read("index.html").contains("teams = true")
     );
     let results = ResultStore::open(out.0.path()).unwrap();
     assert!(
@@ -256,7 +256,7 @@ fn a_folder_of_release_fd29a721_gives_the_same_gradebook() {
     // Bo's first partner has dropped, and so has the student with the override.
     term.put("three/bo.zip", handin(50)).grade("2ac", "three");
     assert_eq!(term.cells(), "100 0 50, 70 81 0");
-    term.assert_page_contains("overrides.csv, line 2: the student is no longer in the roster");
+    assert!(!term.entries().iter().any(|entry| entry.contains("overrides.csv")));
 }
 
 /// The fixture has two downloads, of which one is dated only by its files, and a student whose extension is open.

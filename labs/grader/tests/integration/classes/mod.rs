@@ -3,12 +3,14 @@
 mod authorship;
 mod candidates;
 mod changes;
+mod decisions;
 mod downloads;
 mod evidence;
 mod generated;
 mod git;
 mod gradebooks;
 mod imports;
+mod job;
 mod limits;
 mod pages;
 mod platforms;

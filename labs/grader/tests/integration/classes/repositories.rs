@@ -51,8 +51,13 @@ fn ordinary_class_flags_only_the_students_who_need_instructor_review() {
     // Of the later commits, only those of the late students and the backdated one can gain points.
     assert_eq!((term.grade_commits("2aa"), term.cells()), (59 + 5 + 1, expected.join(", ")));
     let entries = term.entries();
-    assert_eq!(entries.len(), 3, "{entries:#?}");
-    for (student, cause) in [("s51", "has time until"), ("s52", "lacks it"), ("s59", "cannot be fetched")] {
+    assert_eq!(entries.len(), 4, "{entries:#?}");
+    for (student, cause) in [
+        ("part 2aa", "more late days: s45 "),
+        ("s51", "has time until"),
+        ("s52", "lacks it"),
+        ("s59", "cannot be fetched"),
+    ] {
         assert!(
             entries.iter().any(|entry| entry.starts_with(student) && entry.contains(cause)),
             "{entries:#?}"
@@ -67,7 +72,7 @@ fn the_best_of_each_days_last_commit_counts() {
     term.push("bo", noon(6), 90).push("bo", noon(10), 100);
     term.push("cy", noon(5), 100).push("cy", after(6) - 1, 70).collect(after(12));
     assert_eq!(graded(&term), "90, 90, 70");
-    assert_only_entry(&term, "part 2aa: no collection was near the deadline");
+    term.assert_page_contains("late only by the dates of their commits");
     // The commit that now counts has never been graded.
     assert_eq!(term.put("out/extensions.csv", "student,part,days\nbo,2aa,4").cells(), "90, ?, 70");
     term.assert_page_contains("run `grade-all` again");

@@ -30,7 +30,7 @@ fn term_with_keys() -> Term {
 }
 
 /// Stores a result for `target` with `seeds`. Returns its base seed and its signature.
-fn store(out: &Path, target: &str, seeds: &Seeds) -> (u64, String) {
+pub fn store(out: &Path, target: &str, seeds: &Seeds) -> (u64, String) {
     let (mut results, base) = (ResultStore::open(out).unwrap(), seeds.base("code"));
     let result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 1, "status": 1,
         "whole": true, "base": base, "tests": [] });
@@ -98,6 +98,16 @@ fn a_folder_of_an_earlier_release_keeps_its_seeds() {
     std::fs::rename(term.path("a.key"), term.path("moved.key")).unwrap();
     assert!(error(TARGETS[0], Argument::None).contains("no longer there"));
     assert_eq!(grade(&term, TARGETS[0], Argument::Key("moved.key")).unwrap(), signed);
+}
+
+#[test]
+fn a_replaced_key_file_is_refused_for_the_next_part() {
+    let term = term_with_keys();
+    grade(&term, TARGETS[0], Argument::Key("a.key")).unwrap();
+    term.put("a.key", term.read("b.key"));
+    for argument in [Argument::Key("a.key"), Argument::None] {
+        assert!(grade(&term, TARGETS[1], argument).unwrap_err().to_string().contains("restore that key"));
+    }
 }
 
 #[test]

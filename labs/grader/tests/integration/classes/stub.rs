@@ -31,6 +31,8 @@ use crate::submissions::GRADER;
 pub static COURSE: LazyLock<Course> = LazyLock::new(|| Course::load(&root()).unwrap());
 /// A source file in which nothing is solved.
 pub const TEMPLATE: &str = "// the template";
+/// A source file that does not compile.
+pub const BROKEN: &str = "// broken";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Platform {
@@ -129,8 +131,12 @@ impl Term {
         roster: Option<Roster>,
     ) -> anyhow::Result<()> {
         let corrections = self.corrections.borrow().get(target).copied().unwrap_or(0);
-        let grade =
-            |results: &mut _, submission: &_, path: &_| grade(results, target, corrections, submission, path);
+        // Until a correction, the results are like those of a release that recorded no version of the tests.
+        let digest =
+            if corrections == 0 { target.to_owned() } else { format!("{target}-tests-0-{corrections}") };
+        let grade = |results: &mut _, submission: &_, path: &_| {
+            grade(results, target, (corrections, &digest), submission, path)
+        };
         class::record_run(&self.path("out"), target, download, roster, grade)
     }
 
@@ -152,10 +158,16 @@ impl Term {
         rewrite(&self.path("out"), None, None, &COURSE, &config())
     }
 
-    /// Rewrites the gradebook, and returns its entries under "Needs action", each as `who: what`.
+    /// Rewrites the gradebook, and returns its entries under "Needs action", each as `who: what`. Those of
+    /// changed cells are left out, because most tests change cells.
     pub fn entries(&self) -> Vec<String> {
-        let actions = self.rewrite().unwrap().targets.into_iter().flat_map(|sheet| sheet.actions);
+        let actions = self.actions().into_iter().filter(|action| action.problem != Problem::Changed);
         actions.map(|action| format!("{}: {}", action.who, action.what)).collect()
+    }
+
+    /// Rewrites the gradebook, and returns all its entries.
+    pub fn actions(&self) -> Vec<Action> {
+        self.rewrite().unwrap().targets.into_iter().flat_map(|sheet| sheet.actions).collect()
     }
 
     /// Rewrites the gradebook, and returns [`Term::exported_cells`]. Asserts that "Needs action" lists each
@@ -164,8 +176,10 @@ impl Term {
         let scores = self.rewrite().unwrap();
         let actions: Vec<_> = scores.targets.iter().flat_map(|sheet| &sheet.actions).collect();
         for row in scores.rows.iter().filter(|row| row.total().is_none()) {
-            let is_listed =
-                |action: &&Action| action.who == row.student.title() || action.problem == Problem::NotGraded;
+            let is_listed = |action: &&Action| {
+                action.who == row.student.title() && action.problem != Problem::Changed
+                    || action.problem == Problem::NotGraded
+            };
             assert!(actions.iter().any(is_listed), "{} needs no action: {actions:?}", row.student.title());
         }
         self.exported_cells()
@@ -178,6 +192,11 @@ impl Term {
             let grades = self.columns(name, |title| title.starts_with("TinyKV") || title == "Total");
             assert!(grades.iter().flatten().all(|grade| !grade.is_empty()), "{name}.csv: {grades:?}");
         }
+        self.gradebook_cells()
+    }
+
+    /// Does what [`Term::exported_cells`] does, without reading the import files.
+    pub fn gradebook_cells(&self) -> String {
         let rows = self.columns("gradebook", |title| COURSE.parts.iter().any(|part| part.id == title));
         let cell =
             |cell: &String| if cell.is_empty() { "?".to_owned() } else { cell.replace("excused", "EX") };
@@ -212,10 +231,11 @@ fn config() -> CourseConfig {
     CourseConfig { weights, ..CourseConfig::default() }
 }
 
-fn grade(
+/// Stores the result of `submission` under `digest`, after the tests were corrected `corrections` times.
+pub fn grade(
     results: &mut ResultStore,
     target: &str,
-    corrections: u32,
+    (corrections, digest): (u32, &str),
     submission: &Submission,
     path: &Path,
 ) -> Result<bool, String> {
@@ -239,7 +259,10 @@ fn grade(
                 result["tests"] = json!([{ "name": name, "about": "", "handout": "", "status": "not-implemented",
                     "points": 0, "max": 100, "seeds": 0 }]);
             }
+            graded.broken =
+                (text == BROKEN).then(|| CompileErrors { crate_name: "raft".into(), errors: Vec::new() });
             let parts = COURSE.target(target).unwrap().1.into_iter();
+            graded.points = parts.clone().map(|part| points(&part.id)).max().unwrap_or(0);
             result["parts"] = parts
                 .map(|part| json!({ "part": part.id, "points": points(&part.id), "max": 100 }))
                 .collect();
@@ -254,8 +277,6 @@ fn grade(
             result["errors"] = json!([{ "at": "", "message": message, "rendered": message }]);
         }
     }
-    // Until a correction, the results are like those of a release that recorded no version of the tests.
-    let digest = if corrections == 0 { target.to_owned() } else { format!("{target}-tests-0-{corrections}") };
-    results.add(&submission.name, &digest, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
+    results.add(&submission.name, digest, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
     Ok(true)
 }

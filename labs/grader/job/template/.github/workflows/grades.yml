@@ -11,7 +11,10 @@ on:
       feedback:
         description: A part, such as 2aa, whose feedback to push to the students' repositories
 
-concurrency: grades
+# By default, a new run cancels the waiting one, which may be a request for feedback.
+concurrency:
+  group: grades
+  queue: max
 
 permissions:
   contents: write
@@ -31,6 +34,8 @@ jobs:
         with:
           sparse-checkout: labs/grader/job
       - id: check
+        env:
+          COURSE_KEY: ${{ secrets.COURSE_KEY }}
         run: labs/grader/job/run --check ${OPTIONS:+"$OPTIONS"} >>"$GITHUB_OUTPUT"
       - if: steps.check.outputs.work
         uses: actions/cache/restore@v6

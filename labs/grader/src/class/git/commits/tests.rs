@@ -103,6 +103,7 @@ fn outcome(history: &str) -> Result<f64, String> {
                 newer_ancestor: node.newer_ancestor.map(moment),
             },
             origin: Origin {
+                is_from_earlier_term: false,
                 is_handed_out_solved: words.contains(&"solved"),
                 on_branch_or_tag: node.on_branch_or_tag.map(moment),
                 on_default_branch: node.on_default_branch.map(moment),

@@ -1,0 +1,394 @@
+//! The steps of one run: collect, grade, return feedback, rehearse the next deadline, and summarize.
+
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use labs::config::{self, CourseConfig};
+use labs::manifest::Course;
+
+use super::machine::{Machine, Progress};
+use super::settings::{GRADES, REPOSITORIES, ROSTER, STATE, Settings, announce, is_on_ci};
+use super::staff::{self, Conflict, Staff};
+use super::state::State;
+use super::summary::{self, Problem};
+use crate::class::ledger::Ledger;
+use crate::class::{self, actions, calendar};
+use crate::commands::{gradebook, return_feedback::return_feedback};
+use crate::files;
+use crate::output::entries;
+use crate::results::store::{ResultStore, TABLES};
+use crate::sources::collection::{self, Addresses, Collection, Fetcher, Recorded};
+use crate::sources::table;
+
+/// The end of a run.
+pub enum Outcome {
+    /// The run has pulled another version of the course than the one that this grader was built from.
+    CourseHasChanged,
+    /// The run has done what it could.
+    Finished {
+        /// The run is successful if there are none.
+        problems: Vec<Problem>,
+        /// The text of `class/README.md`. It is empty if the run had nothing to do.
+        summary: String,
+    },
+}
+
+struct Run<'a> {
+    settings: &'a Settings,
+    machine: &'a dyn Machine,
+    staff: Staff,
+    state: State,
+    problems: Vec<Problem>,
+    /// The start of the run, in seconds since 1970.
+    now: i64,
+    /// Whether the run has pulled commits after it read the instructor's files.
+    is_outdated: bool,
+    /// Whether the server has all commits of this clone, as far as the last push shows.
+    is_saved: bool,
+}
+
+/// Does one run of the job.
+///
+/// # Errors
+/// The staff's repository cannot be used, or another run has saved its results first.
+pub fn run(settings: &Settings, machine: &dyn Machine) -> Result<Outcome> {
+    let root = &settings.root;
+    let course_version = staff::course_version(root)?;
+    let staff = Staff::lock(root, settings.branch.clone())?;
+    if !is_on_ci() {
+        staff.check_is_private()?;
+    }
+    if staff.stage()? {
+        // The collection may be incomplete or damaged, and the run reports that later.
+        let _ = collection::compact(&root.join(REPOSITORIES));
+        staff.commit("Keep the work of an interrupted run")?;
+    }
+    // Without the server, the run still collects into this clone. Its next push reports the error.
+    let pulled = staff.pull();
+    if staff::course_version(root)? != course_version {
+        return Ok(Outcome::CourseHasChanged);
+    }
+    ensure!(
+        files::exists(&root.join(GRADES))?,
+        "there is no folder {GRADES}: run `make init-class`, and commit"
+    );
+    let (state, now) = (State::read(&root.join(STATE))?, settings.remote.now().unix_seconds());
+    let mut run = Run {
+        settings,
+        machine,
+        staff,
+        state,
+        problems: Vec::new(),
+        now,
+        is_outdated: false,
+        is_saved: true,
+    };
+    if let Some(conflict) = pulled.err().filter(anyhow::Error::is::<Conflict>) {
+        run.report(&conflict.to_string(), "");
+    }
+    let summary = run.work(&course_version)?;
+    Ok(Outcome::Finished { problems: run.problems, summary })
+}
+
+impl Run<'_> {
+    /// Does the work that is due, and returns the summary.
+    fn work(&mut self, course_version: &str) -> Result<String> {
+        let key = self.machine.check().inspect_err(|error| self.report(&format!("{error:#}"), "")).ok();
+        if let Ok(course) = Course::load(&self.settings.root) {
+            self.state.schedule =
+                calendar::collection_times(&self.path(GRADES), &course, &self.state.schedule);
+        }
+        let is_changed = self.settings.grades_all
+            || self.state.parent.is_none()
+            || self.state.parent != self.staff.parent()?;
+        let is_due =
+            self.state.collected.is_none_or(|last| !self.state.targets_between(last, self.now).is_empty());
+        let hash =
+            |secret: String| staff::hash(&self.settings.root, &String::from_iter(secret.split_whitespace()));
+        let key = key.map(hash).transpose()?;
+        let is_idle = key.as_ref().is_some_and(|key| State::is_idle(&self.path(STATE), key));
+        if is_idle && !is_changed && !is_due && self.settings.feedback.is_none() && self.problems.is_empty() {
+            announce("Nothing to do.");
+            return self.push().map(|()| String::new());
+        }
+        if is_changed {
+            self.state.collected = None;
+            self.state.pending.extend(self.due_targets());
+        }
+        let course = self.check_files();
+        let Some(key) = key else { return self.collect_without_grading(is_due) };
+        self.accept_request(course.as_ref());
+        if is_changed || is_due {
+            self.collect(Recorded::All);
+        } else if !self.state.problems.is_empty() {
+            // The problem may hide a deadline, or be that a repository was missed.
+            self.collect(Recorded::Changes);
+        }
+        self.save("Collect the class", None)?;
+        if let Some((course, config)) = &course {
+            self.grade(course, config)?;
+            self.rehearse(course_version, course, config);
+        }
+        self.finish(Some(&key))
+    }
+
+    /// Ends a run that cannot grade. Another machine may be grading, so it saves only a collection that `is_due`.
+    fn collect_without_grading(&mut self, is_due: bool) -> Result<String> {
+        if is_due && self.machine.is_set_up() && self.collect(Recorded::All) {
+            return self.finish(None);
+        }
+        self.staff.discard()?;
+        self.push()?;
+        Ok(summary::render(&State::default(), &self.problems, self.now, &[], ""))
+    }
+
+    /// Returns the course, if it and the instructor's files are fit for grading.
+    fn check_files(&mut self) -> Option<(Course, CourseConfig)> {
+        let check = || {
+            let (course, out) = (config::graded_course(&self.settings.root)?, self.path(GRADES));
+            let config = CourseConfig::load(&self.settings.root, &course)?;
+            let roster = gradebook::read_roster(&self.path(ROSTER), &out)?;
+            let mistakes = class::check_files(&out, roster, &course, &config)?;
+            // From the first grades on, these are entries.
+            let has_grades = files::exists(&out.join(TABLES[0]))?;
+            anyhow::Ok((course, config, if has_grades { Vec::new() } else { mistakes }))
+        };
+        let checked = check();
+        let (course, config, mistakes) =
+            self.attempt("one of your files is invalid, so nothing is graded", checked)?;
+        if !mistakes.is_empty() {
+            self.report("one of your files has a row or a column without effect", &mistakes.join("\n"));
+        }
+        Some((course, config))
+    }
+
+    /// Adds the instructor's request for feedback to the state, if it names a part that is due.
+    fn accept_request(&mut self, course: Option<&(Course, CourseConfig)>) {
+        let Some(part) = &self.settings.feedback else { return };
+        let target = course.context("ask again when your files are valid").and_then(|(course, config)| {
+            let (target, _) = config.target(course, &part.to_lowercase())?;
+            let is_graded = self.due_targets().contains(&target) || self.graded_targets()?.contains(&target);
+            ensure!(
+                is_graded,
+                "{target} has no grades: name a part as deadlines.csv does, after its deadline"
+            );
+            Ok(target)
+        });
+        if let Some(target) = self.attempt("no feedback was returned", target) {
+            self.state.feedback.insert(target, Default::default());
+        }
+    }
+
+    /// Collects the class, and adds the targets that the collection may change to the pending ones. Returns whether it
+    /// has recorded anything.
+    fn collect(&mut self, recorded: Recorded) -> bool {
+        announce("Collecting the repositories.");
+        let addresses = read_pattern(&self.path("class/repository.txt"))
+            .and_then(|pattern| Addresses::read(&self.path(ROSTER), pattern.as_deref()));
+        let addresses =
+            self.attempt("the addresses are invalid, so those of the last collection are used", addresses);
+        let fetcher = Fetcher { folder: &self.path(REPOSITORIES), remote: &self.settings.remote };
+        let collected = collection::collect_unattended(&fetcher, addresses.as_ref(), recorded);
+        let Some(collected) = self.attempt("the collection has failed", collected) else { return false };
+        if !collected.failures.is_empty() {
+            let (failed, total) = (collected.failures.len(), collected.total);
+            let advice = match collected.has_fetched {
+                true => "create them, or correct the roster",
+                false => "check the server, class/repository.txt, and CLASS_TOKEN or the credentials of git",
+            };
+            let title = format!("{failed} of {total} repositories cannot be fetched: {advice}");
+            self.report(&title, &collected.failures.join("\n"));
+        }
+        let since = self.state.collected.filter(|_| !collected.has_recovered).unwrap_or(i64::MIN);
+        if collected.has_fetched {
+            self.state.pending.extend(self.state.targets_between(since, self.now));
+            if recorded == Recorded::All {
+                self.state.collected = Some(self.now);
+            }
+        }
+        collected.has_evidence
+    }
+
+    /// Grades the pending targets until the time is up, returns the requested feedback, and writes the gradebook.
+    fn grade(&mut self, course: &Course, config: &CourseConfig) -> Result<()> {
+        // Free late days are used up in the order of the deadlines.
+        let mut targets = self.due_targets();
+        let has_collection = Collection::open(&self.path(REPOSITORIES))
+            .is_ok_and(|found| found.is_some_and(|found| !found.is_empty()));
+        self.state.pending.append(&mut self.state.incomplete);
+        targets.retain(|target| self.state.pending.contains(target) && config.target(course, target).is_ok());
+        self.state.pending = targets.iter().cloned().collect();
+        for target in targets.iter().filter(|_| has_collection) {
+            if Instant::now() >= self.settings.stop_at {
+                break;
+            }
+            announce(&format!("Grading {target}."));
+            let progress = self.machine.grade(target, self.settings.stop_at);
+            if self.attempt(&format!("{target} cannot be graded"), progress) == Some(Progress::Finished) {
+                self.state.pending.remove(target);
+                self.save(&format!("Grade {target}"), None)?;
+            }
+        }
+        // Feedback leaves only if the repository can record that.
+        if self.state.pending.is_empty() && self.is_saved && !self.is_outdated {
+            self.return_feedback(course, config);
+        }
+        let written = self.write_gradebook(course, config);
+        self.attempt("the gradebook cannot be written", written);
+        Ok(())
+    }
+
+    fn return_feedback(&mut self, course: &Course, config: &CourseConfig) {
+        for (target, mut served) in std::mem::take(&mut self.state.feedback) {
+            announce("Returning feedback.");
+            let returned = Collection::open(&self.path(REPOSITORIES)).and_then(|collection| {
+                let repositories = (&collection.context("nothing was collected")?, &self.settings.remote);
+                let errors = return_feedback(
+                    repositories,
+                    &self.path(GRADES),
+                    &target,
+                    (course, config),
+                    &mut served,
+                )?;
+                ensure!(errors.is_empty(), errors.join("\n"));
+                Ok(())
+            });
+            let title = format!(
+                "the feedback for {target} has not reached all students: check that git may push to them"
+            );
+            if self.attempt(&title, returned).is_none() {
+                self.state.feedback.insert(target, served);
+            }
+        }
+    }
+
+    /// Writes the import files of each graded target and the entries, and reports submissions without a result.
+    fn write_gradebook(&mut self, course: &Course, config: &CourseConfig) -> Result<()> {
+        let (out, mut targets, mut scores) = (self.path(GRADES), self.graded_targets()?, None);
+        targets
+            .retain(|target| !self.state.pending.contains(target) && config.target(course, target).is_ok());
+        if !targets.is_empty() {
+            class::record_current_tests(&out, &self.settings.root, course, config)?;
+        }
+        let roster = self.path(ROSTER);
+        for target in &targets {
+            scores = Some(gradebook::rewrite(&out, Some(&roster), Some(target), course, config)?);
+            let folder = self.path("class/import").join(target);
+            std::fs::create_dir_all(&folder)?;
+            TABLES[1..]
+                .iter()
+                .try_for_each(|name| std::fs::copy(out.join(name), folder.join(name)).map(drop))?;
+        }
+        let Some(scores) = scores else { return Ok(()) };
+        let due = self.due_targets();
+        for sheet in scores
+            .targets
+            .iter()
+            .filter(|sheet| targets.contains(&sheet.target) && due.contains(&sheet.target))
+        {
+            if sheet.actions.iter().any(|action| action.problem == actions::Problem::NotGraded) {
+                self.report(
+                    &format!("{} has submissions without a result: see its entries", sheet.target),
+                    "",
+                );
+                self.state.incomplete.insert(sheet.target.clone());
+            }
+        }
+        files::put(&self.path(STATE).join("entries.md"), &entries::render(&scores))
+    }
+
+    /// Builds the tests for the next deadline, once for each version of the course.
+    fn rehearse(&mut self, course_version: &str, course: &Course, config: &CourseConfig) {
+        let passed = self.due_targets();
+        let mut later = self.state.targets_between(self.now, i64::MAX).into_iter();
+        let next = later.find(|target| !passed.contains(target) && config.target(course, target).is_ok());
+        let Some(target) = next.filter(|_| Instant::now() < self.settings.stop_at) else { return };
+        let rehearsal = format!("{course_version} {target}");
+        if self.state.rehearsed != rehearsal {
+            announce(&format!("Building the tests of {target}."));
+            let built = self.machine.rehearse(&target);
+            if self.attempt(&format!("{target} could not be graded at its deadline"), built).is_some() {
+                self.state.rehearsed = rehearsal;
+            }
+        }
+    }
+
+    /// Saves the problems and the summary, and returns that. `key` is the hash of the key, if the run has one.
+    fn finish(&mut self, key: Option<&str>) -> Result<String> {
+        let entries = labs::read_text(self.path(STATE).join("entries.md")).unwrap_or_default();
+        let trimmed = collection::trimmed_repositories(&self.path(REPOSITORIES)).unwrap_or_default();
+        let render = |run: &Run<'_>| summary::render(&run.state, &run.problems, run.now, &trimmed, &entries);
+        self.state.problems = self.problems.iter().map(|problem| problem.title.clone()).collect();
+        files::put(&self.path("class/README.md"), &render(self))?;
+        self.save("Update the gradebook", key.filter(|_| !self.state.is_unfinished()))?;
+        if self.is_saved {
+            announce("The summary is in class/README.md.");
+        }
+        Ok(render(self))
+    }
+
+    /// Commits and pushes the folder `class`, if it has changed. With `idle_key`, the hash of the key, the job has finished all
+    /// work.
+    fn save(&mut self, message: &str, idle_key: Option<&str>) -> Result<()> {
+        let folder = self.path(STATE);
+        let idle = idle_key.map(|key| (self.state.next_collection(self.now).unwrap_or(i64::MAX), key));
+        self.state.write(&folder, idle)?;
+        if self.staff.stage()? || self.state.parent != self.staff.parent()? {
+            self.state.parent = (!self.is_outdated).then_some(self.staff.head()?);
+            self.state.write(&folder, idle)?;
+            let log = self.settings.log.as_ref().map(std::fs::read).transpose()?;
+            std::fs::write(folder.join("log.txt"), log.unwrap_or_default())?;
+            self.staff.commit(message)?;
+        }
+        self.push()
+    }
+
+    /// Pushes the commits of this clone. After a refusal the run continues, because its clone may keep the work.
+    fn push(&mut self) -> Result<()> {
+        const TITLE: &str = "the results cannot be pushed to the staff's repository";
+        let head = self.staff.head()?;
+        let pushed = self.staff.push();
+        self.is_outdated |= self.staff.head()? != head;
+        self.is_saved = pushed.is_ok();
+        self.problems.retain(|problem| !problem.title.starts_with(TITLE));
+        match pushed {
+            Err(error) if error.is::<Conflict>() => return Err(error),
+            // The summary cannot be saved, so the log must have the cause.
+            Err(error) => self.report(&format!("{TITLE} ({error:#})"), ""),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the targets whose deadlines have passed, in their order.
+    fn due_targets(&self) -> Vec<String> {
+        self.state.targets_between(i64::MIN, self.now)
+    }
+
+    fn graded_targets(&self) -> Result<Vec<String>> {
+        let out = self.path(GRADES);
+        Ok(Ledger::open(&out, &ResultStore::open(&out)?)?.targets.into_keys().collect())
+    }
+
+    /// Returns the value of `result`, or reports its error under `title`.
+    fn attempt<T>(&mut self, title: &str, result: Result<T>) -> Option<T> {
+        let root = format!("{}/", self.settings.root.display());
+        result.inspect_err(|error| self.report(title, &format!("{error:#}").replace(&root, ""))).ok()
+    }
+
+    fn report(&mut self, title: &str, details: &str) {
+        self.problems.push(Problem { title: title.to_owned(), details: details.to_owned() });
+    }
+
+    fn path(&self, relative: &str) -> PathBuf {
+        self.settings.root.join(relative)
+    }
+}
+
+/// Returns the first line of `file` that is not a comment, if there is one.
+fn read_pattern(file: &Path) -> Result<Option<String>> {
+    let text = if files::exists(file)? { table::read(file) } else { Ok(String::new()) };
+    let text = text.with_context(|| format!("in {}", file.display()))?;
+    Ok(text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned))
+}

@@ -1,0 +1,66 @@
+//! The job's summary, `class/README.md`.
+
+use super::state::State;
+use crate::text::plain;
+
+/// The maximum number of lines that the summary shows of one problem.
+const LINES_MAX: usize = 40;
+
+const FILES: &str = "\
+| file | contents |
+|---|---|
+| `class/grades/gradebook.csv` | all parts |
+| `class/import/` | the import files of each part |
+| `class/grades/index.html` | the class page: pull this repository, and open it in a browser |
+";
+
+/// A reason why a run fails.
+#[derive(Debug)]
+pub struct Problem {
+    /// A clause that names no student.
+    pub title: String,
+    /// The errors behind it, which may.
+    pub details: String,
+}
+
+/// Renders the summary at the time `now`. `trimmed` names the repositories of which only the code is stored, and
+/// `entries` is the section "Needs action", which is empty before the first grades.
+pub fn render(state: &State, problems: &[Problem], now: i64, trimmed: &[String], entries: &str) -> String {
+    let mut paragraphs = vec!["# Grades".to_owned()];
+    if !problems.is_empty() {
+        paragraphs.push("## The job has failed".into());
+        paragraphs.push(
+            "Each run tries again, and fails until this is corrected. `class/job/log.txt` has the output."
+                .into(),
+        );
+    }
+    for Problem { title, details } in problems {
+        // In an indented block, Markdown has no meaning.
+        let lines = [title.as_str()].into_iter().chain(details.lines().take(LINES_MAX));
+        paragraphs
+            .push(Vec::from_iter(lines.map(|line| format!("    {}", plain(line).trim_end()))).join("\n"));
+    }
+    if !state.pending.is_empty() {
+        paragraphs.push(format!(
+            "The next run continues with {}.",
+            Vec::from_iter(state.pending.clone()).join(" ")
+        ));
+    }
+    if !state.feedback.is_empty() {
+        let targets = Vec::from_iter(state.feedback.keys().cloned()).join(" ");
+        paragraphs.push(format!("The feedback for {targets} remains to be returned."));
+    }
+    if let Some(next) = state.next_collection(now).and_then(|time| jiff::Timestamp::from_second(time).ok()) {
+        paragraphs.push(format!("The next collection is after {}.", next.strftime("%F %R UTC")));
+    }
+    if !trimmed.is_empty() {
+        paragraphs.push(format!(
+            "These repositories are too large, so only their code is stored: {}.",
+            trimmed.join(", ")
+        ));
+    }
+    if !entries.is_empty() {
+        paragraphs.extend([FILES, entries].map(|text| text.trim_end().to_owned()));
+    }
+    paragraphs.join("\n\n") + "\n"
+}
