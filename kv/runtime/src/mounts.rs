@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStringExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 /// The folder of the mount units that an administrator has written for systemd.
 const MOUNT_UNITS: &str = "/etc/systemd/system";
@@ -78,14 +78,13 @@ fn unescape(field: &[u8]) -> PathBuf {
 /// Makes `path` absolute, and resolves the links in the part of it that exists.
 fn resolve(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let resolve_up_to = |base: &Path| {
-        Some(
-            base.canonicalize()
-                .ok()?
-                .components()
-                .chain(path.strip_prefix(base).ok()?.components())
-                .collect(),
-        )
-    };
-    path.ancestors().find_map(resolve_up_to).unwrap_or_else(|| path.clone())
+    let mut resolved = PathBuf::new();
+    for component in path.components() {
+        match component {
+            Component::ParentDir => _ = resolved.pop(),
+            _ => resolved.push(component),
+        }
+        resolved = resolved.canonicalize().unwrap_or(resolved);
+    }
+    resolved
 }

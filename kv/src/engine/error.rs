@@ -8,7 +8,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// Advice for the administrator of a store whose data is corrupt. It is appended to error messages.
 pub const AFTER_DAMAGE: &str = "to replace this store, keep its directory, and start a new store with an \
     empty one. In a cluster, the other stores replicate the data to it, and keep serving as long as they are a \
-    majority. docs/src/recover-store.md has the steps";
+    majority. A standalone store needs its backup instead. docs/src/recover-store.md has the steps";
 
 /// An engine error. All variants except [`Error::InvalidKey`] are fatal for the store.
 #[derive(Debug, thiserror::Error)]

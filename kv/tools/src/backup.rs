@@ -136,8 +136,8 @@ fn summary(verb: &str, path: &Path, manifest: &Manifest, is_json: bool) -> Strin
         _ if *raw_keys == 0 => "",
         RawWrites::None => "\nNo raw key was written during the backup.",
         RawWrites::Unknown => {
-            "\nThe raw keys may be from different moments: a store was down, restarted or too old to say whether any \
-             was written during the backup."
+            "\nThe raw keys may be from different moments. Whether any was written during the backup is not known, \
+             because a store was down or restarted, or a program of an earlier release took part."
         }
     };
     let line = format!(

@@ -227,6 +227,7 @@ fn no_database_is_created_below_a_listed_mount_point_that_is_not_mounted() {
     for command in [
         format!("{standalone} 'my disk'"),
         format!("{standalone} link/new/store"),
+        format!("{standalone} absent/../link/store"),
         format!("{store} --path link/store"),
         format!("{store} --path split"),
         "tinyscheduler-server --addr 127.0.0.1:2379 --path link/scheduler".to_owned(),

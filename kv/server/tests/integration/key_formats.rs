@@ -378,3 +378,16 @@ async fn a_region_that_cannot_split_is_reported_until_its_remedy_has_run() {
     until("the data is split", async || boundaries(&mut client).await.iter().any(is_inside_prefix)).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_that_the_versions_of_one_key_fill_is_reported() {
+    let cluster = Cluster::start_with(1, small_regions).await;
+    let mut client = cluster.client().await;
+    until("the region is reported", async || {
+        commit(&mut client, "hot", &[7; 50_000]).await.unwrap();
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        client.pd().health(0).await.unwrap().problems.concat().contains("the versions of one key fill it")
+    })
+    .await;
+    cluster.stop().await;
+}

@@ -96,8 +96,9 @@ impl Peer {
 
     fn ask_for_split(&self, ctx: &StoreContext) {
         let (keys, limit) = (self.split_keys(), ctx.config.region_bytes_max);
-        // A region of twice the limit lacks split keys only if one key's versions fill it. The store reports that.
-        let is_far_too_large = limit > 0 && self.size.measured_above(limit.saturating_mul(2)).is_some();
+        // A region of two parts lacks split keys only if one key's versions fill it. The store reports that.
+        let two_parts = ctx.config.region_split_bytes.saturating_mul(2);
+        let is_far_too_large = limit > 0 && self.size.measured_above(limit.max(two_parts)).is_some();
         if self.is_leader() && (!keys.is_empty() || is_far_too_large) {
             ctx.placement.ask_split(self.region().clone(), self.peer(), keys.to_vec());
         }
