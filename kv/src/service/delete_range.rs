@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 
+use super::lock_batches::lock_batches;
 use super::pieces::{BatchLimits, NextBatch, RangeBatch, in_order};
-use super::txn::lock_batches;
 use crate::codec::{encode_key, split_version};
 use crate::engine::Cf;
 use crate::storage::{KeyRange, Modify, Result};
 use crate::txn;
-use crate::txn::commands::commit_key;
+use crate::txn::commands::resolve_lock;
 use crate::txn::mvcc::{Kind, Lock, MvccTxn, Write};
 
 /// Returns a function that yields the next batch of deletions for `start..end` on each call. An empty `end`
@@ -40,7 +40,7 @@ pub(super) fn version_deletions(range: KeyRange, max: BatchLimits) -> NextBatch 
             && let Some((commit_ts, outcome)) = txn.reader.current_write(&lock.primary, lock.ts)?
             && outcome.kind != Kind::Rollback
         {
-            commit_key(txn, &key, lock, commit_ts);
+            resolve_lock(txn, &[key], commit_ts)?;
         }
         txn::Result::Ok(())
     };

@@ -10,7 +10,7 @@
 //! | `garbage.rs` | the GC safe point, and deletion of old versions |
 //! | `check.rs` | validation of request fields |
 //! | `write.rs` | admission checks for writes, and the latches that each write needs |
-//! | `pieces.rs`, `delete_range.rs` | changing or deleting a key range in batches |
+//! | `pieces.rs`, `delete_range.rs`, `lock_batches.rs` | changing or deleting a key range in batches |
 //! | `latches.rs` | latches, which make a read followed by a write atomic |
 //! | `read_then_write.rs` | the snapshot and the write of a command that holds latches |
 //! | `bounded.rs`, `budget.rs` | size limits for each response, and for all responses together |
@@ -32,6 +32,7 @@ mod delete_range;
 mod garbage;
 mod latches;
 mod limits;
+mod lock_batches;
 mod lock_hints;
 mod message;
 mod one_phase;
