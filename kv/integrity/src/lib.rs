@@ -14,11 +14,11 @@ mod unflushed;
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use journal::Journal;
 pub use loss::accept_loss;
-use paths::{check_names, unexpected};
+use paths::{check_names, list_journals, unexpected};
 pub use paths::{exists, name_denied_file};
 pub use sync_mark::{Overwritten, SyncMark};
 pub use unflushed::Commits;
@@ -140,27 +140,6 @@ fn check_keyspaces(db: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Returns the ids and paths of the journals, oldest first.
-///
-/// Deletes the files such as `._0.jnl`, in which macOS keeps a journal's attributes in archives and on foreign file
-/// systems. fjall would take them for damaged journals.
-fn list_journals(db: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
-    let id_of = |name: &str| name.strip_suffix(".jnl")?.parse::<u64>().ok();
-    let mut journals = Vec::new();
-    for entry in fs::read_dir(db)? {
-        let entry = entry?;
-        let name = entry.file_name().into_string().map_err(|_| unexpected(&entry.path()))?;
-        match id_of(&name) {
-            Some(id) if entry.file_type()?.is_file() => journals.push((id, entry.path())),
-            _ if name.strip_prefix("._").and_then(id_of).is_some() => fs::remove_file(entry.path())?,
-            _ if name.to_lowercase().ends_with(".jnl") => return Err(unexpected(&entry.path())),
-            _ => {}
-        }
-    }
-    journals.sort();
-    Ok(journals)
 }
 
 fn damaged(id: u64, journal: &Journal) -> io::Error {

@@ -5,7 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::journal::Journal;
-use crate::{LostWrites, SyncMark, check, exists, list_journals, sync_mark, unflushed};
+use crate::paths::list_journals;
+use crate::{LostWrites, SyncMark, check, exists, sync_mark, unflushed};
 
 /// Lets the closed database in `db` open without the writes that it has lost, and cuts each journal at its first
 /// damaged batch. First copies the files that this can change into a new folder in `copies`. Returns that folder, or

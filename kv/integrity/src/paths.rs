@@ -1,4 +1,5 @@
-//! Tells an absent file from one that cannot be reached, and names the file that is in the way.
+//! Finds the files of a database, tells an absent file from one that cannot be reached, and names the file that is in
+//! the way.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -43,6 +44,27 @@ fn find_denied(path: &Path) -> Option<PathBuf> {
     }
     let entries = fs::read_dir(path).ok()?.flatten();
     entries.filter(|entry| entry.file_name() != "lost+found").find_map(|entry| find_denied(&entry.path()))
+}
+
+/// Returns the ids and paths of the journals, oldest first.
+///
+/// Deletes the files such as `._0.jnl`, in which macOS keeps a journal's attributes in archives and on foreign file
+/// systems. fjall would take them for damaged journals.
+pub(crate) fn list_journals(db: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+    let id_of = |name: &str| name.strip_suffix(".jnl")?.parse::<u64>().ok();
+    let mut journals = Vec::new();
+    for entry in fs::read_dir(db)? {
+        let entry = entry?;
+        let name = entry.file_name().into_string().map_err(|_| unexpected(&entry.path()))?;
+        match id_of(&name) {
+            Some(id) if entry.file_type()?.is_file() => journals.push((id, entry.path())),
+            _ if name.strip_prefix("._").and_then(id_of).is_some() => fs::remove_file(entry.path())?,
+            _ if name.to_lowercase().ends_with(".jnl") => return Err(unexpected(&entry.path())),
+            _ => {}
+        }
+    }
+    journals.sort();
+    Ok(journals)
 }
 
 /// Fails if the directory `dir` has an entry whose name `is_expected` rejects.

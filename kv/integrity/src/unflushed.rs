@@ -25,7 +25,7 @@ use fjall::{AbstractTree as _, Keyspace};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::journal::first_seqno;
-use crate::list_journals;
+use crate::paths::list_journals;
 
 pub(crate) const FILE: &str = "unflushed";
 const FORMAT: u64 = 2;

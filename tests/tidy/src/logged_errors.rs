@@ -48,6 +48,7 @@ const OTHER_MESSAGES: &[(&str, &[&str])] = &[
     ("a command or a check has had no effect", &[
         "kv/server/src/control.rs", "operation/live_quorum.rs", "operation/propose.rs", "operation/consistency.rs",
     ]),
+    ("a region cannot be split, which `tinykv-ctl status` reports", &["status/unsplittable.rs"]),
     ("a needless file remains", &["snap/registry.rs", "snap/registry.rs", "snap/transfer.rs"]),
 ];
 
