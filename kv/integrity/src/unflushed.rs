@@ -186,7 +186,8 @@ impl Unflushed {
         }
         // Listing the journals would slow every sync. The next one is deleted only after a flush, so none is missed.
         let has_flushed = self.versions.replace(versions) != Some(versions);
-        if has_flushed || self.db.join(format!("{}.jnl", self.used_journal + 1)).exists() {
+        if has_flushed || self.db.join(format!("{}.jnl", self.used_journal + 1)).try_exists().unwrap_or(true)
+        {
             self.find_used_journal(synced.last_seqnos.end);
         }
         let bytes = encode(&[&[FORMAT, self.used_journal][..], &fields].concat());

@@ -324,8 +324,8 @@ async fn every_kind_of_damage_is_rejected_before_anything_is_written() {
     fs::write(chunk(dir, 1), third).unwrap();
     rejected(&chunk(dir, 2), Some(&second), "00000001.chunk");
     fs::write(chunk(dir, 1), second).unwrap();
-    let newer = fs::read_to_string(dir.join(MANIFEST)).unwrap().replace("tinykv-backup 2", "tinykv-backup 3");
-    rejected(&dir.join(MANIFEST), Some(newer.as_bytes()), "format 3, and this program reads formats up to 2");
+    let newer = fs::read_to_string(dir.join(MANIFEST)).unwrap().replace("tinykv-backup 3", "tinykv-backup 4");
+    rejected(&dir.join(MANIFEST), Some(newer.as_bytes()), "format 4, and this program reads formats up to 3");
 
     for cf in FAMILIES {
         assert_eq!(target.raw_pairs(cf, b"", b"").await, []);

@@ -130,13 +130,15 @@ fn assert_no_orphaned_value(engine: &MemEngine) {
     assert!(values.is_subset(&referenced), "{:?}", values.difference(&referenced));
 }
 
+type Method<Q, A> = fn(&KvService, Q, Callback<A>);
+
 /// Runs a request on `engine` in batches of about `batch_bytes`, and calls `observe` after each. Fails its write
 /// number `failing_write`, and then sends it again. Returns the results of `observe`, of which the first is from
 /// before the request.
 fn observe_batches<Q: Clone, A: Default + PartialEq + std::fmt::Debug + Send + 'static, T>(
     engine: &MemEngine,
     (batch_bytes, failing_write): (u64, usize),
-    (method, request): (fn(&KvService, Q, Callback<A>), Q),
+    (method, request): (Method<Q, A>, Q),
     observe: impl Fn(&MemEngine) -> T,
 ) -> Vec<T> {
     let storage = Arc::new(StandaloneStorage::new(Arc::new(engine.clone())));

@@ -40,7 +40,7 @@ pub(super) type Counts = BTreeMap<u64, Option<Count>>;
 /// Asks all stores for their counts.
 pub(super) async fn count(cluster: &mut Cluster) -> Result<Counts> {
     let stores = cluster.call_scheduler(async |pd| pd.stores().await).await?;
-    let security = &*cluster.client.pd().security();
+    let security = cluster.client.pd().security();
     let count = async |address: &str| {
         let mut store = MaintenanceClient::new(security.connect_lazy(security.endpoint(address).ok()?));
         let response = tokio::time::timeout(TIMEOUT, store.count_raw_writes(CountRawWritesRequest {})).await;
