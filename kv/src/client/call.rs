@@ -19,7 +19,8 @@ pub trait Call: Message + Clone + 'static {
     const PATH: &'static str;
     /// Whether the request is read-only, so that a failed attempt cannot have changed any data.
     const IS_READ: bool;
-    /// Whether the request is idempotent: a duplicate has no further effect and gets the same response.
+    /// Whether an immediate repetition of the request has no further effect. A repeated raw write can still
+    /// undo another client's write.
     const MAY_REPEAT: bool;
 
     /// Sets the context, which addresses the request to a region and peer.

@@ -12,8 +12,8 @@
 //! | `heartbeat.rs` | a client whose commit takes long, to extend the TTL of its primary lock |
 //! | `collect_garbage.rs` | the store itself, to delete old versions |
 //!
-//! Clients retry requests that got no response, so any command may be duplicated or delayed. Commands must
-//! therefore be idempotent: a duplicate has no further effect.
+//! Clients retry requests that got no response, so any command may be duplicated or delayed. A duplicate
+//! must have no further effect, even if other transactions have written its keys in between.
 
 mod check_txn_status;
 mod cleanup;
