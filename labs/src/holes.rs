@@ -8,11 +8,22 @@ use anyhow::{Context, Result, ensure};
 
 use crate::generated;
 use crate::manifest::{Course, Hole, Part};
+use crate::stamp::Level;
 use crate::syntax::Crates;
 use crate::tasks::{self, Task, Tasks};
 
 /// The start of the comments that request the generated text of a task.
 const TASK_REQUEST: &str = "<!-- generated: task ";
+
+/// The tree whose chapters are generated.
+pub(crate) struct Tree<'a> {
+    /// The top folder of the reference tree, which has the doc comments.
+    pub root: &'a Path,
+    pub crates: &'a Crates,
+    /// The parts, with the functions that they have in this tree.
+    pub parts: &'a [&'a Part],
+    pub level: Level,
+}
 
 /// Returns the HTML comment that serves as a placeholder in a book chapter. It is later replaced with a table
 /// of the functions that students must write in `part`.
@@ -22,19 +33,21 @@ pub fn mark(part: &str) -> String {
 
 /// Completes `page` if it has the [`mark`] of `part`, which becomes a list of the tasks. Each task becomes one
 /// section that starts with its functions and ends with its command. If the part has no tasks, or the page
-/// does not have their sections in order, the mark becomes a [`table`].
+/// does not have their sections in order, the mark becomes a table of its functions.
 ///
 /// # Errors
-/// Those of [`table`].
+/// A hole is missing from the sources below `root`, or has no doc comment.
 pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<String> {
     if !page.contains(&mark(&part.id)) {
         return Ok(page.to_owned());
     }
-    Ok(generated::without_markers(&insert_tasks(root, crates, part, &generated::without_blocks(page)?)?))
+    let course = Course::load(root)?;
+    let tree = Tree { root, crates, parts: &Vec::from_iter(&course.parts), level: Level::Guided };
+    Ok(generated::without_markers(&insert_tasks(&tree, part, &generated::without_blocks(page)?)?))
 }
 
 /// Does the work of [`expand`] for a page without generated blocks, and marks the text that it adds.
-pub(crate) fn insert_tasks(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<String> {
+pub(crate) fn insert_tasks(tree: &Tree<'_>, part: &Part, page: &str) -> Result<String> {
     let (tasks, mark) = (Tasks::of(part)?, mark(&part.id));
     let divided = match tasks.numbered().next() {
         None => None,
@@ -42,20 +55,21 @@ pub(crate) fn insert_tasks(root: &Path, crates: &Crates, part: &Part, page: &str
         Some(_) => divide_into_tasks(page, &mark, &tasks),
     };
     let Some(page) = divided else {
-        let generate = |line: &str| (line.trim() == mark).then(|| table(root, crates, part)).transpose();
+        let generate = |line: &str| (line.trim() == mark).then(|| table(tree, part)).transpose();
         return generated::insert_blocks(&without_tasks(page), generate);
     };
-    generated::insert_blocks(&name_functions(&page, part, &tasks), |line| {
+    let page = if tree.level == Level::Guided { name_functions(&page, part, &tasks) } else { page };
+    generated::insert_blocks(&page, |line| {
         for (number, task) in tasks.numbered() {
             if line.trim() == task_request(number, "functions") {
-                return table_of_task(root, crates, part, task).map(Some);
+                return table_of_task(tree, part, task);
             }
             if line.trim() == task_request(number, "command") {
                 let later = task.later.as_ref().map_or(String::new(), |later| format!(" {later}"));
                 return Ok(Some(format!("**Run** `{}`.{later}", tasks::command(part, number))));
             }
         }
-        (line.trim() == mark).then(|| overview(root, crates, part, &tasks, &page)).transpose()
+        (line.trim() == mark).then(|| overview(tree, part, &tasks, &page)).transpose()
     })
 }
 
@@ -80,7 +94,7 @@ fn divide_into_tasks(page: &str, mark: &str, tasks: &Tasks) -> Option<String> {
     Some(sections.fold(text, |text, section| text + "\n## " + section))
 }
 
-/// Removes the headings of the tasks, for a level that has none. Their sections move one level up.
+/// Removes the headings of the tasks, for a part that has none. Their sections move one level up.
 fn without_tasks(page: &str) -> String {
     let mut sections = page.split("\n## ");
     let first = sections.next().unwrap_or_default().to_owned();
@@ -90,16 +104,25 @@ fn without_tasks(page: &str) -> String {
     })
 }
 
-/// Returns a table of the `tasks`, with their files and the size of the reference solution in `crates`. It links
-/// to their headings on the `page`, which an instructor may have edited.
-fn overview(root: &Path, crates: &Crates, part: &Part, tasks: &Tasks, page: &str) -> Result<String> {
-    // At the open level, `part` does not list these.
-    let helpers = Course::load(root)?.part(&part.id)?.drops.clone();
-    let mut text = String::from(
-        "For each task, read its sections, write its functions in the order of its table, and run its tests.\n\n\
-         | task | files | lines in our solution |\n|---|---|--:|",
-    );
+/// Returns a list of the `tasks`, which links to their headings on the `page`. An instructor may have edited those.
+/// At the guided level, it also has their files and the size of the reference solution.
+fn overview(tree: &Tree<'_>, part: &Part, tasks: &Tasks, page: &str) -> Result<String> {
+    let (crates, helpers) = (tree.crates, &part.drops);
+    let mut text = String::from(match tree.level {
+        Level::Guided => {
+            "For each task, read its sections, write its functions in the order of its table, and run its tests.\n\n\
+             | task | files | lines in our solution |\n|---|---|--:|"
+        }
+        Level::Open => "For each task, read its sections, write what it lists, and run its tests.\n",
+    });
     for (number, task) in tasks.numbered() {
+        let section =
+            page.split("\n## ").find(|section| section.contains(&task_request(number, "functions")));
+        let (title, target) = (&task.title, section.map(anchor).unwrap_or_default());
+        if tree.level == Level::Open {
+            let _ = write!(text, "\n- [Task {number}: {title}](#{target})");
+            continue;
+        }
         let (mut files, mut code) = (Vec::new(), String::new());
         for hole in holes_of(part, task) {
             let file = crates.locate(&hole.path)?.file;
@@ -116,16 +139,13 @@ fn overview(root: &Path, crates: &Crates, part: &Part, tasks: &Tasks, page: &str
             code += crates.body(&hole.path)?.trim_matches(['{', '}']);
         }
         // Students also write the equivalent of the helpers that their tree lacks.
-        for helper in &helpers {
+        for helper in helpers {
             if code.contains(&format!("{}(", helper.path.rsplit("::").next().unwrap_or_default())) {
                 code += &crates.body(&helper.path)?;
             }
         }
         let lines = code.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//"));
-        let (title, files, lines) = (&task.title, files.join(", "), lines.count().next_multiple_of(5));
-        let section =
-            page.split("\n## ").find(|section| section.contains(&task_request(number, "functions")));
-        let target = section.map(anchor).unwrap_or_default();
+        let (files, lines) = (files.join(", "), lines.count().next_multiple_of(5));
         let _ = write!(text, "\n| [{number}: {title}](#{target}) | {files} | about {lines} |");
     }
     Ok(text)
@@ -164,45 +184,47 @@ fn holes_of<'a>(part: &'a Part, task: &'a Task) -> impl Iterator<Item = &'a Hole
 /// Returns a Markdown table of the functions that students write in `part` (its holes). Each row links to the
 /// function and to the section that explains it, and quotes the first sentence of its doc comment. A
 /// part with [tasks](Tasks) gets a heading, a table and a test command for each task.
-///
-/// # Errors
-/// A hole is missing from the sources below `root`, or has no doc comment. Students need that comment,
-/// because it specifies the function.
-pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
+fn table(tree: &Tree<'_>, part: &Part) -> Result<String> {
     let mut text = String::new();
     for (number, task) in Tasks::of(part)?.numbered() {
-        let table = table_of_task(root, crates, part, task)?;
+        let table = table_of_task(tree, part, task)?.unwrap_or_default();
         let (title, command) = (&task.title, tasks::command(part, number));
         let _ = write!(text, "### Task {number}: {title}\n\n{table}\nTest it with `{command}`.\n\n");
     }
-    if text.is_empty() { table_of(root, crates, part, part.holes.iter()) } else { Ok(text) }
+    if text.is_empty() { table_of(tree, part, part.holes.iter()) } else { Ok(text) }
 }
 
 /// Returns the table of the functions that students write in `task`, and of the earlier ones that it revisits.
-fn table_of_task(root: &Path, crates: &Crates, part: &Part, task: &Task) -> Result<String> {
-    let mut table = table_of(root, crates, part, holes_of(part, task))?;
-    // At the open level, the store's chapters have tasks although the Raft core has other functions.
-    for earlier in Course::load(root)?.parts.iter().filter(|earlier| earlier.suite == part.suite) {
+/// Returns `None` for a task that only extends the student's own design.
+fn table_of_task(tree: &Tree<'_>, part: &Part, task: &Task) -> Result<Option<String>> {
+    if task.functions.is_empty() {
+        return Ok(None);
+    }
+    let is_accessor = |hole: &&Hole| task.accessors.contains(&hole.path);
+    let (accessors, others): (Vec<_>, Vec<_>) = holes_of(part, task).partition(is_accessor);
+    let mut table = table_of(tree, part, others.into_iter())?;
+    if !accessors.is_empty() {
+        let links = accessors.into_iter().map(|hole| Ok(describe(tree, hole)?.0));
+        let links = links.collect::<Result<Vec<_>>>()?.join(", ");
+        let _ =
+            writeln!(table, "| {links} | | Each only returns a value that you keep, or passes a call on. |");
+    }
+    for earlier in tree.parts.iter().filter(|earlier| earlier.suite == part.suite) {
         for hole in earlier.holes.iter().filter(|hole| task.revisits.iter().any(|name| name == hole.name())) {
-            let (link, id) = (describe(root, crates, hole)?.0, &earlier.id);
+            let (link, id) = (describe(tree, hole)?.0, &earlier.id);
             let _ = writeln!(
                 table,
                 "| {link} | from {id} | **Check it again:** this task tests more of its contract. |"
             );
         }
     }
-    Ok(table)
+    Ok(Some(table))
 }
 
-fn table_of<'a>(
-    root: &Path,
-    crates: &Crates,
-    part: &Part,
-    holes: impl Iterator<Item = &'a Hole>,
-) -> Result<String> {
+fn table_of<'a>(tree: &Tree<'_>, part: &Part, holes: impl Iterator<Item = &'a Hole>) -> Result<String> {
     let mut table = String::from("| function | section | what it is for |\n|---|---|---|\n");
     for hole in holes {
-        let (link, summary) = describe(root, crates, hole)?;
+        let (link, summary) = describe(tree, hole)?;
         let section = if hole.handout.is_empty() { &part.handout } else { &hole.handout };
         let topic = section.rsplit('#').next().unwrap_or_default().replace('-', " ");
         let _ = writeln!(table, "| {link} | [{topic}]({section}) | {summary} |");
@@ -211,9 +233,9 @@ fn table_of<'a>(
 }
 
 /// Returns a Markdown link to the function `hole`, and a summary of it.
-fn describe(root: &Path, crates: &Crates, hole: &Hole) -> Result<(String, String)> {
-    let place = crates.locate(&hole.path)?;
-    let source = crate::files::read_text(root.join(&place.file))?;
+fn describe(tree: &Tree<'_>, hole: &Hole) -> Result<(String, String)> {
+    let place = tree.crates.locate(&hole.path)?;
+    let source = crate::files::read_text(tree.root.join(&place.file))?;
     let mut summary = first_doc_sentence(source.get(place.item).context(
         "cannot list the functions that students write: one was located past the end of its file",
     )?);

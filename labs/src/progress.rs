@@ -12,6 +12,7 @@ use crate::grade::{Graded, Status, TestResult, hash_student_sources};
 use crate::manifest::{Course, Part};
 use crate::report::causes;
 use crate::report::text::{count, say};
+use crate::stamp::Level;
 use crate::submission::Note;
 use crate::syntax::Crates;
 use crate::tasks::{self, Tasks};
@@ -221,15 +222,23 @@ fn next_step(
     // An unwritten stub makes tests fail, whereas a `todo!` only stops them.
     let has_bug = first.has_failed() && holes.iter().all(|hole| hole.stub.is_none());
     let unwritten = unwritten.filter(|_| !has_bug);
-    let next_action = unwritten.map_or("fix the first failure".to_owned(), |path| {
+    // At the open level, a task has more work than its holes, and may have no holes at all.
+    let open_task =
+        tasks.numbered().find(|(number, _)| Some(*number) == task && Level::of_tree(root) == Level::Open);
+    let fix = open_task.map_or("fix the first failure".to_owned(), |(number, task)| {
+        format!("finish task {number} ({}), starting with the first failure", task.title)
+    });
+    let next_action = unwritten.map_or(fix, |path| {
         match course.hole(path).filter(|(hole_part, _)| hole_part.order > part.order) {
             Some((later_part, _)) => {
                 format!("avoid the call of {path}, which you write only in part {}", later_part.id)
             }
             None => {
                 let place = crates.as_ref().and_then(|crates| crates.line_of(path).ok());
+                let task = open_task.map(|(number, task)| format!("for task {number} ({}), ", task.title));
                 format!(
-                    "write {path}{}",
+                    "{}write {path}{}",
+                    task.unwrap_or_default(),
                     place.map(|(file, line)| format!(" ({}:{line})", file.display())).unwrap_or_default()
                 )
             }

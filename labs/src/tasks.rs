@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::manifest::{Hole, Part};
 
-/// A few functions of a part, and the tests that can pass once these and the earlier tasks' are written.
+/// One behaviour of a part, with its functions, and the tests that can pass once it and the earlier tasks are written.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Task {
@@ -17,8 +17,21 @@ pub struct Task {
     pub(crate) title: String,
     /// The anchors of the chapter's consecutive sections that explain the task.
     pub(crate) sections: Vec<String>,
-    /// The [short names](Hole::name) of the functions, each after those that it needs.
+    /// The [short names](Hole::name) of the functions, each after those that it needs. The file lists those of the
+    /// guided level, and [`Tasks::of`] returns those of one tree.
     pub(crate) functions: Vec<String>,
+    /// The paths of the functions that students write only at the open level.
+    #[serde(default)]
+    open_functions: Vec<String>,
+    /// Further ones, which only return a value or pass a call on. They share one row of the task's table.
+    #[serde(default)]
+    pub(crate) accessors: Vec<String>,
+    /// The types of Raft message that a core first has to handle in this task.
+    #[serde(default)]
+    pub receives: Vec<String>,
+    /// The types of Raft message that a core first has to send in this task.
+    #[serde(default)]
+    pub sends: Vec<String>,
     /// The functions of earlier parts that the task may make students change: those with a planted bug that only the
     /// task's part catches, and first in this task. `lab check` compares them with the kill matrix.
     #[serde(default)]
@@ -33,6 +46,14 @@ pub struct Task {
     pub(crate) candidates: BTreeMap<String, Vec<String>>,
 }
 
+impl Task {
+    fn open_holes(&self, part: &Part) -> impl Iterator<Item = Hole> {
+        let handout = format!("{}#{}", part.handout, self.sections.first().map_or("", String::as_str));
+        let paths = self.open_functions.iter().chain(&self.accessors);
+        paths.map(move |path| Hole { path: path.clone(), handout: handout.clone(), stub: None })
+    }
+}
+
 #[derive(Deserialize)]
 struct File {
     task: Vec<Task>,
@@ -43,21 +64,31 @@ struct File {
 pub struct Tasks(Vec<Task>);
 
 impl Tasks {
-    /// Returns the tasks of `part`. It has none unless they consist of exactly its functions, which is not so
-    /// where students design the internals themselves (the open level).
+    /// Returns the tasks of `part`, with the functions that it has at its level. It has no tasks if one of its
+    /// functions is in none.
     ///
     /// # Errors
     /// `labs/tasks.toml` is malformed.
     pub fn of(part: &Part) -> Result<Tasks> {
-        let Tasks(tasks) = Tasks::listed(&part.id)?;
-        let mut listed = Vec::from_iter(tasks.iter().flat_map(|task| &task.functions).map(String::as_str));
-        let mut holes = Vec::from_iter(part.holes.iter().map(Hole::name));
-        listed.sort_unstable();
-        holes.sort_unstable();
-        Ok(Tasks(if listed == holes { tasks } else { Vec::new() }))
+        let mut tasks = Tasks::listed(&part.id)?;
+        for task in &mut tasks.0 {
+            let open_holes = Vec::from_iter(task.open_holes(part));
+            task.functions.extend(open_holes.iter().map(|hole| hole.name().to_owned()));
+            task.functions.retain(|name| part.holes.iter().any(|hole| hole.name() == name));
+        }
+        let is_complete = part.holes.iter().all(|hole| tasks.of_hole(hole).is_some());
+        Ok(if is_complete { tasks } else { Tasks(Vec::new()) })
     }
 
-    /// Returns the tasks that the part with this `id` has at the guided level.
+    /// Returns the holes that `part` has only at the open level.
+    ///
+    /// # Errors
+    /// `labs/tasks.toml` is malformed.
+    pub fn open_holes(part: &Part) -> Result<Vec<Hole>> {
+        Ok(Tasks::listed(&part.id)?.0.iter().flat_map(|task| task.open_holes(part)).collect())
+    }
+
+    /// Returns the tasks of the part with this `id`, as the file lists them.
     pub(crate) fn listed(id: &str) -> Result<Tasks> {
         static FILE: LazyLock<Result<File, toml::de::Error>> =
             LazyLock::new(|| toml::from_str(include_str!("../tasks.toml")));
@@ -87,10 +118,13 @@ impl Tasks {
     /// chapter of `part`. The section's own functions come first.
     pub(crate) fn functions_of_section<'a>(&'a self, part: &'a Part, anchor: &str) -> Vec<&'a str> {
         let handout = format!("{}#{anchor}", part.handout);
-        let section_functions =
-            self.holes(part).into_iter().filter(|hole| hole.handout == handout).map(Hole::name);
+        // The behaviour of a section is not in the functions that only the open level has, but behind them.
+        let is_open_only =
+            |hole: &Hole| self.0.iter().any(|task| task.open_holes(part).any(|h| h.path == hole.path));
+        let holes =
+            self.holes(part).into_iter().filter(|hole| hole.handout == handout && !is_open_only(hole));
         let candidates = self.0.iter().filter_map(|task| task.candidates.get(anchor)).flatten();
-        section_functions.chain(candidates.map(String::as_str)).collect()
+        holes.map(Hole::name).chain(candidates.map(String::as_str)).collect()
     }
 
     /// Returns the number of the task in which students write `hole`.
@@ -122,7 +156,9 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+    use crate::config::EXTENSION_TESTS;
     use crate::manifest::Course;
+    use crate::stamp::{Level, Open};
     use crate::test_names;
 
     #[test]
@@ -137,6 +173,29 @@ mod tests {
     }
 
     #[test]
+    fn each_task_of_the_open_level_ends_with_a_test_that_runs_there() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let stamper = Level::Open.stamper(&root).unwrap();
+        for from in ["1", "2ab"] {
+            let (files, _) = stamper.files(&Open::From(from.into())).unwrap();
+            for id in stamper.course().parts.iter().map(|part| &part.id).filter(|id| *id != "5") {
+                let part =
+                    toml::from_slice(&files[Path::new(&format!("labs/parts/{id}.toml"))].bytes).unwrap();
+                let (tasks, mut tests) =
+                    (Tasks::of(&part).unwrap(), test_names::of_part(&root, &part).unwrap());
+                assert!(
+                    !tasks.holes(&part).is_empty() && !tasks.0.is_empty(),
+                    "{id} in the tree from {from}"
+                );
+                tests.retain(|test| !EXTENSION_TESTS.contains(&format!("{id}::{test}").as_str()));
+                for (number, task) in tasks.numbered() {
+                    assert!(tests.iter().any(|test| tasks.of_test(test) == Some(number)), "{}", task.title);
+                }
+            }
+        }
+    }
+
+    #[test]
     fn tasks_partition_the_functions_and_tests_of_their_parts() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let course = Course::load(&root).unwrap();
@@ -145,8 +204,8 @@ mod tests {
             let tasks = Tasks::of(part).unwrap();
             let (number, _) = tasks
                 .numbered()
-                .find(|(_, other)| other.title == *title)
-                .unwrap_or_else(|| panic!("the tasks of {} must list each of its functions once", part.id));
+                .find(|(_, other)| other.title == *title && other.functions == task.functions)
+                .unwrap_or_else(|| panic!("the tasks of {} must list exactly its functions", part.id));
             assert!(task.functions.len() <= 5, "`{title}` is too long for one sitting: split it");
             for (section, names) in &task.candidates {
                 let is_hole = |name: &String| {

@@ -18,8 +18,9 @@ pub enum Error {
     /// Another membership change is pending. Retry once it is applied.
     #[error("a membership change is pending at index {0}")]
     ConfChangePending(Index),
-    /// The persisted state is inconsistent, as the text describes. The disk has lost writes or belongs to
-    /// another peer, so the peer must not start.
+    /// The persisted state is inconsistent: the commit index is beyond the log, or the last entry has a
+    /// higher term than the hard state. The disk has lost writes or belongs to another peer, so the peer must
+    /// not start. No graded test starts a peer from such a state.
     #[error("corrupt state on disk: {0}")]
     CorruptState(String),
     /// The proposal would exceed `Config::max_uncommitted_bytes`. Retry later.

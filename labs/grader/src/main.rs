@@ -180,7 +180,7 @@ enum Command {
         #[arg(long, value_name = "PART", default_value = "course")]
         part: String,
         /// The level of the student tree, which determines how much code students are given.
-        #[arg(long, value_enum, default_value_t = Level::Guided)]
+        #[arg(long, value_enum, default_value_t)]
         level: Level,
         /// Do not build the students' book.
         #[arg(long)]

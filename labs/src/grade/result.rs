@@ -104,7 +104,7 @@ pub struct TestResult {
     pub trace_file: Option<PathBuf>,
 }
 
-/// Returns the number of the task that has the test `info` at the guided level.
+/// Returns the number of the task that has the test `info`.
 pub(crate) fn task_of(info: &TestInfo) -> Option<usize> {
     let (part, name) = info.name.split_once("::")?;
     Tasks::listed(part).ok()?.of_test(name)

@@ -24,9 +24,6 @@ pub struct Hunt {
     pub part: String,
     /// The difficulty, which also orders the hunts of a part.
     pub difficulty: Difficulty,
-    /// Whether the open level lacks the code with the bug.
-    #[serde(default)]
-    pub guided_only: bool,
     /// The full names of the simulations whose seeds check a fix.
     pub(super) tests: Vec<String>,
     pub(super) hints: [String; 3],

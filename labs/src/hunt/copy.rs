@@ -29,7 +29,7 @@ pub(super) struct State {
     /// The run that last showed the harm.
     pub run: Option<Plan>,
     pub is_solved: bool,
-    /// The hash of each file of the simulator when the hunt was started.
+    /// The hash of each file of the simulator when the hunt was started, except the file with the bug.
     simulator: BTreeMap<PathBuf, String>,
 }
 
@@ -50,7 +50,10 @@ pub fn files(root: &Path, hunt: &Hunt) -> Result<Files> {
         format!("export HUNT ?= {}\nhunt debug:\n\t@$(MAKE) -s -C ../../.. $@ TEST= SEED=\n", hunt.name);
     files.insert("Makefile".into(), Content::new(makefile));
     files.insert(".gitignore".into(), Content::new(format!("/.cargo\n/{STATE}\n/run.*\n/target\n")));
-    let state = State { simulator: hash_simulator(&files), ..State::default() };
+    let mut simulator = hash_simulator(&files);
+    // The bug may be in the simulated storage, caller or client.
+    simulator.retain(|file, _| hunt.bug.iter().all(|edit| edit.file != *file));
+    let state = State { simulator, ..State::default() };
     files.insert(STATE.into(), Content::new(serde_json::to_vec(&state)?));
     Ok(files)
 }

@@ -26,7 +26,6 @@ use crate::grade::Options;
 use crate::manifest::Course;
 use crate::progress;
 use crate::report::text::say;
-use crate::stamp::MARK;
 use crate::stamp::handout::Mark;
 
 /// Prints the hunts, from the first part to the last, and the command that starts the next one.
@@ -103,19 +102,6 @@ fn find(root: &Path, name: &str) -> Result<Hunt> {
 /// Returns the reason why `hunt` cannot be started in the tree at `root`, as the predicate of a sentence.
 fn obstacle(root: &Path, course: &Course, hunt: &Hunt) -> Option<String> {
     let part = course.part(&hunt.part).ok()?;
-    if hunt.guided_only && is_open_level(root) {
-        return Some("needs the guided level".to_owned());
-    }
-    let is_unfinished = mark(root).open.contains(&part.id) && !progress::has_finished(root, part);
+    let is_unfinished = Mark::of_tree(root).open.contains(&part.id) && !progress::has_finished(root, part);
     is_unfinished.then(|| format!("needs full points in `make {}`", part.target()))
-}
-
-/// Returns whether the student tree at `root` is of the open level.
-pub fn is_open_level(root: &Path) -> bool {
-    mark(root).is_open_level()
-}
-
-/// Reads how the tree at `root` was handed out. The course's own repository has no open part.
-fn mark(root: &Path) -> Mark {
-    std::fs::read(root.join(MARK)).ok().and_then(|bytes| Mark::parse(&bytes)).unwrap_or_default()
 }

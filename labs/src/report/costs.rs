@@ -6,6 +6,8 @@ use crate::grade::{Graded, Status};
 
 /// The number of Raft ticks in one second of simulated time.
 const TICKS_PER_SECOND: u64 = 100;
+/// The line that follows the figures.
+const YARDSTICK: &str = "to compare these costs with ours, see docs/src/reading-a-failure.md#costs";
 
 /// Returns one line of text for each efficiency measure of the passed tests, such as messages per committed
 /// entry.
@@ -27,7 +29,9 @@ pub fn costs(graded: &Graded) -> Vec<String> {
         format_rate(total.scanned)
             .map(|n| format!("a scan read {n} pairs from storage for each pair that it returned")),
     ];
-    lines.into_iter().flatten().collect()
+    let mut lines = Vec::from_iter(lines.into_iter().flatten());
+    lines.extend((!lines.is_empty()).then(|| YARDSTICK.to_owned()));
+    lines
 }
 
 fn cost_per_entry(cost: &Cost) -> Option<String> {

@@ -78,7 +78,7 @@ pub fn add_cargo_tests(
     add_targets(student_crates, files)
 }
 
-/// Returns the lines that name the first function of `part`. At the open level, a part may only extend earlier ones.
+/// Returns the lines that name the first function of `part`.
 fn first_step(part: &Part, student_crates: &Crates) -> Result<String> {
     let (tasks, part_command) = (Tasks::of(part)?, format!("make {}", part.target()));
     let Some(&hole) = tasks.holes(part).first() else { return Ok(format!("Next: run `{part_command}`.")) };

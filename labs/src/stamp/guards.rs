@@ -18,9 +18,13 @@ impl Stamper {
     /// the files that git does not track. Prints the names of those files.
     ///
     /// # Errors
-    /// A dropped or added test does not exist, or students would lack a visible test.
+    /// A dropped or added test does not exist, or students would lack a visible test or the code of an omitted part.
     pub fn for_students(mut self) -> Result<Stamper> {
         self.config.check_dropped_tests(&self.root, &self.course)?;
+        if let Some(level) = &self.level {
+            let graded = Vec::from_iter(self.config.graded_parts(&self.course));
+            level.check_omitted_parts(&self.course, &self.crates, &graded)?;
+        }
         self.tracked = tracked_files(&self.root)?;
         let (tests, mut files) = (config::added_tests(&self.root)?, tree::names_of_course(&self.root, &[])?);
         let is_untracked = |file: &Path| self.tracked.as_ref().is_some_and(|all| !all.contains(file));

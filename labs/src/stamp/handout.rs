@@ -49,6 +49,11 @@ impl Mark {
         toml::from_slice(bytes).ok()
     }
 
+    /// Reads how the tree at `root` was handed out. The course's own tree has no open part.
+    pub fn of_tree(root: &Path) -> Mark {
+        std::fs::read(root.join(super::MARK)).ok().and_then(|bytes| Mark::parse(&bytes)).unwrap_or_default()
+    }
+
     /// Returns whether the tree is of the open level, at which students get only the interfaces and design
     /// the rest.
     pub fn is_open_level(&self) -> bool {

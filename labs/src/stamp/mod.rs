@@ -8,7 +8,7 @@
 //! about style and dead code are turned off. No crate keeps its own tests, and `cargo test` runs the graded
 //! ones instead.
 //!
-//! A harder difficulty [`level`] removes more code. Parts that are handed out solved can be obfuscated
+//! The open [`level`], which is the default, removes more code. Parts that are handed out solved can be obfuscated
 //! ([`seal`]). A tree that students will get also passes the two guards of `guards`.
 
 mod book;
@@ -68,16 +68,22 @@ pub struct Settings {
 
 /// The difficulty level of a student tree: how much of the reference solution's structure remains in the
 /// unsolved parts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Level {
     /// All types and function signatures are given. Students fill in the missing function bodies.
     Guided,
     /// Only the types and functions that the rest of the project uses are declared. Students design the
     /// internals.
+    #[default]
     Open,
 }
 
 impl Level {
+    /// Returns the level of the student tree at `root`. The course's own tree has the guided level's design.
+    pub fn of_tree(root: &Path) -> Level {
+        if handout::Mark::of_tree(root).is_open_level() { Level::Open } else { Level::Guided }
+    }
+
     /// Returns a generator of starter code for this difficulty level. `root` is the top folder of the
     /// course's repository.
     pub fn stamper(self, root: &Path) -> Result<Stamper> {
@@ -157,9 +163,7 @@ impl Stamper {
 
     /// Selects the open level for the generated trees: students get only the interfaces and design the rest.
     pub fn open_level(mut self) -> Result<Stamper> {
-        let level = OpenLevel::load(&self.root)?;
-        self.settings.leave_out.extend(level.leave_out.iter().cloned());
-        self.level = Some(level);
+        self.level = Some(OpenLevel::load(&self.root)?);
         Ok(self)
     }
 
@@ -301,9 +305,6 @@ impl Stamper {
         tree::relabel(files, &label)?;
         workspace::split_workspace(files, &self.course)?;
         self.overlay(Path::new("labs/overlay"), first, files)?;
-        if self.level.is_some() {
-            self.overlay(Path::new(level::OVERLAY), first, files)?;
-        }
         let ids: Vec<_> = parts.iter().map(|part| format!("{:?}", part.id)).collect();
         let mark = format!(
             "# Describes how this tree was handed out. Do not edit it.\nformat = {}\nrelease = {:?}\n\

@@ -25,8 +25,7 @@ pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
             continue;
         }
         let (stamper, parts) = write_solution(root, &solution, student_tree)?;
-        let is_open = hunt::is_open_level(student_tree);
-        for hunt in hunts.iter().filter(|hunt| parts.contains(&hunt.part) && !(hunt.guided_only && is_open)) {
+        for hunt in hunts.iter().filter(|hunt| parts.contains(&hunt.part)) {
             let problem = play(&stamper, student_tree, hunt, solution == REFERENCE)?;
             say(
                 if problem.is_none() { '✔' } else { '✘' },

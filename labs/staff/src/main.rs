@@ -34,9 +34,10 @@ enum Command {
         /// Update a student tree that was generated earlier, instead of requiring a new folder.
         #[arg(long)]
         again: bool,
-        /// How much code students are given in the parts that they must implement.
-        #[arg(long, default_value = "guided")]
-        level: Level,
+        /// How much code students are given in the parts that they must implement. The default is `open`, or the
+        /// level of the tree that `--again` updates.
+        #[arg(long)]
+        level: Option<Level>,
         /// Obfuscate the code of the parts that students receive already solved, and award no points for
         /// those parts.
         #[arg(long)]
@@ -137,6 +138,8 @@ fn main() -> ExitCode {
 fn run(root: &Path, command: Command) -> Result<u8> {
     match command {
         Command::Stamp { from, solved, again: overwrite, level, sealed, out } => {
+            let is_update = overwrite && out.join(labs::stamp::MARK).exists();
+            let level = level.or(is_update.then(|| Level::of_tree(&out))).unwrap_or_default();
             let stamper = level.stamper(root)?;
             let stamper = if sealed { stamper.sealed() } else { stamper };
             let open = match (from, solved) {

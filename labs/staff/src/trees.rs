@@ -148,6 +148,21 @@ pub(crate) fn grade_cores(root: &Path, scope: &Scope) -> Result<usize> {
     sum_of_problems(&results)
 }
 
+/// Builds `suite` in the tree in [`FOLDER`], which is called `name`. Returns the test executable, and the compiler's
+/// warnings.
+pub(crate) fn build(root: &Path, name: &str, suite: &str, effort: Effort) -> Result<(PathBuf, Vec<String>)> {
+    let out = root.join(FOLDER);
+    let manifest = out.join(build::suite_manifest(suite));
+    std::fs::write(&manifest, build::rename_worker(&labs::read_text(&manifest)?, suite, "stamped")?)?;
+    match build::build_copy(root, &out, suite, "stamped", effort)? {
+        Build::Done { worker, warnings } => Ok((worker, warnings)),
+        Build::Broken(errors) => {
+            let first = errors.errors.first().map(|error| error.rendered.as_str());
+            bail!("the tree {name} does not compile:\n{}", first.unwrap_or_default())
+        }
+    }
+}
+
 /// The student tree in [`FOLDER`].
 struct Tree<'a> {
     /// The root of the reference tree.
@@ -165,26 +180,12 @@ impl Tree<'_> {
     fn build_and_grade(&self, effort: Effort, options: Options) -> Result<usize> {
         let (mut workers, mut problems) = (BTreeMap::new(), 0);
         for suite in Part::suites(self.parts) {
-            let (worker, warnings) = self.build(suite, effort)?;
+            let (worker, warnings) = build(self.root, self.name, suite, effort)?;
             workers.insert(suite, worker);
             warnings.iter().for_each(|warning| say('✘', self.name, warning));
             problems += warnings.len();
         }
         Ok(problems + self.grade(|part| grade::program(workers[part.suite.as_str()].clone()), options)?)
-    }
-
-    /// Returns the test executable of `suite`, and the compiler's warnings.
-    fn build(&self, suite: &str, effort: Effort) -> Result<(PathBuf, Vec<String>)> {
-        let out = self.root.join(FOLDER);
-        let manifest = out.join(build::suite_manifest(suite));
-        std::fs::write(&manifest, build::rename_worker(&labs::read_text(&manifest)?, suite, "stamped")?)?;
-        match build::build_copy(self.root, &out, suite, "stamped", effort)? {
-            Build::Done { worker, warnings } => Ok((worker, warnings)),
-            Build::Broken(errors) => {
-                let first = errors.errors.first().map(|error| error.rendered.as_str());
-                bail!("the tree {} does not compile:\n{}", self.name, first.unwrap_or_default())
-            }
-        }
     }
 
     /// Runs the tests of each part with its `program`. A solved part must get full points, and every test of an

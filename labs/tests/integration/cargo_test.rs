@@ -142,12 +142,10 @@ fn an_optional_part_is_tested_if_it_is_started_or_selected() {
 }
 
 #[test]
-fn a_part_without_holes_is_tested_once_the_earlier_parts_are_started() {
+fn a_part_that_extends_the_students_design_names_its_first_step() {
     let tree = Tree::new(Level::Open, "2aa");
-    tree.check("", false, &[], "2ac, 2b, 2c-raft,");
-    tree.check("project2c_raft", true, &["2c-raft"], "test result: ok");
-    tree.solve("2b");
-    tree.check("-- project2b project2c", false, &["2b", "2c-raft"], "then run `make project2c-store");
+    let step = "write raft::raw_node::RawNode::report_snapshot, then run `make project2c-raft TEST=task1`";
+    tree.check("project2c_raft", false, &[], step);
 }
 
 fn without_dependencies(manifest: &str) -> String {

@@ -22,12 +22,12 @@ fn lab_hunt(tree: &TempDir, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn each_bug_is_in_given_code_at_each_of_its_levels() {
+fn each_bug_is_in_given_code_at_both_levels() {
     for level in [Level::Guided, Level::Open] {
         let tree = student_tree(level, "1");
         let hunts = Hunt::all(tree.path()).unwrap();
         assert!(hunts.len() >= 6);
-        for hunt in hunts.iter().filter(|hunt| !(hunt.guided_only && hunt::is_open_level(tree.path()))) {
+        for hunt in &hunts {
             assert!(tree.path().join(format!("labs/hunts/{}.json", hunt.name)).exists());
             let mut files = hunt::files_of_copy(tree.path(), hunt).expect(&hunt.name);
             assert!(!files.keys().any(|file| file.starts_with("labs/hunts")), "the copy gives the bug away");
@@ -40,8 +40,8 @@ fn each_bug_is_in_given_code_at_each_of_its_levels() {
 fn a_hunt_needs_its_part_and_changes_only_its_copy() {
     let tree = student_tree(Level::Guided, "2b");
     // As an editor on Windows saves it.
-    let raft = tree.path().join("raft/src/raft.rs");
-    std::fs::write(&raft, labs::read_text(&raft).unwrap().replace('\n', "\r\n")).unwrap();
+    let caller = tree.path().join("tests/raft/src/sim/drive.rs");
+    std::fs::write(&caller, labs::read_text(&caller).unwrap().replace('\n', "\r\n")).unwrap();
     let before = tree::files(tree.path(), &[]).unwrap();
     assert!(lab_hunt(&tree, &[]).ends_with("Next: make hunt HUNT=two-commands\n"));
     assert!(lab_hunt(&tree, &["stale-read"]).contains("needs full points in `make project2b`"));

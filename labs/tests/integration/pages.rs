@@ -87,6 +87,20 @@ fn students_get_current_pages_from_a_stale_course_and_never_its_committed_code()
 }
 
 #[test]
+fn the_open_level_omits_no_raft_part_that_a_graded_part_needs() {
+    let check = |parts: &str, level: Level| {
+        let (course, _) = edited_course(|files| {
+            _ = files.insert("course.toml".into(), Content::new(format!("parts = {parts}")))
+        });
+        level.stamper(course.path()).unwrap().for_students().map(drop).map_err(|error| error.to_string())
+    };
+    let error = check("['2a', '2b', '2c-store']", Level::default()).unwrap_err();
+    assert!(error.starts_with("part 2c-store needs part 2c-raft"), "{error}");
+    assert_eq!(check("['2a', '2b', '2c-store']", Level::Guided), Ok(()));
+    assert_eq!(check("['2a', '2b', '4a']", Level::Open), Ok(()));
+}
+
+#[test]
 fn only_an_edit_of_the_code_that_a_page_shows_makes_it_stale() {
     let (course, files) = edited_course(|files| {
         for (_, content) in files.iter_mut().filter(|(file, _)| labs::syntax::is_rust(file)) {

@@ -222,12 +222,14 @@ fn cost_lines_are_printed_only_for_measured_costs() {
     graded.tests[0].cost = Cost { committed: 20, messages: 155, copies: 42, ..Cost::default() };
     let expected =
         "each committed entry cost 7.7 messages, 2.1 copies sent to followers, summed over all peers";
-    assert_eq!(costs::costs(&graded), [expected]);
+    let yardstick = "to compare these costs with ours, see docs/src/reading-a-failure.md#costs";
+    assert_eq!(costs::costs(&graded), [expected, yardstick]);
     graded.tests[0].cost = with_rates();
     let expected = [
         "an idle group exchanged 150.0 messages per follower and second",
         "a follower that needed compacted entries was sent 1.5 snapshots on average",
         "a scan read 1.5 pairs from storage for each pair that it returned",
+        yardstick,
     ];
     assert_eq!(costs::costs(&graded), expected);
 }

@@ -55,9 +55,7 @@ pub fn select(parts: impl Iterator<Item = &'static Part>, arguments: &Arguments)
             continue;
         }
         let unwritten = part.count_unwritten();
-        // At the open level, a part may have no function of its own. It then follows the parts before it.
-        let is_begun = unwritten < part.holes.len()
-            || part.holes.is_empty() && all.iter().all(|earlier| earlier.is_begun);
+        let is_begun = unwritten < part.holes.len();
         tests.iter_mut().for_each(|test| test.is_ignored |= part.is_optional && !is_begun);
         all.push(Selected { part, tests, is_begun, is_written: unwritten == 0 });
     }

@@ -229,9 +229,7 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level) -> Result<Rel
         // The reverse would publish the helpers that the open level leaves out.
         let mut open_level = prepare::unsolved(root, Level::Open)?;
         // That tree is cached for grading, and may have files that git does not track.
-        let mut overlay_files = Files::new();
-        stamper.overlay(Path::new(labs::stamp::level::OVERLAY), part, &mut overlay_files)?;
-        open_level.retain(|file, _| students.contains_key(file) || overlay_files.contains_key(file));
+        open_level.retain(|file, _| students.contains_key(file));
         grader.insert(OPEN_LEVEL_FILE.into(), Content::new(handout::pack(&open_level)?));
     }
     secrets.check(Path::new(""), &grader)?;

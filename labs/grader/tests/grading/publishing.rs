@@ -160,7 +160,7 @@ fn a_course_that_cannot_be_graded_is_not_published() {
             "change labs/stamp.toml 'leave_out = [' 'leave_out = [\"tests/raft/src/suite/p2ab.rs\",'",
             "do not compile",
         ),
-        ("add raft/src/lib.rs 'mod untracked;'; add raft/src/untracked.rs '//! New.'", "do not compile"),
+        ("add proto/src/lib.rs 'mod untracked;'; add proto/src/untracked.rs '//! New.'", "do not compile"),
         (test, "cannot read"),
         (&scenario("no_such_function()"), "no_such_function"),
         (

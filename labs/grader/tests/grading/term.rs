@@ -230,12 +230,20 @@ fn an_open_tree_of_the_last_release_keeps_its_points() {
     // The first solution has its own Raft core. The second builds on the store that was handed out solved.
     shell.run(
         LAST_RELEASE,
-        "make -s lab FROM=2aa LEVEL=open OUT=../bob; cp -R labs/cores/second/raft ../bob
+        "make -s lab FROM=2aa LEVEL=open OUT=../bobs-course; cp -R ../bobs-course ../bob
+         cp -R labs/cores/second/raft ../bob
          make -s lab FROM=2c-store LEVEL=open OUT=../course; cp -R ../course ../alice",
         "",
     );
     grade(&shell, "2aa", "bob", &["project2aa: 90/90 points"]);
     grade(&shell, "2aa", "bob/raft", &["project2aa: 90/90 points"]);
+    shell.run(".", "staff publish FLAGS=--no-book OUT=$PLACE/bobs-course", "committed");
+    shell.expect_failure("bob", "make -s update UPSTREAM=../bobs-course", "raft/src/log.rs");
+    // This is the step of the changelog.
+    shell.run("bob", "git checkout --ours raft/src; commit; grep level labs/stamped.toml", "open");
+    for (part, points) in [("2aa", 90), ("2c-raft", 40), ("3a", 60)] {
+        grade(&shell, part, "bob", &[&format!("project{part}: {points}/{points} points")]);
+    }
     shell.run("alice", &format!("git apply ../{LAST_RELEASE}/labs/cores/open-store/solution.patch"), "");
     check_points_with_and_without_update(&shell, &[("2c-store", 80)]);
 }

@@ -5,7 +5,7 @@
 use crate::shell::Shell;
 
 const PUBLISH: &str = "staff publish FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course";
-const ELECTION: &str = "raft/src/election.rs";
+const RAFT: &str = "raft/src/raft.rs";
 
 #[test]
 fn course_update_reaches_every_kind_of_student_tree_without_losing_work() {
@@ -42,22 +42,22 @@ fn course_update_reaches_every_kind_of_student_tree_without_losing_work() {
     ];
     for (folder, create) in &students {
         shell.run(".", create, "");
-        shell.run(folder, &format!("add {ELECTION} '// My work.'; add raft/src/own.rs '// My file.'"), "");
+        shell.run(folder, &format!("add {RAFT} '// My work.'; add raft/src/own.rs '// My file.'"), "");
     }
-    shell.run(".", &format!("{}; change conflict/{ELECTION} '//! ' '//! Mine. '", copy("conflict")), "");
+    shell.run(".", &format!("{}; change conflict/{RAFT} '//! ' '//! Mine. '", copy("conflict")), "");
     shell.run("clone", "make -s update", "up to date");
 
     shell.run(
         "instructor",
-        &format!("change {ELECTION} '//! ' '//! Corrected. '; rm clippy.toml; add docs/src/new.md new"),
+        &format!("change {RAFT} '//! ' '//! Corrected. '; rm clippy.toml; add docs/src/new.md new"),
         "",
     );
     shell.run(".", PUBLISH, "pushed to origin/main");
     shell.run(".", PUBLISH, "already has the current release");
     for (folder, _) in &students {
         shell.run(folder, "GIT_DEFAULT_HASH=sha256 make -s update", "is updated");
-        let election = shell.read(&format!("{folder}/{ELECTION}"));
-        assert!(election.starts_with("//! Corrected.") && election.ends_with("\n// My work.\n"), "{folder}");
+        let raft = shell.read(&format!("{folder}/{RAFT}"));
+        assert!(raft.starts_with("//! Corrected.") && raft.ends_with("\n// My work.\n"), "{folder}");
         shell.run(
             folder,
             "test -f raft/src/own.rs; test -f docs/src/new.md; test ! -f clippy.toml; cat README.md",
@@ -72,8 +72,8 @@ fn course_update_reaches_every_kind_of_student_tree_without_losing_work() {
     assert!(shell.path("term/essay.md").exists());
 
     let (succeeded, output) = shell.try_run("conflict", "make -s update", &[]);
-    assert!(!succeeded && output.contains(&format!("the same lines in:\n{ELECTION}\n")), "{output}");
-    shell.run("conflict", &format!("git merge --abort; cat {ELECTION}"), "//! Mine.");
+    assert!(!succeeded && output.contains(&format!("the same lines in:\n{RAFT}\n")), "{output}");
+    shell.run("conflict", &format!("git merge --abort; cat {RAFT}"), "//! Mine.");
     let (succeeded, output) = shell.try_run("archive", "make -s update UPSTREAM=nowhere", &[]);
     assert!(!succeeded && output.contains("Cannot fetch the course from nowhere"), "{output}");
 }

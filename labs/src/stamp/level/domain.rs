@@ -27,6 +27,8 @@ pub struct Whole {
     #[serde(default)]
     pub keep: Vec<String>,
     #[serde(default)]
+    pub needed_by: Vec<String>,
+    #[serde(default)]
     pub untrue: Vec<Passage>,
 }
 

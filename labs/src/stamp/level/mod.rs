@@ -1,18 +1,15 @@
 //! Generates starter code for the "open" difficulty level, at which students get only the interface of each
 //! course part and design the rest.
 //!
-//! At the default "guided" level, only the function bodies that students must write (the holes) are missing
-//! from an unsolved part. The helpers, private fields and whole files that the reference solution needs are
-//! still there. The open level removes those too, as well as the hints. It keeps the items that the solved
-//! parts, the tests and other crates use, so the same tests grade both levels.
+//! At the "guided" level, only the function bodies that students must write (the holes) are missing from an
+//! unsolved part. The helpers, private fields and whole files that the reference solution needs are still
+//! there. The open level removes those too. It keeps the items that the solved parts, the tests and other
+//! crates use, so the same tests grade both levels. Both have the same [tasks](crate::tasks).
 //!
 //! Nearly all of this is computed: *an item is kept if kept code refers to it* (see `remains`).
 //! `labs/levels/open.toml` lists the exceptions, and the parts in which students design files from scratch:
 //!
 //! ```toml
-//! write = "…"                       # text of the section *What you write*; {{part}} becomes the part's id
-//! write_all = "…"                   # replaces `write` for a part that has no holes left
-//! leave_out = ["docs/src/hints/"]   # files to omit in addition to those in labs/stamp.toml
 //! # Paragraphs of doc comments that are false at this level, identified by their first words. Markdown pages
 //! # mark such passages themselves (see `passages`).
 //! untrue = [{ file = "raft/src/lib.rs", start = "//! Each" }]
@@ -25,30 +22,32 @@
 //! files = "raft/src/"               # these files lose all function bodies and all unlisted items
 //! given = ["raft/src/types.rs"]     # exceptions to `files`, which stay unchanged
 //! keep = ["raft::raft::Raft::tick"] # items to keep; a listed type keeps the members that other code uses
+//! needed_by = ["2b"]                # parts whose tests need all the earlier parts of these files
 //! untrue = []                       # further passages to remove while this entry applies
 //!
-//! [[stub]]                          # a placeholder instead of `todo!`, for a function that no part requires
+//! [[stub]]                          # the body of a function that no part requires
 //! path = "raft::raw_node::RawNode::lease_age"
 //! body = "None"
 //! ```
 
-mod chapter;
 mod docs;
 mod domain;
 mod items;
 mod names;
 mod remains;
 mod trim;
+mod untrue;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
 use super::tree::{Content, Files};
 use crate::manifest::{Course, Hole, Part, hole_body};
 use crate::syntax::Crates;
+use crate::tasks::Tasks;
 use domain::{Domain, Passage, Whole};
 use items::Share;
 use names::Names;
@@ -57,20 +56,12 @@ use remains::KeptItems;
 /// The path of the file that configures the open level, at which students get only the interfaces and design
 /// the rest.
 const FILE: &str = "labs/levels/open.toml";
-/// The folder with extra files for students who design the internals themselves (the open level).
-pub const OVERLAY: &str = "labs/levels/open";
 
-/// The configuration of the harder ("open") difficulty level, at which students design the internals
-/// themselves. It says which files students write from scratch, and which items the starter code must keep.
-/// It is read from `labs/levels/open.toml`.
+/// The configuration of the open level, at which students design the internals themselves. It says which files
+/// students write from scratch, and which items the starter code must keep. It is read from `labs/levels/open.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OpenLevel {
-    write: String,
-    write_all: String,
-    /// Files and folders that are omitted for students who design the internals themselves (the open level).
-    #[serde(default)]
-    pub leave_out: Vec<String>,
     #[serde(default)]
     untrue: Vec<Passage>,
     #[serde(default)]
@@ -98,8 +89,7 @@ struct Stub {
 type StudentHoles = Vec<(String, Hole)>;
 
 impl OpenLevel {
-    /// Reads `labs/levels/open.toml` below `root`. That file configures the starter code of the harder
-    /// difficulty level, at which students design the internals themselves.
+    /// Reads `labs/levels/open.toml` below `root`.
     pub fn load(root: &Path) -> Result<OpenLevel> {
         let text = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
         toml::from_str(&text).with_context(|| format!("in {FILE}"))
@@ -108,8 +98,7 @@ impl OpenLevel {
     /// Turns `files` into starter code for students who design the internals themselves.
     ///
     /// The parameter `open` lists the course parts to hand out unsolved. Their solutions are removed, along
-    /// with helper code that nothing else needs. The files in `labs/parts` and the book's chapters are
-    /// updated to match.
+    /// with helper code that nothing else needs. The files in `labs/parts` are updated to match.
     ///
     /// Returns those parts, each with the functions that students must write.
     pub fn apply(
@@ -133,7 +122,8 @@ impl OpenLevel {
         let kept_items = KeptItems::decide(student_items, used_names, keep);
 
         let student_holes = self.holes_to_write(course, crates, open, &kept_items)?;
-        let mut bodies = BTreeMap::new();
+        let stubs = self.stubs.iter().map(|stub| (stub.path.as_str(), stub.body.clone()));
+        let mut bodies = BTreeMap::from_iter(stubs);
         for (id, hole) in &student_holes {
             bodies.insert(hole.path.as_str(), hole_body(course.part(id)?, hole)?);
         }
@@ -142,7 +132,6 @@ impl OpenLevel {
         let mut parts: Vec<Part> = guided.into_iter().cloned().collect();
         for part in open_level_parts {
             let part = student_manifest(part, &domain, &student_holes, files);
-            self.rewrite_chapter(&part, files)?;
             let text = toml::to_string(&part).with_context(|| format!("part {}", part.id))?;
             let text = format!("# Part {}: {}, as the open level has it.\n{text}", part.id, part.title);
             files.insert(format!("labs/parts/{}.toml", part.id).into(), Content::new(text));
@@ -153,7 +142,7 @@ impl OpenLevel {
             let content = files.get_mut(Path::new(file)).with_context(|| {
                 format!("the configuration file {FILE} names the file {file}, which does not exist")
             })?;
-            let text = chapter::without_passage(std::str::from_utf8(&content.bytes)?, start);
+            let text = untrue::without_passage(std::str::from_utf8(&content.bytes)?, start);
             let missing = || format!("{FILE}: no passage of {file} begins with `{start}`");
             content.bytes = text.with_context(missing)?.into_bytes();
         }
@@ -211,17 +200,11 @@ impl OpenLevel {
                 let listed = course.hole(path).filter(|(part, _)| open.iter().any(|open| open.id == part.id));
                 match (listed, item.share) {
                     (Some((part, hole)), Share::Holes) => student_holes.push((part.id.clone(), hole.clone())),
-                    (_, Share::Whole) => {
-                        // A function that no part lists belongs to the first part that has a hole in its
-                        // file.
-                        let part = owners.get(&item.file).copied().or(open.first().copied()).context(
-                            "the starter code has a function for students to write, but no unsolved \
-                             course part to put it in: leave at least one part unsolved",
-                        )?;
-                        let stub =
-                            self.stubs.iter().find(|stub| stub.path == *path).map(|stub| stub.body.clone());
-                        let handout = format!("{}#what-you-write", part.handout);
-                        student_holes.push((part.id.clone(), Hole { path: path.clone(), handout, stub }));
+                    (Some((part, hole)), Share::Whole) => {
+                        student_holes.push((part.id.clone(), Hole { stub: None, ..hole.clone() }));
+                    }
+                    (None, Share::Whole) if self.stubs.iter().all(|stub| stub.path != *path) => {
+                        student_holes.push(open_hole(path, open, owners.get(&item.file).copied())?);
                     }
                     _ => {}
                 }
@@ -230,17 +213,49 @@ impl OpenLevel {
         Ok(student_holes)
     }
 
-    /// Rewrites the book chapter of `part` for students who design the internals themselves: removes its
-    /// hints, and replaces the section *What you write*.
-    fn rewrite_chapter(&self, part: &Part, files: &mut Files) -> Result<()> {
-        let page = Path::new("docs/src").join(&part.handout);
-        let Some(content) = files.get_mut(&page) else { return Ok(()) };
-        let section_text = if part.holes.is_empty() { &self.write_all } else { &self.write };
-        let text = std::str::from_utf8(&content.bytes)?;
-        content.bytes =
-            chapter::open_level_chapter(text, &section_text.replace("{{part}}", &part.id)).into_bytes();
+    /// Checks that the course omits no part that only students can write, and that a graded part needs.
+    pub(super) fn check_omitted_parts(
+        &self,
+        course: &Course,
+        crates: &Crates,
+        graded: &[&Part],
+    ) -> Result<()> {
+        let is_graded = |id: &String| graded.iter().any(|part| part.id == *id);
+        for whole in self.wholes.iter().filter(|whole| is_graded(&whole.part)) {
+            for omitted in course.parts.iter().filter(|part| !is_graded(&part.id)) {
+                let needs_it =
+                    |part: &&&Part| part.order > omitted.order && whole.needed_by.contains(&part.id);
+                let (Some(later), Some(hole)) = (graded.iter().find(needs_it), omitted.holes.first()) else {
+                    continue;
+                };
+                ensure!(
+                    !crates.locate(&hole.path)?.file.starts_with(&whole.files),
+                    "part {0} needs part {1}, which course.toml omits. At the open level, students design all of \
+                     {2}, so our solution of {1} does not fit their code. Add {1} to `parts`, or use LEVEL=guided",
+                    later.id,
+                    omitted.id,
+                    whole.files
+                );
+            }
+        }
         Ok(())
     }
+}
+
+/// Returns the hole for the function `path`, which only the open level has, with the id of its part. That is the
+/// part among `open` whose task lists it, or else `first_in_file`, the first part that has a hole in its file.
+fn open_hole(path: &str, open: &[&Part], first_in_file: Option<&Part>) -> Result<(String, Hole)> {
+    for part in open {
+        if let Some(hole) = Tasks::open_holes(part)?.into_iter().find(|hole| hole.path == path) {
+            return Ok((part.id.clone(), hole));
+        }
+    }
+    let part = first_in_file.or(open.first().copied()).context(
+        "the starter code has a function for students to write, but no unsolved course part to put it in: leave \
+         at least one part unsolved",
+    )?;
+    let handout = format!("{}#what-you-write", part.handout);
+    Ok((part.id.clone(), Hole { path: path.to_owned(), handout, stub: None }))
 }
 
 /// Negates the boolean constant at `path`.

@@ -11,7 +11,9 @@ use labs::manifest::Course;
 use super::runner::Step;
 use super::steps::{CORE_PACKAGES, DEBUG_DIR, OTHER_PACKAGES, TESTED_PACKAGES};
 use crate::scope::Scope;
-use crate::{detection, feedback, hunts, levels, matrix, raft_rs, replay, shrinking, trees, variants};
+use crate::{
+    detection, feedback, hunts, levels, matrix, raft_rs, replay, shrinking, stairs, trees, variants,
+};
 
 /// The shell command that builds and runs `lab-staff`.
 const STAFF: &str = "sh labs/run --profile=quick staff lab-staff";
@@ -129,6 +131,7 @@ fn course_checks(root: &Path) -> Result<Vec<Check>> {
         Check::staff("cores", trees::grade_cores)
             .small("2aa --only second --seeds 1")
             .split(&levels::cores(root)?, "--only {}"),
+        Check::staff("stairs", stairs::check).small("2aa --only second"),
         Check::staff("hunts", hunts::check).small("--only reference/two-commands"),
         Check::shell("raft-rs-lints", lint),
         Check::staff("raft-rs", raft_rs::check)

@@ -54,10 +54,11 @@ pub fn complaints(course: &Course, reference: &Files, tree: &Stamped) -> Vec<Str
 }
 
 /// Returns the crate that `file` is about, if students edit it: the crate of a source file, or the one that
-/// has the holes of a chapter.
+/// has the holes of a chapter or of its hints.
 fn subject_crate(course: &Course, tree: &Stamped, file: &Path) -> Option<String> {
     let path = tree.crates.module_of(file).filter(|_| is_rust(file)).or_else(|| {
-        let part = course.parts.iter().find(|part| file == Path::new("docs/src").join(&part.handout))?;
+        let part =
+            course.parts.iter().find(|part| file.starts_with("docs/src") && file.ends_with(&part.handout))?;
         Some(part.holes.first()?.path.clone())
     })?;
     path.split("::").next().map(str::to_owned)

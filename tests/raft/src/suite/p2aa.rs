@@ -41,7 +41,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "candidate_keeps_its_own_vote", 1, VOTES, "candidates and leaders reject other candidates of their own term", votes::candidate_keeps_its_own_vote),
     exact(PART, "stale_candidate_gets_nothing", 1, VOTES, "a candidate with an older term gets no vote", votes::stale_candidate_gets_nothing),
     exact(PART, "vote_is_kept_when_a_candidate_gives_up", 1, VOTES, "a candidate that steps down within its term does not vote again in that term", votes::vote_is_kept_when_a_candidate_gives_up),
-    exact(PART, "candidate_follows_the_winner", points(1, 2), ROLES, "a candidate becomes a follower when it receives a heartbeat of its own term", roles::candidate_follows_the_winner),
+    exact(PART, "candidate_follows_the_winner", points(1, 2), ROLES, "a candidate that receives a heartbeat of its own term becomes a follower, and responds", roles::candidate_follows_the_winner),
     exact(PART, "late_votes_do_not_depose", 1, ROLES, "a leader ignores vote responses that arrive after it has won", roles::late_votes_do_not_depose),
     exact(PART, "leader_does_not_campaign", 1, ROLES, "a leader ignores a request to campaign", roles::leader_does_not_campaign),
     exact(PART, "leader_stays_leader", 1, ROLES, "a leader does not step down or campaign when an election timeout passes", roles::leader_stays_leader),

@@ -9,7 +9,7 @@ use labs::manifest::Course;
 
 use super::test_result::TestResult;
 use crate::sources::download::graph::{CommitIndex, Graph, Node, PerCommit, Reached};
-use crate::sources::download::timeline::Sighting;
+use crate::sources::download::timeline::{Commit, Sighting};
 
 /// The history of a repository, seen from one part.
 pub struct PartHistory<'a> {
@@ -51,11 +51,12 @@ impl<'a> PartHistory<'a> {
     pub fn new(graph: &'a Graph<'a>, part: &'a str, course: &Course) -> PartHistory<'a> {
         let mut parts = course.parts.iter().skip_while(|other| other.id != part);
         let holes = parts.next().into_iter().flat_map(|part| &part.holes);
-        let todo_count = holes.filter(|hole| hole.stub.is_none()).count();
+        let guided_count = holes.filter(|hole| hole.stub.is_none()).count();
         let later_parts = Vec::from_iter(parts.map(|part| &part.id));
         let mut progress = PerCommit::<Progress>::new();
         for commit in graph.commits() {
-            let edits = &graph.nodes[commit].commit.edits;
+            let Commit { edits, added_holes, .. } = &graph.nodes[commit].commit;
+            let todo_count = added_holes.get(part).map_or(guided_count, |count| *count as usize);
             let added_todos = edits.get(part).copied().unwrap_or(0);
             let edits_later_part = later_parts.iter().any(|later_part| edits.contains_key(*later_part));
             progress.push(

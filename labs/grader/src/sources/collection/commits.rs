@@ -2,14 +2,16 @@
 //!
 //! The code is searched as text, because a commit need not compile, and a class has too many commits to parse.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io::BufRead as _;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use labs::manifest::Course;
 use labs::stamp::MARK;
+use labs::stamp::handout::Mark;
 use labs::submission::unused::DOCS;
+use labs::tasks::Tasks;
 
 use super::git;
 use super::mirror::Mirror;
@@ -32,32 +34,51 @@ struct Holes {
     /// The exclusive or of the hashes of their code.
     hash: u128,
     unwritten: i32,
+    /// The number of those that are handed out with a `todo!`.
+    count: i32,
+}
+
+/// A function that students write.
+#[derive(Clone)]
+struct Function<'a> {
+    part: &'a str,
+    name: String,
+    has_stub: bool,
+    /// Whether it is given code at the guided level.
+    is_open_only: bool,
 }
 
 /// Reads the commits of the repositories of one class.
 pub struct CommitReader<'a> {
     course: &'a Course,
-    /// The part and the function's name of each hole, by the end of its file's path, such as `raft/src/log.rs`.
-    holes: BTreeMap<String, Vec<(&'a str, &'a str)>>,
-    /// The holes in each file that was read, by part. All repositories start with the same files.
-    files: HashMap<Blob, Vec<(&'a str, Holes)>>,
+    /// The holes of both levels, by the end of their file's path, such as `raft/src/log.rs`.
+    holes: BTreeMap<String, Vec<Function<'a>>>,
+    /// The holes in each file that was read. All repositories start with the same files.
+    files: HashMap<Blob, Vec<(Function<'a>, Holes)>>,
     /// The parts that are solved according to each `labs/stamped.toml` that was read.
     marks: HashMap<Blob, Vec<&'a str>>,
+    /// Those of the open level.
+    open_marks: HashSet<Blob>,
 }
 
 impl<'a> CommitReader<'a> {
-    pub fn new(course: &'a Course) -> CommitReader<'a> {
+    pub fn new(course: &'a Course) -> Result<CommitReader<'a>> {
         let mut holes = BTreeMap::<_, Vec<_>>::new();
         for part in &course.parts {
-            for (owner, function) in part.holes.iter().filter_map(|hole| hole.path.rsplit_once("::")) {
+            let open_holes = Tasks::open_holes(part)?;
+            for (n, hole) in part.holes.iter().chain(&open_holes).enumerate() {
+                let Some((owner, name)) = hole.path.rsplit_once("::") else { continue };
                 let modules = owner.split("::").take_while(|name| name.starts_with(char::is_lowercase));
                 let module = Vec::from_iter(modules).join("/").replacen('/', "/src/", 1);
+                let (has_stub, is_open_only) = (hole.stub.is_some(), n >= part.holes.len());
+                let function = Function { part: &part.id, name: name.to_owned(), has_stub, is_open_only };
                 for file in [format!("{module}.rs"), format!("{module}/mod.rs")] {
-                    holes.entry(file).or_default().push((&*part.id, function));
+                    holes.entry(file).or_default().push(function.clone());
                 }
             }
         }
-        CommitReader { course, holes, files: HashMap::new(), marks: HashMap::new() }
+        let (files, marks, open_marks) = Default::default();
+        Ok(CommitReader { course, holes, files, marks, open_marks })
     }
 
     /// Returns the commits that the `collections` have seen in `mirror`, parents first.
@@ -72,6 +93,7 @@ impl<'a> CommitReader<'a> {
         ensure!(commits.len() <= COMMITS_MAX, "it has more than {COMMITS_MAX} commits");
         let changes = changed_files(mirror, &commits)?;
         self.read_files(mirror, changes.iter().flatten().map(|(blob, _)| blob))?;
+        let is_open_level = changes.iter().flatten().any(|(blob, _)| self.open_marks.contains(blob));
         let (mut codes, mut solved) =
             (HashMap::<String, u128>::new(), HashMap::<String, BTreeSet<String>>::new());
         for (commit, changes) in commits.iter_mut().zip(changes) {
@@ -86,11 +108,14 @@ impl<'a> CommitReader<'a> {
                     .solved_parts
                     .extend(self.marks.get(&blob).into_iter().flatten().map(|part| (*part).to_owned()));
                 code ^= hash(&format!("{} {}", blob.0, blob.1));
-                for (part, holes) in self.files.get(&blob).into_iter().flatten() {
-                    let sum = edits.entry(part).or_default();
+                let holes = self.files.get(&blob).into_iter().flatten();
+                for (function, holes) in holes.filter(|(function, _)| is_open_level || !function.is_open_only)
+                {
+                    let sum = edits.entry(function.part).or_default();
                     *sum = Holes {
                         hash: sum.hash ^ holes.hash,
                         unwritten: sum.unwritten + sign * holes.unwritten,
+                        count: sum.count + sign * holes.count,
                     };
                 }
             }
@@ -98,6 +123,10 @@ impl<'a> CommitReader<'a> {
             solved.insert(commit.id.clone(), commit.solved_parts.clone());
             commit.code = if code == 0 { String::new() } else { format!("{code:x}") };
             edits.retain(|_, difference| *difference != Holes::default());
+            if is_open_level {
+                let added = edits.iter().filter(|(_, holes)| holes.count > 0);
+                commit.added_holes = added.map(|(part, holes)| ((*part).to_owned(), holes.count)).collect();
+            }
             commit.edits =
                 edits.into_iter().map(|(part, holes)| (part.to_owned(), holes.unwritten)).collect();
         }
@@ -106,7 +135,7 @@ impl<'a> CommitReader<'a> {
 
     /// Returns the holes of `file`. The course's tree may be in any folder of the repository, but a released
     /// solution in [`DOCS`] is not the student's work.
-    fn holes_in(&self, file: &str) -> Option<&Vec<(&'a str, &'a str)>> {
+    fn holes_in(&self, file: &str) -> Option<&Vec<Function<'a>>> {
         let mut suffixes = std::iter::successors(Some(file), |path| Some(path.split_once('/')?.1));
         suffixes
             .find_map(|suffix| self.holes.get(suffix))
@@ -131,6 +160,8 @@ impl<'a> CommitReader<'a> {
             self.files.insert(blob.clone(), holes);
             if is_mark(blob) {
                 self.marks.insert(blob.clone(), solved_parts(text.as_bytes(), self.course));
+                let is_open_level = Mark::parse(text.as_bytes()).is_some_and(|mark| mark.is_open_level());
+                self.open_marks.extend(is_open_level.then(|| blob.clone()));
             }
         }
         Ok(())
@@ -173,13 +204,13 @@ fn changed_files(mirror: &Mirror, commits: &[Commit]) -> Result<Vec<Vec<(Blob, i
     Ok(changes)
 }
 
-/// Returns the part and the state of each function in `text` that is one of `holes`. Comments and spaces do not count.
-fn find_holes<'a>(text: &str, holes: &[(&'a str, &str)]) -> Vec<(&'a str, Holes)> {
-    let (mut lines, mut holes_by_part) =
+/// Returns each function in `text` that is one of `holes`, with its state. Comments and spaces do not count.
+fn find_holes<'a>(text: &str, holes: &[Function<'a>]) -> Vec<(Function<'a>, Holes)> {
+    let (mut lines, mut found) =
         (text.lines().map(|line| line.split("//").next().unwrap_or_default()), Vec::new());
     while let Some(first) = lines.next() {
         let name = first.split_once("fn ").and_then(|(_, rest)| rest.split(['(', '<']).next());
-        let Some((part, _)) = holes.iter().find(|(_, function)| name == Some(function)) else { continue };
+        let Some(function) = holes.iter().find(|function| name == Some(&function.name)) else { continue };
         let (mut code, mut open_braces, mut close_braces) = (String::new(), 0, 0);
         for line in [first].into_iter().chain(&mut lines) {
             code.extend(line.split_ascii_whitespace());
@@ -189,10 +220,13 @@ fn find_holes<'a>(text: &str, holes: &[(&'a str, &str)]) -> Vec<(&'a str, Holes)
                 break;
             }
         }
-        let unwritten = code.contains(&format!("todo!(\"{part}:")).into();
-        holes_by_part.push((*part, Holes { hash: hash(&code), unwritten }));
+        let unwritten = code.contains(&format!("todo!(\"{}:", function.part)).into();
+        found.push((
+            function.clone(),
+            Holes { hash: hash(&code), unwritten, count: (!function.has_stub).into() },
+        ));
     }
-    holes_by_part
+    found
 }
 
 fn hash(text: &str) -> u128 {
@@ -234,7 +268,7 @@ mod tests {
     #[test]
     fn a_released_solution_has_none_of_the_students_holes() {
         let course = course();
-        let has_holes = |file| CommitReader::new(&course).holes_in(file).is_some();
+        let has_holes = |file| CommitReader::new(&course).unwrap().holes_in(file).is_some();
         assert_eq!(
             ["lab/raft/src/election.rs", "docs/2aa/raft/src/election.rs"].map(has_holes),
             [true, false]
@@ -244,7 +278,7 @@ mod tests {
     #[test]
     fn filling_a_hole_counts_as_an_edit_of_only_its_part() {
         let stamper = Stamper::new(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap();
-        let reader = CommitReader::new(stamper.course());
+        let reader = CommitReader::new(stamper.course()).unwrap();
         for (part, hole) in
             stamper.course().parts.iter().flat_map(|part| part.holes.iter().map(move |hole| (part, hole)))
         {
@@ -252,8 +286,9 @@ mod tests {
             let (solved, holes) =
                 (stamper.read(&file).unwrap(), reader.holes_in(file.to_str().unwrap()).expect(&hole.path));
             let unsolved = find_holes(&edit::apply_formatted(&solved, &[opening]).unwrap(), holes);
-            let pairs = unsolved.into_iter().zip(find_holes(&solved, holes)).filter(|(old, new)| old != new);
-            let edits = Vec::from_iter(pairs.map(|((part, old), _)| (part, old.unwritten == 1)));
+            let pairs =
+                unsolved.into_iter().zip(find_holes(&solved, holes)).filter(|(old, new)| old.1 != new.1);
+            let edits = Vec::from_iter(pairs.map(|((function, old), _)| (function.part, old.unwritten == 1)));
             assert_eq!(edits, [(&*part.id, hole.stub.is_none())], "{}", hole.path);
         }
     }

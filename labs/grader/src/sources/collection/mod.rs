@@ -166,7 +166,7 @@ impl Collection {
         let last = record::last_collection(&self.records)
             .with_context(|| format!("{} has no repositories: run `make collect`", self.folder.display()))?;
         let (mut reader, mut repositories) =
-            (CommitReader::new(course), BTreeMap::<_, Repository<'_>>::new());
+            (CommitReader::new(course)?, BTreeMap::<_, Repository<'_>>::new());
         let progress = progress::Progress::new("reading repositories", self.records.len() as u64);
         for (stem, record) in &self.records {
             progress.update(repositories.len() as u64, stem.clone());

@@ -44,6 +44,10 @@ pub struct Commit {
     pub code: String,
     /// The parts whose holes differ from the first parent's, each with the change in its number of unwritten holes.
     pub edits: BTreeMap<String, i32>,
+    /// At the open level, the number of holes that the commit adds to each part, whether they are written or not. Stubs
+    /// do not count.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub added_holes: BTreeMap<String, i32>,
     /// The parts whose readable solutions came with the tree of this commit or of an ancestor. Release 0.6.0
     /// recorded none.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]

@@ -36,6 +36,31 @@ fn work_on_a_later_part_does_not_lower_the_grade() {
 }
 
 #[test]
+fn at_the_open_level_later_work_and_the_template_are_recognised_by_its_own_holes() {
+    let term = term("login\nann\nbo\ncy", 0);
+    let push = |student, day, percent, step: &str, log_term: &str| {
+        let files = [
+            ("labs/stamped.toml", "level = 'open'\nopen = ['1', '2aa', '2ab']"),
+            (ELECTION, &format!("// earns {percent}")),
+            ("raft/src/raft.rs", &format!("fn step() {{ {step} }}\nfn tick() {{ todo!(\"2aa: \") }}")),
+            ("raft/src/log.rs", &format!("fn term() {{ {log_term} }}")),
+        ];
+        term.push_files(student, "main", noon(day), &files);
+    };
+    let (todo_2aa, todo_2ab) = ("todo!(\"2aa: \")", "todo!(\"2ab: \")");
+    push("ann", 2, 0, todo_2aa, todo_2ab);
+    push("ann", 3, 80, "vote()", todo_2ab);
+    push("ann", 4, 50, "append()", "read()");
+    // Bo's first commit has work already, and Cy's has none.
+    push("bo", 2, 80, "vote()", todo_2ab);
+    push("bo", 3, 50, "append()", "read()");
+    push("cy", 2, 0, todo_2aa, todo_2ab);
+    term.collect(after(6));
+    assert_eq!(graded(&term), "80, 80, 0");
+    assert_only_entry(&term, "has no work on this part");
+}
+
+#[test]
 fn first_commit_is_graded_unless_it_is_the_template() {
     let term = term("login\nann\nbo", 0);
     let holes = &COURSE.part("2aa").unwrap().holes;

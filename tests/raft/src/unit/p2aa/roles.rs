@@ -2,9 +2,9 @@
 
 use proto::eraftpb::Message;
 use proto::eraftpb::MessageType::{MsgBeat, MsgHeartbeat, MsgHeartbeatResponse, MsgRequestVote};
-use raft::{PeerId, Role};
+use raft::{PeerId, Role, Term};
 
-use crate::unit::fixture::{ELECTION, Setup};
+use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::{Check, Convention, Promise, advise, ensure, msg, situations};
 
 /// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
@@ -28,6 +28,7 @@ pub fn candidate_follows_the_winner() -> Check {
         "a candidate of term 2 received a heartbeat of term 2 from leader 3; state now: {}",
         peer.describe()
     );
+    check_heartbeat_response(&mut peer, Role::Candidate, 3, 2)?;
     peer.receive(msg::grant(2, 1, 2))?;
     let is_still_follower = peer.role() == Role::Follower && peer.status().leader_id == 3;
     ensure!(
@@ -129,21 +130,22 @@ const RESPONDS_TO_HEARTBEAT: Promise = Promise::new(
 
 /// Checks that a heartbeat response goes only to the leader and carries the current term.
 pub fn heartbeat_is_answered() -> Check {
-    for initial_role in [Role::Follower, Role::Candidate] {
-        let mut peer = Setup::bare(1, 3).hard(2, 0, 0).start()?;
-        if initial_role == Role::Candidate {
-            peer.campaign()?;
-        }
-        peer.receive(msg::heartbeat(2, 1, 3, 0))?;
-        let sent = peer.take_messages_of_type(MsgHeartbeatResponse);
-        let is_expected = |response: &Message| (response.to, response.term, response.reject) == (2, 3, false);
-        ensure!(
-            RESPONDS_TO_HEARTBEAT,
-            sent.len() == 1 && sent.iter().all(is_expected),
-            "leader 2 of term 3 sent a heartbeat to a {initial_role:?}, which responded with {}",
-            msg::describe_all(&sent)
-        );
-    }
+    let mut peer = Setup::bare(1, 3).hard(2, 0, 0).start()?;
+    peer.receive(msg::heartbeat(2, 1, 3, 0))?;
+    check_heartbeat_response(&mut peer, Role::Follower, 2, 3)
+}
+
+/// Checks that `peer` has responded to the heartbeat of `leader` in `term`, which it received in `role`.
+fn check_heartbeat_response(peer: &mut Peer, role: Role, leader: PeerId, term: Term) -> Check {
+    let sent = peer.take_messages_of_type(MsgHeartbeatResponse);
+    let is_expected =
+        |response: &Message| (response.to, response.term, response.reject) == (leader, term, false);
+    ensure!(
+        RESPONDS_TO_HEARTBEAT,
+        sent.len() == 1 && sent.iter().all(is_expected),
+        "leader {leader} of term {term} sent a heartbeat to a {role:?}, which responded with {}",
+        msg::describe_all(&sent)
+    );
     Ok(())
 }
 

@@ -1,31 +1,4 @@
-//! Adapts the pages of the book to the open level, at which students get only the interfaces and design the
-//! rest.
-
-/// The heading of the section that lists the functions that students write in a part.
-const WHAT_YOU_WRITE_HEADING: &str = "## What you write";
-
-/// Returns `page`, a chapter of the book, without its hints. The text of its section *What you write* is
-/// replaced with the argument `section_text`.
-pub fn open_level_chapter(page: &str, section_text: &str) -> String {
-    let mut lines = page.split_inclusive('\n').peekable();
-    let mut result = String::with_capacity(page.len());
-    while let Some(line) = lines.next() {
-        if line.starts_with("<details><summary>Hint") {
-            while lines.next().is_some_and(|skipped| skipped.trim() != "</details>") {}
-            // The blank line before the first hint is enough.
-            if result.ends_with("\n\n") {
-                lines.next_if(|next| next.trim().is_empty());
-            }
-            continue;
-        }
-        result.push_str(line);
-        if line.trim_end() == WHAT_YOU_WRITE_HEADING {
-            while lines.next_if(|skipped| !skipped.starts_with("## ")).is_some() {}
-            result.push_str(&format!("\n{}\n\n", section_text.trim()));
-        }
-    }
-    result
-}
+//! Removes the passages that `untrue` in `labs/levels/open.toml` lists.
 
 /// Removes the paragraph that begins with `start` from `page`, or the whole section if that paragraph is a
 /// heading. Returns `None` if no paragraph matches.
@@ -80,15 +53,5 @@ mod tests {
             without_passage("  /// A\n  ///\n  /// B\n  /// b\n  fn f", "/// B").unwrap(),
             "  /// A\n  fn f"
         );
-    }
-
-    #[test]
-    fn an_open_level_chapter_loses_its_hints_and_keeps_its_predictions() {
-        let page = "# A\n\n## What you write\n\nThis.\n\n## Timers\n\nText.\n\n<details><summary><b>Predict.</b> Q?</summary>\n\nA.\n\
-                    </details>\n\n<details><summary>Hint 1: a question</summary>\n\nH.\n</details>\n\
-                    <details><summary>Hint 2: a pointer</summary>\n\nH.\n</details>\n\n## Next\n";
-        let expected = "# A\n\n## What you write\n\nAll.\n\n## Timers\n\nText.\n\n<details><summary><b>Predict.</b> Q?</summary>\n\n\
-                        A.\n</details>\n\n## Next\n";
-        assert_eq!(open_level_chapter(page, "All."), expected);
     }
 }

@@ -1,0 +1,126 @@
+//! Checks that the tasks of the Raft parts are stairs for any design: a task's tests need nothing from a later task.
+//!
+//! Each independent core in `labs/cores` is built with a [gate](GATE) around its public functions. For one task at
+//! a time, the gate withholds the functions and the types of message that `labs/tasks.toml` lists for later tasks.
+//! A later behaviour that needs neither, such as the commit rule, stays in the core.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use labs::grade::build::Effort;
+use labs::grade::run::Runner;
+use labs::grade::worker::Program;
+use labs::grade::{self, Status};
+use labs::manifest::{Course, Hole, Part};
+use labs::parallel;
+use labs::stamp::Level;
+use labs::stamp::edit::{self, Edit};
+use labs::syntax::Crates;
+use labs::tasks::Tasks;
+
+use crate::grading::{cause, options_with_seeds, say};
+use crate::scope::Scope;
+use crate::{levels, trees};
+
+/// The source of the module that is added to each core.
+const GATE: &str = include_str!("stairs/gate.rs");
+/// The functions through which the tests read a log. A complete core appends an entry when it is elected, so they
+/// are called in 2aa too.
+const LOG_OUTPUT: [&str; 5] = [
+    "RaftLog::term",
+    "RaftLog::unstable_entries",
+    "RaftLog::stable_to",
+    "Raft::next_committed_entries",
+    "RaftLog::applied_to",
+];
+/// The test that cannot pass with that entry while appends are withheld, because only the first leader has it.
+const NEEDS_EQUAL_LOGS: &str = "2aa::leadership_changes_hands";
+
+/// Prints the result of each task with each core, and returns the number of problems.
+pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
+    let (out, mut checked, mut problems) = (&root.join(trees::FOLDER), 0, 0);
+    for core in levels::cores(root)?.iter().filter(|name| scope.selects(name)) {
+        let (_, solved) = levels::write_core_tree(root, core, out)?;
+        if Level::of_tree(out) != Level::Open || solved.first().is_none_or(|id| id != "2aa") {
+            continue;
+        }
+        let course = Course::load(out)?;
+        let parts = Vec::from_iter(course.parts.iter().filter(|part| part.suite == "raft"));
+        add_gate(out, &parts)?;
+        let program = grade::program(trees::build(root, core, "raft", Effort::Quick)?.0);
+        for part in parts.iter().filter(|part| solved.contains(&part.id) && scope.has_part(&part.id)) {
+            for (number, _) in Tasks::of(part)?.numbered() {
+                let mut program = program.clone();
+                program.env.push(("TINYKV_WITHHELD".into(), withheld(&parts, part, number)?.join(",")));
+                problems += check_task(&course, part, number, program, core)?;
+                checked += 1;
+            }
+        }
+    }
+    ensure!(checked > 0, "no task was checked: correct the parts or `--only`");
+    Ok(problems)
+}
+
+/// Runs the tests of one task with `program`, and returns the number of those that do not pass.
+fn check_task(course: &Course, part: &Part, number: usize, program: Program, core: &str) -> Result<usize> {
+    let (tasks, options) = (Tasks::of(part)?, options_with_seeds(1));
+    let runner = Runner::new(program, course, &options, &|_, _, _| ());
+    let mut tests = runner.list(&part.id)?;
+    tests.retain(|test| {
+        test.points > 0 && options.kinds.contains(&test.kind) && tasks.of_test(&test.name) == Some(number)
+    });
+    tests.retain(|test| test.name != NEEDS_EQUAL_LOGS);
+    let name = format!("{core}: {} task {number}", part.id);
+    ensure!(!tests.is_empty(), "{name} has no test with points");
+    let mut failed = parallel::map(tests.iter(), options.jobs, |test| runner.test(test))?;
+    failed.retain(|test| test.status != Status::Passed);
+    failed.iter().for_each(|test| say('✘', &name, &format!("{} ({})", test.info.name, cause(test))));
+    if failed.is_empty() {
+        say('✔', &name, &format!("passing tests: {}", tests.len()));
+    }
+    Ok(failed.len())
+}
+
+/// Returns what the tasks of `parts` add after the task `number` of `current`, in the words of the gate.
+fn withheld(parts: &[&Part], current: &Part, number: usize) -> Result<Vec<String>> {
+    let mut withheld = Vec::new();
+    for part in parts {
+        let tasks = Tasks::of(part)?;
+        for (later, task) in tasks.numbered().filter(|(n, _)| (part.order, *n) > (current.order, number)) {
+            let is_withheld = |hole: &&Hole| {
+                tasks.of_hole(hole) == Some(later)
+                    && !(current.id == "2aa" && LOG_OUTPUT.contains(&hole.name()))
+            };
+            withheld.extend(part.holes.iter().filter(is_withheld).map(|hole| part.label(&hole.path)));
+            withheld.extend(task.receives.iter().map(|kind| format!("receive {kind}")));
+            withheld.extend(task.sends.iter().map(|kind| format!("send {kind}")));
+        }
+    }
+    Ok(withheld)
+}
+
+/// Makes each function of `parts` in the tree at `out` pass the gate.
+fn add_gate(out: &Path, parts: &[&Part]) -> Result<()> {
+    let (crates, mut edits) = (Crates::find(out)?, BTreeMap::<PathBuf, Vec<Edit>>::new());
+    for (part, hole) in parts.iter().flat_map(|part| part.holes.iter().map(move |hole| (part, hole))) {
+        let place = crates.locate(&hole.path)?;
+        let (range, body) = (place.body.context("a hole is a function")?, crates.body(&hole.path)?);
+        let body = match hole.name() {
+            "Raft::step" => format!(
+                "let Some(message) = call.receive(message, self.status().term) else {{ return Ok(()) }};\n\
+                 let mut message = message;\n{body}"
+            ),
+            "Raft::take_messages" => format!("call.send({body})"),
+            _ => body,
+        };
+        let text =
+            format!("{{ let call = crate::gate::Call::enter({:?});\n{body} }}", part.label(&hole.path));
+        edits.entry(place.file).or_default().push(Edit { range, text });
+    }
+    for (file, edits) in edits {
+        std::fs::write(out.join(&file), edit::apply(&labs::read_text(out.join(&file))?, &edits)?)?;
+    }
+    let lib = out.join("raft/src/lib.rs");
+    Ok(std::fs::write(&lib, format!("{}\nmod gate {{\n{GATE}}}\n", labs::read_text(&lib)?))?)
+}
