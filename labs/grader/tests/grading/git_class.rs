@@ -100,10 +100,11 @@ fn git_assignment_produces_the_expected_gradebook() {
     shell.run(".", &collect, "1 new commit");
 
     let variables = format!("PART=2aa {CLASS} {COURSE} KEY=$PLACE/course/course.key OUT=$PLACE/grades");
+    // One entry to review is the backdated commit. The other says that no collection confirms the punctual dates.
     shell.run(
         ".",
         &format!("staff grade-all {variables}"),
-        "needs action from the instructor (to review: 1)",
+        "needs action from the instructor (missing: 1, to review: 2)",
     );
     assert_eq!(cells(&shell), "100,80,100,100,,0");
     let page = shell.read("grades/index.html");
@@ -124,8 +125,8 @@ fn git_assignment_produces_the_expected_gradebook() {
     assert_eq!(cells(&shell), ",,,,,");
     let output = shell.run(".", &format!("staff grade-all {variables}"), "110/110");
     assert_eq!(
-        (cells(&shell).as_str(), output.contains("needs action")),
-        ("110,88,110,110,88,0", false),
+        (cells(&shell).as_str(), output.contains("(missing: 1, changed: 4, to review: 1)")),
+        ("110,88,110,110,88,0", true),
         "{output}"
     );
     shell.run(".", &format!("staff audit {variables}"), ": 0 problems");
