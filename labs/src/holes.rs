@@ -8,7 +8,6 @@ use anyhow::{Context, Result, ensure};
 
 use crate::generated;
 use crate::manifest::{Course, Hole, Part};
-use crate::stamp::Level;
 use crate::syntax::Crates;
 use crate::tasks::{self, Task, Tasks};
 
@@ -22,7 +21,7 @@ pub(crate) struct Tree<'a> {
     pub crates: &'a Crates,
     /// The parts, with the functions that they have in this tree.
     pub parts: &'a [&'a Part],
-    pub level: Level,
+    pub is_open_level: bool,
 }
 
 /// Returns the HTML comment that serves as a placeholder in a book chapter. It is later replaced with a table
@@ -42,7 +41,7 @@ pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<S
         return Ok(page.to_owned());
     }
     let course = Course::load(root)?;
-    let tree = Tree { root, crates, parts: &Vec::from_iter(&course.parts), level: Level::Guided };
+    let tree = Tree { root, crates, parts: &Vec::from_iter(&course.parts), is_open_level: false };
     Ok(generated::without_markers(&insert_tasks(&tree, part, &generated::without_blocks(page)?)?))
 }
 
@@ -58,7 +57,7 @@ pub(crate) fn insert_tasks(tree: &Tree<'_>, part: &Part, page: &str) -> Result<S
         let generate = |line: &str| (line.trim() == mark).then(|| table(tree, part)).transpose();
         return generated::insert_blocks(&without_tasks(page), generate);
     };
-    let page = if tree.level == Level::Guided { name_functions(&page, part, &tasks) } else { page };
+    let page = if tree.is_open_level { page } else { name_functions(&page, part, &tasks) };
     generated::insert_blocks(&page, |line| {
         for (number, task) in tasks.numbered() {
             if line.trim() == task_request(number, "functions") {
@@ -108,18 +107,17 @@ fn without_tasks(page: &str) -> String {
 /// At the guided level, it also has their files and the size of the reference solution.
 fn overview(tree: &Tree<'_>, part: &Part, tasks: &Tasks, page: &str) -> Result<String> {
     let (crates, helpers) = (tree.crates, &part.drops);
-    let mut text = String::from(match tree.level {
-        Level::Guided => {
-            "For each task, read its sections, write its functions in the order of its table, and run its tests.\n\n\
-             | task | files | lines in our solution |\n|---|---|--:|"
-        }
-        Level::Open => "For each task, read its sections, write what it lists, and run its tests.\n",
+    let mut text = String::from(if tree.is_open_level {
+        "For each task, read its sections, write what it lists, and run its tests.\n"
+    } else {
+        "For each task, read its sections, write its functions in the order of its table, and run its tests.\n\n\
+         | task | files | lines in our solution |\n|---|---|--:|"
     });
     for (number, task) in tasks.numbered() {
         let section =
             page.split("\n## ").find(|section| section.contains(&task_request(number, "functions")));
         let (title, target) = (&task.title, section.map(anchor).unwrap_or_default());
-        if tree.level == Level::Open {
+        if tree.is_open_level {
             let _ = write!(text, "\n- [Task {number}: {title}](#{target})");
             continue;
         }

@@ -23,7 +23,6 @@ use anyhow::{Result, bail};
 use crate::generated::{self, insert_blocks};
 pub use crate::generated::{without_blocks, without_markers};
 use crate::manifest::Course;
-use crate::stamp::Level;
 use crate::syntax::Crates;
 use crate::{holes, read_text, rules};
 
@@ -41,7 +40,7 @@ pub fn refresh(root: &Path, page: &Path, text: &str) -> Result<String> {
     let mut text = without_blocks(text)?;
     if let Some(id) = text.lines().find_map(|line| generated::request(line)?.strip_prefix("holes ")) {
         let (crates, course) = (&Crates::find(root)?, Course::load(root)?);
-        let tree = holes::Tree { root, crates, parts: &Vec::from_iter(&course.parts), level: Level::Guided };
+        let tree = holes::Tree { root, crates, parts: &Vec::from_iter(&course.parts), is_open_level: false };
         text = holes::insert_tasks(&tree, course.part(id)?, &text)?;
     }
     let read = |file: &Path| read_text(root.join(file));

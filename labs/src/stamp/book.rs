@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::level::OpenLevel;
 use super::tree::{self, Content, Files};
-use super::{Level, Stamper, links, passages};
+use super::{Stamper, links, passages};
 use crate::manifest::Part;
 use crate::{holes, pages};
 
@@ -40,8 +40,12 @@ impl Stamper {
         left_out: &[String],
         files: &mut Files,
     ) -> Result<()> {
-        let level = if self.level.is_some() { Level::Open } else { Level::Guided };
-        let tree = holes::Tree { root: &self.root, crates: &self.crates, parts, level };
+        let tree = holes::Tree {
+            root: &self.root,
+            crates: &self.crates,
+            parts,
+            is_open_level: self.level.is_some(),
+        };
         rewrite_pages(files, |page, text, files| {
             let mut text = text.to_owned();
             for part in parts.iter().filter(|part| is_chapter(page, part)) {

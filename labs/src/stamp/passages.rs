@@ -7,7 +7,7 @@
 //! ```
 //!
 //! In Markdown, a comment at the start of a line ends a paragraph or a table. So a mark either follows other text
-//! on its line, or has a line of its own between paragraphs. A mark directly after a backtick is ordinary text.
+//! on its line, or has a line of its own between paragraphs. A mark at the start of a code span is ordinary text.
 
 use anyhow::{Context, Result};
 
@@ -33,7 +33,8 @@ fn resolve(page: &str, (start, end): (&str, &str), is_kept: bool) -> Result<Stri
     let (mut text, mut rest) = (String::new(), page);
     while let Some((before, after)) = rest.split_once(start) {
         text.push_str(before);
-        if before.ends_with('`') {
+        let backticks = text.lines().next_back().map_or(0, |line| line.matches('`').count());
+        if before.ends_with('`') && backticks % 2 == 1 {
             text.push_str(start);
             rest = after;
             continue;
@@ -94,6 +95,10 @@ mod tests {
             ["A. B.\n", "A.\nC.\n"]
         );
         assert_eq!(select_at_both_levels("| <!-- guided row -->A |\n| B |\n"), ["| A |\n| B |\n", "| B |\n"]);
+        assert_eq!(
+            select_at_both_levels("Call <!-- guided -->`ours`<!-- /guided --><!-- open: yours -->."),
+            ["Call `ours`.", "Call yours."]
+        );
         assert_eq!(select_at_both_levels("Write `<!-- guided -->`."), ["Write `<!-- guided -->`."; 2]);
     }
 
