@@ -10,12 +10,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv::engine::{Cf, Engine, Iter, Read, Result as EngineResult, Snapshot, WriteBatch};
-use kv::storage::{Modify, Reader, Result as StorageResult, StandaloneStorage, Storage};
+use kv::storage::{Modify, Reader, Result as StorageResult, Storage};
 use proto::kvrpcpb::Context;
 
 pub use super::describe::show;
 use super::describe::{Describe, describe_modifies, join_truncated};
 use super::reader::{self, Witnessed};
+use super::storage;
 use crate::disk::{Disk, Gate, Image, OpenGate, Passage, SimEngine};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::{Evidence, call};
@@ -41,7 +42,7 @@ type ConcurrentWrite = Box<dyn FnOnce() + Send>;
 /// The storage under test, with its simulated engine.
 pub struct Bench {
     /// The storage under test.
-    pub storage: Arc<StandaloneStorage>,
+    pub storage: Arc<dyn Storage>,
     engine: Arc<SimEngine>,
     gate: Arc<FaultInjector>,
     open_counts: Arc<OpenCounts>,
@@ -101,7 +102,7 @@ impl Bench {
             concurrent_write: concurrent.clone(),
         };
         Bench {
-            storage: Arc::new(StandaloneStorage::new(Arc::new(counting))),
+            storage: storage::open(Arc::new(counting)),
             engine,
             gate,
             open_counts: open,
@@ -193,7 +194,7 @@ impl Bench {
     /// Asks the storage for a reader, and returns the result.
     pub(super) fn try_reader(&self) -> Check<StorageResult<Box<dyn Reader>>> {
         story::note("open a reader".to_owned());
-        Ok(once(|callback| reader::open(&self.storage, callback))?.map(Witnessed::boxed))
+        Ok(once(|callback| reader::open(&*self.storage, callback))?.map(Witnessed::boxed))
     }
 
     /// Returns the engine's contents.

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use kv::engine::{self, Cf, Iter};
-use kv::storage::{Callback, Reader, Result, StandaloneStorage, Storage};
+use kv::storage::{Callback, Reader, Result, Storage};
 use proto::kvrpcpb::Context;
 
 use crate::witness::{Tested, call};
 
 /// Opens a reader on `storage`, and passes it to `callback`.
-pub fn open(storage: &StandaloneStorage, callback: Callback<Tested<Box<dyn Reader>>>) {
+pub fn open(storage: &dyn Storage, callback: Callback<Tested<Box<dyn Reader>>>) {
     storage.async_snapshot(&Context::default(), Box::new(|reader| callback(reader.map(Tested::new))));
 }
 
