@@ -214,7 +214,7 @@ fn a_guided_tree_of_the_last_release_keeps_its_points() {
     // She has added to a given file, and calls that addition from her own code.
     shell.run(
         "alice",
-        "add kv/src/raftstore/peer/reads.rs 'pub fn added() {}'
+        "add kv/src/raftstore/reads.rs 'pub fn added() {}'
          add kv/src/raftstore/operation/read.rs 'pub fn caller() { crate::raftstore::reads::added() }'",
         "",
     );
