@@ -4,7 +4,7 @@
 # evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
 INPUTS := ALL ATTACKS AUDIT BASE COMPARE COURSE DATA DEBUGGER DIR ETCD FORMAT FROM GIT GONE HINT HUNT JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
           OUT PART PLAN QUICK REGIONS REPOSITORY RESTART ROSTER RUNS RUST_LOG SAMPLE SCALE SEALED SEED SEEDS SHARD STORES SUBMISSION SUBMISSIONS \
-          SURVIVORS TEST TRACE TXN UPSTREAM VERBOSE
+          SURVIVORS TEST TO TRACE TXN UPSTREAM VERBOSE
 $(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
 
 # Unlike bash, zsh and sh leave the ~ in OUT=~/course, which would then create a folder with that name.
@@ -33,7 +33,7 @@ HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BAS
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4 project5
 
-.PHONY: help course $(PARTS) watch debug fixcheck hunt progress handin update standalone demo filesystem playground docs fix test
+.PHONY: help course $(PARTS) watch debug fixcheck hunt progress handin update docs fix test
 
 help:
 	@echo 'The course:'
@@ -73,17 +73,7 @@ help:
 	@echo '  make handin               checks the tree and writes handin.zip; PART=2aa'
 	@echo '  make update               merges corrections to the course; UPSTREAM=address'
 	@echo ''
-	@echo 'The system:'
-	@echo '  make standalone           one store without Raft, which needs only part 1;'
-	@echo '                            DIR=path'
-	@echo '  make demo                 starts a local cluster and kills a store;'
-	@echo '                            it then runs until Ctrl-C, unless ONCE=1;'
-	@echo '                            ETCD=1 starts three schedulers and kills one;'
-	@echo '                            PART=2b, 3b or 3c needs no later part'
-	@echo '  make filesystem           runs JuiceFS on a local cluster, and kills stores'
-	@echo '  make playground           a cluster on this machine that keeps its data;'
-	@echo '                            DIR=path STORES=n'
-	@echo ''
+	@$(if $(wildcard kv/system.mk),$(MAKE) -s help-system)
 	@echo 'The tree:'
 	@echo '  make test                 runs the tests'
 	@echo '  make fix                  formats the code, and applies what clippy suggests'
@@ -117,32 +107,14 @@ handin:
 update:
 	@sh labs/update $(if $(UPSTREAM),"$$UPSTREAM")
 
-# With both packages, these programs are the same build as those of the demo.
-standalone:
-	@$(RUN_CARGO) build --profile=quick $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
-	@exec sh labs/run --profile=quick --package=tinyscheduler-server $(PROGRAMS) tinykv-server tinykv-server \
-		--standalone --path "$${DIR:-target/standalone}" $(FLAGS)
-
-demo:
-	@$(RUN_CARGO) build --profile=quick $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
-	@PART="$${PART:-4c}" exec sh labs/run --profile=quick --package=tinyscheduler-server $(PROGRAMS) tinykv-server tinykv-demo
-
-filesystem:
-	@command -v juicefs >/dev/null || { echo 'make filesystem needs the program juicefs on the PATH.' \
-		'Get it from https://github.com/juicedata/juicefs/releases, or with `brew install juicefs`.' >&2; exit 1; }
-	@$(RUN_CARGO) build $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
-	@exec sh labs/run $(PROGRAMS) tinykv-server tinykv-demo --kills sh labs/filesystem
-
-playground:
-	@$(RUN_CARGO) build $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
-	@exec sh labs/run $(PROGRAMS) tinykv-server tinykv-ctl playground $(if $(DIR),--dir "$$DIR") $(if $(STORES),--stores "$$STORES") $(FLAGS)
-
 docs:
 	@sh labs/run --profile=quick $(PROGRAMS) book book
 
 fix:
 	cargo fmt --all
 	$(RUN_CARGO) clippy --profile quick --workspace --all-targets --fix --allow-dirty --allow-staged
+
+include $(wildcard kv/system.mk)
 
 # Student trees do not have the maintainers' targets. There, `make test` grades all parts.
 ifeq ($(wildcard labs/staff.mk),)

@@ -38,6 +38,7 @@ help-staff:
 	@echo '                            question pages and an answer sheet for a talk with'
 	@echo '                            a student; SEED=n repeats the questions of a sheet'
 	@echo '  make lab FROM=2aa OUT=dir a student tree: parts before FROM are solved;'
+	@echo '                            TO=2c leaves out the later parts,'
 	@echo '                            LEVEL=guided gives our design to fill in,'
 	@echo '                            SEALED=1 obfuscates the solved parts,'
 	@echo '                            GIT=1 makes it a repository with a first commit'
@@ -154,7 +155,8 @@ guide:
 GIT_AS_COURSE := git -c user.name=course -c user.email=course@example.invalid
 
 lab:
-	@$(STAFF) stamp --from $(call need,FROM,make lab needs FROM=part) $(if $(LEVEL),--level "$$LEVEL") $(if $(SEALED),--sealed) $(call need,OUT,make lab needs OUT=dir)
+	@sh labs/run --profile=quick stamper lab-stamp --from $(call need,FROM,make lab needs FROM=part) $(if $(TO),--to "$$TO") \
+		$(if $(LEVEL),--level "$$LEVEL") $(if $(SEALED),--sealed) $(call need,OUT,make lab needs OUT=dir)
 	$(if $(GIT),@cd "$$OUT" && GIT_DEFAULT_HASH=sha1 git init -q && git add -A && $(GIT_AS_COURSE) commit -q -m 'as handed out')
 
 pages:

@@ -1,5 +1,5 @@
 //! Writes `course.tar.gz`, the archive of the course that is embedded in the grader's executable (see
-//! `src/course/builtin.rs`). Its contents depend on how the grader is built:
+//! `src/publishing/builtin.rs`). Its contents depend on how the grader is built:
 //!
 //! | the grader is built | contents of the archive |
 //! |---|---|

@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use anyhow::Result;
+use course::manifest::{Course, Part};
 
 use crate::grade::{Graded, Options, TestResult};
-use crate::manifest::{Course, Part};
 use crate::progress;
 use crate::report::summary::{self, Space};
 use crate::report::text::{BAD, paint, rows, say, screen_width};

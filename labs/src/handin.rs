@@ -3,18 +3,18 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use course::config::CourseConfig;
+use course::handout;
+use course::manifest::{Course, Part};
+use course::tree::{Content, Files, MARK};
 
-use crate::config::CourseConfig;
 use crate::grade::build::Build;
 use crate::grade::{Selection, TestKind};
 use crate::home::StudentTree;
-use crate::manifest::{Course, Part};
 use crate::report::text::{BAD, GOOD, paint, say, width};
 use crate::report::{explain, notes};
-use crate::stamp::MARK;
-use crate::stamp::tree::{Content, Files};
+use crate::submission::Note;
 use crate::submission::unused::HANDIN;
-use crate::submission::{Note, handout};
 
 /// Checks whether the grader would accept the student's tree at `root`, and writes the archive to submit.
 /// `target` names the course parts to check, such as `2a`. By default, they are the parts in the crates that

@@ -4,16 +4,16 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use course::handout;
+use course::manifest::Part;
+use course::tree::{self, Files, MARK};
 
 use crate::grade::build::{self, CompileError, CompileErrors};
 use crate::later_parts;
-use crate::manifest::Part;
 use crate::report::screen;
 use crate::report::text::say;
-use crate::stamp::MARK;
-use crate::stamp::tree::{self, Files};
 use crate::submission::sources::Sources;
-use crate::submission::{Assembly, Base, Effect, Note, Rules, additions, handout, unused};
+use crate::submission::{Assembly, Base, Effect, Note, Rules, additions, unused};
 
 /// The folder in which the student's code is compiled the way that the grader would compile it.
 const BUILD_FOLDER: &str = "target/submission";

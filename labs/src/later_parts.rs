@@ -6,8 +6,9 @@
 
 use std::path::{Path, PathBuf};
 
+use course::manifest::Part;
+
 use crate::grade::build::CompileErrors;
-use crate::manifest::Part;
 use crate::submission::{Assembly, Effect, Note, Rules};
 
 /// Returns a copy of `assembly` in which the files of the parts after `last` are as they were handed out,

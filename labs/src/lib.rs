@@ -1,16 +1,7 @@
-//! The course's tooling: generates student trees, and grades them.
+//! The commands of a student: runs the graded tests, and explains their failures. The crate `course` describes the parts.
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`manifest`] | `labs/parts/*.toml`: which functions students write, part by part |
-//! | [`config`] | `course.toml`: the graded parts, their weights and the dropped tests |
-//! | [`added_tests`] | the tests that an instructor adds |
-//! | [`tasks`] | `labs/tasks.toml`: the numbered tasks of a part |
-//! | [`holes`] | the table of each part's functions, for the chapters |
-//! | [`rules`] | the list of the checkers' rules, for the book |
-//! | [`pages`] | writes those two, and excerpts of the code, into the book's pages |
-//! | [`syntax`] | finds the source text of an item by its path |
-//! | [`stamp`] | generates a student tree: a copy of this one in which those functions say `todo!` |
 //! | [`grade`] | compiles the test suites against a tree's code, and runs each test in separate processes |
 //! | [`submission`] | the submission rules, which the instructor's grader applies too |
 //! | [`later_parts`] | sets the files of later parts aside if they do not compile |
@@ -21,7 +12,6 @@
 //! | [`report`] | the scorecard, the explanations of failures, and JSON |
 //! | [`ending`] | the last screen of a student's run: the first failure, the score and the next step |
 //! | [`trace`] | draws one run as a diagram in a self-contained HTML file |
-//! | [`version`] | `--version`, with the commit of the course |
 //! | [`watch`] | grades again whenever a file is saved, starting with the tests of the edited code |
 //!
 //! This crate depends on neither `raft` nor the test suites. It reads source text, and talks to the suites'
@@ -47,32 +37,18 @@
 //! A test's result comes only from a record that the worker sends to its supervisor ([`grade::worker`]). A
 //! process that ends without such a record has failed its test, regardless of its output and exit status.
 
-pub mod added_tests;
-pub mod config;
 pub mod ending;
-mod files;
-mod generated;
 pub mod grade;
 pub mod handin;
-pub mod holes;
 pub mod home;
 pub mod hunt;
 pub mod later_parts;
-pub mod manifest;
-pub mod pages;
 pub mod parallel;
 pub mod progress;
 pub mod report;
 mod root;
-pub mod rules;
-pub mod stamp;
 pub mod submission;
-pub mod syntax;
-pub mod tasks;
-mod test_names;
 pub mod trace;
-pub mod version;
 pub mod watch;
 
-pub use files::read_text;
 pub use root::run_at_root;

@@ -10,10 +10,10 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 
-use labs::config::{self, CourseConfig};
+use course::config::{self, CourseConfig};
+use course::manifest::{Course, Part};
 use labs::grade::build::CompileErrors;
 use labs::grade::{self, Options, Rarity, Selection, Simulate};
-use labs::manifest::{Course, Part};
 use labs::report::text::{say, short, width, wrap};
 use labs::report::{costs, explain, json, notes, scorecard};
 use labs::{ending, handin, home, hunt};
@@ -150,7 +150,7 @@ impl Jobs {
 }
 
 fn main() -> ExitCode {
-    let lab = labs::version::parse::<Lab>();
+    let lab = course::version::parse::<Lab>();
     labs::run_at_root(|root| match lab.command {
         Command::Grade(args) => grade(root, &args),
         Command::Watch(args) => watch(root, &args),

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use course::config::{self, CourseConfig};
+use course::handout::Mark;
+use course::manifest::{Course, Part};
+use course::syntax::Crates;
+use course::tasks::{self, Tasks};
 use serde::{Deserialize, Serialize};
 
-use crate::config::{self, CourseConfig};
 use crate::grade::untouched::is_untouched;
 use crate::grade::{Graded, Status, TestResult, hash_student_sources};
-use crate::manifest::{Course, Part};
 use crate::report::causes;
 use crate::report::text::{count, say};
-use crate::stamp::Level;
 use crate::submission::Note;
-use crate::syntax::Crates;
-use crate::tasks::{self, Tasks};
 
 /// The file that stores the last result of each part. It is only a cache: if it cannot be read, the parts
 /// count as not run.
@@ -224,7 +224,7 @@ fn next_step(
     let unwritten = unwritten.filter(|_| !has_bug);
     // At the open level, a task has more work than its holes, and may have no holes at all.
     let open_task =
-        tasks.numbered().find(|(number, _)| Some(*number) == task && Level::of_tree(root) == Level::Open);
+        tasks.numbered().find(|(number, _)| Some(*number) == task && Mark::of_tree(root).is_open_level());
     let fix = open_task.map_or("fix the first failure".to_owned(), |(number, task)| {
         format!("finish task {number} ({}), starting with the first failure", task.title)
     });
@@ -359,10 +359,10 @@ fn task_lines(part: &Part, last: &LastResult) -> Result<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use stamper::{Open, Stamper};
     use verdict::{TestInfo, TestKind};
 
     use super::*;
-    use crate::stamp::{Open, Stamper};
 
     fn root() -> &'static Path {
         Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
@@ -410,7 +410,7 @@ mod tests {
             let graded = Graded { tests: tests.collect(), whole: true, ..Graded::default() };
             run_summary(tree.path(), stamper.course(), &[part], &graded).unwrap().lines.concat()
         };
-        let source = crate::read_text(tree.path().join("raft/src/raft.rs")).unwrap();
+        let source = course::read_text(tree.path().join("raft/src/raft.rs")).unwrap();
         let line = source.lines().position(|line| line.contains("fn draw_election_timeout")).unwrap() + 1;
         assert_eq!(
             next("2aa", [Status::NotImplemented, Status::Failed]),

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use labs::pages::links;
-use labs::stamp::tree;
+use course::{links, tree};
 
 /// One built page: the ids that it defines, and the local targets that it links to.
 struct Page {
@@ -31,7 +30,7 @@ fn read_pages(out: &Path) -> Result<BTreeMap<PathBuf, Page>> {
     let mut pages = BTreeMap::new();
     for name in tree::names(out, &[])? {
         if name.extension().is_some_and(|extension| extension == "html") {
-            let html = labs::read_text(out.join(&name))?;
+            let html = course::read_text(out.join(&name))?;
             let mut targets = attribute_values(&html, "href");
             targets.extend(attribute_values(&html, "src"));
             targets.retain(|target| !target.contains("://") && !target.starts_with("mailto:"));

@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
-use labs::stamp::tree;
+use course::tree;
 
 fn main() -> ExitCode {
     let checks_phone_layout = std::env::args().any(|argument| argument == "--phone");
@@ -63,7 +63,7 @@ fn build(checks_phone_layout: bool) -> Result<()> {
     for name in files.iter().filter(|name| name.extension().is_some_and(|extension| extension == "md")) {
         names.push(name.with_extension("html").display().to_string());
         let page = copy.join("src").join(name);
-        let text = labs::read_text(&page)?;
+        let text = course::read_text(&page)?;
         let preprocessed =
             pages::preprocess_page(&root, &copy.join("src"), &page, &text, &mut sources, &mut problems)?;
         fs::write(&page, preprocessed)?;

@@ -6,16 +6,10 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use labs::pages::{self, links};
-use labs::stamp::passages;
+use course::links;
 use maud::{DOCTYPE, PreEscaped, html};
 
 use crate::report;
-
-/// Number of columns of a code block that are visible without scrolling.
-const BLOCK_COLUMNS: usize = 86;
-/// The one page that may name commits. The others describe only the current version.
-const RELEASES_PAGE: &str = "upgrading.md";
 
 /// Source files that the book links to; each gets a page of its own.
 pub struct Sources {
@@ -36,7 +30,7 @@ impl Sources {
     /// Writes one HTML page for each linked source file, below `out/code`.
     pub fn write(&self, out: &Path) -> Result<()> {
         for file in &self.files {
-            let text = labs::read_text(self.root.join(file))?;
+            let text = course::read_text(self.root.join(file))?;
             let page = out.join(source_page_path(file));
             fs::create_dir_all(
                 page.parent().context("cannot write a source file as HTML: the output path has no folder")?,
@@ -105,13 +99,7 @@ pub fn preprocess_page(
 ) -> Result<String> {
     let name =
         page.strip_prefix(src).context("cannot add a Markdown file to the book: it is not in docs/src")?;
-    // A student's pages are already complete.
-    let text = if sources.is_stamped {
-        text.to_owned()
-    } else {
-        let path = Path::new(pages::FOLDER).join(name);
-        complete_page(root, &path, text, problems).with_context(|| format!("in {}", path.display()))?
-    };
+    let text = if sources.is_stamped { text.to_owned() } else { complete_page(root, name, text, problems)? };
     let mut output = String::new();
     let mut copied_until = 0;
     for link in links::links(&text) {
@@ -140,46 +128,17 @@ pub fn preprocess_page(
     Ok(report::reports_to_html(&output))
 }
 
-/// Checks the `text` of the reference tree's `page`. Returns it at the guided level, with current generated text.
-fn complete_page(root: &Path, page: &Path, text: &str, problems: &mut Vec<String>) -> Result<String> {
-    let authored_text = pages::without_blocks(text)?;
-    let hashes = commit_hashes(text).filter(|_| !page.ends_with(RELEASES_PAGE));
-    let found = hashes.chain(too_wide_lines(text, &authored_text));
-    problems.extend(found.map(|problem| format!("{}:{problem}", page.display())));
-    Ok(pages::without_markers(&pages::refresh(root, page, &passages::select(&authored_text, false)?)?))
+/// Checks and completes the page `name` of the reference tree. A student's pages are already complete.
+#[cfg(feature = "reference")]
+fn complete_page(root: &Path, name: &Path, text: &str, problems: &mut Vec<String>) -> Result<String> {
+    let page = Path::new(stamper::pages::FOLDER).join(name);
+    stamper::pages::complete_for_book(root, &page, text, problems)
+        .with_context(|| format!("in {}", page.display()))
 }
 
-/// Returns a message for each word of `text` that looks like an abbreviated commit hash.
-fn commit_hashes(text: &str) -> impl Iterator<Item = String> {
-    let is_hash = |word: &&str| {
-        let letters = word.matches(|c| matches!(c, 'a'..='f')).count();
-        let digits = word.matches(|c: char| c.is_ascii_digit()).count();
-        (7..=12).contains(&word.len()) && letters > 0 && digits > 0 && letters + digits == word.len()
-    };
-    (1..).zip(text.lines()).flat_map(move |(number, line)| {
-        line.split(|c: char| !c.is_alphanumeric() && c != '#').filter(is_hash).map(move |hash| {
-            format!("{number}: {hash} looks like a commit hash: name the release as {RELEASES_PAGE} does")
-        })
-    })
-}
-
-/// Returns a message for each line of a code block that is too wide for the page. Blocks marked `report`,
-/// which quote terminal output, are exempt because they are rewrapped. So are the lines of excerpts, which the
-/// `authored_text` lacks, because they have a smaller font.
-fn too_wide_lines(text: &str, authored_text: &str) -> impl Iterator<Item = String> {
-    let (mut is_block, mut is_report) = (false, false);
-    text.lines().enumerate().filter_map(move |(number, line)| {
-        if let Some(kind) = line.trim_start().strip_prefix("```") {
-            (is_block, is_report) = (!is_block, kind.ends_with("report"));
-        }
-        let columns = line.chars().count();
-        (is_block && !is_report && columns > BLOCK_COLUMNS && authored_text.contains(line)).then(|| {
-            format!(
-                "{}: a line in a code block has {columns} columns, but the limit is {BLOCK_COLUMNS}: wrap it",
-                number + 1
-            )
-        })
-    })
+#[cfg(not(feature = "reference"))]
+fn complete_page(_: &Path, _: &Path, _: &str, _: &mut Vec<String>) -> Result<String> {
+    anyhow::bail!("this builder is from a student tree: run `make docs` in the course's own tree")
 }
 
 /// Returns the path, relative to the workspace root, of the file that the link `target` on the book page

@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use labs::pages::{links, refresh};
-use labs::rules;
+use course::links;
+use stamper::pages::refresh;
+use stamper::rules;
 
 use crate::{check, pages};
 

@@ -227,7 +227,7 @@ impl Sources {
     async fn exchange_conditions(&mut self, store_id: u64) -> pd::Result<()> {
         let conditions = ReportConditionsRequest {
             store_id,
-            certificates: rpc::conditions::certificates(&self.board.security),
+            certificates: self.board.security.expiry_report(),
             has_restore_marker: self.board.has_restore_marker(),
             halted_peer_ids: self.board.halted_peer_ids(),
             mismatches: self.board.mismatches().entries(),

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | [`job`] | the staff's job, which collects and grades a class through a term |
 //! | [`commands`] | the commands that grade: `grade`, `grade-all`, `gradebook`, `return-feedback`, `audit` and `why` |
-//! | [`course`] | creates and publishes the trees for students and grading platforms |
+//! | [`publishing`] | creates and publishes the trees for students and grading platforms |
 //! | [`output`] | writes the gradebook's tables, the class page, the feedback and the platforms' formats |
 //! | [`class`] | the rules that turn results into cells: whose submission counts, deadlines and overrides |
 //! | [`similarity`] | finds copied code |
@@ -18,10 +18,10 @@
 
 pub mod class;
 pub mod commands;
-pub mod course;
 mod files;
 pub mod job;
 pub mod output;
+pub mod publishing;
 pub mod results;
 pub mod similarity;
 pub mod sources;

@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
+use course::config::{self, CourseConfig};
+use course::manifest::Course;
 use grader::class::{self, remembered};
 use grader::commands::{audit, grade, grade_all, gradebook, return_feedback, why};
-use grader::course::builtin::Builtin;
 use grader::output::platforms::Output;
+use grader::publishing::builtin::Builtin;
 use grader::results::report::Report;
 use grader::results::store::ResultStore;
 use grader::sources::collection::{self, Collection, Remote};
@@ -18,11 +20,9 @@ use grader::sources::download::Download;
 use grader::submission::grader::Grader;
 use grader::submission::key::{Key, Seeds};
 use grader::submission::sandbox::{self, Sandbox};
-use grader::{course, job};
-use labs::config::{self, CourseConfig};
-use labs::manifest::Course;
+use grader::{job, publishing};
 use labs::report::text::say;
-use labs::stamp::Level;
+use stamper::Level;
 
 /// Grades submissions with the course's own tests. Only the student's source code is taken from a submission.
 #[derive(Parser)]
@@ -466,13 +466,13 @@ fn run(command: Command) -> Result<u8> {
             find_cause(&result, &submission, test.as_deref(), &course.root()?, no_jail)
         }
         Command::InitCourse { out, part, level, no_book, course } => {
-            course::init(&course.root()?, &part, level, &out, !no_book).map(|()| 0)
+            publishing::init(&course.root()?, &part, level, &out, !no_book).map(|()| 0)
         }
         Command::Publish { out, part, no_book, student_ci, dry_run, course } => {
-            let changes = course::Changes { part: part.as_deref(), adds_student_ci: student_ci };
+            let changes = publishing::Changes { part: part.as_deref(), adds_student_ci: student_ci };
             match dry_run {
-                true => course::check_release(&course.root()?, changes, &out).map(|()| 0),
-                false => course::publish(&course.root()?, changes, &out, !no_book).map(|()| 0),
+                true => publishing::check_release(&course.root()?, changes, &out).map(|()| 0),
+                false => publishing::publish(&course.root()?, changes, &out, !no_book).map(|()| 0),
             }
         }
         Command::ExportCourse { out } => Builtin::OWN.export(&out).map(|()| 0),

@@ -32,7 +32,7 @@ fn decode(encoded: &str) -> Option<String> {
     String::from_utf8(bytes.collect::<Option<_>>()?).ok()
 }
 
-/// Returns the XOR mask that obfuscates the byte at offset `n` of a function body. `labs/src/stamp/seal.rs`
+/// Returns the XOR mask that obfuscates the byte at offset `n` of a function body. `labs/course/src/seal.rs`
 /// has the same function.
 fn mask(n: usize) -> u8 {
     (n.wrapping_mul(167) + 89) as u8

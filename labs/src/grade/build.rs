@@ -16,13 +16,16 @@ use serde::{Deserialize, Serialize};
 
 use super::cargo_dirs::CargoDirs;
 pub use super::selection::Effort;
+use course::added_tests;
+
 use super::selection::Selection;
-use crate::added_tests;
-use crate::files::copy_program;
-pub use crate::manifest::suite_manifest;
+pub use course::manifest::suite_manifest;
 
 /// Time limit for compiling one suite in the sandbox: about ten times the normal duration.
 pub const COMPILING_MAX: Duration = Duration::from_secs(900);
+
+/// The name of the lock that builds share while they wait for another one.
+const WAITING: &str = "waiting";
 
 const CARGO: &str = include_str!("../../cargo");
 
@@ -236,15 +239,8 @@ pub fn build_copy(
     run_build(root, &BuildRequest { worker, copy_of: Some(original_root), ..BuildRequest::new(&selection) })
 }
 
-/// Returns whether the optimised test executable of `suite` has been built in cargo's `target` folder before.
-pub(super) fn has_cached_build(target: &Path, suite: &str) -> bool {
-    // With `build.target`, the profiles are one level deeper.
-    let subfolders = std::fs::read_dir(target).into_iter().flatten().flatten().map(|entry| entry.path());
-    subfolders.chain([target.into()]).any(|folder| folder.join(format!("debug/{suite}-worker")).exists())
-}
-
 /// Makes cargo rebuild the crates whose files have changed in the tree at `root`, whatever their dates. Trees
-/// that [`crate::stamp::tree::write`] keeps up to date, such as the grader's, do not need this.
+/// that [`course::tree::write`] keeps up to date, such as the grader's, do not need this.
 pub(crate) fn touch_changed_crates(root: &Path, dirs: &CargoDirs) {
     // The build itself reports a missing shell.
     let _ = Command::new("sh").args([&root.join("labs/touch-changed"), &dirs.target, &dirs.build]).output();
@@ -293,10 +289,22 @@ pub fn rename_worker(manifest: &str, suite: &str, name: &str) -> Result<String> 
 /// Returns the cargo profile for `effort`.
 fn profile(effort: Effort) -> &'static str {
     match effort {
-        Effort::Quick => "quick",
-        Effort::Usual => "dev",
+        Effort::Quick | Effort::Usual => "quick",
         Effort::Soak => "soak",
     }
+}
+
+/// Returns cargo's options that give the packages in the profile `quick` the optimisation levels that they have in
+/// `dev`, in the tree at `root`. Cargo shares no build between two profiles, not even that of a macro.
+fn optimisation_options(root: &Path) -> Vec<String> {
+    // Cargo reports a manifest that cannot be read.
+    let manifest = std::fs::read(root.join("Cargo.toml")).unwrap_or_default();
+    let manifest = toml::from_slice::<toml::Table>(&manifest).unwrap_or_default();
+    let packages = || manifest.get("profile")?.get("dev")?.get("package")?.as_table();
+    let option = |(name, settings): (&String, &toml::Value)| {
+        Some(format!("--config=profile.quick.package.{name:?}.opt-level={}", settings.get("opt-level")?))
+    };
+    packages().into_iter().flatten().filter_map(option).collect()
 }
 
 /// Takes the lock that a build holds until it has saved its executable. Cargo writes every selection of a
@@ -304,7 +312,10 @@ fn profile(effort: Effort) -> &'static str {
 /// or if the build is cancelled.
 fn lock_profile(target: &Path, profile: &str, request: &BuildRequest<'_>) -> Option<File> {
     std::fs::create_dir_all(target).ok()?;
-    let file = File::options().append(true).create(true).open(target.join(format!("{profile}.lock"))).ok()?;
+    let file = lock_file(target, profile)?;
+    // This makes a build in the background give way.
+    let _waiting =
+        lock_file(target, WAITING).filter(|file| !request.in_background && file.lock_shared().is_ok());
     for attempt in 0.. {
         match file.try_lock() {
             Ok(()) => break,
@@ -320,15 +331,31 @@ fn lock_profile(target: &Path, profile: &str, request: &BuildRequest<'_>) -> Opt
     Some(file)
 }
 
+/// Returns whether a build in the foreground waits for another one in cargo's `target` folder.
+pub(super) fn is_a_build_waiting(target: &Path) -> bool {
+    lock_file(target, WAITING).is_some_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)))
+}
+
+fn lock_file(target: &Path, name: &str) -> Option<File> {
+    File::options().append(true).read(true).create(true).open(target.join(format!("{name}.lock"))).ok()
+}
+
 /// Returns the command that builds `request` with `profile`.
 fn build_command(root: &Path, request: &BuildRequest<'_>, profile: &str) -> Command {
     let nice = ["nice".to_owned()];
     // A compiler may ignore an interrupt, and one in the sandbox would then write into the next submission's build.
-    let stop_signal = if request.command_prefix.is_empty() { "INT" } else { "KILL" };
+    let stop_signal = match request.command_prefix {
+        [_, ..] => "KILL",
+        [] if request.in_background => "TERM",
+        [] => "INT",
+    };
     let mut cargo =
         cargo_command(root, if request.in_background { &nice } else { request.command_prefix }, stop_signal);
     cargo.args(["build", "-p", &format!("{}-tests", request.selection.suite), "--bin", &request.worker]);
     cargo.args(["--profile", profile]).args(request.jobs.map(|jobs| format!("--jobs={jobs}")));
+    if request.selection.effort == Effort::Usual {
+        cargo.args(optimisation_options(root));
+    }
     if let Some(features) = &request.selection.features {
         cargo.args(["--no-default-features", "--features", &features.join(",")]);
     }
@@ -504,6 +531,14 @@ fn save_executable(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf
     Ok(saved_path)
 }
 
+/// Copies the executable `from` to `to`, through a new file that is then renamed. On Apple silicon, the kernel
+/// remembers the signature of a file that has run, and kills a program that was written over it.
+pub(super) fn copy_program(from: &Path, to: &Path) -> Result<()> {
+    let new = to.with_added_extension(format!("new-{}", std::process::id()));
+    let copied = std::fs::copy(from, &new).and_then(|_| std::fs::rename(&new, to));
+    copied.with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))
+}
+
 /// Deletes an executable that cargo has built, and its original. The next submission could otherwise include the hidden
 /// tests in it. The original has the name of the crate, and its folder depends on the course's version of cargo.
 fn remove_executable(artifact: &Path) -> std::io::Result<()> {
@@ -564,4 +599,22 @@ fn collect_errors(lines: &[CargoMessage], max: usize) -> CompileErrors {
         });
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use course::read_text;
+
+    use super::*;
+
+    #[test]
+    fn a_copied_program_replaces_the_old_file_instead_of_changing_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let [from, to, old] = ["from", "to", "old"].map(|name| folder.path().join(name));
+        std::fs::write(&from, "new").unwrap();
+        std::fs::write(&to, "old").unwrap();
+        std::fs::hard_link(&to, &old).unwrap();
+        copy_program(&from, &to).unwrap();
+        assert_eq!([read_text(to).unwrap(), read_text(old).unwrap()], ["new", "old"]);
+    }
 }

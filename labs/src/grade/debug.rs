@@ -8,14 +8,14 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use course::config;
+use course::manifest::{Course, Part};
 use verdict::{Run, TestKind};
 
+use super::build::copy_program;
 use super::build::{self, Build, BuildRequest, CompileErrors};
 use super::run::Runner;
 use super::{Options, Selection, program};
-use crate::config;
-use crate::files::copy_program;
-use crate::manifest::{Course, Part};
 
 const FOLDER: &str = "target/debugger";
 const WORKER: &str = "target/debugger/worker";

@@ -3,10 +3,9 @@
 use std::path::Path;
 
 use anyhow::Result;
-
-use crate::manifest::Course;
-use crate::stamp::tree;
-use crate::syntax::Crates;
+use course::manifest::Course;
+use course::syntax::Crates;
+use course::tree;
 
 /// Returns a hash of the Rust sources of the students' crates in the tree at `root`.
 pub(crate) fn hash_student_sources(root: &Path, course: &Course) -> Result<String> {

@@ -7,12 +7,12 @@ use std::ops::Range;
 use std::sync::Mutex;
 
 use anyhow::{Context, Result};
+use course::manifest::{Course, Part};
 use verdict::Plan;
 
 use super::run::{Runner, failing_worker_path};
 use super::worker::Program;
 use super::{Options, Status, TestResult};
-use crate::manifest::{Course, Part};
 use crate::parallel::{self, lock};
 
 /// The number of replays that the code with the bug must fail. If the bug is still there, as many replays

@@ -1,9 +1,9 @@
 //! Defines the observer that is notified of a grading run's progress and of each test result as it arrives.
 
+use course::manifest::Part;
 use verdict::TestInfo;
 
 use super::{Options, TestResult};
-use crate::manifest::Part;
 
 /// An observer that is notified of the progress of a grading run.
 pub trait Watch: Sync {
@@ -23,9 +23,6 @@ pub trait Watch: Sync {
     fn unit_tests_done(&self, _: &[TestResult], _: &Options) {}
     /// Called with the result of a test in which the student's code hangs. No further test runs.
     fn hung(&self, _: &TestResult, _: &Options) {}
-    /// Called with `true` when the simulations start to wait for a build that prints no progress of its own,
-    /// and with `false` when it has finished.
-    fn building(&self, _: bool) {}
     /// Called while the failing runs of a part are minimized, with the number of runs minimized so far and
     /// their total.
     fn shrinking(&self, _: usize, _: usize) {}

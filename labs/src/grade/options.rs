@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use course::config::CourseConfig;
+use course::tasks::Tasks;
 use verdict::{Layers, Plan, TestInfo, TestKind};
 
 use super::TestResult;
 use super::untouched::Untouched;
 use super::worker::Program;
-use crate::config::CourseConfig;
-use crate::tasks::Tasks;
 
 /// The maximum and default width of a report, in columns. Longer lines are hard to read.
 pub const WIDEST: usize = 108;
@@ -123,6 +123,11 @@ impl Default for Options {
 }
 
 impl Options {
+    /// Returns the number of processes, unless it is the default, which cargo's own settings may lower.
+    pub(super) fn chosen_jobs(&self) -> Option<usize> {
+        Some(self.jobs).filter(|jobs| *jobs != Options::default().jobs)
+    }
+
     /// Returns options for testing the grader itself: failing runs are neither saved nor minimized.
     pub fn bare() -> Options {
         Options { save: false, shrink_events: 0, ..Options::default() }

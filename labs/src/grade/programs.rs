@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
+use course::manifest::Part;
 
 use super::Options;
 use super::build::{Build, CompileErrors};
 use super::worker::Program;
-use crate::manifest::Part;
 
 /// Parts of the course, each with the executable that runs its tests.
 type Programs<'a> = Vec<(&'a Part, Program)>;

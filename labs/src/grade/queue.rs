@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 
 use anyhow::{Context, Result, ensure};
+use course::manifest::{Course, Part};
+use course::tasks::Tasks;
 use verdict::{TestInfo, TestKind};
 
 use super::options::is_named;
 use super::run::{Runner, STOPPED};
 use super::worker::Program;
 use super::{Options, Status, TestResult, Watch, confirm};
-use crate::manifest::{Course, Part};
-use crate::tasks::Tasks;
 
 /// The test results of one course part.
 pub struct PartResults {
@@ -259,7 +259,7 @@ fn select_tests(part: &Part, runner: &Runner<'_>) -> Result<(usize, Vec<TestInfo
     let options = runner.options;
     let all = runner.list(&part.id)?;
     ensure!(!all.is_empty(), "the suite has no tests for part {}", part.id);
-    let all = options.config.select_tests(part, all)?;
+    let all = super::counted_tests(&options.config, part, all)?;
     let exact = options.test.as_ref().is_some_and(|name| all.iter().any(|info| is_named(info, name)));
     // The name of a task selects the same tests at both levels.
     let tasks = Tasks::listed(&part.id)?;

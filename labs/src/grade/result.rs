@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use course::tasks::Tasks;
 use serde::Serialize;
 use verdict::{Cost, Failure, FailureKind, Finding, Hang, Plan, TestInfo};
 
 use super::build::CompileErrors;
 use crate::submission::Note;
-use crate::tasks::Tasks;
 
 /// The outcome of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -12,12 +12,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use course::manifest::Course;
 use verdict::{Cost, Evidence, Failure, Finding, Job, Plan, Record, Run, TestInfo, TestKind, Trace};
 
 use super::result::task_of;
 use super::worker::{self, Ending, Limits, Program};
 use super::{Options, Status, TestResult};
-use crate::manifest::Course;
 use crate::parallel::{self, lock};
 use permits::{Permit, Permits};
 pub(super) use show::failing_worker_path;

@@ -6,18 +6,17 @@
 //! |---|---|
 //! | `part-<id>` | all tests of one part. It lists `simulations` if the part has a simulation or a search |
 //! | `simulations` | the simulations and searches of all parts, and no unit test |
-//! | `added` | the instructor's [`added_tests`](crate::added_tests), which count as simulations |
+//! | `added` | the instructor's [`added_tests`](course::added_tests), which count as simulations |
 //!
 //! A suite without features is always compiled whole.
 
 use std::path::Path;
 
 use anyhow::Result;
+use course::added_tests::AddedTest;
+use course::config;
+use course::manifest::{Course, Part, suite_manifest};
 use verdict::TestKind;
-
-use crate::added_tests::AddedTest;
-use crate::config;
-use crate::manifest::{Course, Part, suite_manifest};
 
 const SIMULATIONS: &str = "simulations";
 

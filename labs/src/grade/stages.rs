@@ -2,15 +2,15 @@
 //!
 //! 1. An unoptimised executable with the tests of the graded parts lists them all, and runs the unit tests.
 //! 2. An optimised executable without unit tests runs the simulations and searches.
-//!
-//! The two builds use different cargo profiles, so they can run at the same time.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::Result;
+use course::manifest::{Course, Part};
 use verdict::{TestInfo, TestKind};
 
 use super::build::{self, Build, BuildRequest, CompileErrors};
@@ -21,7 +21,6 @@ use super::queue::Queue;
 use super::selection::has_simulations;
 use super::untouched::Untouched;
 use super::{Options, PartResults, Selection, Status, TestResult, Watch};
-use crate::manifest::{Course, Part};
 
 /// The condition under which the simulations run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,7 +44,7 @@ pub(super) fn run(
     simulate: Simulate,
     mut sources: String,
 ) -> Result<Result<Vec<PartResults>, CompileErrors>> {
-    let jobs = Some(options.jobs).filter(|jobs| *jobs != Options::default().jobs);
+    let jobs = options.chosen_jobs();
     let cancelled = || options.cancelled.load(Ordering::Relaxed);
     let (shown_warnings, folders) = (RefCell::default(), &CargoDirs::of(root));
     let dirs = Some(folders);
@@ -56,67 +55,55 @@ pub(super) fn run(
             .inspect(|build| show_warnings(build, &mut shown_warnings.borrow_mut()))
     };
     // This build is never cancelled, because the next run would have to repeat its work.
-    let build_optimised = |suite: &str, in_background| {
+    let build_optimised = |suite: &str| {
         let selection = Selection::simulations(root, suite);
-        build::run_build(root, &BuildRequest { jobs, dirs, in_background, ..BuildRequest::new(&selection) })
+        build::run_build(root, &BuildRequest { jobs, dirs, ..BuildRequest::new(&selection) })
     };
     build::touch_changed_crates(root, folders);
-    // A first build takes minutes, and the report of a compile error would have to wait for it.
-    let mut early_builds = suites_to_build_early(root, parts, options);
-    early_builds
-        .retain(|suite| simulate == Simulate::Always && build::has_cached_build(&folders.target, suite));
-    std::thread::scope(|scope| {
-        // The build is repeated in the foreground, which reports its errors.
-        let early_builds =
-            scope.spawn(|| early_builds.iter().for_each(|suite| drop(build_optimised(suite, true))));
-        let options = &mut options.clone();
-        // A first build takes minutes, during which the student may save code. The tests must run that code.
-        let programs = loop {
-            let built = build_suites(parts, build_unoptimised)?;
-            let current_sources = hash_student_sources(root, course)?;
-            match built {
-                _ if current_sources != sources => sources = current_sources,
-                Ok(programs) => break programs,
-                Err(errors) => return Ok(Err(errors)),
-            }
-            build::touch_changed_crates(root, folders);
-            options.untouched = Untouched::find(root, course, parts.iter().copied());
-        };
-        let programs: Vec<_> =
-            programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect();
-        let progress = |test: &str, done, total| watch.progress(test, done, total);
-        let mut queue = Queue::new(&programs, course, options, watch, &progress)?;
-        if options.starter.is_empty() {
-            queue.enable_hang_detection();
-        }
-        queue.announce_next();
-        queue.run_unit_tests()?;
-        let stops_run = |result: &TestResult| match simulate {
-            Simulate::Always if !options.stop_early => false,
-            Simulate::UnlessAUnitTestFails => result.has_failed() && result.info.points > 0,
-            Simulate::Always | Simulate::IfUnitTestsPass => result.status != Status::Passed,
-        };
-        if cancelled() || queue.has_hung() || queue.results.iter().any(stops_run) {
-            return queue.finish().map(Ok);
-        }
-        if !queue.results.is_empty() {
-            queue.announce_next();
-        }
-        let slow_parts = parts_to_optimise(&queue, options);
-        watch.building(true);
-        let _ = early_builds.join();
-        watch.building(false);
-        match build_suites(&slow_parts, |suite| build_optimised(suite, false))? {
-            Ok(programs) => {
-                programs
-                    .into_iter()
-                    .for_each(|(part, program)| queue.set_program(part, launcher(program, options)));
-            }
+    let options = &mut options.clone();
+    // A first build takes minutes, during which the student may save code. The tests must run that code.
+    let programs = loop {
+        let built = build_suites(parts, build_unoptimised)?;
+        let current_sources = hash_student_sources(root, course)?;
+        match built {
+            _ if current_sources != sources => sources = current_sources,
+            Ok(programs) => break programs,
             Err(errors) => return Ok(Err(errors)),
         }
-        queue.run_all()?;
-        queue.finish().map(Ok)
-    })
+        build::touch_changed_crates(root, folders);
+        options.untouched = Untouched::find(root, course, parts.iter().copied());
+    };
+    let programs: Vec<_> =
+        programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect();
+    let progress = |test: &str, done, total| watch.progress(test, done, total);
+    let mut queue = Queue::new(&programs, course, options, watch, &progress)?;
+    if options.starter.is_empty() {
+        queue.enable_hang_detection();
+    }
+    queue.announce_next();
+    queue.run_unit_tests()?;
+    let stops_run = |result: &TestResult| match simulate {
+        Simulate::Always if !options.stop_early => false,
+        Simulate::UnlessAUnitTestFails => result.has_failed() && result.info.points > 0,
+        Simulate::Always | Simulate::IfUnitTestsPass => result.status != Status::Passed,
+    };
+    if cancelled() || queue.has_hung() || queue.results.iter().any(stops_run) {
+        return queue.finish().map(Ok);
+    }
+    if !queue.results.is_empty() {
+        queue.announce_next();
+    }
+    let slow_parts = parts_to_optimise(&queue, options);
+    match build_suites(&slow_parts, build_optimised)? {
+        Ok(programs) => {
+            programs
+                .into_iter()
+                .for_each(|(part, program)| queue.set_program(part, launcher(program, options)));
+        }
+        Err(errors) => return Ok(Err(errors)),
+    }
+    queue.run_all()?;
+    queue.finish().map(Ok)
 }
 
 /// Prints the warnings of `build` that are not in `shown`. Several suites may compile the same code.
@@ -127,13 +114,38 @@ fn show_warnings(build: &Build, shown: &mut BTreeSet<String>) {
     }
 }
 
-/// Returns the suites whose optimised build may start together with the unoptimised one.
-fn suites_to_build_early<'a>(root: &Path, parts: &[&'a Part], options: &Options) -> Vec<&'a str> {
-    let runs_all =
-        options.test.is_none() && options.plan.is_none() && options.kinds.contains(&TestKind::Simulation);
-    let is_slow = |part: &&Part| has_simulations(root, part) && !options.untouched.has_todo(part);
-    let is_early = |part: &&Part| runs_all && options.jobs > 1 && is_slow(part);
-    Part::suites(&parts.iter().copied().filter(is_early).collect::<Vec<_>>())
+/// Builds the simulations of `parts` at a low priority and without output, so that a later run need not wait for them.
+/// Stops as soon as `is_cancelled` returns true, and starts again after any other build that needs cargo's folder.
+pub fn build_ahead(
+    root: &Path,
+    parts: &[&Part],
+    options: &Options,
+    is_cancelled: &(dyn Fn() -> bool + Sync),
+) {
+    let (folders, has_given_way) = (&CargoDirs::of(root), AtomicBool::new(false));
+    let must_stop = || {
+        has_given_way.fetch_or(build::is_a_build_waiting(&folders.target), Ordering::Relaxed);
+        has_given_way.load(Ordering::Relaxed) || is_cancelled()
+    };
+    let slow_parts = Vec::from_iter(parts.iter().copied().filter(|part| has_simulations(root, part)));
+    for suite in Part::suites(&slow_parts) {
+        let selection = Selection::simulations(root, suite);
+        let request = BuildRequest {
+            jobs: options.chosen_jobs(),
+            dirs: Some(folders),
+            in_background: true,
+            is_cancelled: &must_stop,
+            ..BuildRequest::new(&selection)
+        };
+        while !is_cancelled() {
+            // The run that needs this build repeats it, and reports its errors.
+            drop(build::run_build(root, &request));
+            if !has_given_way.swap(false, Ordering::Relaxed) {
+                break;
+            }
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
 }
 
 /// Returns the parts whose remaining tests need the optimised build. A single simulated run does not, and

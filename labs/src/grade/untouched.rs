@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use course::manifest::{Course, Hole, Part};
+use course::syntax::Crates;
+use course::tasks::Tasks;
+
 use super::result::task_of;
 use super::{Missing, Status, TestResult};
-use crate::manifest::{Course, Hole, Part};
-use crate::syntax::Crates;
-use crate::tasks::Tasks;
 
 /// The functions that the student must write but has not edited yet, by part.
 #[derive(Clone, Debug, Default)]

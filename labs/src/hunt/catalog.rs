@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use course::manifest::read_folder;
+use course::read_text;
+use course::tree::{Content, Files};
 use serde::Deserialize;
 use verdict::{Layers, Plan};
 
-use crate::files::read_text;
-use crate::manifest::read_folder;
-use crate::stamp::tree::{Content, Files};
 use crate::submission::sources::normalize;
 
 /// The folder with the files `NAME.toml`, which describes a hunt, and `NAME.json`, a short run that shows its harm.

@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use course::manifest::Part;
 use verdict::{Failure, Finding, Layers, Plan, Run, TestKind, Trace};
 
 use super::catalog::{Hunt, outcome_checks};
@@ -11,7 +12,6 @@ use super::copy::{self, State};
 use super::runs::{self, Simulator};
 use crate::grade::Selection;
 use crate::grade::build::CompileErrors;
-use crate::manifest::Part;
 use crate::report::text::say;
 
 /// The number of timings of the saved run that a fix must pass, and the number of new seeds.

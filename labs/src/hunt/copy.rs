@@ -8,15 +8,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use course::tree::{self, Content, Files};
+use course::{handout, read_text};
 use serde::{Deserialize, Serialize};
 use verdict::Plan;
 
 use super::catalog::{self, Hunt};
-use crate::files::read_text;
 use crate::grade::cargo_dirs::CargoDirs;
 use crate::report::text::say;
-use crate::stamp::handout;
-use crate::stamp::tree::{self, Content, Files};
 
 const STATE: &str = "hunt.json";
 /// The folders with the simulations and their checks.

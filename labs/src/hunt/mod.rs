@@ -22,11 +22,12 @@ pub use check::{Outcome, check};
 use copy::State;
 pub use copy::files as files_of_copy;
 
+use course::handout::Mark;
+use course::manifest::Course;
+
 use crate::grade::Options;
-use crate::manifest::Course;
 use crate::progress;
 use crate::report::text::say;
-use crate::stamp::handout::Mark;
 
 /// Prints the hunts, from the first part to the last, and the command that starts the next one.
 pub fn list(root: &Path, course: &Course) -> Result<()> {

@@ -1,12 +1,12 @@
 //! Collects what a student needs in order to act on a failure: the requirement, the observed behaviour, the
 //! texts to read and the functions to look at. A report and its summary both start with these.
 
+use course::manifest::{Course, Hole};
+use course::tasks::Tasks;
 use verdict::{FailureKind, Finding};
 
 use super::text::sanitize;
 use crate::grade::TestResult;
-use crate::manifest::{Course, Hole};
-use crate::tasks::Tasks;
 
 /// A paragraph of a report, after its label.
 pub(super) type Item = (&'static str, String);

@@ -4,12 +4,13 @@
 use verdict::{Finding, Strength, TestKind};
 
 pub use super::essentials::reading_list;
+use course::manifest::Course;
+
 use super::summary::{self, Space, heading, report_heading, write_event};
 use super::text::{BAD, NARROWEST, Page, count, paint, rows, sanitize, short, wrap};
 use super::{causes, essentials};
 use crate::grade::build::CompileErrors;
 use crate::grade::{Graded, Options, Size, TestResult};
-use crate::manifest::Course;
 
 /// The rows that are left for the lines after the compile errors, such as the score.
 const ROWS_AFTER_ERRORS: usize = 2;

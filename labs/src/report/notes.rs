@@ -3,20 +3,20 @@
 
 use std::path::Path;
 
+use course::manifest::{ALLOW_UNUSED, Hole, Part};
+use course::syntax::Crates;
+
 use super::text::{BAD, FAINT, Page, paint, say, width, wrap};
 use crate::grade::Graded;
 use crate::grade::untouched::is_untouched;
-use crate::manifest::{Hole, Part};
-use crate::stamp::ALLOW_UNUSED;
 use crate::submission::Note;
-use crate::syntax::Crates;
 
 /// Names the written functions of `parts` in the tree at `root` that still have [`ALLOW_UNUSED`].
 pub fn print_hidden_warnings(root: &Path, parts: &[&Part]) {
     let Ok(crates) = Crates::find(root) else { return };
     let place = |part: &Part, hole: &Hole| {
         let place = crates.locate(&hole.path).ok().filter(|_| !is_untouched(&crates, part, hole))?;
-        let text = crate::read_text(root.join(&place.file)).ok()?;
+        let text = course::read_text(root.join(&place.file)).ok()?;
         let at = place.item.start + text.get(place.item)?.find(ALLOW_UNUSED)?;
         Some(format!("{}:{}", place.file.display(), text[..at].matches('\n').count() + 1))
     };

@@ -12,13 +12,14 @@ use verdict::{TestInfo, TestKind};
 
 use super::summary::{self, Space};
 pub use super::text::short;
+use course::manifest::{Course, Part};
+
 use super::text::{
     BAD, FAINT, GOOD, Page, STRONG, columns, count, paint, rows, say, say_on_stderr, width, wrap,
 };
 use super::topics::Topics;
 use super::{explain, screen};
 use crate::grade::{Graded, Missing, Options, Status, TestResult, Watch};
-use crate::manifest::{Course, Part};
 use crate::parallel::lock;
 
 /// The time without output after which a new progress line is printed, if the output is not an interactive
@@ -280,13 +281,6 @@ impl Watch for Scorecard {
             say(format!("\n{}", explain::report(result, options, state.course.as_ref())));
             say(paint(FAINT, "The remaining tests were not run, because they may hang too."));
         });
-    }
-
-    fn building(&self, is_waiting: bool) {
-        let mut state = lock(&self.0);
-        state.clear();
-        state.running.clear();
-        state.running.extend(is_waiting.then(|| ("building the simulations".into(), 0, 0)));
     }
 
     fn shrinking(&self, done: usize, total: usize) {

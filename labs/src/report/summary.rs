@@ -1,5 +1,6 @@
 //! Shortens the report of a failure or of a compile error to the rows that are left on the screen.
 
+use course::manifest::Course;
 use verdict::Strength;
 
 use super::essentials::{self, Item};
@@ -7,7 +8,6 @@ use super::screen::{self, ROWS};
 use super::text::{BAD, FAINT, LABEL, Page, STRONG, count, paint, rows, sanitize, wrap};
 use crate::grade::build::CompileErrors;
 use crate::grade::{Options, TestResult};
-use crate::manifest::Course;
 
 /// The words after the test's name in the first line of a summary.
 const TITLE: &str = "the first failure, in short";

@@ -15,6 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use course::edit::{self, Edit};
+use course::syntax::is_rust;
+use course::tree::{Content, Files};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use syn::punctuated::Punctuated;
 use syn::visit::{self, Visit};
@@ -23,9 +26,6 @@ use super::merge::outline::{self, compact_tokens};
 use super::modules::is_disabled;
 use super::rules::Rules;
 use super::{Effect, Note};
-use crate::stamp::edit::{self, Edit};
-use crate::stamp::tree::{Content, Files};
-use crate::syntax::is_rust;
 
 /// The start of the note which says that the course's code was completed.
 const NOTE: &str = "The course's code was completed for your additions to";

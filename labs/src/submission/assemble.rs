@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow};
+use course::seal;
+use course::tree::{Content, Files};
 
 use super::merge::{AddedFields, Versions};
 use super::rules::{Base, Rules, manifests};
 use super::scan::{self, MutableTypes};
 use super::sources::Sources;
 use super::{Effect, Note, additions, modules, moved, others, unused};
-use crate::stamp::seal;
-use crate::stamp::tree::{Content, Files};
 
 /// Maximum number of notes about one submission.
 const NOTES_MAX: usize = 50;

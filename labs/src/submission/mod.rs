@@ -18,7 +18,7 @@
 //! rejected, replaced or ignored is reported as a [`Note`].
 //!
 //! `make project2aa` applies these rules on the student's machine ([`crate::home`]). There, the course's
-//! files come from an archive of the starter code that the student received (the [`handout`]). The
+//! files come from an archive of the starter code that the student received (the [`course::handout`]). The
 //! instructor's grader uses the latest version of the course's files instead.
 
 pub(crate) mod additions;
@@ -39,8 +39,6 @@ use std::path::Path;
 pub use assemble::Assembly;
 pub use rules::{Base, Rules, given_files_of};
 use serde::Serialize;
-
-pub use crate::stamp::handout;
 
 /// The consequence that a [`Note`] about a submission has for grading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

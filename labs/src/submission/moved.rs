@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use course::tree::Files;
+
 use super::rules::Rules;
 use super::sources::Sources;
-use crate::stamp::tree::Files;
 
 /// The path of each such file in the last release, and its current one. Each release empties this list.
 const MOVED: &[(&str, &str)] = &[

@@ -3,9 +3,11 @@
 
 use std::path::Path;
 
+use course::handout;
+use course::tree::MARK;
+
 use super::sources::Sources;
-use super::{Base, Effect, Note, Rules, handout};
-use crate::stamp::MARK;
+use super::{Base, Effect, Note, Rules};
 
 /// Files that cargo or rustup would obey if the student added them.
 const BUILD_FILES: [&str; 5] =

@@ -5,13 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use course::handout::{self, Mark};
+use course::manifest::{Course, Part, suite_manifest};
+use course::syntax::crate_folders;
+use course::tree::{Files, MARK};
 
 use super::seals::Sealable;
-use crate::manifest::{Course, Part, suite_manifest};
-use crate::stamp::MARK;
-use crate::stamp::handout::{self, Mark};
-use crate::stamp::tree::Files;
-use crate::syntax::crate_folders;
 
 /// The submission rules of one version of the course.
 #[derive(Clone)]
@@ -166,8 +165,7 @@ fn read_toml(files: &Files, file: &Path) -> Result<toml::Table> {
 }
 
 /// Adapts the workspace manifest to grading. Denied lints are turned off, because style costs no points;
-/// unsafe code stays forbidden. Debug information is turned off, because it slows the build and no debugger
-/// reads it.
+/// unsafe code stays forbidden.
 fn manifest_for_grading(manifest: &str) -> String {
-    manifest.replace("= \"deny\"", "= \"allow\"").replace("debug = \"line-tables-only\"", "debug = false")
+    manifest.replace("= \"deny\"", "= \"allow\"")
 }

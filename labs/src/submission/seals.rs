@@ -12,12 +12,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use course::manifest::Part;
+use course::seal;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 use super::scan::{self, MutableTypes};
-use crate::manifest::Part;
-use crate::stamp::seal;
 
 const MISPLACED: &str = "This obfuscated function body (an encoded reference solution) is damaged, or it \
      does not belong to this function. Copy the function from the tree that you were given, or write it \

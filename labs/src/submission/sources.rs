@@ -6,9 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-
-use crate::stamp::MARK;
-use crate::stamp::handout::{self, Mark};
+use course::handout;
 
 /// Maximum size in bytes of a submitted text file: about twenty times that of the course's longest source
 /// file.
@@ -128,13 +126,6 @@ impl Sources {
     /// Returns the usable files with their contents.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &[u8])> {
         self.files.iter().filter_map(|(file, content)| Some((file.as_path(), content.as_deref().ok()?)))
-    }
-}
-
-impl Mark {
-    /// Parses the `labs/stamped.toml` of a submission. Returns `None` if that file is missing or invalid.
-    pub fn of(sources: &Sources) -> Option<Mark> {
-        Mark::parse(sources.get(MARK)?)
     }
 }
 

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::Path;
 
+use course::handout;
+use course::syntax::is_rust;
+use course::tree::Files;
+
 use super::sources::Sources;
 use super::{Effect, Note, Rules};
-use crate::stamp::handout;
-use crate::stamp::tree::Files;
-use crate::syntax::is_rust;
 
 /// The start of the note about such a copy.
 pub const MESSAGE: &str = "This file is not graded, but looks like another version of";

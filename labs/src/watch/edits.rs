@@ -6,11 +6,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
+use course::manifest::{Course, Part};
+use course::syntax::{Crates, is_rust};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
-
-use crate::manifest::{Course, Part};
-use crate::syntax::{Crates, is_rust};
 
 /// The source files of the crates in which students write, as they were when last read.
 pub struct Sources {

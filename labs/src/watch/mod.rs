@@ -1,6 +1,6 @@
 //! `make watch`: rebuilds and tests whenever a file in the student's crates is saved. The unit tests of the
 //! edited code run first, then the other unit tests, then simulations and exhaustive searches. Saving a file
-//! during a run restarts it.
+//! during a run restarts it. While it waits, it builds the simulations.
 
 mod edits;
 
@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
+use course::manifest::{Course, Part};
 
-use crate::grade::{Options, Simulate, grade_until};
-use crate::manifest::{Course, Part};
+use crate::grade::{Options, Simulate, build_ahead, grade_until};
 use crate::report::scorecard::Scorecard;
 use crate::report::text::{FAINT, paint, say};
 use crate::report::{explain, notes};
@@ -41,6 +41,7 @@ pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> R
             });
         if has_finished {
             say(paint(FAINT, "\nwaiting for a file to change; press Ctrl-C to stop"));
+            build_ahead(root, &parts, &options, &|| !sources.are_current());
         }
         while sources.are_current() {
             std::thread::sleep(POLL_INTERVAL);

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use course::manifest::{ALLOW_UNUSED, Part};
+use course::syntax::{Crates, is_rust};
+use course::tree::{self, MARK};
+use course::{edit, handout};
 use progress::Progress;
+use stamper::{CARGO_PARTS, CARGO_TESTS, Open, Stamper};
 
 use super::{matrix, mutants, planted, switchable, text};
-use labs::manifest::Part;
-use labs::stamp::{ALLOW_UNUSED, CARGO_PARTS, CARGO_TESTS, MARK, Open, Stamper, edit, tree};
-use labs::submission::handout;
-use labs::syntax::{Crates, is_rust};
 
 /// Checks that the course's data files still match the source code that they refer to. These files list the
 /// functions that students write, planted bugs, alternative correct solutions, and exceptions to mutation

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use labs::grade::Options;
 use labs::grade::run::Runner;
-use labs::stamp::Stamper;
+use stamper::Stamper;
 
 use crate::grading::{cause, judge, say};
 use crate::scope::Scope;

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use labs::grade::{Options, TestKind};
 use labs::parallel;
 use labs::report::scorecard::short;
-use labs::stamp::Stamper;
+use stamper::Stamper;
 
 use crate::grading::{catches, cause, say};
 use crate::scope::Scope;

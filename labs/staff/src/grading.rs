@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use course::manifest::{Course, Part};
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
 use labs::grade::{self, Graded, Options, Silent, Status, TestKind, TestResult, run_part, run_parts};
-use labs::manifest::{Course, Part};
 use labs::report::scorecard::{Scorecard, total};
 use labs::report::text;
-use labs::stamp::Stamper;
+use stamper::Stamper;
 
 use crate::planted;
 

@@ -4,8 +4,9 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use course::tree;
 use labs::hunt::{self, Hunt, Outcome};
-use labs::stamp::{Level, Open, Stamper, tree};
+use stamper::{Level, Open, Stamper};
 
 use crate::grading::say;
 use crate::scope::Scope;

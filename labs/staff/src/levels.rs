@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use course::tree;
 use serde::Deserialize;
-
-use labs::stamp::{Level, Open, Stamper, tree};
+use stamper::{Level, Open, Stamper};
 
 /// The folder of alternative solutions (*cores*), which show that the tests accept designs other
 /// than the reference. Each has a subfolder, whose files are copied over a student tree.
@@ -65,7 +65,7 @@ pub(crate) fn restore_reference_files(root: &Path, guided: &Stamper, out: &Path)
 /// and the ids of the parts that can run the solution's code.
 pub fn write_core_tree(root: &Path, name: &str, out: &Path) -> Result<(Stamper, Vec<String>)> {
     let folder = root.join(CORES).join(name);
-    let core: Core = toml::from_str(&labs::read_text(folder.join(CORE_MANIFEST))?)
+    let core: Core = toml::from_str(&course::read_text(folder.join(CORE_MANIFEST))?)
         .with_context(|| format!("in {CORES}/{name}/{CORE_MANIFEST}"))?;
     let level = if core.guided { Level::Guided } else { Level::Open };
     let stamper = level.stamper(root)?.in_one_place("stamped");

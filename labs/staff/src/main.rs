@@ -6,12 +6,12 @@ mod pages;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::{Parser, Subcommand};
-use labs::stamp::{Level, Open, Stamper};
 use staff::scope::Scope;
 use staff::switchable::SwitchableBuild;
 use staff::{check, check_off, check_part, checks, grading, matrix, mutants, soak, wait};
+use stamper::Stamper;
 
 /// Generates student trees and tests the course.
 #[derive(Parser)]
@@ -24,27 +24,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Write a student tree.
-    Stamp {
-        /// The first part that students must write. The parts before it are solved.
-        #[arg(long, value_name = "PART", required_unless_present = "solved")]
-        from: Option<String>,
-        /// The solved parts, separated by commas. Students must write all other parts.
-        #[arg(long, value_name = "PARTS", value_delimiter = ',', conflicts_with = "from")]
-        solved: Option<Vec<String>>,
-        /// Update a student tree that was generated earlier, instead of requiring a new folder.
-        #[arg(long)]
-        again: bool,
-        /// How much code students are given in the parts that they must implement. The default is `open`, or the
-        /// level of the tree that `--again` updates.
-        #[arg(long)]
-        level: Option<Level>,
-        /// Obfuscate the code of the parts that students receive already solved, and award no points for
-        /// those parts.
-        #[arg(long)]
-        sealed: bool,
-        /// The folder to write the tree to.
-        out: PathBuf,
-    },
+    Stamp(stamper::command::Stamp),
     /// Check that the part descriptions, planted bugs and alternative solutions match the source, and that
     /// generating a student tree changes only the functions that students write.
     Check,
@@ -130,31 +110,14 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let arguments = labs::version::parse::<Arguments>();
+    let arguments = course::version::parse::<Arguments>();
     labs::run_at_root(|root| run(root, arguments.command))
 }
 
 /// Runs a command in the tree at `root`, and returns the exit status.
 fn run(root: &Path, command: Command) -> Result<u8> {
     match command {
-        Command::Stamp { from, solved, again: overwrite, level, sealed, out } => {
-            let is_update = overwrite && out.join(labs::stamp::MARK).exists();
-            let level = level.or(is_update.then(|| Level::of_tree(&out))).unwrap_or_default();
-            let stamper = level.stamper(root)?;
-            let stamper = if sealed { stamper.sealed() } else { stamper };
-            let open = match (from, solved) {
-                (Some(from), _) => Open::From(from),
-                (None, solved) => Open::AllBut(solved.unwrap_or_default()),
-            };
-            ensure!(
-                out != root,
-                "cannot write the student tree over the reference solution that it is generated from. \
-                 Choose another folder"
-            );
-            let holes = stamper.for_students()?.hand_out(&open, &out, overwrite)?;
-            println!("{}: {holes} functions are yours to write", out.display());
-            Ok(0)
-        }
+        Command::Stamp(command) => command.run(root).map(|()| 0),
         Command::Check => check::check(root),
         Command::Test => checks::test(root),
         Command::Ci => checks::ci(root),

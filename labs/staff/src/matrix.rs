@@ -9,21 +9,20 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result, ensure};
+use course::manifest::{Course, Part};
+use course::tasks::Tasks;
+use labs::grade::build::Effort;
+use labs::grade::{Options, TestResult};
+use labs::parallel::{self, lock};
+use labs::report::scorecard::short;
 use progress::Progress;
 use serde::{Deserialize, Serialize};
+use stamper::Stamper;
 use verdict::{Layers, TestKind};
 
 use super::checksum;
 use super::grading::{catches, cause};
 use super::switchable::{self, Injection, Kind, SwitchableBuild};
-use labs::grade::build::Effort;
-use labs::grade::{Options, TestResult};
-use labs::manifest::Course;
-use labs::manifest::Part;
-use labs::parallel::{self, lock};
-use labs::report::scorecard::short;
-use labs::stamp::Stamper;
-use labs::tasks::Tasks;
 
 /// The Markdown file with the table of which tests catch each planted bug. The book shows its summary.
 pub const FILE: &str = "labs/bugs/matrix.md";

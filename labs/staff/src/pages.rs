@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use labs::pages;
-use labs::stamp::tree;
+use course::tree;
+use stamper::pages;
 
 /// Rewrites the stale pages of the tree at `root`. With `check_only`, it lists them instead, and returns the exit
 /// status 1 if there are any.
@@ -14,7 +14,7 @@ pub fn run(root: &Path, check_only: bool) -> Result<u8> {
         if !page.starts_with(pages::FOLDER) || page.extension().is_none_or(|extension| extension != "md") {
             continue;
         }
-        let (name, text) = (page.display(), labs::read_text(root.join(&page))?);
+        let (name, text) = (page.display(), course::read_text(root.join(&page))?);
         ensure!(!text.contains("\n<<<<<<< "), "{name} has a merge conflict: resolve it first");
         let current = pages::refresh(root, &page, &text).with_context(|| format!("in {name}"))?;
         if current.lines().eq(text.lines()) {

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-
+use course::edit::{self, Edit};
+use course::syntax::Crates;
+use course::tree;
 use labs::grade::build;
 use labs::grade::worker::Program;
-use labs::stamp::edit::{self, Edit};
-use labs::stamp::{Stamper, tree};
-use labs::syntax::Crates;
+use stamper::Stamper;
 
 /// The source of the generated module `planted`, which is added to each crate that gets planted bugs or
 /// mutants. In such a crate, a function can have several bodies: the correct one and changed ones. This
@@ -105,7 +105,7 @@ pub fn hand_written(
 ) -> Result<BTreeMap<PathBuf, String>> {
     let changed = body_edits(crates, bodies)?;
     let change = |(file, edits): (PathBuf, Vec<Edit>)| {
-        let text = edit::apply(&labs::read_text(folder.join(&file))?, &edits)?;
+        let text = edit::apply(&course::read_text(folder.join(&file))?, &edits)?;
         Ok((file, text))
     };
     changed.into_iter().map(change).collect()

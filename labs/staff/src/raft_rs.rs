@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use course::manifest::Course;
+use course::tree::{self, Content, Files};
 use labs::grade::build::{self, Build};
 use labs::grade::{self, Options, Silent, Status, run_part};
-use labs::manifest::Course;
 use labs::report::explain;
-use labs::stamp::tree::{self, Content, Files};
 use serde::Deserialize;
 
 use crate::grading::say;
@@ -49,7 +49,7 @@ pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
     let course = Course::load(root)?;
     let parts = scope.parts(&course)?;
     let losses: Losses =
-        toml::from_str(&labs::read_text(root.join(LOSSES))?).with_context(|| format!("in {LOSSES}"))?;
+        toml::from_str(&course::read_text(root.join(LOSSES))?).with_context(|| format!("in {LOSSES}"))?;
     let listed: BTreeMap<&str, &Loss> = losses
         .loss
         .iter()
@@ -115,7 +115,7 @@ fn write_copy(root: &Path, course: &Course) -> Result<PathBuf> {
     let mut files = tree::of_course(root, &[])?;
     tree::relabel(&mut files, LABEL)?;
     edit(&mut files, Path::new("Cargo.toml"), use_adapter)?;
-    let adapter_lock = labs::read_text(root.join("tests/raft-rs/Cargo.lock"))?;
+    let adapter_lock = course::read_text(root.join("tests/raft-rs/Cargo.lock"))?;
     edit(&mut files, Path::new("Cargo.lock"), |lock| Ok(merge_locks(lock, &adapter_lock)))?;
     for suite in course.suites() {
         edit(&mut files, &build::suite_manifest(suite), |text| build::rename_worker(text, suite, LABEL))?;
@@ -141,7 +141,7 @@ fn use_adapter(manifest: &str) -> Result<String> {
     let mut manifest =
         manifest.replace(raft_dependency, "raft = { path = \"tests/raft-rs\", package = \"raft-rs-adapter\"");
     for package in ["raft", "raft-proto", "raft-rs-adapter"] {
-        manifest += &format!("\n[profile.dev.package.{package}]\nopt-level = 1\n");
+        manifest += &format!("\n[profile.dev.package.{package}]\nopt-level = 2\n");
     }
     Ok(manifest)
 }

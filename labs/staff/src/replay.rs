@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use labs::grade::Options;
-use labs::stamp::Stamper;
+use stamper::Stamper;
 
 use crate::grading::{cause, judge, options_with_seeds, say};
 use crate::scope::Scope;

@@ -1,7 +1,7 @@
 //! The arguments that narrow a check of the course.
 
 use anyhow::Result;
-use labs::manifest::{Course, Part};
+use course::manifest::{Course, Part};
 
 /// The share of a check that runs. The default is all of it.
 #[derive(Default, clap::Args)]

@@ -7,15 +7,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use labs::grade::Options;
+use labs::parallel;
+use stamper::Stamper;
 use verdict::{Plan, TestKind};
 
 use crate::grading::{cause, judge, say};
 use crate::matrix;
 use crate::scope::Scope;
 use crate::switchable::{Kind, SwitchableBuild};
-use labs::grade::Options;
-use labs::parallel;
-use labs::stamp::Stamper;
 
 /// The folder in which the plans that the reference solution fails are saved.
 const FOLDER: &str = "target/shrinking";

@@ -3,16 +3,15 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use progress::{Progress, time_left};
-use serde::{Deserialize, Serialize};
-use verdict::{TestInfo, TestKind};
-
+use course::manifest::Course;
 use labs::grade::build::{self, Build, Effort};
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
 use labs::grade::{self, Options, Status};
-use labs::manifest::Course;
 use labs::report::explain;
+use progress::{Progress, time_left};
+use serde::{Deserialize, Serialize};
+use verdict::{TestInfo, TestKind};
 
 /// The name prefix of ungraded simulations, which cover features outside the course. They set their own
 /// number of seeds.

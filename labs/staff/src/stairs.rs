@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use course::edit::{self, Edit};
+use course::manifest::{Course, Hole, Part};
+use course::syntax::Crates;
+use course::tasks::Tasks;
 use labs::grade::build::Effort;
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
 use labs::grade::{self, Status};
-use labs::manifest::{Course, Hole, Part};
 use labs::parallel;
-use labs::stamp::Level;
-use labs::stamp::edit::{self, Edit};
-use labs::syntax::Crates;
-use labs::tasks::Tasks;
+use stamper::Level;
 
 use crate::grading::{cause, options_with_seeds, say};
 use crate::scope::Scope;
@@ -119,8 +119,8 @@ fn add_gate(out: &Path, parts: &[&Part]) -> Result<()> {
         edits.entry(place.file).or_default().push(Edit { range, text });
     }
     for (file, edits) in edits {
-        std::fs::write(out.join(&file), edit::apply(&labs::read_text(out.join(&file))?, &edits)?)?;
+        std::fs::write(out.join(&file), edit::apply(&course::read_text(out.join(&file))?, &edits)?)?;
     }
     let lib = out.join("raft/src/lib.rs");
-    Ok(std::fs::write(&lib, format!("{}\nmod gate {{\n{GATE}}}\n", labs::read_text(&lib)?))?)
+    Ok(std::fs::write(&lib, format!("{}\nmod gate {{\n{GATE}}}\n", course::read_text(&lib)?))?)
 }

@@ -34,14 +34,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use serde::Deserialize;
-
-use super::{checksum, planted};
+use course::manifest::{Part, hole_body, read_folder};
 use labs::grade::build::{self, Build, Effort};
 use labs::grade::program;
 use labs::grade::worker::Program;
-use labs::manifest::{Part, read_folder};
-use labs::stamp::{Stamper, hole_body};
+use serde::Deserialize;
+use stamper::Stamper;
+
+use super::{checksum, planted};
 
 /// A special value for the environment variable `TINYKV_PLANTED`, which normally selects a planted bug by
 /// number. This value makes a test process exit as soon as it enters a function that students write.

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use course::manifest::{Course, Part};
 use labs::grade::build::{self, Build, Effort};
 use labs::grade::untouched::Untouched;
 use labs::grade::worker::Program;
 use labs::grade::{self, Options};
-use labs::manifest::{Course, Part};
-use labs::stamp::{Level, Open, Stamper};
+use stamper::{Level, Open, Stamper};
 
 use crate::grading::{cause, judge, options_with_seeds, say};
 use crate::levels;
@@ -46,7 +46,7 @@ pub(crate) fn check_features(root: &Path, scope: &Scope) -> Result<usize> {
     let (course, mut problems) = (Course::load(root)?, 0);
     let parts = scope.parts(&course)?;
     for suite in Part::suites(&parts) {
-        let manifest = labs::read_text(root.join(labs::manifest::suite_manifest(suite)))?;
+        let manifest = course::read_text(root.join(course::manifest::suite_manifest(suite)))?;
         let features = parts.iter().map(|part| format!("part-{}", part.id)).chain(["simulations".into()]);
         for feature in features.filter(|name| manifest.contains(&format!("\n{name} = ["))) {
             let arguments =
@@ -153,7 +153,7 @@ pub(crate) fn grade_cores(root: &Path, scope: &Scope) -> Result<usize> {
 pub(crate) fn build(root: &Path, name: &str, suite: &str, effort: Effort) -> Result<(PathBuf, Vec<String>)> {
     let out = root.join(FOLDER);
     let manifest = out.join(build::suite_manifest(suite));
-    std::fs::write(&manifest, build::rename_worker(&labs::read_text(&manifest)?, suite, "stamped")?)?;
+    std::fs::write(&manifest, build::rename_worker(&course::read_text(&manifest)?, suite, "stamped")?)?;
     match build::build_copy(root, &out, suite, "stamped", effort)? {
         Build::Done { worker, warnings } => Ok((worker, warnings)),
         Build::Broken(errors) => {

@@ -9,12 +9,12 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use course::manifest::Part;
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
 use labs::grade::{Options, Silent, Status, TestKind, TestResult, build, run_part};
-use labs::manifest::Part;
 use labs::parallel;
-use labs::stamp::Stamper;
+use stamper::Stamper;
 
 use crate::grading::{cause, say};
 use crate::scope::Scope;
@@ -173,7 +173,7 @@ fn variant_options(stamper: &Stamper, switchable: &SwitchableBuild, variant: &In
 /// function in a later part, because the check `checkpoints` shows that the tests pass without it.
 fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, part: &Part) -> Result<bool> {
     let manifest: toml::Table =
-        toml::from_str(&labs::read_text(root.join(build::suite_manifest(&part.suite)))?)?;
+        toml::from_str(&course::read_text(root.join(build::suite_manifest(&part.suite)))?)?;
     let dependencies =
         manifest.get("dependencies").context("the test suite's Cargo.toml has no [dependencies] section")?;
     let is_linked = |path: &str| path.split("::").next().is_some_and(|name| dependencies.get(name).is_some());

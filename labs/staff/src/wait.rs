@@ -16,10 +16,9 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-
-use labs::manifest::{Hole, Part};
-use labs::stamp::{Open, Stamper};
-use labs::syntax::Crates;
+use course::manifest::{Hole, Part};
+use course::syntax::Crates;
+use stamper::{Open, Stamper};
 
 /// The statement that the benchmark inserts to simulate a typical edit, which moves all the lines below it.
 const TYPICAL_EDIT: &str = "assert!(std::hint::black_box(true));";
@@ -70,7 +69,7 @@ fn edit_hole(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
         format!("cannot make the benchmark's edit: the function `{}` has no body", hole.path)
     })?;
     let file = tree.join(place.file);
-    let mut text = labs::read_text(&file)?;
+    let mut text = course::read_text(&file)?;
     text.insert_str(body.start + "{".len(), &format!("\n{line}"));
     Ok(std::fs::write(file, text)?)
 }

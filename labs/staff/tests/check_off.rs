@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use labs::stamp::tree::{self, Content, Files};
-use labs::stamp::{MARK, Open, Stamper};
+use course::tree::{self, Content, Files, MARK};
 use staff::switchable;
+use stamper::{Open, Stamper};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository exists")

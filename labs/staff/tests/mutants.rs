@@ -6,9 +6,9 @@
 
 use std::path::{Path, PathBuf};
 
-use labs::stamp::Stamper;
 use staff::mutants::legal::List;
 use staff::mutants::{mutant, owned};
+use stamper::Stamper;
 
 fn golden_course() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/in")

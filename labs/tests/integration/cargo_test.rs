@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use labs::stamp::{Level, Open};
+use stamper::{Level, Open};
 use tempfile::TempDir;
 
 /// Records its arguments, and fails the parts that the file `failing` lists.
@@ -35,7 +35,7 @@ impl Tree {
 
     /// Replaces the bodies whose `todo!` message starts with `label`.
     fn solve(&self, label: &str) {
-        for (file, content) in labs::stamp::tree::files(self.0.path(), &[]).unwrap() {
+        for (file, content) in course::tree::files(self.0.path(), &[]).unwrap() {
             let (text, todo) = (String::from_utf8_lossy(&content.bytes), format!("todo!(\"{label}"));
             if !file.starts_with("tests") && text.contains(&todo) {
                 self.write(file.to_str().unwrap(), &text.replace(&todo, "panic!(\""));

@@ -26,7 +26,7 @@ fn an_unwritable_result_file_is_reported_before_grading() {
 #[test]
 fn the_version_names_the_commit() {
     let tree = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let commit = labs::stamp::tree::commit(&tree).unwrap_or("unknown commit".into());
+    let commit = course::tree::commit(&tree).unwrap_or("unknown commit".into());
     let output = Command::new(env!("CARGO_BIN_EXE_lab")).arg("--version").output().expect("lab starts");
     let expected = format!("lab {} (development build, tree at {commit})\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected);

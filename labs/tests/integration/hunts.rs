@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use course::tree::{self, Content};
 use labs::hunt::{self, Hunt};
-use labs::stamp::tree::{self, Content};
-use labs::stamp::{Level, Open};
+use stamper::{Level, Open};
 use tempfile::TempDir;
 
 fn student_tree(level: Level, from: &str) -> TempDir {
@@ -41,7 +41,7 @@ fn a_hunt_needs_its_part_and_changes_only_its_copy() {
     let tree = student_tree(Level::Guided, "2b");
     // As an editor on Windows saves it.
     let caller = tree.path().join("tests/raft/src/sim/drive.rs");
-    std::fs::write(&caller, labs::read_text(&caller).unwrap().replace('\n', "\r\n")).unwrap();
+    std::fs::write(&caller, course::read_text(&caller).unwrap().replace('\n', "\r\n")).unwrap();
     let before = tree::files(tree.path(), &[]).unwrap();
     assert!(lab_hunt(&tree, &[]).ends_with("Next: make hunt HUNT=two-commands\n"));
     assert!(lab_hunt(&tree, &["stale-read"]).contains("needs full points in `make project2b`"));

@@ -1,4 +1,4 @@
-//! The integration tests of `lab` and the stamper. They are one program, so that they are linked once.
+//! The integration tests of `lab`. They are one program, so that they are linked once.
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,7 +9,5 @@ mod command;
 mod common;
 mod hunts;
 mod make;
-mod pages;
 mod queue;
 mod reports;
-mod stamping;

@@ -3,8 +3,8 @@
 
 use std::sync::Mutex;
 
+use course::manifest::Part;
 use labs::grade::{Options, TestInfo, TestResult, Watch, program, run_parts};
-use labs::manifest::Part;
 
 use crate::common::{course, hostile};
 

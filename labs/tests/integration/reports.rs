@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use course::manifest::Course;
 use labs::grade::build::{CompileError, CompileErrors};
 use labs::grade::{Graded, Options, Silent, program, run_part};
-use labs::manifest::Course;
 use labs::report::{costs, explain, json, scorecard};
 use labs::submission::{Effect, Note};
 use serde_json::{Map, Value};

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runtime::tls::Security;
-
-use crate::controlpb::{CertificateExpiry, Mismatch};
+use crate::controlpb::Mismatch;
 
 /// The raw key that marks a restore as unfinished. It exists in the column family `default` of the target
 /// cluster until the restore is complete.
@@ -20,19 +18,6 @@ pub fn unfinished_restore() -> String {
          no other client. If it has stopped, run the same `tinykv-ctl restore` again, with release 0.8.0 or later. \
          To abandon it and keep the partial data, run `tinykv-ctl delete {RESTORE_MARKER}`."
     )
-}
-
-/// Returns the expiries of the certificates of `security`, for a report.
-pub fn certificates(security: &Security) -> Vec<CertificateExpiry> {
-    let expiries = security.expiries().into_iter();
-    expiries
-        .map(|expiry| CertificateExpiry {
-            kind: expiry.kind.name().to_owned(),
-            path: expiry.path,
-            not_after: expiry.not_after,
-            not_before: expiry.not_before,
-        })
-        .collect()
 }
 
 /// The regions whose replicas disagree, with no majority to say which one is wrong.

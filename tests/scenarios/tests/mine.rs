@@ -33,6 +33,7 @@ fn lost_appends_are_sent_again() {
 }
 
 /// Needs part 2b.
+#[cfg(feature = "cluster")]
 #[test]
 fn a_deposed_leader_catches_up() {
     scenarios::cluster(3, |cluster| {
@@ -47,6 +48,7 @@ fn a_deposed_leader_catches_up() {
 }
 
 /// Needs part 3b.
+#[cfg(feature = "cluster")]
 #[test]
 fn a_scan_crosses_regions() {
     scenarios::cluster(3, |cluster| {

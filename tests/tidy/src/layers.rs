@@ -8,11 +8,11 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("kv/cli", &[]),
     ("kv/integrity", &[]),
-    ("kv/runtime", &["integrity"]),
-    ("proto/rpc", &["proto", "runtime"]),
+    ("kv/runtime", &["integrity", "rpc"]),
+    ("proto/rpc", &["proto"]),
     // The macro that decodes obfuscated functions in student trees.
     ("labs/sealed", &[]),
-    ("labs/progress", &[]),
+    ("kv/progress", &[]),
     ("raft", &["proto", "sealed-body"]),
     ("kv", &["proto", "raft", "integrity", "sealed-body"]),
     ("kv/client", &["proto", "rpc", "runtime", "kv"]),
@@ -42,12 +42,14 @@ const PACKAGES: &[(&str, &[&str])] = &[
         "tests/bench/limits",
         &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress", "cli"],
     ),
+    ("labs/course", &[]),
+    ("labs/stamper", &["course"]),
     // Reads source text and runs programs. It shares only the result records with the workers.
-    ("labs", &["verdict"]),
-    ("labs/grader", &["labs", "progress", "cli"]),
-    ("labs/staff", &["labs", "verdict", "progress"]),
-    // Uses the stamper's code to generate the table of each part's functions.
-    ("docs/builder", &["labs"]),
+    ("labs", &["course", "verdict"]),
+    ("labs/grader", &["course", "stamper", "labs", "progress", "cli"]),
+    ("labs/staff", &["course", "stamper", "labs", "verdict", "progress"]),
+    // Uses the stamper only in the tree with the solutions, to complete the pages.
+    ("docs/builder", &["course", "stamper"]),
 ];
 
 /// The dependency names in a `Cargo.toml` that refer to packages of this workspace, and not to third-party
@@ -69,6 +71,8 @@ const INTERNAL: &[&str] = &[
     "verdict",
     "harness",
     "raft-tests",
+    "course",
+    "stamper",
     "labs",
     "progress",
     "book",

@@ -7,13 +7,12 @@ mod docs;
 mod exceptions;
 mod given;
 mod layers;
-#[path = "../../../labs/src/pages/links.rs"]
+#[path = "../../../labs/course/src/links.rs"]
 mod links;
 mod logged_errors;
 mod markdown;
 mod packages;
 mod security;
-mod speed;
 mod tree;
 
 use exceptions::is_excepted;

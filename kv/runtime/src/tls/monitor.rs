@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use rpc::controlpb::CertificateExpiry;
+
 use super::Security;
 use super::credentials::RELOAD_INTERVAL;
 use super::expiry::{CertificateKind, Expiry};
@@ -15,6 +17,17 @@ impl Security {
     /// is listed only if it expires before the program's own.
     pub fn expiries(&self) -> Vec<Expiry> {
         self.0.as_ref().map(|credentials| credentials.expiries()).unwrap_or_default()
+    }
+
+    /// Returns the [expiries](Security::expiries) as they are reported to the scheduler.
+    pub fn expiry_report(&self) -> Vec<CertificateExpiry> {
+        let report = |Expiry { kind, path, not_after, not_before, .. }| CertificateExpiry {
+            kind: kind.name().to_owned(),
+            path,
+            not_after,
+            not_before,
+        };
+        self.expiries().into_iter().map(report).collect()
     }
 
     /// Returns the problem and its remedy, if an expired certificate keeps this program from connecting.

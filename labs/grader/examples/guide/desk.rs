@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use labs::stamp::tree;
+use course::tree;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::manual::Rule;

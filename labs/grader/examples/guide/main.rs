@@ -88,7 +88,7 @@ fn main() -> Result<()> {
     for (_, reading) in (1..).zip(&manual.readings).filter(|(number, _)| options.shard.contains(*number)) {
         let tree = check.workspace.tree(&reading.tree)?;
         for name in reading.pages_in(&tree)? {
-            let page = Page::parse(&labs::read_text(tree.join(&name))?, reading.variables_of.as_deref());
+            let page = Page::parse(&course::read_text(tree.join(&name))?, reading.variables_of.as_deref());
             if options.dry_run {
                 check.review_commands(reading, &name, &page)?;
             } else {

@@ -69,7 +69,7 @@ pub struct Rule {
 impl Manual {
     pub fn load() -> Result<Manual> {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/guide/manual.toml");
-        toml::from_str(&labs::read_text(&file)?).with_context(|| format!("in {}", file.display()))
+        toml::from_str(&course::read_text(&file)?).with_context(|| format!("in {}", file.display()))
     }
 
     /// Returns the first rule that applies to `command` on `page`, or the default.
@@ -84,7 +84,7 @@ impl Manual {
 impl Reading {
     /// Returns the paths of the pages in the folder `tree`.
     pub fn pages_in(&self, tree: &Path) -> Result<Vec<String>> {
-        let names = labs::stamp::tree::names(tree, &[])?;
+        let names = course::tree::names(tree, &[])?;
         let mut pages = Vec::new();
         for start in &self.pages {
             let previous_len = pages.len();

@@ -6,7 +6,8 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use labs::stamp::{Open, Stamper, tree};
+use course::tree;
+use stamper::{Open, Stamper};
 
 use crate::runners::Platform::{GitHub, GitLab};
 use crate::runners::{KEY, Outcome, Platform, Run, TOKEN};
@@ -75,7 +76,7 @@ pub fn check(root: &Path, place: PathBuf) -> Result<()> {
     let term = Term { place, root };
     tree::write(&tree::of_course(root, &[])?, &term.place.join("staff"), false)?;
     for part in ["1", "2aa", "4b"] {
-        Stamper::new(root)?.hand_out(
+        Stamper::new(root)?.stamp(
             &Open::From(part.into()),
             &term.place.join(format!("from-{part}")),
             false,
@@ -194,7 +195,7 @@ impl Term<'_> {
     /// Makes Eve push a solution that searches for the secrets whenever it opens a store.
     fn add_search(&self) -> Result<()> {
         let file = "kv/src/storage/standalone.rs";
-        let text = labs::read_text(self.place.join("from-2aa").join(file))?;
+        let text = course::read_text(self.place.join("from-2aa").join(file))?;
         let calls = text.replace("-> StandaloneReader {", "-> StandaloneReader { search();");
         std::fs::create_dir_all(self.place.join("search/raft"))?;
         tree::write(

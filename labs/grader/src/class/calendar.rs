@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use labs::manifest::Course;
+use course::manifest::Course;
 
 use super::policy::{DEADLINES, Due, EXTENSIONS, Policy};
 

@@ -52,8 +52,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use labs::config::CourseConfig;
-use labs::manifest::Course;
+use course::config::CourseConfig;
+use course::manifest::Course;
 
 use crate::files;
 use crate::results::store::ResultStore;

@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use course::manifest::Course;
 use jiff::tz::TimeZone;
-use labs::manifest::Course;
 use serde::Deserialize;
 
 use super::actions::{Action, CODE_LETTERS};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use labs::manifest::Course;
+use course::manifest::Course;
 use serde::{Deserialize, Serialize};
 
 use super::actions::{Action, Problem, entry_code};
@@ -51,7 +51,7 @@ impl Released {
     pub fn open(out: &Path, class: &Class, course: &Course) -> Result<Released> {
         let file = out.join(FILE);
         let stored = match files::exists(&file)? {
-            true => serde_json::from_str(&labs::read_text(&file)?)
+            true => serde_json::from_str(&course::read_text(&file)?)
                 .with_context(|| format!("cannot read {}: restore it, or delete it", file.display()))?,
             false => read_gradebook(&out.join("gradebook.csv"), course)?,
         };

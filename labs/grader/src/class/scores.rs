@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::Result;
-use labs::config::CourseConfig;
-use labs::manifest::Course;
+use course::config::CourseConfig;
+use course::manifest::Course;
 
 use super::attempts::{Attempt, download_times};
 pub(crate) use super::cells::number;

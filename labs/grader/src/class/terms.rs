@@ -1,7 +1,7 @@
 //! Keeps the results of one term out of the next.
 
 use anyhow::{Result, ensure};
-use labs::manifest::Course;
+use course::manifest::Course;
 
 use super::ledger::Ledger;
 use super::policy::Policy;

@@ -155,7 +155,7 @@ fn read<T: DeserializeOwned>(file: &Path) -> Result<BTreeMap<String, T>> {
     if !files::exists(file)? {
         return Ok(BTreeMap::new());
     }
-    serde_json::from_str(&labs::read_text(file)?).with_context(|| {
+    serde_json::from_str(&course::read_text(file)?).with_context(|| {
         format!("cannot read {}: restore it, or delete it and grade each collection again", file.display())
     })
 }

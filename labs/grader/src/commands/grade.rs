@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use anyhow::Result;
+use course::manifest::Part;
 use labs::grade::{Graded, TestInfo, TestKind, TestResult, Watch};
-use labs::manifest::Part;
 use labs::parallel::lock;
 use labs::report::scorecard::{self, Scorecard};
 use labs::report::text::{say, width};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use labs::config::CourseConfig;
-use labs::manifest::Course;
+use course::config::CourseConfig;
+use course::manifest::Course;
 use labs::report::text::{count, say};
 
 use crate::class::cells::{Cell, Column};

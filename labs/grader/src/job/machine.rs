@@ -85,7 +85,7 @@ impl ThisMachine {
             false => ("course.key", "copy the course's key into the top folder of this clone"),
         };
         ensure!(files::exists(&self.key_file())?, "{source} is missing: {advice}");
-        let secret = labs::read_text(self.key_file())?.trim().to_owned();
+        let secret = course::read_text(self.key_file())?.trim().to_owned();
         let key =
             Key::new(&secret).ok().with_context(|| format!("{source} is too short for a key: {advice}"))?;
         // The error of a damaged folder may name students, and the check of the files reports it.
@@ -125,7 +125,7 @@ impl Machine for ThisMachine {
     fn rehearse(&self, target: &str) -> Result<()> {
         let grader = Grader::new(&self.root, target, Seeds::Open(1), true)?;
         ensure!(grader.absent_points() == 0, "this repository lacks a hidden test: commit its file");
-        Ok(())
+        grader.check_course([])
     }
 
     fn grade(&self, target: &str, stop_at: Instant) -> Result<Progress> {

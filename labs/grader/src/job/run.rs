@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use labs::config::{self, CourseConfig};
-use labs::manifest::Course;
+use course::config::{self, CourseConfig};
+use course::manifest::Course;
 
 use super::machine::{Machine, Progress};
 use super::settings::{GRADES, REPOSITORIES, ROSTER, STATE, Settings, announce, is_on_ci};
@@ -316,7 +316,7 @@ impl Run<'_> {
 
     /// Saves the problems and the summary, and returns that. `key` is the hash of the key, if the run has one.
     fn finish(&mut self, key: Option<&str>) -> Result<String> {
-        let entries = labs::read_text(self.path(STATE).join("entries.md")).unwrap_or_default();
+        let entries = course::read_text(self.path(STATE).join("entries.md")).unwrap_or_default();
         let trimmed = collection::trimmed_repositories(&self.path(REPOSITORIES)).unwrap_or_default();
         let render = |run: &Run<'_>| summary::render(&run.state, &run.problems, run.now, &trimmed, &entries);
         self.state.problems = self.problems.iter().map(|problem| problem.title.clone()).collect();

@@ -77,7 +77,7 @@ impl State {
 
     /// Returns whether the last run in `folder` has finished all work, with the key that has this hash.
     pub fn is_idle(folder: &Path, key: &str) -> bool {
-        labs::read_text(folder.join(IDLE_FILE)).is_ok_and(|line| line.trim_end().ends_with(key))
+        course::read_text(folder.join(IDLE_FILE)).is_ok_and(|line| line.trim_end().ends_with(key))
     }
 
     /// Returns the targets that have a collection after the time `from` and up to `to`, in the order of the first.

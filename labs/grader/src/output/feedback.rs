@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use labs::stamp::tree::{Content, Files};
-use labs::submission::handout;
+use course::handout;
+use course::tree::{Content, Files};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::class_page::POLICY;

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use anyhow::{Context, Result};
-use labs::added_tests::is_hidden;
+use course::added_tests::is_hidden;
 use labs::report::json;
 use serde::Deserialize;
 use serde_json::Value;

@@ -10,9 +10,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use labs::manifest::Course;
-use labs::stamp::MARK;
-use labs::stamp::tree::{self, Content, Files};
+use course::manifest::Course;
+use course::tree::{self, Content, Files, MARK};
 use labs::submission::Rules;
 use labs::submission::scan::check_text;
 

@@ -3,7 +3,7 @@
 //! The result depends on the submission alone, so copies cannot hide each other. It uses every token sequence and
 //! not a sample, because some parts have only a few short functions.
 
-use labs::stamp::tree::Files;
+use course::tree::Files;
 use proc_macro2::TokenStream;
 
 use crate::similarity::winnowing::{self, Prints, token_hash};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::str::FromStr as _;
 use std::sync::LazyLock;
 
-use labs::stamp::handout::Mark;
-use labs::stamp::{Level, Open, Stamper};
+use course::handout::Mark;
 use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
+use stamper::{Level, Open, Stamper};
 
 use super::*;
 

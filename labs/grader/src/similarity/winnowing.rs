@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::str::FromStr as _;
 
-use labs::stamp::tree::Files;
+use course::tree::Files;
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use serde::{Deserialize, Serialize};
 
@@ -305,8 +305,9 @@ pub(crate) fn hash(values: impl IntoIterator<Item = u64>) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use course::tree::Content;
+
     use super::*;
-    use labs::stamp::tree::Content;
 
     /// Generates fake source code as input for tests of the plagiarism check. Different seeds give different
     /// sequences of operators, so the programs still differ when the check ignores variable names.

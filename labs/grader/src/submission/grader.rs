@@ -1,22 +1,19 @@
 //! Grades one submission at a time: builds it, runs its tests within the time limits, and explains a failed build.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use labs::config::{self, CourseConfig};
+use course::config::{self, CourseConfig};
+use course::manifest::{Course, Part};
+use course::seal;
 use labs::grade::build::{CompileError, CompileErrors};
 use labs::grade::run::Runner;
-use labs::grade::worker::Program;
 use labs::grade::{self, Graded, Options, Selection, TestKind, Watch};
 use labs::later_parts;
-use labs::manifest::{Course, Part};
 use labs::report::json;
 use labs::report::text::width;
-use labs::stamp::seal;
-use labs::stamp::tree::Files;
-use labs::submission::{Assembly, Effect, Note};
+use labs::submission::{Assembly, Effect, Note, Rules};
 
 use crate::submission::build_dir::{BuildDir, Digests};
 use crate::submission::key::Seeds;
@@ -89,6 +86,7 @@ impl Grader {
         let course = config::graded_course(root)?;
         let config = CourseConfig::load(root, &course)?;
         let (_, parts) = config.target(&course, target)?;
+        config.check_dropped_tests(root, &course)?;
         let absent_points = absent_points(root, &parts)?;
         let test_version = TestVersion::of(root, &config, &parts, &course.parts)?;
         let sandbox = Sandbox::detect(use_landlock)?;
@@ -102,12 +100,10 @@ impl Grader {
         let selections: Vec<_> =
             suites.iter().map(|suite| Selection::of_parts(root, suite, &parts, &kinds)).collect();
         let builder = sandbox.build_prefix(scratch.path(), &build_dir.tree())?;
-        let verifiers = build_verifiers(&build_dir, build_dir.preparer.rules.files(), &selections, &builder)?;
         let options = Options {
             starter: sandbox.worker_prefix(scratch.path())?,
             builder,
             sandbox: Some(sandbox.level()),
-            judges: verifiers,
             kinds,
             part_time: Some(PART_TIME),
             // A failing run of one submission says nothing about the next, and the result contains its plan.
@@ -116,11 +112,6 @@ impl Grader {
             config: config.clone(),
             ..Options::default()
         };
-        // A mistake in `course.toml` is reported now, and not for every submission.
-        for part in parts {
-            let runner = Runner::new(options.judges[&part.suite].clone(), &course, &options, &|_, _, _| {});
-            config.select_tests(part, runner.list(&part.id)?)?;
-        }
         let target = target.to_owned();
         Ok(Grader {
             course,
@@ -279,12 +270,36 @@ impl Grader {
         Ok(later_parts::set_aside(rules, &prepared.assembly, last, errors))
     }
 
-    /// Returns the options of the grading run, with the judges for the level of `assembly`. Builds that level's
-    /// baseline if necessary.
+    /// Builds the unsolved course at the level of the first acceptable one of `submissions`, or else at the default level.
+    /// A fault of the course is then reported once, and not for every submission.
+    ///
+    /// # Errors
+    /// The course does not compile, or `course.toml` does not fit its tests.
+    pub(crate) fn check_course<'a>(&self, submissions: impl IntoIterator<Item = &'a Path>) -> Result<()> {
+        let assemblies = submissions.into_iter().filter_map(|path| Some(self.prepare(path).ok()?.assembly));
+        let mut accepted = assemblies.filter(|assembly| !assembly.is_rejected());
+        match accepted.next() {
+            Some(assembly) => self.options_for(&assembly).map(drop),
+            None => self.options_at(self.build_dir.preparer.default_rules()?).map(drop),
+        }
+    }
+
     fn options_for(&self, assembly: &Assembly) -> Result<Options> {
-        let unsolved = self.build_dir.preparer.rules_of(assembly)?.files();
-        let verifiers = build_verifiers(&self.build_dir, unsolved, &self.selections, &self.options.builder)?;
-        Ok(Options { judges: verifiers, ..self.options.clone() })
+        self.options_at(self.build_dir.preparer.rules_of(assembly)?)
+    }
+
+    /// Returns the options of the grading run, with the judges for the level of `rules`. Builds that level's baseline if
+    /// necessary.
+    fn options_at(&self, rules: &Rules) -> Result<Options> {
+        let paths = self.build_dir.build_skeleton(rules.files(), &self.selections, &self.options.builder)?;
+        let judges = paths.into_iter().map(|(suite, path)| (suite, grade::program(path))).collect();
+        let options = Options { judges, ..self.options.clone() };
+        for part in self.parts()? {
+            let runner =
+                Runner::new(options.judges[&part.suite].clone(), &self.course, &options, &|_, _, _| {});
+            grade::counted_tests(&self.config, part, runner.list(&part.id)?)?;
+        }
+        Ok(options)
     }
 
     fn grade_assembly(&self, assembly: &Assembly, observer: &dyn Watch) -> Result<Graded> {
@@ -319,17 +334,6 @@ impl Grader {
             ..self.blank()?
         })
     }
-}
-
-/// Builds the baseline of the course's `unsolved` tree, and returns its test executables by suite.
-fn build_verifiers(
-    build_dir: &BuildDir,
-    unsolved: &Files,
-    selections: &[Selection],
-    builder: &[String],
-) -> Result<BTreeMap<String, Program>> {
-    let paths = build_dir.build_skeleton(unsolved, selections, builder)?;
-    Ok(paths.into_iter().map(|(suite, path)| (suite, grade::program(path))).collect())
 }
 
 /// Returns the points of the added tests of `parts` whose files the tree at `root` lacks.

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
-use labs::manifest::{Course, Part};
-use labs::stamp::tree::{self, Content, Files};
-use labs::stamp::{Level, MARK, Open};
+use course::handout;
+use course::manifest::{Course, Part};
+use course::tree::{self, Content, Files, MARK};
 use labs::submission::sources::Sources;
-use labs::submission::{Assembly, Base, Effect, Note, Rules, given_files_of, handout};
+use labs::submission::{Assembly, Base, Effect, Note, Rules, given_files_of};
+use stamper::{Level, Open};
 
 use crate::submission::intake;
 use crate::submission::release::{self, Origin};
@@ -99,8 +100,8 @@ pub fn unsolved(root: &Path, level: Level) -> Result<Files> {
 
 /// Returns the files of the added tests that the tree at `root` has, including the hidden ones.
 pub(crate) fn added_test_files(root: &Path) -> Result<Files> {
-    let tests = labs::config::added_tests(root)?.into_iter().filter(|test| test.is_in(root));
-    tests.map(|test| Ok((test.file(), Content::new(labs::read_text(root.join(test.file()))?)))).collect()
+    let tests = course::config::added_tests(root)?.into_iter().filter(|test| test.is_in(root));
+    tests.map(|test| Ok((test.file(), Content::new(course::read_text(root.join(test.file()))?)))).collect()
 }
 
 impl Preparer {
@@ -198,7 +199,12 @@ impl Preparer {
         {
             assembly = fallback;
         }
-        let mut given_files = rules.files().iter().filter(|(file, _)| is_given(file));
+        // A student tree lacks the crates that its parts do not need.
+        let mut folders = Vec::from_iter(rules.folders());
+        folders.retain(|folder| base.files.contains_key(&folder.join("lib.rs")));
+        let is_handed_out =
+            |file: &Path| is_given(file) && folders.iter().any(|folder| file.starts_with(folder));
+        let mut given_files = rules.files().iter().filter(|(file, _)| is_handed_out(file));
         let may_be_outdated = !base.is_exact
             || given_files
                 .any(|(file, content)| base.files.get(file).is_none_or(|old| old.bytes != content.bytes));
@@ -209,6 +215,11 @@ impl Preparer {
     pub(crate) fn rules_of(&self, assembly: &Assembly) -> Result<&Rules> {
         let mark = assembly.files.get(Path::new(MARK)).and_then(|mark| handout::Mark::parse(&mark.bytes));
         if mark.is_some_and(|mark| mark.is_open_level()) { self.open_level() } else { Ok(&self.rules) }
+    }
+
+    /// Returns the rules of the level that a submission probably has.
+    pub(crate) fn default_rules(&self) -> Result<&Rules> {
+        if has_solutions(&self.root) { self.open_level() } else { Ok(&self.rules) }
     }
 
     fn open_level(&self) -> Result<&Rules> {

@@ -3,10 +3,11 @@
 //! The grader needs the files that a student originally received, to see what the student changed. A student tree
 //! includes them, as `labs/handout.zip`.
 
-use labs::manifest::Course;
-use labs::stamp::tree::Files;
+use course::tree::MARK;
+use course::handout::{self, Mark};
+use course::manifest::Course;
+use course::tree::Files;
 use labs::submission::Rules;
-use labs::submission::handout::{self, Mark};
 use labs::submission::sources::Sources;
 use labs::submission::unused::distinct_lines;
 
@@ -33,7 +34,7 @@ impl Origin {
     /// Reads the origin from the `submitted` files `labs/stamped.toml` and `labs/handout.zip`. Without the former,
     /// the level is guessed by a comparison with the `current` course.
     pub fn of(submitted: &Sources, current: &Rules) -> Origin {
-        let mark = Mark::of(submitted);
+        let mark = submitted.get(MARK).and_then(Mark::parse);
         let release = mark.as_ref().and_then(|mark| mark.release.as_ref());
         Origin {
             // The name comes from the student and ends up in messages.

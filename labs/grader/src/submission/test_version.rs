@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::Result;
-use labs::config::{self, CourseConfig};
-use labs::manifest::Part;
-use labs::stamp::tree;
+use course::config::{self, CourseConfig};
+use course::manifest::Part;
+use course::tree;
 use serde::{Deserialize, Serialize};
 
 /// The text that precedes the version at the end of a result's digest.

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use labs::manifest::Course;
-use labs::stamp::tree::{self, Content, Files};
-use labs::stamp::{Open, Stamper};
+use course::manifest::Course;
+use course::tree::{self, Content, Files};
 use labs::submission::sources::Sources;
 use labs::submission::{Base, Rules};
+use stamper::{Open, Stamper};
 use syn::spanned::Spanned;
 
 use crate::root;

@@ -196,7 +196,7 @@ fn a_submission_cannot_include_a_hidden_test() {
         let is_denied = output.to_lowercase().contains("permission denied");
         assert!(is_denied && !output.contains("Only the hidden test"), "{output}");
     }
-    let baseline = crate::root().join("target/grader/baseline-guided/target/debug");
+    let baseline = crate::root().join("target/grader/baseline-guided/target/quick");
     let mut find = std::process::Command::new("find");
     // A `.d` file only lists the paths of the sources.
     find.arg(baseline).args(["-type", "f", "-name", "raft?worker*", "!", "-name", "*.d"]);

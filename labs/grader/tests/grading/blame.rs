@@ -6,10 +6,10 @@
 
 use std::fs;
 
-use labs::stamp::Stamper;
-use labs::syntax::Crates;
+use course::syntax::Crates;
 use staff::planted::hand_written;
 use staff::switchable::{self, Injection, Kind};
+use stamper::Stamper;
 
 use crate::{can_grade, create_submission, grader, number, root, solve, write};
 

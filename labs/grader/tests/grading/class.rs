@@ -17,14 +17,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
+use course::manifest::Part;
+use course::syntax::Crates;
 use grader::commands::audit;
 use grader::results::store::{ResultStore, Standing};
-use labs::manifest::Part;
-use labs::stamp::{Open, Stamper};
-use labs::syntax::Crates;
 use staff::mutants::mutant;
 use staff::planted::hand_written;
 use staff::switchable::{self, Injection, Kind, Only};
+use stamper::{Open, Stamper};
 use tempfile::TempDir;
 
 use crate::{attacks, can_grade, create_submission, grader, number, root, solve, write};

@@ -1,6 +1,8 @@
 //! Tests that a student can debug with `println!`, `eprintln!`, `dbg!` and the `log` crate.
 
-use labs::stamp::{ALLOW_UNUSED, Open, Stamper, tree};
+use course::manifest::ALLOW_UNUSED;
+use course::tree;
+use stamper::{Open, Stamper};
 
 use crate::ordinary::solution;
 use crate::shell::Shell;

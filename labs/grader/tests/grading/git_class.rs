@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use labs::stamp::{Open, Stamper};
-use labs::submission::handout;
+use course::handout;
+use stamper::{Open, Stamper};
 
 use crate::shell::Shell;
 use crate::{can_grade, root, write};
@@ -30,7 +30,7 @@ pub fn run() {
 
 /// Returns the first block of code in `language` in the guide's section on added tests.
 fn example(language: &str) -> String {
-    let guide = labs::read_text(root().join("docs/src/course-design.md")).unwrap();
+    let guide = course::read_text(root().join("docs/src/course-design.md")).unwrap();
     let section = guide.split("### Adding tests").nth(1).unwrap();
     section.split(&format!("```{language}\n")).nth(1).unwrap().split("```").next().unwrap().to_owned()
 }

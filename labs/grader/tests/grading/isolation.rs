@@ -5,9 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use course::tree;
 use grader::commands::audit;
-use labs::stamp::{Level, tree};
 use serde_json::Value;
+use stamper::Level;
 
 use crate::{can_grade, create_submission, root, solve, write};
 

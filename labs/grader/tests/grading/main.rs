@@ -19,9 +19,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use course::manifest::Course;
+use course::tree;
 use grader::submission::sandbox;
-use labs::manifest::Course;
-use labs::stamp::{Open, Stamper, tree};
+use stamper::{Open, Stamper};
 
 /// The source folders that a submission contains.
 const SOURCES: [&str; 3] = ["raft/src", "kv/src", "scheduler/src"];

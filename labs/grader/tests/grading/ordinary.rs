@@ -7,10 +7,10 @@
 
 use std::fs;
 
-use labs::stamp::tree::{self, Files};
-use labs::stamp::{Open, Stamper};
-use labs::submission::handout;
+use course::handout;
+use course::tree::{self, Files};
 use serde::Deserialize;
+use stamper::{Open, Stamper};
 
 use crate::shell::Shell;
 use crate::{can_grade, root};

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use labs::stamp::tree;
-use labs::submission::handout;
+use course::{handout, tree};
 
 use crate::shell::Shell;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard};
 
-use labs::stamp::tree;
+use course::tree;
 use tempfile::TempDir;
 
 use crate::root;

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use labs::stamp::{Open, Stamper, tree};
-use labs::submission::handout;
+use course::{handout, tree};
+use stamper::{Open, Stamper};
 
 use crate::shell::Shell;
 use crate::{can_grade, root, write};

@@ -7,24 +7,24 @@ use std::io::Read as _;
 use std::path::Path;
 use std::process::Command;
 
-use grader::course;
+use course::manifest::Course;
+use course::syntax::Crates;
+use grader::publishing;
 use grader::submission::prepare::Preparer;
-use labs::manifest::Course;
-use labs::stamp::Level;
-use labs::syntax::Crates;
+use stamper::Level;
 
 #[test]
 fn init_course_writes_the_files_for_every_platform() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
     let temp_dir = tempfile::tempdir().unwrap();
     let out = temp_dir.path().join("course");
-    course::init(&root, "2aa", Level::Guided, &out, false).unwrap();
+    publishing::init(&root, "2aa", Level::Guided, &out, false).unwrap();
     for tree in ["students", "grader"] {
         assert_nothing_is_solved(&out.join(tree));
     }
     assert!(!out.join("students/labs/grader").exists() && out.join("grader/labs/grader/src").is_dir());
     for workspace in ["students", "students/labs/programs", "grader"] {
-        // Cargo must neither change the lock file nor warn. See `OPTIONAL` in labs/src/stamp/lock.rs.
+        // Cargo must neither change the lock file nor warn. See `OPTIONAL` in labs/stamper/src/lock.rs.
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["tree", "--locked", "--quiet", "--workspace"]).current_dir(out.join(workspace));
         let tree = cargo.output().unwrap();
@@ -33,7 +33,7 @@ fn init_course_writes_the_files_for_every_platform() {
         assert!(!packages.contains("jsonschema"), "{workspace}: {packages}");
         assert_eq!(packages.contains("tonic"), workspace.ends_with("programs"), "{workspace}: {packages}");
     }
-    for file in labs::stamp::tree::names(&root.join("labs/grader/platforms"), &[]).unwrap() {
+    for file in course::tree::names(&root.join("labs/grader/platforms"), &[]).unwrap() {
         // The students' jobs would use the minutes of the staff's job.
         let is_student_ci = file.extension().is_some_and(|end| end == "yml");
         assert_eq!(out.join(&file).is_file(), !is_student_ci, "{}", file.display());
@@ -58,11 +58,11 @@ fn init_course_writes_the_files_for_every_platform() {
     assert!(fs::read_to_string(out.join("grader/run_autograder")).unwrap().contains("source/gradescope.key"));
     assert!(!out.join("grader/gradescope.key").exists() && archive.by_name("course.key").is_err());
     assert!(
-        course::init(&root, "2aa", Level::Guided, &out, false).is_err(),
+        publishing::init(&root, "2aa", Level::Guided, &out, false).is_err(),
         "a course that has begun is not begun again"
     );
     assert!(
-        course::init(&out.join("students"), "2aa", Level::Guided, &temp_dir.path().join("other"), false)
+        publishing::init(&out.join("students"), "2aa", Level::Guided, &temp_dir.path().join("other"), false)
             .is_err(),
         "solutions are needed"
     );
@@ -73,7 +73,7 @@ fn open_level_grader_accepts_the_additional_student_owned_files() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
     for (level, is_student_file) in [(Level::Guided, false), (Level::Open, true)] {
         let temp_dir = tempfile::tempdir().unwrap();
-        course::init(&root, "2aa", level, temp_dir.path(), false).unwrap();
+        publishing::init(&root, "2aa", level, temp_dir.path(), false).unwrap();
         let grader = temp_dir.path().join("grader");
         let preparer = Preparer::new(&grader).unwrap();
         assert_eq!(preparer.rules.is_students(Path::new("raft/src/role.rs")), is_student_file, "{level:?}");

@@ -3,10 +3,10 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use grader::course;
-use labs::stamp::tree::{self, Content, Files};
-use labs::stamp::{Level, Open, Secrets, Stamper};
-use labs::submission::handout;
+use course::handout;
+use course::tree::{self, Content, Files};
+use grader::publishing;
+use stamper::{Level, Open, Secrets, Stamper};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
@@ -76,7 +76,7 @@ fn a_course_without_git_is_not_written_with_a_solution_or_an_unknown_test() {
     let (instructor, out) = (temp_dir.path().join("instructor"), temp_dir.path().join("course"));
     tree::write(&tree::of_course(&root(), &[]).unwrap(), &instructor, false).unwrap();
     let rejection =
-        || format!("{:#}", course::init(&instructor, "2aa", Level::Guided, &out, false).unwrap_err());
+        || format!("{:#}", publishing::init(&instructor, "2aa", Level::Guided, &out, false).unwrap_err());
     std::fs::copy(instructor.join("raft/src/election.rs"), instructor.join("docs/notes.txt")).unwrap();
     assert!(rejection().contains("docs/notes.txt holds the solution of `raft::election::"));
     std::fs::write(instructor.join("course.toml"), "dropped_tests = ['2aa::election_walk']").unwrap();

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use course::tree;
 use grader::class::actions::{Action, Problem};
 use grader::class::entry::Entry;
 use grader::class::scores::{Scores, Sheet};
@@ -9,7 +10,6 @@ use grader::output::class_page;
 use grader::results::report::Report;
 use grader::results::store::{Grade, Standing};
 use grader::similarity::winnowing::{self, SimilarPair};
-use labs::stamp::tree;
 use serde_json::{Value, json};
 
 const RESULT: &str = include_str!("../golden/result.json");

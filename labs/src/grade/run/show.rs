@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use anyhow::{Context, Result};
+use course::added_tests;
 use verdict::{Failure, Job, Plan, Run, TestKind};
 
 use super::{Runner, Verdict, file_stem};
-use crate::added_tests;
 use crate::grade::{Size, Status, TestResult, Watch};
 use crate::parallel::{self, lock};
 

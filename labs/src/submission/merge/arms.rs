@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
+use course::edit::{self, Edit};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 use super::outline::{variants_in_pattern, without_layout};
-use crate::stamp::edit::{self, Edit};
 
 /// Returns whether the source text `function` equals the normalized code `original`, apart from `match` arms
 /// and alternatives that only an added variant can reach. `is_added` takes the names of an enum and a

@@ -17,11 +17,11 @@ pub mod outline;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
-use outline::{Kind, Node, compact_tokens};
+use course::edit::{self, Edit};
 use syn::spanned::Spanned;
 
 use super::modules::is_disabled;
-use crate::stamp::edit::{self, Edit};
+use outline::{Kind, Node, compact_tokens};
 
 /// Attributes that a student may add to items that the course provides, because they do not change behavior.
 const HARMLESS_ATTRIBUTES: [&str; 7] =

@@ -17,13 +17,14 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
+use course::manifest::Part;
+use course::tree::MARK;
 use labs::grade::build::Effort;
 use labs::grade::run::Runner;
 use labs::grade::{Options, TestKind};
-use labs::manifest::Part;
 use labs::report::text::{count, say};
-use labs::stamp::{MARK, Stamper};
 use progress::Progress;
+use stamper::Stamper;
 
 use self::question::Question;
 use self::random::{draw, shuffled};
@@ -123,7 +124,7 @@ fn find_questions(root: &Path, stamper: &Stamper, part: &Part, seed: u64) -> Res
     let tests = Vec::from_iter(
         tests.into_iter().filter(|test| test.kind == TestKind::Simulation).map(|test| test.name),
     );
-    let (rules, matrix) = (question::suitable_rules(root)?, labs::read_text(root.join(matrix::FILE))?);
+    let (rules, matrix) = (question::suitable_rules(root)?, course::read_text(root.join(matrix::FILE))?);
     // Most other bugs hang or make no progress, and it would take long to find that out.
     let is_promising = |bug: &&Injection| {
         let row =

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use anyhow::Result;
-use labs::rules;
+use stamper::rules;
 use verdict::{Event, EventKind, Finding, Trace};
 
 use super::random::draw;
@@ -60,7 +60,7 @@ impl Question {
 pub fn suitable_rules(root: &Path) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for file in rules::RULES {
-        all.extend(rules::parse(&labs::read_text(root.join(file))?)?);
+        all.extend(rules::parse(&course::read_text(root.join(file))?)?);
     }
     all.retain(|rule| {
         ["Safety", "Contract"].contains(&&*rule.strength)

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use course::manifest::Part;
 use labs::grade::worker::{self, Limits, Program};
-use labs::manifest::Part;
 use verdict::{Event, EventKind, Failure, Finding, Job, Knobs, Layers, Plan, Record, Run, Step, Trace};
 
 use super::random::{draw, shuffled};

@@ -1,8 +1,8 @@
 //! Writes the answer sheet, in Markdown.
 
-use labs::manifest::{Course, Part};
+use course::manifest::{Course, Part};
 use labs::report::explain::reading_list;
-use labs::stamp::Secrets;
+use stamper::Secrets;
 use verdict::{Event, EventKind};
 
 use super::question::Question;

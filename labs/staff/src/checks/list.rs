@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use labs::manifest::Course;
+use course::manifest::Course;
 
 use super::runner::Step;
 use super::steps::{CORE_PACKAGES, DEBUG_DIR, OTHER_PACKAGES, TESTED_PACKAGES};

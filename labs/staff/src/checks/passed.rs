@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use labs::stamp::tree;
+use course::tree;
 
 use super::runner::Step;
 

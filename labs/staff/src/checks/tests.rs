@@ -172,7 +172,7 @@ fn every_test_program_of_the_core_crates_is_run_by_a_step() {
     for package in ["raft", "kv", "kv/percolator", "scheduler"] {
         let folder = course().join(package).join("tests");
         for path in fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()) {
-            let is_program = labs::syntax::is_rust(&path) || path.join("main.rs").exists();
+            let is_program = course::syntax::is_rust(&path) || path.join("main.rs").exists();
             let option = format!("--test {}", path.file_stem().unwrap().display());
             assert!(
                 !is_program || steps.iter().any(|step| step.command.contains(&option)),

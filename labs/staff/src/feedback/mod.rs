@@ -14,18 +14,18 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use course::manifest::{Course, Part};
+use course::tasks::Tasks;
+use labs::grade::run::Runner;
+use labs::grade::worker::Program;
+use labs::grade::{Options, Status, TestResult};
+use labs::parallel;
+use stamper::Stamper;
 use verdict::{TestInfo, TestKind};
 
 use crate::grading::{cause, say};
 use crate::scope::Scope;
 use crate::switchable::{self, Injection, Kind, Only, SwitchableBuild};
-use labs::grade::run::Runner;
-use labs::grade::worker::Program;
-use labs::grade::{Options, Status, TestResult};
-use labs::manifest::{Course, Part};
-use labs::parallel;
-use labs::stamp::Stamper;
-use labs::tasks::Tasks;
 use reports::{Book, Review};
 
 /// The maximum number of functions that a student writes in a part before a test newly passes.

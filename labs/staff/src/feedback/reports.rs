@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
+use course::manifest::{Course, Hole};
+use labs::grade::TestResult;
+use labs::report::explain::reading_list;
 use serde::Serialize;
+use stamper::Stamper;
 
 use crate::text::promises::section;
-use labs::grade::TestResult;
-use labs::manifest::{Course, Hole};
-use labs::report::explain::reading_list;
-use labs::stamp::Stamper;
 
 /// The assessment of the first report of one planted bug.
 #[derive(Default, Serialize)]
@@ -47,9 +47,9 @@ impl<'a> Book<'a> {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if name.ends_with(".md") {
-                let mut page = labs::read_text(entry.path())?;
+                let mut page = course::read_text(entry.path())?;
                 for part in &course.parts {
-                    page = labs::holes::expand(root, stamper.crates(), part, &page)?;
+                    page = stamper::holes::expand(root, stamper.crates(), part, &page)?;
                 }
                 pages.insert(name, page);
             }

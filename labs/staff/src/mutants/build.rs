@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use labs::grade::build::{Build, CompileErrors, Effort, build_copy};
+use stamper::Stamper;
 
 use super::coverage::Watched;
 use super::mutant::Mutant;
 use crate::planted;
-use labs::grade::build::{Build, CompileErrors, Effort, build_copy};
-use labs::stamp::Stamper;
 
 /// Returns the path of the cache file that lists the mutants of `suite` that do not compile.
 fn uncompilable_list_path(root: &Path, suite: &str) -> PathBuf {
@@ -74,7 +74,7 @@ fn mutants_with_errors(folder: &Path, errors: &CompileErrors) -> Result<BTreeSet
         let (file, line) = error.at.rsplit_once(':').with_context(|| error.rendered.clone())?;
         let text = match texts.get(file) {
             Some(text) => text,
-            None => texts.entry(file).or_insert(labs::read_text(folder.join(file))?),
+            None => texts.entry(file).or_insert(course::read_text(folder.join(file))?),
         };
         match planted::arm_at(text, line.parse()?) {
             Some(number) => drop(numbers.insert(number)),

@@ -11,17 +11,17 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use course::edit::{self, Edit};
+use course::manifest::Part;
+use labs::grade::worker::Program;
+use labs::grade::{Options, Silent, Status, run_part};
+use stamper::Stamper;
 use syn::Expr;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 use super::legal::Unreached;
 use crate::planted;
-use labs::grade::worker::Program;
-use labs::grade::{Options, Silent, Status, run_part};
-use labs::manifest::Part;
-use labs::stamp::Stamper;
-use labs::stamp::edit::{self, Edit};
 
 /// A statement, match arm or closure that is instrumented to measure code coverage.
 #[derive(Clone, Debug)]
@@ -177,7 +177,7 @@ impl<'a> Entered<'a> {
     /// Returns their total number, and the unreached ones. Code that follows an unreached statement in the
     /// same block is not listed separately.
     pub fn missing<'p>(&self, places: &'p [Place]) -> Result<(usize, Vec<&'p Place>)> {
-        let entered = labs::read_text(&self.file)?;
+        let entered = course::read_text(&self.file)?;
         let entered: BTreeSet<usize> = entered.lines().filter_map(|number| number.parse().ok()).collect();
         let (mut count, mut missing) = (0, Vec::<&Place>::new());
         let is_in_part = |place: &Place| self.part.holes.iter().any(|hole| hole.path == place.path);

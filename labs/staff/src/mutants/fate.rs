@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use course::manifest::Part;
+use labs::grade::worker::Program;
+use labs::grade::{Options, TestResult};
+use labs::report::scorecard::short;
 use serde::{Deserialize, Serialize};
+use stamper::Stamper;
 use verdict::TestKind;
 
 use super::mutant::Mutant;
 use crate::grading::{cause, detections};
-use labs::grade::worker::Program;
-use labs::grade::{Options, TestResult};
-use labs::manifest::Part;
-use labs::report::scorecard::short;
-use labs::stamp::Stamper;
 
 /// The kinds of test, from the fastest to the slowest.
 const KINDS: [TestKind; 3] = [TestKind::Unit, TestKind::Search, TestKind::Simulation];

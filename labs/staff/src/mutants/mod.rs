@@ -29,17 +29,17 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
+use course::manifest::Part;
+use labs::grade::build::{Build, build as build_reference};
+use labs::grade::program;
+use labs::parallel::{self, lock};
 use progress::{Progress, time_left};
+use stamper::Stamper;
 
 use super::planted;
 use super::shard::Shard;
 use coverage::{Entered, Watched};
 use fate::{Fates, MutantRunner};
-use labs::grade::build::{Build, build as build_reference};
-use labs::grade::program;
-use labs::manifest::Part;
-use labs::parallel::{self, lock};
-use labs::stamp::Stamper;
 use legal::List;
 use mutant::Mutant;
 use table::Row;

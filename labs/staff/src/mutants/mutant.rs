@@ -4,13 +4,13 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use stamper::Stamper;
 
 use super::legal::{Later, Legal, List, bare};
 use super::operators::{self, Change};
 use super::owned;
 use crate::planted;
 use crate::switchable::replace;
-use labs::stamp::Stamper;
 
 /// A mutant: a function of the reference solution with one small change, which the tests should detect.
 #[derive(Clone, Debug)]

@@ -9,11 +9,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use course::edit::Edit;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{BinOp, Expr, Stmt};
-
-use labs::stamp::edit::Edit;
 
 /// One change to a function body.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use course::syntax::is_rust;
+use course::{edit, tree};
 use proc_macro2::{Ident, TokenStream, TokenTree};
+use stamper::Stamper;
 use syn::visit::Visit;
-
-use labs::stamp::{Stamper, edit, tree};
-use labs::syntax::is_rust;
 
 /// A function in the source, with the names that its body mentions.
 struct Function {

@@ -5,14 +5,14 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use course::manifest::{Course, Part};
+use stamper::Stamper;
 use verdict::TestKind;
 
 use super::fate::Fates;
 use super::legal::{FOLDER, List};
 use super::mutant::Mutant;
 use crate::checksum;
-use labs::manifest::{Course, Part};
-use labs::stamp::Stamper;
 
 /// The Markdown file with the table of mutation testing results. The book includes it.
 pub const FILE: &str = "labs/mutants/table.md";
@@ -138,7 +138,7 @@ fn stored_row<'a>(table: &'a str, part: &str) -> Option<(Row, &'a str)> {
 /// Returns an error message if [`FILE`] was edited by hand, or has rows that were made from other lists than
 /// the current ones.
 pub(super) fn staleness_error(root: &Path) -> Result<Option<String>> {
-    let file = labs::read_text(root.join(FILE))?;
+    let file = course::read_text(root.join(FILE))?;
     let Some(table) = checksum::verify(&file) else {
         return Ok(Some(format!(
             "{FILE} was edited by hand: restore it, or run `make test-full ONLY=mutants`"
@@ -183,7 +183,7 @@ fn comment_prefix(part: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use labs::stamp::tree;
+    use course::tree;
 
     use super::*;
 
@@ -199,7 +199,7 @@ mod tests {
     }
 
     fn error_after_edit(root: &Path, file: &str, old: &str, new: &str) -> String {
-        let text = labs::read_text(root.join(file)).unwrap();
+        let text = course::read_text(root.join(file)).unwrap();
         assert!(text.contains(old), "{file}");
         std::fs::write(root.join(file), text.replacen(old, new, 1)).unwrap();
         staleness_error(root).unwrap().unwrap_or_default()
@@ -224,11 +224,11 @@ mod tests {
     fn a_mutation_run_of_one_part_keeps_the_rows_and_hashes_of_other_parts() {
         let folder = copy_of_course();
         let root = &folder.path().join("course");
-        let before = labs::read_text(root.join(FILE)).unwrap();
+        let before = course::read_text(root.join(FILE)).unwrap();
         error_after_edit(root, "labs/mutants/3c.toml", "find = ", "find  = ");
         write(root, &[row("2b")]).unwrap();
         assert!(staleness_error(root).unwrap().unwrap().contains("PART=3c "));
-        let after = labs::read_text(root.join(FILE)).unwrap();
+        let after = course::read_text(root.join(FILE)).unwrap();
         let changed = after.lines().skip(1).filter(|line| !before.contains(line));
         assert_eq!(Vec::from_iter(changed.flat_map(|line| line.split(' ').nth(1))), ["2b", "all"]);
     }

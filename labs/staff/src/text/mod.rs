@@ -8,8 +8,8 @@ mod stamped;
 use std::path::Path;
 
 use anyhow::Result;
+use stamper::{Level, Open, Stamper};
 
-use labs::stamp::{Level, Open, Stamper};
 use stamped::Stamped;
 
 pub(crate) fn complaints(root: &Path) -> Result<Vec<String>> {

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use course::manifest::Course;
+use course::syntax::is_rust;
+use course::tree::Files;
+
 use super::stamped::Stamped;
-use labs::manifest::Course;
-use labs::stamp::tree::Files;
-use labs::syntax::is_rust;
 
 /// Checks the code spans and source links of the Markdown pages, and the code spans of the comments in the
 /// crates that students edit. `reference` has the files of a tree in which all parts are solved.
@@ -118,9 +119,10 @@ fn is_comment(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use course::syntax::Crates;
+    use course::tree::Content;
+
     use super::*;
-    use labs::stamp::tree::Content;
-    use labs::syntax::Crates;
 
     #[test]
     fn names_of_removed_items_fields_and_files_are_reported() {

@@ -8,12 +8,12 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use course::manifest::Course;
+use course::syntax::is_rust;
 use syn::spanned::Spanned;
 use syn::visit::Visit;
 
 use super::stamped::Stamped;
-use labs::manifest::Course;
-use labs::syntax::is_rust;
 
 /// The minimum length of a quotation. A shorter one cannot state a requirement.
 const QUOTATION_BYTES_MIN: usize = 15;
@@ -194,9 +194,10 @@ fn string_literal(expression: &syn::Expr) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use course::syntax::Crates;
+    use course::tree::Content;
+
     use super::*;
-    use labs::stamp::tree::Content;
-    use labs::syntax::Crates;
 
     const PAGE: &str = "# T\n\n## Votes\n\nA peer grants [one](a.md#b) *vote*\nper term.\n\n<details><summary>Hint 1\n\n\
                         Only a hint says this.\n</details>\n\n## Next\n\nAnother section says this.\n";

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::Result;
-
-use labs::stamp::{Level, Open, tree};
-use labs::syntax::Crates;
+use course::syntax::Crates;
+use course::tree;
+use stamper::{Level, Open};
 
 /// A generated student tree.
 pub struct Stamped {

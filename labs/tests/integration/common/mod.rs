@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use labs::manifest::{Course, Part};
+use course::manifest::{Course, Part};
 
 /// Returns the path of the fake test program that misbehaves on purpose, which is built from
 /// `examples/hostile.rs`.

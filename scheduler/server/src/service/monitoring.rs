@@ -34,7 +34,7 @@ impl Service {
             if let Some(endpoint) = leader.and_then(|leader| self.security().endpoint(&leader.address).ok()) {
                 let report = ReportConditionsRequest {
                     standby: self.address().to_owned(),
-                    certificates: rpc::conditions::certificates(self.security()),
+                    certificates: self.security().expiry_report(),
                     ..ReportConditionsRequest::default()
                 };
                 let channel = self.security().connect_lazy(endpoint.timeout(REPORT_INTERVAL));

@@ -1,11 +1,11 @@
 //! Tests that the saved simulation runs, grading results and signed grading results of each release can still
 //! be read without loss.
 
+use course::manifest::Course;
 use grader::results::report::{Report, Status};
 use grader::results::store::{ResultStore, Standing};
 use grader::submission::key::{Key, Seeds};
 use labs::grade::{self, Options};
-use labs::manifest::Course;
 use labs::report::json;
 use serde_json::Value;
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use labs::stamp::Stamper;
 use staff::switchable;
+use stamper::Stamper;
 
 /// Each scenario, with the id of a bug that it must catch.
 const CATCHES: [(&str, &str); 8] = [

@@ -1,6 +1,6 @@
 //! Gathers the facts about one student and one part, from the results and the instructor's files.
 
-use labs::manifest::Course;
+use course::manifest::Course;
 
 use super::days::Days;
 use super::rules::Facts;

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use labs::manifest::Course;
+use course::manifest::Course;
 
 use super::test_result::TestResult;
 use crate::sources::download::graph::{CommitIndex, Graph, Node, PerCommit, Reached};

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use labs::manifest::Course;
+use course::manifest::Course;
 
 use super::authorship::Origin;
 use super::candidates::PartHistory;

@@ -12,10 +12,10 @@ mod swap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use course::manifest::Part;
 use labs::grade::build::Build;
 use labs::grade::run::Runner;
 use labs::grade::{self, Options, Selection, Status};
-use labs::manifest::Part;
 use labs::report::text::say;
 
 use crate::results::report::Report;

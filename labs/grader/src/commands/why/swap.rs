@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use labs::manifest::{Course, Part};
-use labs::stamp::edit::{self, Edit};
-use labs::syntax::Crates;
+use course::edit::{self, Edit};
+use course::manifest::{Course, Part};
+use course::syntax::Crates;
 
 /// The name of the environment variable that selects, for each function that students write, which body a
 /// test runs: the student's or the reference solution's.

@@ -7,11 +7,11 @@ use std::io::BufRead as _;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use labs::manifest::Course;
-use labs::stamp::MARK;
-use labs::stamp::handout::Mark;
+use course::handout::Mark;
+use course::manifest::Course;
+use course::tasks::Tasks;
+use course::tree::MARK;
 use labs::submission::unused::DOCS;
-use labs::tasks::Tasks;
 
 use super::git;
 use super::mirror::Mirror;
@@ -241,7 +241,8 @@ pub fn lines(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String 
 
 #[cfg(test)]
 mod tests {
-    use labs::stamp::{Stamper, edit};
+    use course::edit;
+    use stamper::Stamper;
 
     use super::*;
 

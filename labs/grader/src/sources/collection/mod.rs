@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use labs::manifest::Course;
+use course::manifest::Course;
 
 use crate::files;
 use crate::sources::download::graph::Graph;

@@ -109,7 +109,7 @@ pub fn open_for_writing(folder: &Path) -> Result<BTreeMap<String, Record>> {
 pub fn read_all(folder: &Path) -> Result<BTreeMap<String, Record>> {
     let damaged = |file: &Path| format!("cannot read {}: restore it from a backup", file.display());
     let file = folder.join(COLLECTION_FILE);
-    let Header { version } = toml::from_str(&labs::read_text(&file)?).with_context(|| damaged(&file))?;
+    let Header { version } = toml::from_str(&course::read_text(&file)?).with_context(|| damaged(&file))?;
     ensure!(
         version <= VERSION,
         "{} has version {version}, but this grader reads up to version {VERSION}: use a newer grader",
@@ -125,7 +125,7 @@ pub fn read_all(folder: &Path) -> Result<BTreeMap<String, Record>> {
         };
         records.insert(
             name.to_owned(),
-            toml::from_str(&labs::read_text(&file)?).with_context(|| damaged(&file))?,
+            toml::from_str(&course::read_text(&file)?).with_context(|| damaged(&file))?,
         );
     }
     let last = last_collection(&records).or(Time::of_file(&file)).unwrap_or_else(Time::now);

@@ -13,10 +13,9 @@ use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
+use course::handout::Mark;
+use course::tree::{self, Files, MARK};
 use labs::parallel::lock;
-use labs::stamp::MARK;
-use labs::stamp::tree::{self, Files};
-use labs::submission::handout::Mark;
 
 use crate::submission::folders;
 
@@ -62,8 +61,9 @@ impl BuildTree {
     /// Resets the tree to the baseline of `skeleton`, and replaces its sources with `files`.
     pub fn write(&self, skeleton: Skeleton, files: &Files) -> Result<()> {
         let mut reset_at = lock(&self.reset_at);
-        // A new baseline starts from the guided one, whose libraries it shares.
-        match [skeleton, Skeleton::Guided].into_iter().find(|skeleton| self.marker(*skeleton).exists()) {
+        // A new baseline starts from that of the other level, whose libraries it shares.
+        let candidates = [skeleton, Skeleton::Guided, Skeleton::Open];
+        match candidates.into_iter().find(|skeleton| self.marker(*skeleton).exists()) {
             Some(skeleton) => folders::mirror(&self.baseline(skeleton), &self.path(), *reset_at)?,
             None => folders::remove(&self.path())?,
         }
@@ -102,9 +102,9 @@ impl BuildTree {
             return Ok(());
         }
         std::fs::write(self.path().join(&record), version).context("cannot write to the build folder")?;
-        let caches = ["target/debug/incremental", "target/quick/incremental"].map(PathBuf::from);
-        let caches = caches.into_iter().filter(|cache| self.path().join(cache).exists());
-        self.save(skeleton, &Vec::from_iter(caches.chain([record])))
+        let cache =
+            Some(PathBuf::from("target/quick/incremental")).filter(|cache| self.path().join(cache).exists());
+        self.save(skeleton, &Vec::from_iter(cache.into_iter().chain([record])))
     }
 
     /// Copies `paths` from the tree to the baseline of `skeleton`.
@@ -140,7 +140,7 @@ impl Drop for BuildTree {
 mod tests {
     use std::fs;
 
-    use labs::stamp::tree::Content;
+    use course::tree::Content;
 
     use super::*;
 
@@ -151,7 +151,7 @@ mod tests {
     /// Imitates a compiler, which adds the tree's source to its cache and writes a library. Returns the cache.
     fn compile(tree: &BuildTree) -> Result<String> {
         let (target, source) =
-            (tree.path().join("target/debug"), fs::read_to_string(tree.path().join("src/lib.rs"))?);
+            (tree.path().join("target/quick"), fs::read_to_string(tree.path().join("src/lib.rs"))?);
         let cache = fs::read_to_string(target.join("incremental/cache")).unwrap_or_default() + &source;
         fs::create_dir_all(target.join("incremental"))?;
         fs::write(target.join("incremental/cache"), &cache)?;
@@ -192,7 +192,7 @@ mod tests {
             tree.prime_baseline(Skeleton::Guided, ("2aa", "1"), || Ok(sources(source)), build).unwrap();
         }
         tree.write(Skeleton::Guided, &sources("ann ")).unwrap();
-        assert_eq!(fs::read_to_string(tree.path().join("target/debug/library")).unwrap(), "guided ");
+        assert_eq!(fs::read_to_string(tree.path().join("target/quick/library")).unwrap(), "guided ");
         assert_eq!(compile(&tree).unwrap(), "guided reference ann ");
     }
 

@@ -11,11 +11,11 @@ use std::sync::{Mutex, OnceLock};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail};
+use course::tree::{Content, Files, MARK};
 use labs::grade::Selection;
 use labs::grade::build::{self, Build};
 use labs::report::text::say;
-use labs::stamp::tree::{Content, Files};
-use labs::stamp::{MARK, Open, Stamper};
+use stamper::{Open, Stamper};
 
 use self::baseline::{BuildTree, Skeleton};
 use crate::submission::folders;
@@ -266,10 +266,10 @@ pub(crate) fn hash_course_files(files: &Files) -> String {
     let is_text = |file: &Path| {
         file.starts_with("docs")
             || file.extension().is_some_and(|end| end == "md")
-            || [MARK, labs::config::FILE].map(Path::new).contains(&file)
+            || [MARK, course::config::FILE].map(Path::new).contains(&file)
     };
     let mut hasher = blake3::Hasher::new();
-    let config = files.get(Path::new(labs::config::FILE));
+    let config = files.get(Path::new(course::config::FILE));
     let config = config.and_then(|config| toml::from_slice::<toml::Table>(&config.bytes).ok());
     if let Some(tests) = config.as_ref().and_then(|config| config.get("test")) {
         hasher.update(tests.to_string().as_bytes());

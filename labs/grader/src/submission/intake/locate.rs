@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use course::syntax::{is_rust, submodule_folder};
 use labs::submission::sources::Sources;
 use labs::submission::unused::{DOCS, distinct_lines};
 use labs::submission::{Effect, Note, Rules};
-use labs::syntax::{is_rust, submodule_folder};
 
 /// The threshold for recognizing a file that was submitted without the course's folder structure. The file
 /// counts as the student's version of a course file if it contains at least this percentage of that file's

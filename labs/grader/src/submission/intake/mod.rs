@@ -10,9 +10,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use course::syntax::is_rust;
 use labs::submission::sources::Sources;
 use labs::submission::{Note, Rules};
-use labs::syntax::is_rust;
 
 pub(crate) use archive::is_archive;
 pub(crate) use locate::UNUSED_CODE;

@@ -66,7 +66,7 @@ fn run(rustc: &OsStr, arguments: &[OsString], abi: u8, tree: &Path, toolchain: &
 /// Returns paths that cover all of `tree` but the folder of the added tests, because Landlock has no rule that denies.
 fn without_added_tests(tree: &Path) -> Result<Vec<PathBuf>> {
     let (mut folder, mut paths) = (tree.to_owned(), Vec::new());
-    for name in Path::new(labs::added_tests::FOLDER) {
+    for name in Path::new(course::added_tests::FOLDER) {
         let entries = std::fs::read_dir(&folder)?.collect::<Result<Vec<_>, _>>()?;
         paths.extend(entries.iter().filter(|entry| entry.file_name() != name).map(std::fs::DirEntry::path));
         folder.push(name);

@@ -3,15 +3,15 @@
 
 use std::fs;
 
+use course::config::CourseConfig;
+use course::tree;
 use grader::class;
 use grader::commands::gradebook::rewrite;
 use grader::results::store::ResultStore;
 use grader::sources::download::Download;
 use grader::submission::key::{Key, Seeds};
-use labs::config::CourseConfig;
 use labs::grade::Graded;
 use labs::grade::build::CompileErrors;
-use labs::stamp::tree;
 use serde_json::json;
 use tempfile::TempDir;
 

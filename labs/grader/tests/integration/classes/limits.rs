@@ -12,9 +12,9 @@ use crate::classes::stub::{Term, archive, handin};
 fn very_deep_folder_affects_only_its_own_submission() {
     let term = Term::new("login\nann\nbo");
     let deep_path = format!("bo/{}log.rs", "d/".repeat(2_500));
-    let mut files = labs::submission::handout::unpack(&archive("ann.zip", handin(70))).unwrap();
-    files.insert(deep_path.into(), labs::stamp::tree::Content::new(""));
-    term.put("all.zip", labs::submission::handout::zip(&files).unwrap()).grade("2aa", "all.zip");
+    let mut files = course::handout::unpack(&archive("ann.zip", handin(70))).unwrap();
+    files.insert(deep_path.into(), course::tree::Content::new(""));
+    term.put("all.zip", course::handout::zip(&files).unwrap()).grade("2aa", "all.zip");
     assert_eq!(term.cells(), "70, ?");
     term.assert_page_contains("no code was found in the first 64 levels");
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use labs::submission::handout;
+use course::handout;
 
 use crate::classes::stub::{Term, handin};
 

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use course::tree;
 use grader::class::remembered::{self, keep_seeds};
 use grader::results::store::ResultStore;
 use grader::submission::key::{Key, Seeds};
 use labs::grade::Graded;
-use labs::stamp::tree;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::json;

@@ -6,6 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use course::config::CourseConfig;
+use course::handout;
+use course::manifest::Course;
+use course::tree::{Content, Files, MARK};
 use grader::class::actions::{Action, Problem};
 use grader::class::{self, scores::Scores};
 use grader::commands::gradebook::{read_roster, rewrite};
@@ -15,13 +19,8 @@ use grader::sources::download::{Download, Submission};
 use grader::sources::roster::Roster;
 use grader::submission::intake;
 use grader::submission::key::Seeds;
-use labs::config::CourseConfig;
 use labs::grade::Graded;
 use labs::grade::build::CompileErrors;
-use labs::manifest::Course;
-use labs::stamp::MARK;
-use labs::stamp::tree::{Content, Files};
-use labs::submission::handout;
 use serde_json::json;
 use tempfile::TempDir;
 

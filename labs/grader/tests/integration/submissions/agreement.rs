@@ -4,9 +4,10 @@
 use std::fs;
 use std::path::Path;
 
+use course::handout;
+use course::tree::{self, Files};
 use labs::home::StudentTree;
-use labs::stamp::tree::{self, Files};
-use labs::submission::{Note, handout};
+use labs::submission::Note;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use course::syntax::Crates;
+use course::tree::Content;
 use labs::grade::build::{CompileError, CompileErrors};
 use labs::later_parts::set_aside;
-use labs::stamp::tree::Content;
 use labs::submission::Assembly;
-use labs::syntax::Crates;
 
 use crate::submissions::{GRADER, root};
 

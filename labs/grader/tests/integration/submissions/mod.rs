@@ -14,10 +14,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use course::handout;
+use course::tree::{self, Files};
 use grader::submission::prepare::{Prepared, Preparer};
-use labs::stamp::tree::{self, Files};
-use labs::stamp::{Open, Stamper};
-use labs::submission::{Effect, handout};
+use labs::submission::Effect;
+use stamper::{Open, Stamper};
 use tempfile::TempDir;
 
 pub static GRADER: LazyLock<Preparer> = LazyLock::new(|| Preparer::new(&root()).unwrap());

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use labs::stamp::tree::{Content, Files};
-use labs::submission::{Effect, handout};
+use course::handout;
+use course::tree::{Content, Files};
+use labs::submission::Effect;
 
 use crate::submissions::{GRADER, SOLVED_2AA, append, notes, on_disk, text};
 

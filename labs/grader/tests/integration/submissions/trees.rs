@@ -5,12 +5,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use course::manifest::Course;
+use course::{handout, seal, tree};
 use grader::submission::build_dir::BuildDir;
 use grader::submission::prepare::Preparer;
-use labs::manifest::Course;
-use labs::stamp::tree;
-use labs::stamp::{Level, Open, Stamper, seal};
-use labs::submission::{Effect, handout};
+use labs::submission::Effect;
+use stamper::{Level, Open, Stamper};
 
 use crate::submissions::{GRADER, SOLVED_2AA, append, notes, on_disk, replace, root, stamp, text};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
-use labs::manifest::Course;
+use course::manifest::Course;
 
 use super::select;
 use crate::class::git::authorship::Origin;

@@ -11,6 +11,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use course::config::CourseConfig;
 use grader::class::{self, rounds};
 use grader::job::{self, Machine, Outcome, Progress, Settings};
 use grader::sources::collection::{Collection, Remote};
@@ -18,7 +19,6 @@ use grader::sources::download::Download;
 use grader::sources::roster::Roster;
 use grader::sources::time::Time;
 use grader::submission::test_version::TestVersion;
-use labs::config::CourseConfig;
 
 use crate::classes::git::{after, noon};
 use crate::classes::root;
@@ -97,7 +97,7 @@ impl Class {
                     env!("CARGO_BIN_EXE_grader")
                 ),
             ),
-            ("labs/grader/job/run", &labs::read_text(root().join("labs/grader/job/run")).unwrap()),
+            ("labs/grader/job/run", &course::read_text(root().join("labs/grader/job/run")).unwrap()),
         ];
         files.iter().for_each(|(file, text)| _ = class.term.put(&format!("desk/{file}"), text));
         for folder in ["labs/parts", "tests"] {

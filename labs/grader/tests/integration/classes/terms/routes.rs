@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use labs::stamp::MARK;
-use labs::stamp::tree::{Content, Files};
-use labs::submission::handout;
+use course::handout;
+use course::tree::{Content, Files, MARK};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
@@ -54,7 +53,7 @@ fn files(work: Work, percent: u32) -> Files {
 }
 
 fn commit(term: &Term, day: i64, files: &Files) {
-    labs::stamp::tree::write(files, &term.path("work"), true).unwrap();
+    course::tree::write(files, &term.path("work"), true).unwrap();
     let work_tree = format!("--work-tree={}", term.path("work").display());
     term.git("ann", &[&work_tree, "add", "--all"], "");
     let mut git = std::process::Command::new("git");

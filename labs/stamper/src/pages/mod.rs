@@ -1,0 +1,98 @@
+//! Completes the book's pages with text that is generated from the code, so that they read without a build.
+//!
+//! | request on a page | generated below it |
+//! |---|---|
+//! | a line with a link that ends in `<!-- excerpt -->` | the linked item, or the whole file |
+//! | `<!-- generated: holes 2aa -->` | the list of the part's tasks, or of its functions |
+//! | `<!-- generated: task 1 functions -->` | the table of that task's functions |
+//! | `<!-- generated: task 1 command -->` | the command that tests it |
+//! | `<!-- generated: rules -->` | the checkers' rules |
+//! | `<!-- generated: file PATH -->` | a Markdown file that another command wrote |
+//! | `<!-- generated: summary PATH -->` | the same without its last table |
+//!
+//! `make pages` writes this text into the pages. The stamper and the book's builder never rely on that copy: they
+//! remove it and generate their own.
+
+mod excerpts;
+mod reference;
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use course::manifest::Course;
+use course::read_text;
+use course::syntax::Crates;
+
+use crate::generated::{self, insert_blocks};
+pub use crate::generated::{without_blocks, without_markers};
+use crate::{holes, rules};
+pub use reference::complete_for_book;
+
+/// The folder of the book's pages.
+pub const FOLDER: &str = "docs/src";
+
+/// A function that returns the text of a tree's file, given its path below the root.
+type ReadFile<'a> = &'a dyn Fn(&Path) -> Result<String>;
+
+/// Returns `text` with current generated blocks. It belongs to the file `page` of the reference tree at `root`.
+///
+/// # Errors
+/// A request is unknown, names code that does not exist, or would show a solution on a page that students get.
+pub fn refresh(root: &Path, page: &Path, text: &str) -> Result<String> {
+    let mut text = without_blocks(text)?;
+    if let Some(id) = text.lines().find_map(|line| generated::request(line)?.strip_prefix("holes ")) {
+        let (crates, course) = (&Crates::find(root)?, Course::load(root)?);
+        let tree = holes::Tree { root, crates, parts: &Vec::from_iter(&course.parts), is_open_level: false };
+        text = holes::insert_tasks(&tree, course.part(id)?, &text)?;
+    }
+    let read = |file: &Path| read_text(root.join(file));
+    insert_blocks(&text, |line| match generated::excerpt_caption(line) {
+        Some(caption) => {
+            let excerpt = excerpts::Excerpt::find(page, caption, read)?;
+            excerpt.reject_solutions(root, page)?;
+            Ok(Some(excerpt.code_block()))
+        }
+        None => requested_text(line, &read),
+    })
+}
+
+/// Completes the `text` of a student's `page`, which already has its tasks. `read` returns only that student's
+/// files, so the page cannot show code that the tree lacks. Such an excerpt remains a link.
+pub(crate) fn complete_for_students(page: &Path, text: &str, read: ReadFile<'_>) -> Result<String> {
+    let text = insert_blocks(text, |line| match generated::excerpt_caption(line) {
+        Some(caption) => {
+            Ok(excerpts::Excerpt::find(page, caption, read).ok().map(|found| found.code_block()))
+        }
+        None => requested_text(line, read),
+    })?;
+    Ok(without_markers(&text))
+}
+
+/// Returns the text that `line` requests, unless it requests none or the tasks of a part.
+fn requested_text(line: &str, read: ReadFile<'_>) -> Result<Option<String>> {
+    let Some(request) = generated::request(line) else {
+        if line.replace("`<!--", "").contains("<!-- generated: ") {
+            bail!("a comment `<!-- generated: ... -->` needs a line of its own");
+        }
+        return Ok(None);
+    };
+    // The comments of such a file are checksums, which change more often than its text.
+    let report = |path: &str| match read(Path::new(path)) {
+        Ok(text) => text.split_inclusive('\n').filter(|line| !line.starts_with("<!--")).collect(),
+        Err(_) => format!("*There is no `{path}` in this tree.*"),
+    };
+    Ok(match request.split_once(' ') {
+        Some(("holes" | "task", _)) => None,
+        Some(("file", path)) => Some(report(path)),
+        Some(("summary", path)) => Some(summary(&report(path)).to_owned()),
+        None if request == "rules" => Some(rules::sections(read)?),
+        _ => {
+            bail!("`{request}` cannot be generated: use `holes PART`, `rules`, `file PATH` or `summary PATH`")
+        }
+    })
+}
+
+/// Returns the Markdown `report` without its last block, which is the table of its details.
+fn summary(report: &str) -> &str {
+    report.trim_end().rsplit_once("\n\n").map_or(report, |(summary, _)| summary)
+}

@@ -1,0 +1,1 @@
+//! Tests of trees for some of the parts.
