@@ -1,11 +1,11 @@
 //! Decides whether the code in a hunt's copy still does harm.
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, RefCell};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use course::manifest::Part;
-use verdict::{Failure, Finding, Layers, Plan, Run, TestKind, Trace};
+use verdict::{Failure, Finding, Layers, Plan, Run, Trace};
 
 use super::catalog::{Hunt, outcome_checks};
 use super::copy::{self, State};
@@ -16,6 +16,8 @@ use crate::report::text::say;
 
 /// The number of timings of the saved run that a fix must pass, and the number of new seeds.
 const RUNS: u64 = 100;
+/// The maximum number of those runs that may fail for another reason than the bug.
+const SKIPPED_MAX: usize = 10;
 /// All checks, except the one that repeats each run.
 const ALL_CHECKS: Layers = Layers { determinism: false, ..Layers::ALL };
 
@@ -30,6 +32,8 @@ pub enum Outcome {
     Hidden(Finding, Trace),
     /// No run shows harm, but one breaks a rule that protects against it.
     Unsafe(Finding, Trace),
+    /// Too many runs fail even without the bug, so they say nothing about a fix. This is the first finding.
+    Unchecked(Finding),
     /// All runs pass.
     Solved,
 }
@@ -38,11 +42,11 @@ pub enum Outcome {
 pub fn check(root: &Path, copy: &Path, hunt: &Hunt, part: &Part) -> Result<Outcome> {
     let mut state = State::load(copy).with_context(|| format!("{} is not a hunt's copy", copy.display()))?;
     copy::configure_cargo(root, copy)?;
-    let simulator = match Simulator::build(copy, &Selection::simulations(copy, &part.suite).unoptimised())? {
+    let simulator = match Simulator::build(copy, &simulations(copy, part))? {
         Ok(simulator) => simulator,
         Err(errors) => return Ok(Outcome::Broken(errors)),
     };
-    let search = Search { root, hunt, part, simulator, outcomes: outcome_checks(&part.suite) };
+    let search = Search { root, copy, hunt, part, simulator, outcomes: outcome_checks(&part.suite) };
     let saved = state.run.take().map_or_else(|| search.first_run(), Ok)?;
     let (outcome, run) = match search.failure(&saved, search.outcomes)? {
         Some((finding, trace)) => (Outcome::Harm(finding, trace), saved),
@@ -62,8 +66,13 @@ pub fn check(root: &Path, copy: &Path, hunt: &Hunt, part: &Part) -> Result<Outco
     Ok(outcome)
 }
 
+fn simulations(tree: &Path, part: &Part) -> Selection {
+    Selection::simulations(tree, &part.suite).unoptimised()
+}
+
 struct Search<'a> {
     root: &'a Path,
+    copy: &'a Path,
     hunt: &'a Hunt,
     part: &'a Part,
     simulator: Simulator,
@@ -86,17 +95,29 @@ impl Search<'_> {
     /// Checks code that passes the `saved` run. Returns the outcome, and the run to save.
     fn check_fix(&self, saved: Plan) -> Result<(Outcome, Plan)> {
         say(format!("The saved run passes. Trying {RUNS} other timings of it, and {RUNS} new seeds."));
-        let selection = Selection::of_parts(self.root, &self.part.suite, &[self.part], &[TestKind::Unit]);
-        let original = LazyCell::new(|| Simulator::build(self.root, &selection).ok()?.ok());
-        // A run that also fails in the student's own tree has nothing to do with the hunt.
+        let build = |tree: &Path| Simulator::build(tree, &simulations(tree, self.part)).ok()?.ok();
+        let original = LazyCell::new(|| build(&copy::write_original(self.root, self.copy).ok()?));
+        let skipped = RefCell::new(Vec::new());
+        // A run that also fails without the bug has nothing to do with the hunt.
         let is_new = |failure: &Failure| {
             let replay =
                 original.as_ref().zip(failure.plan.as_ref()).map(|(own, plan)| own.replay(plan, ALL_CHECKS));
-            let Some(Ok((Some(own), _))) = replay else { return true };
-            say(format!("  skipped a run that your own tree fails too: {}", own.findings[0].title));
+            let Some(Ok((Some(mut own), _))) = replay else { return true };
+            say(format!(
+                "  skipped a run that your code fails without the bug too: {}",
+                own.findings[0].title
+            ));
+            skipped.borrow_mut().push(own.findings.swap_remove(0));
             false
         };
-        let Some(violation) = self.simulator.search(&self.runs(&saved, RUNS, ALL_CHECKS), &is_new)? else {
+        let are_too_many = || skipped.borrow().len() > SKIPPED_MAX;
+        let runs = self.runs(&saved, RUNS, ALL_CHECKS);
+        let violation = self.simulator.search(&runs, &|failure| is_new(failure) || are_too_many())?;
+        if are_too_many() {
+            return Ok((Outcome::Unchecked(skipped.take().swap_remove(0)), saved));
+        }
+        let Some(violation) = violation else {
+            say(format!("{} of {} runs passed.", runs.len() - skipped.take().len(), runs.len()));
             return Ok((Outcome::Solved, saved));
         };
         say("A run fails. Looking for a short one that shows harm.");

@@ -18,6 +18,8 @@ use crate::grade::cargo_dirs::CargoDirs;
 use crate::report::text::say;
 
 const STATE: &str = "hunt.json";
+/// The archive with the code as it was copied, before the bug was planted.
+const ORIGINAL: &str = "original.zip";
 /// The folders with the simulations and their checks.
 const SIMULATOR: [&str; 4] =
     ["tests/cluster/src", "tests/harness/src", "tests/raft/src", "tests/verdict/src"];
@@ -43,12 +45,17 @@ pub fn files(root: &Path, hunt: &Hunt) -> Result<Files> {
     let mut files = tree::of_course(root, &leave_out.map(String::from))?;
     tree::overlay_selected(root, "", &|file| file.starts_with(".vscode"), &mut files)?;
     tree::relabel(&mut files, "hunt")?;
+    let without_bug = handout::pack(&files)?;
     hunt.bug.iter().try_for_each(|edit| edit.apply(&mut files))?;
     // The usual targets would run the unit tests, which name the bug.
     let makefile =
         format!("export HUNT ?= {}\nhunt debug:\n\t@$(MAKE) -s -C ../../.. $@ TEST= SEED=\n", hunt.name);
     files.insert("Makefile".into(), Content::new(makefile));
-    files.insert(".gitignore".into(), Content::new(format!("/.cargo\n/{STATE}\n/run.*\n/target\n")));
+    files.insert(
+        ".gitignore".into(),
+        Content::new(format!("/.cargo\n/{STATE}\n/{ORIGINAL}\n/run.*\n/target\n")),
+    );
+    files.insert(ORIGINAL.into(), Content::new(without_bug));
     let mut simulator = hash_simulator(&files);
     // The bug may be in the simulated storage, caller or client.
     simulator.retain(|file, _| hunt.bug.iter().all(|edit| edit.file != *file));
@@ -71,6 +78,16 @@ pub(super) fn create(root: &Path, hunt: &Hunt) -> Result<()> {
         std::fs::rename(&copy, &old).with_context(|| format!("cannot create {}", old.display()))?;
     }
     std::fs::rename(&new, &copy).with_context(|| format!("cannot create {}", copy.display()))
+}
+
+/// Unpacks the code from which `copy` was made, and returns its folder. The tree at `root` may have changed since.
+pub(super) fn write_original(root: &Path, copy: &Path) -> Result<PathBuf> {
+    let mut files = handout::unpack(&std::fs::read(copy.join(ORIGINAL))?)?;
+    tree::relabel(&mut files, "original")?;
+    let folder = root.join(folder(".original"));
+    tree::write(&files, &folder, true)?;
+    configure_cargo(root, &folder)?;
+    Ok(folder)
 }
 
 /// Makes `copy` a git repository, so that git commands in it cannot reach the student's own. Errors are ignored,

@@ -65,7 +65,7 @@ pub fn run(root: &Path, course: &Course, name: &str, restart: bool) -> Result<u8
     let outcome = check(root, &root.join(folder), &hunt, course.part(&hunt.part)?)?;
     let status = match outcome {
         Outcome::Solved => 0,
-        Outcome::Harm(..) | Outcome::Hidden(..) | Outcome::Unsafe(..) => 1,
+        Outcome::Harm(..) | Outcome::Hidden(..) | Outcome::Unsafe(..) | Outcome::Unchecked(_) => 1,
         Outcome::Broken(_) => 2,
     };
     say(report::report(&hunt, outcome)?.trim_end());

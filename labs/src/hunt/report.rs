@@ -18,13 +18,21 @@ pub(super) fn report(hunt: &Hunt, outcome: Outcome) -> Result<String> {
     let (mut page, copy) = (Page::new(width()), copy::folder(&hunt.name));
     let again = format!("make hunt HUNT={}", hunt.name);
     let heading = format!("{}: {outcome}", hunt.name);
-    let (finding, trace) = match outcome {
+    let (mut finding, trace) = match outcome {
         Outcome::Broken(errors) => return Ok(compile_errors(&copy, errors)),
         Outcome::Solved => return Ok(format!("{}\n{}", paint(GOOD, heading), explanation(hunt))),
+        Outcome::Unchecked(finding) => {
+            wrap(&heading, width()).iter().for_each(|line| page.line(&paint(BAD, line)));
+            page.item("seen", &sanitize(&finding.seen));
+            page.item("next", &format!("correct your own files until `make project{}` passes", hunt.part));
+            page.command("then", &format!("{again} RESTART=1"));
+            return Ok(page.text);
+        }
         Outcome::Harm(finding, trace) | Outcome::Hidden(finding, trace) | Outcome::Unsafe(finding, trace) => {
             (finding, trace)
         }
     };
+    finding.seen = with_paths_in(&copy, &finding.seen);
     wrap(&heading, width()).iter().for_each(|line| page.line(&paint(BAD, line)));
     page.item("seen", &sanitize(&finding.seen));
     let trace = harm_only(Trace { title: hunt.name.clone(), replay: again.clone(), ..trace }, finding);
@@ -51,6 +59,9 @@ impl fmt::Display for Outcome {
             Outcome::Hidden(finding, _) => write!(f, "not solved: in another run, {}", harm(finding)),
             Outcome::Unsafe(finding, _) => {
                 write!(f, "not solved: a run breaks the rule \"{}\"", finding.title)
+            }
+            Outcome::Unchecked(_) => {
+                write!(f, "not checked: the copied code fails many runs even without the bug")
             }
             Outcome::Solved => write!(f, "solved"),
         }
@@ -79,6 +90,16 @@ fn harm_only(mut trace: Trace, finding: Finding) -> Trace {
     Trace { findings: vec![Finding { rule, title, section, promised, why, ..finding }], ..trace }
 }
 
+/// Makes the paths of source files in `text` lead into `copy`, so that a click does not open the student's own files.
+fn with_paths_in(copy: &Path, text: &str) -> String {
+    let is_path =
+        |word: &str| ["raft/", "kv/", "scheduler/", "tests/"].iter().any(|top| word.starts_with(top));
+    let words = text.split_inclusive([' ', '`']);
+    words
+        .map(|word| if is_path(word) { format!("{}/{word}", copy.display()) } else { word.to_owned() })
+        .collect()
+}
+
 /// Formats `errors` with the paths of the files in `copy`, so that a click does not open the student's own files.
 fn compile_errors(copy: &Path, mut errors: CompileErrors) -> String {
     for error in errors.errors.iter_mut().filter(|error| !error.at.is_empty()) {
@@ -99,7 +120,9 @@ fn explanation(hunt: &Hunt) -> String {
 /// Returns the first `count` hints of `hunt`.
 pub(super) fn hints(hunt: &Hunt, count: usize) -> String {
     let mut page = Page::new(width());
-    (1..=count).zip(&hunt.hints).for_each(|(number, hint)| page.item(&format!("hint {number}"), hint));
+    for (number, hint) in (1..=count).zip(&hunt.hints) {
+        page.item(&format!("hint {number}"), &with_paths_in(&copy::folder(&hunt.name), hint));
+    }
     if count < hunt.hints.len() {
         page.command("next hint", &format!("make hunt HUNT={} HINT={}", hunt.name, count + 1));
     }

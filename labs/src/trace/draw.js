@@ -12,10 +12,7 @@ const CELLS_MAX = 5;
  */
 const FALL_MAX = 170;
 
-/**
- * Up to this many rows are all rendered, so that the browser's search works. Longer traces render only the
- * rows near the viewport.
- */
+/** Up to this many rows are all rendered. Longer traces render only the rows near the viewport. */
 const ROWS_AT_ONCE = 1500;
 
 /** Creates an SVG element with attributes. Any text is inserted as text, never as markup. */
@@ -264,11 +261,12 @@ function clock(us) {
 }
 
 function drawDot(event, x, y, root) {
-  const shape = {
+  const shapes = {
     Crash: () => svg("path", { d: cross(x, y, 6), class: "dot crash" }, root),
     Start: () => svg("path", { d: `M${x - 6} ${y + 5}L${x} ${y - 7}L${x + 6} ${y + 5}Z`, class: "dot start" }, root),
     Sync: () => svg("rect", { x: x - 4.5, y: y - 4.5, width: 9, height: 9, class: "dot" }, root),
     Tick: () => svg("path", { d: `M${x} ${y - 6}L${x + 6} ${y}L${x} ${y + 6}L${x - 6} ${y}Z`, class: "dot" }, root),
+    Report: () => shapes.Tick(),
     Client: () => svg("path", { d: `M${x - 12} ${y - 5}L${x - 3} ${y}L${x - 12} ${y + 5}Z`, class: "dot client" }, root),
     Metadata: () => svg("rect", { x: x - 4.5, y: y - 4.5, width: 9, height: 9, class: "dot send" }, root),
     Lose: () => {},
@@ -279,8 +277,8 @@ function drawDot(event, x, y, root) {
       svg("circle", { cx: x, cy: y, r: 10, class: "broken" }, root);
       svg("path", { d: cross(x, y, 4), class: "broken-cross" }, root);
     },
-  }[event.kind];
-  if (shape) shape();
+  };
+  if (shapes[event.kind]) shapes[event.kind]();
   else svg("circle", { cx: x, cy: y, r: 4, class: "dot" }, root);
 }
 
@@ -302,7 +300,7 @@ function drawPill(event, x, y, width, root) {
 function drawLog(event, cells, x, y, root) {
   const group = svg("g", { class: "log" }, root);
   if (event.log.length === 0) {
-    const words = event.role === "-" ? `on disk: …${event.durable}` : event.last > 0 ? `…${event.last}` : "empty";
+    const words = event.role === "-" ? (event.durable ? `on disk: …${event.durable}` : "") : event.last > 0 ? `…${event.last}` : "empty";
     svg("text", { x: x + 2, y: y + 4, class: "empty" }, group, words);
     return;
   }

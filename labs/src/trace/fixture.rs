@@ -54,7 +54,8 @@ impl TraceBuilder {
             vote: state.vote,
             commit: state.commit,
             region: 0,
-            durable: state.durable_index,
+            durable: Some(state.durable_index),
+            durable_by_region: Default::default(),
             last: state.log.len() as u64,
             log: cells.collect(),
         });

@@ -7,11 +7,14 @@
 //! | `model.js` | the order of events, the matching of sends to deliveries, and the causal past of a failure |
 //! | `transactions.js` | the view of transactions, with one lane per client, and its filters |
 //! | `draw.js` | the diagram, as SVG with one lane per node |
-//! | `page.js` | the event list, the state at the cursor, and keyboard shortcuts |
+//! | `state.js` | the panel with the state at the cursor |
+//! | `page.js` | the event list, its address and search, and keyboard shortcuts |
 //!
 //! The trace is embedded in the page as JSON. The scripts insert its strings into the document only as text,
 //! never as markup, because a trace contains output of student code.
 
+#[cfg(test)]
+mod browser_tests;
 #[cfg(test)]
 mod fixture;
 #[cfg(test)]
@@ -24,10 +27,11 @@ use verdict::{Event, EventKind, Trace};
 
 const HTML: &str = include_str!("page.html");
 const CSS: &str = include_str!("page.css");
-const SCRIPTS: [&str; 4] = [
+const SCRIPTS: [&str; 5] = [
     include_str!("model.js"),
     include_str!("transactions.js"),
     include_str!("draw.js"),
+    include_str!("state.js"),
     include_str!("page.js"),
 ];
 
@@ -64,7 +68,8 @@ pub fn text(trace: &Trace) -> String {
         let name = if node == 0 { "--".to_owned() } else { format!("n{node}") };
         let line = format!("{number:>5} {:>9.3} ms  {name}  {}", at_us as f64 / 1_000.0, event.text);
         let has_state = node != 0 && role != '-' && !matches!(event.kind, EventKind::Output);
-        let state = format!("  [{role}, term {term}, last {last}, disk {durable}, commit {commit}]");
+        let disk = durable.map_or(String::new(), |index| format!("disk {index}, "));
+        let state = format!("  [{role}, term {term}, last {last}, {disk}commit {commit}]");
         format!("{line}{}\n", if has_state { &state } else { "" })
     };
     trace.events.iter().zip(numbers(trace)).map(line).collect()

@@ -20,7 +20,7 @@ function ofRegion(raw, wanted) {
   if (regions.length < 2) return { ...raw, regions: [] };
   const blamed = /[Rr]egion (\d+)/.exec(raw.findings.length > 0 ? raw.findings[0].seen : "") || [];
   const region = [wanted, Number(blamed[1]), named[named.length - 1]].find((id) => regions.includes(id));
-  const none = { role: "-", term: 0, vote: 0, commit: 0, durable: 0, last: 0, log: [] };
+  const none = { role: "-", term: 0, vote: 0, commit: 0, durable: null, last: 0, log: [] };
   const states = new Map();
   const sent = new Set();
   const keep = (event) => {
@@ -29,6 +29,7 @@ function ofRegion(raw, wanted) {
     else if (kind.Lose ? !sent.has(kind.Lose.message) : event.region > 0 && kind.Violation === undefined) return [];
     if (kind.Send) sent.add(kind.Send.message);
     if (kind === "Crash") states.delete(node);
+    if (event.durable_by_region) states.set(node, { ...(states.get(node) || none), durable: event.durable_by_region[region] ?? 0 });
     return [{ ...(states.get(node) || none), number, at_us, node, kind, text }];
   };
   return { ...raw, regions, region, before: raw.before.flatMap(keep), events: raw.events.flatMap(keep) };
@@ -48,10 +49,10 @@ function readTrace(raw) {
     const prev = latest.get(event.node);
     event.prev = prev === undefined ? null : prev;
     const old = prev === undefined ? before.get(event.node) || null : events[prev];
-    // Whether this is the node's last action before a violation was detected on it.
-    event.fatal = false;
-    const action = event.kind === "Violation" && events.slice(0, event.i).findLast((other) => other.node === event.node && other.kind !== "Output");
-    if (action) action.fatal = true;
+    event.isDown = event.kind === "Crash" || (event.kind !== "Start" && event.role === "-" && (!old || (old.isDown ?? old.role === "-")));
+    // A printed line has no number, and counts from the event above it.
+    const [number, line] = event.i === 0 ? [0] : events[event.i - 1].address.slice(1).split(".");
+    event.address = event.number === null ? `e${number}.${Number(line ?? 0) + 1}` : `e${event.number}`;
     event.newRole = event.node !== 0 && (!old || old.role !== event.role || old.term !== event.term);
     event.newLog = event.node !== 0 && (!old ? event.last > 0 : !sameLog(old, event));
     event.changed = event.newRole || event.newLog;
@@ -62,7 +63,32 @@ function readTrace(raw) {
   const trace = { ...raw, before, events, messages: readMessages(events) };
   trace.violations = events.filter((event) => event.kind === "Violation").map((event) => event.i);
   trace.bands = readBands(events);
+  markCauses(events);
   return trace;
+}
+
+/**
+ * Marks the events that seem to do nothing, but may have caused a later one. A store handles its messages in a later
+ * round, so each message that was waiting may have caused a change of that round, or a violation.
+ */
+function markCauses(events) {
+  const earlier = function* (event) {
+    for (let k = event.prev; k !== null; k = events[k].prev) if (events[k].kind !== "Output") yield events[k];
+  };
+  for (const event of events.filter(({ node }) => node !== 0)) {
+    const isViolation = event.kind === "Violation";
+    if (!isViolation && event.kind !== "Report") continue;
+    let hasMessage = false;
+    for (const other of earlier(event)) {
+      const endsRound = ["Send", "Start", "Crash"].includes(other.kind);
+      if (endsRound && (hasMessage || other.kind !== "Send")) break;
+      hasMessage ||= other.kind === "Receive";
+      other.isCause ||= other.kind === "Receive";
+    }
+    // This is the node's last action before a violation was detected on it.
+    const action = isViolation && earlier(event).next().value;
+    if (action) action.fatal = action.isCause = true;
+  }
 }
 
 function sameLog(a, b) {
@@ -131,11 +157,12 @@ function readBands(events) {
  * Returns whether the event is a tick, a write, a heartbeat or a heartbeat response that changed nothing.
  */
 function isIdle(trace, event) {
-  if (event.kind === "Tick") return !event.changed && !event.fatal;
+  if (event.isCause) return false;
+  if (event.kind === "Tick") return !event.changed;
   if (event.kind === "Sync") return !event.changed && (event.text === "writes nothing" || trace.regions.length > 0);
   const message = event.message;
-  if (!message || !/Heartbeat/.test(message.name) || event.fatal) return false;
-  return message.receives.every((i) => !trace.events[i].changed && !trace.events[i].fatal);
+  if (!message || !/Heartbeat/.test(message.name)) return false;
+  return message.receives.every((i) => !trace.events[i].changed && !trace.events[i].isCause);
 }
 
 /**
@@ -181,11 +208,16 @@ function stateAt(trace, node, i) {
   return k === null ? trace.before.get(node) || null : trace.events[k];
 }
 
-/** Selects the events to show. */
+/** Returns whether the text of `event` contains `words`, which are in lower case. */
+function matches(event, words) {
+  return words !== "" && event.text.toLowerCase().includes(words);
+}
+
+/** Selects the events to show. No filter hides the selected event, or a match of the search. */
 function visibleEvents(trace, options) {
   const past = options.causal && trace.violations.length > 0 ? causalPast(trace, options.target) : null;
   return trace.events.filter((event) => {
-    if (event.kind === "Violation") return true;
+    if (event.kind === "Violation" || event.i === options.selected || matches(event, options.search)) return true;
     if (past && !past.has(event.i)) return false;
     return options.idle || !isIdle(trace, event);
   });

@@ -1,5 +1,4 @@
-// The page around the diagram: the violations, the event list, the state at the cursor, and keyboard
-// shortcuts.
+// The page around the diagram: the violations, the event list, its address and search, and keyboard shortcuts.
 "use strict";
 
 const query = new URLSearchParams(location.search);
@@ -8,18 +7,20 @@ const whole = JSON.parse(document.getElementById("trace").textContent);
 const isQuestion = whole.question !== undefined;
 /** The transaction and the key that the view of transactions shows, or null if a region is shown. */
 const filter = transactionFilter(whole, query);
-const trace = readTrace(filter ? ofTransactions(whole, filter) : ofRegion(whole, Number(query.get("region"))));
+const trace = readTrace(filter ? ofTransactions(whole, filter) : ofRegion(whole, Number(query.get("region")) || regionOfAddress()));
 /** Clients exchange no messages, so the view of transactions has no causal past. */
 const hasCausalPast = trace.violations.length > 0 && !filter;
 /** A question about the clients' requests leaves out what the peers do. */
 const showsPeers = !filter && (!isQuestion || trace.messages.size > 0);
-const options = { idle: isQuestion, causal: hasCausalPast, target: trace.violations[0] };
+const options = { idle: isQuestion, causal: hasCausalPast, target: trace.violations[0], selected: null, search: "" };
 /**
  * Minimum width of the event list, and width of the state panel. The panel docks at the bottom if the lanes
  * need its space.
  */
 const LIST_WIDTH = 300;
 const ASIDE_WIDTH = 330;
+/** The share of the window's height that the docked panel has. `page.css` has the same number. */
+const DOCKED_SHARE = 0.34;
 /** Height of a line of text in the list. */
 const LINE = 18;
 
@@ -28,6 +29,13 @@ let place = null;
 let cursor = 0;
 /** The rows that are currently rendered. */
 let drawn = [0, 0];
+/** Whether a key repeats. Browsers refuse to change the address that often. */
+let isKeyHeld = false;
+
+/** Returns the region of the event that the address names, or 0. */
+function regionOfAddress() {
+  return whole.events.find(({ number }) => `#e${number}` === location.hash)?.region ?? 0;
+}
 
 /** Creates an HTML element. String children are inserted as text, never as markup. */
 function el(name, attributes, ...children) {
@@ -48,11 +56,16 @@ function laneName(node) {
   return `${filter ? "c" : "n"}${node}`;
 }
 
+/** Returns the letter of a node's role in `state`, or the reason why it has none. */
+function roleWords(state) {
+  if (state && state.role !== "-") return state.role;
+  return state?.isDown === false ? "no peer" : "down";
+}
+
 function badge(event) {
   if (filter) return el("span", { class: `badge ${event && event.role === "T" ? "" : "down"}` }, event && event.role === "T" ? event.term : "idle");
   const role = event ? event.role : "-";
-  const words = role === "-" ? "down" : role;
-  return el("span", { class: `badge ${roleClass(role)}`, title: ROLE_NAMES[role] || role }, words);
+  return el("span", { class: `badge ${roleClass(role)}`, title: role === "-" ? null : ROLE_NAMES[role] }, roleWords(event));
 }
 
 /** Renders a node's log as cells with their indexes above, and a text alternative for screen readers. */
@@ -100,12 +113,12 @@ function findingCard(finding, k) {
   row("read", finding.section);
   const card = el("article", { class: mild ? "finding mild" : "finding" }, head, rows);
   if (event !== undefined) {
-    card.append(el("a", { href: `#e${trace.events[event].number}`, class: "goto", onclick: (click) => { click.preventDefault(); goTo(event); } }, `Go to the event (${clock(trace.events[event].at_us)})`));
+    card.append(el("a", { href: `#${trace.events[event].address}`, class: "goto", onclick: (click) => { click.preventDefault(); goTo(event); } }, `Go to the event (${clock(trace.events[event].at_us)})`));
   }
   return card;
 }
 
-const ICONS = { Start: "▲", Crash: "✗", Tick: "◆", Send: "○", Receive: "●", Lose: "✗", Client: "▶", Sync: "■", Apply: "✓", Metadata: "□", Transaction: "◈", Output: "│", Fault: "ϟ", Violation: "✗" };
+const ICONS = { Start: "▲", Crash: "✗", Tick: "◆", Report: "◆", Send: "○", Receive: "●", Lose: "✗", Client: "▶", Sync: "■", Apply: "✓", Metadata: "□", Transaction: "◈", Output: "│", Fault: "ϟ", Violation: "✗" };
 
 /** Describes an event. For a lost message, the description names the message. */
 function wordsOf(event) {
@@ -135,11 +148,11 @@ function rowPrefix(event, withTime) {
 
 function listRow(event, k) {
   const who = event.node === 0 ? "" : String(event.node);
-  const state = event.node === 0 || filter ? "" : `; then ${ROLE_NAMES[event.role] || event.role}, term ${event.term}, last ${event.last}, commit ${event.commit}`;
+  const state = event.role === "-" || filter ? "" : `; then ${ROLE_NAMES[event.role] || event.role}, term ${event.term}, last ${event.last}, commit ${event.commit}`;
   const label = `${clock(event.at_us)}, ${laneName(event.node)}: ${wordsOf(event)}${state}`;
   const [, words, more] = isQuestion ? /^(.*)([^]*)$/.exec(wordsOf(event)) : [null, wordsOf(event), ""];
   const row = el("li", {
-    role: "option", id: `e${event.i}`, class: `row kind-${event.kind.toLowerCase()}`, "aria-label": label,
+    role: "option", id: `row-${event.address}`, class: `row kind-${event.kind.toLowerCase()}${matches(event, options.search) ? " match" : ""}`, "aria-label": label,
     "aria-selected": String(k === cursor), "aria-setsize": String(shown.length), "aria-posinset": String(k + 1),
     style: `top:${place.rows[k] - 11}px`, onclick: () => select(k),
   }, el("span", { class: `who ${event.node === 0 ? "nobody" : roleClass(event.role)}` }, who), el("span", { class: "icon" }, ICONS[event.kind] || "•"), el("span", { class: "text" }, el("span", { class: "faint" }, rowPrefix(event, place.time === 0)), words, el("span", { class: "faint" }, more)));
@@ -169,8 +182,9 @@ function fit() {
   return { size, docked, rest: all - (docked ? 0 : ASIDE_WIDTH) };
 }
 
-/** Redraws the page. The cursor stays on its event, or moves to the nearest event that is still shown. */
+/** Redraws the page, with the cursor on event `keep`. */
 function render(keep) {
+  options.selected = keep;
   shown = visibleEvents(trace, options);
   byId("notice").textContent = noticeText();
   const { size, docked, rest } = fit();
@@ -184,11 +198,10 @@ function render(keep) {
   byId("rows").style.height = `${place.height}px`;
   byId("idle").setAttribute("aria-pressed", String(options.idle));
   byId("causal").setAttribute("aria-pressed", String(options.causal));
-  const at = shown.findIndex((event) => event.i >= keep);
-  cursor = at < 0 ? shown.length - 1 : at;
+  cursor = shown.findIndex((event) => event.i === keep);
   drawn = [0, 0];
   drawView();
-  select(cursor);
+  showSelection();
 }
 
 /** Renders the rows near the viewport, unless they are already rendered. */
@@ -213,18 +226,29 @@ function select(k, scroll) {
   if (shown.length === 0) return;
   cursor = Math.max(0, Math.min(shown.length - 1, k));
   if (scroll) scrollTo(cursor, scroll === "centre");
+  showSelection();
+  if (!isKeyHeld) updateAddress();
+}
+
+function updateAddress() {
+  history.replaceState(null, "", `#${shown[cursor].address}`);
+}
+
+function showSelection() {
   const event = shown[cursor];
+  if (!event) return;
   const list = byId("rows");
   for (const old of list.querySelectorAll('[aria-selected="true"]')) old.setAttribute("aria-selected", "false");
-  const row = byId(`e${event.i}`);
+  const row = byId(`row-${event.address}`);
   if (row) row.setAttribute("aria-selected", "true");
-  list.setAttribute("aria-activedescendant", `e${event.i}`);
+  list.setAttribute("aria-activedescendant", `row-${event.address}`);
   Object.assign(byId("cursor").style, { top: `${place.rows[cursor] - 13}px`, height: `${place.heights[cursor] + 4}px` });
   for (const old of document.querySelectorAll(".msg.selected")) old.classList.remove("selected");
   if (event.message && event.message.send !== null) {
     for (const arrow of document.querySelectorAll(`.msg[data-message="${event.message.send}"]`)) arrow.classList.add("selected");
   }
   showHeads(event);
+  byId("matches").textContent = describeMatches();
   // A violation is detected after the call that caused it, so show what that call changed.
   const back = event.kind === "Violation" && cursor > 1 && shown[cursor - 1].fatal ? 2 : 1;
   showSide(event, cursor >= back ? shown[cursor - back].i : -1);
@@ -232,9 +256,10 @@ function select(k, scroll) {
 
 function scrollTo(k, centre) {
   const y = byId("plane").getBoundingClientRect().top + place.rows[k];
-  const top = byId("heads").getBoundingClientRect().bottom + 30;
-  const docked = document.body.classList.contains("docked");
-  const bottom = (docked ? document.querySelector("aside").getBoundingClientRect().top : window.innerHeight) - 40;
+  // These are the edges once the toolbar and the lanes' heads stick to the top of the window.
+  const tools = document.querySelector(".tools");
+  const top = (getComputedStyle(tools).position === "sticky" ? tools.offsetHeight : 0) + byId("heads").offsetHeight + 30;
+  const bottom = window.innerHeight * (document.body.classList.contains("docked") ? 1 - DOCKED_SHARE : 1) - 40;
   if (centre && (y < top || y > bottom)) window.scrollBy(0, y - (top + bottom) / 2);
   else if (y < top) window.scrollBy(0, y - top - 60);
   else if (y > bottom) window.scrollBy(0, y - bottom + 120);
@@ -265,104 +290,41 @@ function showHeads(event) {
   byId("heads").replaceChildren(...heads);
 }
 
-function showSide(event, before) {
-  const where = event.store ? `${laneName(event.node)} at n${event.store}` : laneName(event.node);
-  const parts = [
-    el("h2", {}, isQuestion ? `Step ${event.number}` : event.number === null ? "Printed line" : `Event ${event.number}`, el("small", {}, ` · ${clock(event.at_us)} · ${where}`)),
-    el("p", { class: "full", id: "now" }, filter || isQuestion ? event.text : wordsOf(event)),
-  ];
-  const link = isQuestion ? null : messageLine(event);
-  if (link) parts.push(link);
-  if (event.kind === "Transaction") parts.push(...event.data.keys.flatMap(recordList));
-  if (showsPeers) parts.push(el("h3", {}, "All nodes after this event"), stateTable(event, before));
-  if (showsPeers && !isQuestion) parts.push(flightList(event));
-  byId("state").replaceChildren(...parts);
-}
-
-/** Renders the records of one key before and after a request. */
-function recordList({ key, before, after }) {
-  const rows = before === after ? [["unchanged", before]] : [["before", before], ["after", after]];
-  return [el("h3", {}, key), el("dl", { class: "records" }, ...rows.flatMap(([name, text]) => [el("dt", {}, name), el("dd", {}, text)]))];
-}
-
-/** Renders a peer's range, epoch and members, and Raft's voters. Lines that differ from `old` are highlighted. */
-function metadataCell(metadata, old) {
-  const line = (label, field) => el("div", { class: old && old[field] !== metadata[field] ? "changed" : null }, `${label}${metadata[field]}`);
-  return el("td", { colspan: "7" }, line(`peer ${metadata.peer}: `, "region"), line("members ", "members"), line("Raft: ", "raft"));
-}
-
-function messageLine(event) {
-  if (!event.message) return null;
-  const { send, receives, losses, name, from, to } = event.message;
-  const jump = (i, words) => el("button", { class: "link", onclick: () => goTo(i) }, words);
-  const line = el("p", { class: "faint" }, `${shortName(name)} ${from}→${to}: `);
-  if (send !== null) line.append(jump(send, `sent ${clock(trace.events[send].at_us)}`));
-  for (const i of receives) line.append(", ", jump(i, `arrived ${clock(trace.events[i].at_us)}`));
-  if (losses.length > 0) line.append(", lost");
-  if (receives.length + losses.length === 0) line.append(", not arrived by the end");
-  return line;
-}
-
-/** The columns of the state table, which shows the state that each node reports. */
-const COLUMNS = {
-  role: (state) => (state.role === "-" ? "down" : state.role),
-  term: (state) => state.term,
-  vote: (state) => (state.vote === 0 ? "–" : `n${state.vote}`),
-  last: (state) => state.last,
-  disk: (state) => state.durable,
-  commit: (state) => state.commit,
-};
-
-/**
- * Renders the state of all nodes after `event`. Values that changed since the previously shown event, number
- * `before`, are highlighted with their old values.
- */
-function stateTable(event, before) {
-  const head = el("tr", {}, ...["", ...Object.keys(COLUMNS)].map((name) => el("th", { scope: "col" }, name)));
-  const body = el("tbody", {});
-  for (const node of trace.nodes) {
-    const state = stateAt(trace, node, event.i);
-    const old = before < 0 ? state : stateAt(trace, node, before);
-    const tell = (name, from) => {
-      const silent = from === null || (from.role === "-" && name !== "role" && name !== "disk");
-      return silent ? (name === "role" ? "down" : "") : String(COLUMNS[name](from));
-    };
-    const cells = Object.keys(COLUMNS).map((name) => {
-      const [now, was] = [tell(name, state), tell(name, old)];
-      const cell = el("td", {}, name === "role" ? badge(state) : now);
-      if (now !== was) {
-        cell.className = "changed";
-        if (was !== "") cell.prepend(el("s", { "aria-label": `was ${was}` }, was), " ");
-      }
-      return cell;
-    });
-    const own = node === event.node ? "own" : "";
-    body.append(el("tr", { class: own }, el("th", { scope: "row" }, `n${node}`), ...cells));
-    if (state && state.metadata) body.append(el("tr", { class: `logrow metadata ${own}` }, metadataCell(state.metadata, old && old.metadata)));
-    if (state && state.log.length > 0) body.append(el("tr", { class: `logrow ${own}` }, el("td", { colspan: "7" }, logCells(state))));
-  }
-  return el("table", {}, el("thead", {}, head), body);
-}
-
-function flightList(event) {
-  const open = inFlight(trace, event.i).filter((message) => options.idle || !/Heartbeat/.test(message.name));
-  const box = el("div", {}, el("h3", {}, "In flight"));
-  if (open.length === 0) box.append(el("p", { class: "faint" }, "no message"));
-  const list = el("ul", { class: "flight" });
-  for (const message of open.slice(-6)) list.append(el("li", {}, `${shortName(message.name)} ${message.from}→${message.to}`));
-  if (open.length > 6) list.prepend(el("li", { class: "faint" }, `${open.length - 6} older messages`));
-  if (open.length > 0) box.append(list);
-  return box;
-}
-
 function toggle(name) {
   if (isQuestion || (name === "causal" && !hasCausalPast)) return;
-  options[name] = !options[name];
+  changeOptions({ [name]: !options[name] });
+}
+
+/** Redraws the page with other options. The selected event stays at its place in the window. */
+function changeOptions(changes) {
+  Object.assign(options, changes);
   const seat = () => byId("plane").getBoundingClientRect().top + place.rows[cursor];
   const before = seat();
   render(shown.length > 0 ? shown[cursor].i : 0);
   window.scrollBy(0, seat() - before);
   drawView();
+}
+
+/** Moves to the next or previous match of the search. */
+function stepMatch(direction) {
+  const rows = [...shown.keys()].filter((k) => matches(shown[k], options.search));
+  const next = direction > 0 ? (rows.find((k) => k > cursor) ?? rows[0]) : (rows.findLast((k) => k < cursor) ?? rows.at(-1));
+  if (next !== undefined) select(next, "centre");
+}
+
+function describeMatches() {
+  if (options.search === "") return "";
+  const [here, all] = [trace, whole].map(({ events }) => events.filter((event) => matches(event, options.search)));
+  const nth = here.indexOf(shown[cursor]) + 1;
+  const elsewhere = all.length > here.length ? `, and ${all.length - here.length} in other views` : "";
+  return `${nth > 0 ? `${nth} of ` : ""}${here.length} ${here.length === 1 ? "match" : "matches"}${elsewhere}`;
+}
+
+function onSearchKey(event) {
+  if (event.key === "Enter") stepMatch(event.shiftKey ? -1 : 1);
+  else if (event.key === "Escape") byId("rows").focus({ preventScroll: true });
+  else return;
+  event.preventDefault();
 }
 
 /** Moves to the next or previous violation, and shows the causal past of that violation. */
@@ -400,14 +362,17 @@ const KEYS = {
   PageDown: () => select(cursor + 15, "near"), PageUp: () => select(cursor - 15, "near"),
   Home: () => select(0, "near"), End: () => select(shown.length - 1, "near"),
   n: () => stepViolation(1), N: () => stepViolation(-1),
+  J: () => document.querySelector("aside").scrollBy(0, 60), K: () => document.querySelector("aside").scrollBy(0, -60),
+  "/": () => { byId("search").focus({ preventScroll: true }); byId("search").select(); },
   m: followMessage, h: () => toggle("idle"), c: () => toggle("causal"), "?": () => byId("help").showModal(),
 };
 
 function onKey(event) {
-  if (event.ctrlKey || event.metaKey || event.altKey || byId("help").open || event.target.tagName === "SELECT") return;
+  if (event.ctrlKey || event.metaKey || event.altKey || byId("help").open || ["SELECT", "INPUT"].includes(event.target.tagName)) return;
   const act = KEYS[event.key];
   if (!act || shown.length === 0) return;
   event.preventDefault();
+  isKeyHeld = event.repeat;
   act();
 }
 
@@ -432,6 +397,8 @@ function showViews() {
 }
 
 function start() {
+  // The address decides what is in view, also after a reload.
+  history.scrollRestoration = "manual";
   document.title = document.querySelector("h1").textContent = trace.title;
   showViews();
   byId("replay").textContent = trace.replay;
@@ -448,7 +415,13 @@ function start() {
   const tools = document.querySelector(".tools");
   new ResizeObserver(() => document.body.style.setProperty("--tools", `${tools.offsetHeight}px`)).observe(tools);
   byId("ask").addEventListener("click", () => byId("help").showModal());
+  byId("search").addEventListener("input", ({ target }) => changeOptions({ search: target.value.trim().toLowerCase() }));
+  byId("search").addEventListener("keydown", onSearchKey);
   document.addEventListener("keydown", onKey);
+  document.addEventListener("keyup", () => {
+    if (isKeyHeld) updateAddress();
+    isKeyHeld = false;
+  });
   window.addEventListener("scroll", () => requestAnimationFrame(drawView), { passive: true });
   window.addEventListener("resize", () => render(shown[cursor] ? shown[cursor].i : 0));
   byId("lanes").addEventListener("click", (event) => {
@@ -457,14 +430,17 @@ function start() {
     select(distance.indexOf(Math.min(...distance)));
   });
   window.addEventListener("hashchange", goToHash);
+  document.body.style.setProperty("--tools", `${tools.offsetHeight}px`);
   render(trace.violations.length > 0 ? options.target : 0);
   goToHash();
 }
 
 /** Moves the cursor to the event that the URL names, as in `#e120`, or to the next one in this view. */
 function goToHash() {
-  const wanted = /^#e(\d+)$/.exec(location.hash);
-  const event = wanted && (trace.events.find(({ number }) => number >= Number(wanted[1])) || trace.events.at(-1));
+  const wanted = /^#e(\d+)/.exec(location.hash);
+  if (!wanted) return;
+  const named = trace.events.find(({ address }) => `#${address}` === location.hash);
+  const event = named || trace.events.find(({ number }) => number >= Number(wanted[1])) || trace.events.at(-1);
   if (event) goTo(event.i);
 }
 

@@ -45,7 +45,7 @@ function transactionFilter(raw, query) {
  * changed its records. The end of a transaction is kept if any of its requests is.
  */
 function ofTransactions(raw, { txn, key }) {
-  const idle = { role: "-", term: 0, vote: 0, commit: 0, durable: 0, last: 0, log: [] };
+  const idle = { role: "-", term: 0, vote: 0, commit: 0, durable: null, last: 0, log: [] };
   const active = new Set();
   const shown = hasOnlyClients(raw) ? ["Fault", "Output"] : ["Crash", "Output"];
   const keep = ({ at_us, node, region, kind, text, number }) => {

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use course::tree;
+use course::{read_text, tree};
 use labs::hunt::{self, Hunt, Outcome};
 use stamper::{Level, Open, Stamper};
 
@@ -73,7 +73,17 @@ fn play(
         files = with_bug.clone();
         hunt.wrong_fix.iter().try_for_each(|edit| edit.apply(&mut files))?;
         tree::write(&files, copy, true)?;
-        let outcome = hunt::check(student_tree, copy, hunt, part)?;
+        // A later bug in the student's own tree must not excuse the runs that the wrong fix fails.
+        let own = student_tree.join("raft/src/raft.rs");
+        let (correct, tick) = (read_text(&own)?, "pub fn tick(&mut self) {");
+        ensure!(correct.contains(tick), "{} has no `{tick}`", own.display());
+        std::fs::write(
+            &own,
+            correct.replace(tick, &format!("{tick} assert!(std::hint::black_box(false));")),
+        )?;
+        let outcome = hunt::check(student_tree, copy, hunt, part);
+        std::fs::write(&own, correct)?;
+        let outcome = outcome?;
         if !matches!(outcome, Outcome::Hidden(..) | Outcome::Unsafe(..)) {
             return Ok(Some(format!("the wrong fix must hide only the saved run, but gives: {outcome}")));
         }

@@ -41,6 +41,7 @@ pub mod shard;
 mod shrinking;
 pub mod soak;
 mod stairs;
+mod stories;
 pub mod switchable;
 mod text;
 mod trees;

@@ -57,7 +57,6 @@ pub(crate) fn insert_tasks(tree: &Tree<'_>, part: &Part, page: &str) -> Result<S
         let generate = |line: &str| (line.trim() == mark).then(|| table(tree, part)).transpose();
         return generated::insert_blocks(&without_tasks(page), generate);
     };
-    let page = if tree.is_open_level { page } else { name_functions(&page, part, &tasks) };
     generated::insert_blocks(&page, |line| {
         for (number, task) in tasks.numbered() {
             if line.trim() == task_request(number, "functions") {
@@ -153,26 +152,6 @@ fn overview(tree: &Tree<'_>, part: &Part, tasks: &Tasks, page: &str) -> Result<S
 fn anchor(section: &str) -> String {
     let title = section.lines().next().unwrap_or_default().trim().to_lowercase().replace(' ', "-");
     title.replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "")
-}
-
-/// Adds the names of its functions to each section of `tasks`, before its last questions and hints.
-fn name_functions(page: &str, part: &Part, tasks: &Tasks) -> String {
-    let mut sections = Vec::from_iter(page.split("\n### ").map(str::to_owned));
-    for section in sections.iter_mut().skip(1) {
-        let anchor = anchor(section);
-        if !tasks.numbered().any(|(_, task)| task.sections.contains(&anchor)) {
-            continue;
-        }
-        let names = tasks.functions_of_section(part, &anchor);
-        let end = section.find(&format!("\n{TASK_REQUEST}")).unwrap_or(section.len());
-        let last = section[..end].rfind("\n###").unwrap_or_default();
-        let at = section[last..end].find("\n\n<details>").map_or(end, |at| last + at + 1);
-        if !names.is_empty() && section[..at].ends_with('\n') {
-            let advice = format!("If a report cites this section, look at `{}`.", names.join("`, `"));
-            section.insert_str(at, &generated::block(&advice));
-        }
-    }
-    sections.join("\n### ")
 }
 
 fn holes_of<'a>(part: &'a Part, task: &'a Task) -> impl Iterator<Item = &'a Hole> {

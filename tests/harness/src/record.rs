@@ -235,7 +235,8 @@ impl Recorder {
     /// Formats the last few events of the run for the event log, without ticks and disk syncs. If `after` is
     /// set, only events recorded after that position are included.
     fn last_lines(&self, after: Option<usize>) -> Vec<String> {
-        let idle = |event: &Event| matches!(event.kind, EventKind::Tick | EventKind::Sync);
+        let idle =
+            |event: &Event| matches!(event.kind, EventKind::Tick | EventKind::Report | EventKind::Sync);
         let last = (0..self.events.len()).rev().filter(|index| !idle(&self.events[*index]));
         let mut last: Vec<usize> =
             last.take(TAIL_LINES).take_while(|index| after.is_none_or(|after| *index > after)).collect();
@@ -304,7 +305,8 @@ pub fn event(at_us: u64, (node, region): (u64, u64), kind: EventKind, text: Stri
         term: 0,
         vote: 0,
         commit: 0,
-        durable: 0,
+        durable: None,
+        durable_by_region: BTreeMap::new(),
         last: 0,
         log: Vec::new(),
     }

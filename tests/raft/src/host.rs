@@ -17,7 +17,7 @@ use prost::Message as _;
 use proto::eraftpb::{ConfChange, ConfState, Entry, EntryType, Message, MessageType};
 use raft::{Config, Index, LogId, Ready, Status};
 
-use crate::check::{Checker, Violation};
+use crate::check::{Checker, Violation, rules};
 use crate::core::{Core, CoreApi, Input};
 use crate::disk::{Disk, chain};
 
@@ -83,7 +83,7 @@ impl Host {
             Input::ReportUnreachable(peer) => core.report_unreachable(peer),
             Input::AdvanceApply(index) => core.advance_apply(index),
         }
-        checker.after_call(self.id, input, &result, &self.core)?;
+        checker.after_call(self.id, input, &result, &self.core).map_err(|found| self.reword(found))?;
         Ok(result)
     }
 
@@ -94,14 +94,22 @@ impl Host {
     /// The rule that the `Ready`, or the lack of one, violates.
     pub fn take_ready(&mut self, checker: &mut Checker) -> Result<Option<Ready>, Violation> {
         if !self.core.has_ready() {
-            checker.check_no_pending_work(self.id, &self.core)?;
+            checker.check_no_pending_work(self.id, &self.core).map_err(|found| self.reword(found))?;
             return Ok(None);
         }
         let mut ready = self.core.ready();
-        checker.on_ready(self.id, &ready, &self.core)?;
+        checker.on_ready(self.id, &ready, &self.core).map_err(|found| self.reword(found))?;
         // A proposal that a follower forwards counts as lost.
         ready.messages.retain(|message| message.msg_type() != MessageType::MsgPropose);
         Ok(Some(ready))
+    }
+
+    /// Words `violation` for the API that the test drives, so that a report cites no later chapter.
+    fn reword(&self, violation: Violation) -> Violation {
+        match self.core {
+            Core::Bare(_) => Violation { rule: rules::without_raw_node(violation.rule), ..violation },
+            Core::Raw(_) | Core::Replayed(_) => violation,
+        }
     }
 
     /// Writes the state that `ready` asks to persist, without syncing it.

@@ -47,7 +47,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     // Reads source text and runs programs. It shares only the result records with the workers.
     ("labs", &["course", "verdict"]),
     ("labs/grader", &["course", "stamper", "labs", "progress", "cli"]),
-    ("labs/staff", &["course", "stamper", "labs", "verdict", "progress"]),
+    ("labs/staff", &["course", "stamper", "labs", "verdict", "launcher", "progress"]),
     // Uses the stamper only in the tree with the solutions, to complete the pages.
     ("docs/builder", &["course", "stamper"]),
 ];

@@ -1,5 +1,7 @@
 //! The complete record of one run, as input for the trace viewer.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Finding;
@@ -44,8 +46,11 @@ pub struct Event {
     pub vote: u64,
     /// The peer's commit index just after this trace event.
     pub commit: u64,
-    /// Index up to which the log is on disk.
-    pub durable: u64,
+    /// Index up to which the log is on disk, if that is known.
+    pub durable: Option<u64>,
+    /// That index for each region, if the event can change all of a store's regions at once.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub durable_by_region: BTreeMap<u64, u64>,
     /// Last index of the log.
     pub last: u64,
     /// The index and term of at most eight entries near the end of the log, oldest first.
@@ -104,6 +109,8 @@ pub enum EventKind {
     Crash,
     /// The peer processed a tick that had an effect.
     Tick,
+    /// A store reported an event of its own, or its state changed in a round of one of its threads.
+    Report,
     /// The peer sent a message.
     Send {
         /// The message's id within the trace.

@@ -101,7 +101,7 @@ impl<'a> Run<'a> {
     fn grade(&mut self, download: &Download, roster: Option<Roster>) -> Result<()> {
         download.skipped.iter().for_each(|(name, reason)| say(format!("skipped {}: {reason}", plain(name))));
         if download.with_code().next().is_some() {
-            self.grader.check_course(download.with_code().map(|(_, path)| path.as_ref()))?;
+            self.grader.check_course(download.with_code().map(|(_, path)| path))?;
         }
         let progress = Progress::new(download.with_code().count());
         let is_git = !download.timelines.is_empty();

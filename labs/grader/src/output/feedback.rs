@@ -6,23 +6,25 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use course::handout;
 use course::tree::{Content, Files};
+use labs::report::text::count;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::class_page::POLICY;
 use crate::class::cells::{Cell, Column};
 use crate::class::scores::{Class, Row, number};
 use crate::files::put;
-use crate::results::report::{Report, Status};
+use crate::results::report::{Report, Status, Test};
 use crate::sources::download::names::{self, Site};
 
 /// The folder below the output folder that holds the feedback.
 const FOLDER: &str = "feedback";
 
-const CSS: &str = "body { font: 15px/1.45 system-ui, sans-serif; max-width: 60rem; margin: auto; padding: 1rem } \
+const CSS: &str = ":root { color-scheme: light dark } \
+                   body { font: 15px/1.45 system-ui, sans-serif; max-width: 60rem; margin: auto; padding: 1rem } \
                    h1 { font-size: 1.4rem } h3 { font-size: 1rem } h1, h3, p, pre, code { overflow-wrap: anywhere } \
                    table { border-collapse: collapse } \
-                   th, td { text-align: left; vertical-align: top; padding: .2rem .6rem; border-bottom: 1px solid #ccc } \
-                   pre { white-space: pre-wrap; background: #f4f4f2; padding: .6rem } \
+                   th, td { text-align: left; vertical-align: top; padding: .2rem .6rem; border-bottom: 1px solid #8886 } \
+                   pre { white-space: pre-wrap; background: #8882; padding: .6rem } \
                    @media (max-width: 600px) { pre { font-size: 12px } }";
 
 /// Writes the feedback for the assignment with the index `target` below `out`. Returns the path of each student's page
@@ -169,7 +171,7 @@ fn render_points(cells: &[(&Column, &Cell)]) -> Markup {
             tr { th { "part" } th { "raw points" } th { "penalty" } th { "result" } }
             @for (column, cell) in cells { tr {
                 td { (column.part) } td { (number(cell.raw_points)) } td { (number(cell.penalty)) }
-                td { strong { (cell.result("excused")) } " of " (column.weight) }
+                td { strong { (cell.result("excused")) } @if !cell.is_excused { " of " (column.weight) } }
             } }
         }
         @for (column, cell) in cells {
@@ -183,7 +185,10 @@ fn render_points(cells: &[(&Column, &Cell)]) -> Markup {
 fn render_tests(report: &Report) -> Markup {
     let (passed, mut failed): (Vec<_>, Vec<_>) =
         report.tests.iter().partition(|test| test.status == Status::Passed);
-    failed.sort_by_key(|test| test.status == Status::NotImplemented);
+    let mut unwritten = BTreeMap::<String, Vec<&Test>>::new();
+    for test in failed.extract_if(.., |test| test.status == Status::NotImplemented) {
+        unwritten.entry(test.reason()).or_default().push(test);
+    }
     html! {
         h2 { "Tests: " (report.points) " of " (report.max) " test points" }
         @if !report.caveat().is_empty() { p { strong { (report.caveat()) } } }
@@ -197,11 +202,21 @@ fn render_tests(report: &Report) -> Markup {
             p { (test.about) }
             pre { (test.explanation(report.base)) }
         }
-        @if !passed.is_empty() {
-            h2 { "Passed" }
-            table { @for test in passed { tr {
-                td { (test.points) "/" (test.max) } td { code { (test.name) } br; (test.about) }
-            } } }
+        @for (reason, tests) in unwritten {
+            h3 { (reason) }
+            details {
+                summary { (count(tests.len(), "test needs", "tests need")) " this function" }
+                (render_list(&tests))
+            }
         }
+        @if !passed.is_empty() { h2 { "Passed" } (render_list(&passed)) }
+    }
+}
+
+fn render_list(tests: &[&Test]) -> Markup {
+    html! {
+        table { @for test in tests { tr {
+            td { (test.points) "/" (test.max) } td { code { (test.name) } br; (test.about) }
+        } } }
     }
 }

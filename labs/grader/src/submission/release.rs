@@ -3,10 +3,10 @@
 //! The grader needs the files that a student originally received, to see what the student changed. A student tree
 //! includes them, as `labs/handout.zip`.
 
-use course::tree::MARK;
 use course::handout::{self, Mark};
 use course::manifest::Course;
 use course::tree::Files;
+use course::tree::MARK;
 use labs::submission::Rules;
 use labs::submission::sources::Sources;
 use labs::submission::unused::distinct_lines;

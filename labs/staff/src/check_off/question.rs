@@ -329,7 +329,8 @@ mod tests {
                 term: 1,
                 vote: 0,
                 commit: 0,
-                durable: 0,
+                durable: None,
+                durable_by_region: Default::default(),
                 last: 0,
                 log,
             }

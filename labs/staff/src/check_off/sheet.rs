@@ -82,6 +82,7 @@ fn state(event: &Event) -> Vec<String> {
             .map(|records| format!("{} has `{}`", records.key, records.after))
             .collect();
     }
+    let durable = durable.unwrap_or_default();
     let log = Vec::from_iter(log.iter().map(|(index, term)| format!("{index}@{term}"))).join(" ");
     vec![
         format!("its role is {role}"),

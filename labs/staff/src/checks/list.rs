@@ -12,7 +12,7 @@ use super::runner::Step;
 use super::steps::{CORE_PACKAGES, DEBUG_DIR, OTHER_PACKAGES, TESTED_PACKAGES};
 use crate::scope::Scope;
 use crate::{
-    detection, feedback, hunts, levels, matrix, raft_rs, replay, shrinking, stairs, trees, variants,
+    detection, feedback, hunts, levels, matrix, raft_rs, replay, shrinking, stairs, stories, trees, variants,
 };
 
 /// The shell command that builds and runs `lab-staff`.
@@ -123,6 +123,7 @@ fn course_checks(root: &Path) -> Result<Vec<Check>> {
             .small("2aa --only vote-twice")
             .split(&with_simulations, "{}"),
         Check::staff("feedback", feedback::check).small("2ac"),
+        Check::staff("stories", stories::check).small("2aa --only vote-twice").full("2ab 2c-store"),
         Check::staff("checkpoints", trees::grade_checkpoints).small("2aa 2ab"),
         Check::staff("trees", trees::type_check_all)
             .small("--only guided-1,sealed-3a,open-2b")

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use course::manifest::{Course, Hole};
+use course::tasks::Tasks;
 use labs::grade::TestResult;
 use labs::report::explain::reading_list;
 use serde::Serialize;
@@ -70,7 +71,14 @@ impl<'a> Book<'a> {
             section(self.pages.get(page)?, anchor)
         };
         let text: String = read.split(", ").filter_map(text_of).collect();
+        let functions_of = |reference: &str| {
+            let (page, anchor) = reference.split_once('#')?;
+            let part = self.course.parts.iter().find(|part| part.handout == page)?;
+            Some(Vec::from_iter(Tasks::of(part).ok()?.functions_of_section(part, anchor).into_iter().map(str::to_owned)))
+        };
+        let named = Vec::from_iter(read.split(", ").filter_map(functions_of).flatten());
         let is_candidate = |hole: &&Hole| {
+            named.iter().any(|name| name == hole.name()) ||
             read.split(", ").any(|reference| reference == hole.handout || reference == hole.path)
                 || text.split('`').skip(1).step_by(2).any(|name| self.is_only_name_of(name, hole))
         };

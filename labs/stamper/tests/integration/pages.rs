@@ -75,7 +75,7 @@ fn students_get_current_pages_from_a_stale_course_and_never_its_committed_code()
         replace(files, "raft/src/role.rs", "enum RoleState {", "enum RoleState {\n    // An edit.");
         replace(files, chapter, "\n### Terms\n", "\nA note.\n\n### Terms\n");
         replace(files, chapter, "\n## Task 4: ", "\n## Task 4 (due Friday): ");
-        replace(files, "labs/stamp.toml", &format!("{walkthrough:?},"), "");
+        replace(files, "labs/stamp.toml", "student_pages = [", &format!("student_pages = [{walkthrough:?},"));
     });
     let (stamper, from) = (Stamper::new(course.path()).unwrap(), Open::From("1".into()));
     let (files, _) = stamper.files(&from).unwrap();

@@ -4,6 +4,7 @@
 //! check single transitions. `W` rules are only recommendations: they never fail a run, but are reported as
 //! the probable cause of another failure.
 
+use harness::rule::Rule;
 use harness::rules;
 
 rules! {
@@ -247,4 +248,25 @@ rules! {
                   knows to be stored by a majority of the voters. This also holds if a membership change, \
                   rather than a response, completed that majority"
         why "clients wait longer for the commit, or forever if no later response triggers it"
+}
+
+/// The rules that cite the chapter on `RawNode`, in the words of the parts before it.
+const WITHOUT_RAW_NODE: [Rule; 2] = [
+    Rule {
+        title: "the caller gets everything once, in order, without gaps",
+        section: "2a-replication.md#log",
+        promised: "each new entry is returned for persisting, each committed entry for applying, and each message \
+                   for sending: exactly once, in order and without gaps",
+        ..READY
+    },
+    Rule {
+        section: "2a-replication.md#log",
+        promised: "the applied index changes only when the caller reports one",
+        ..APPLIED
+    },
+];
+
+/// Returns `rule` as a student reads it who has not written `RawNode` yet.
+pub(crate) fn without_raw_node(rule: &'static Rule) -> &'static Rule {
+    WITHOUT_RAW_NODE.iter().find(|reworded| reworded.id == rule.id).unwrap_or(rule)
 }

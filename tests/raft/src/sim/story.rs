@@ -117,7 +117,7 @@ impl World<'_> {
     fn build_event(&self, i: usize, kind: EventKind, text: String, after: Option<Status>) -> Event {
         let Some(node) = self.nodes.get(i) else { return record::event(self.now, (0, 0), kind, text) };
         let disk = node.host.as_ref().map(Host::disk).or(node.disk.as_ref());
-        let durable = disk.map_or(0, |disk| disk.durable().last_index());
+        let durable = disk.map(|disk| disk.durable().last_index());
         let log = last_entries(node, &after.unwrap_or_default());
         Event { durable, log, ..with_status(record::event(self.now, (node.id, 0), kind, text), after) }
     }

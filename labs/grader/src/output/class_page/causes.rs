@@ -12,6 +12,9 @@ use crate::results::report::{Status, Test, cut};
 /// Maximum number of distinct descriptions of wrong behaviour that the report shows for one cause of failure.
 const OBSERVATIONS_MAX: usize = 3;
 
+/// The length at which a description is cut.
+const TEXT_MAX: usize = 300;
+
 /// A cause of failure, and the submissions that have it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Cause {
@@ -30,9 +33,9 @@ pub struct Cause {
     pub tests: BTreeSet<String>,
     /// The names of the submissions with this cause.
     pub by: BTreeSet<String>,
-    /// How often each wrong behaviour was observed, by its description. Numbers are removed from the
-    /// descriptions, so that similar ones are counted together.
-    observation_counts: BTreeMap<String, usize>,
+    /// The description and the count of each wrong behaviour. The key has no numbers, so that similar ones are counted
+    /// together.
+    observation_counts: BTreeMap<String, (String, usize)>,
 }
 
 impl Cause {
@@ -41,7 +44,7 @@ impl Cause {
     pub(crate) fn most_seen(&self) -> Vec<(&str, usize)> {
         let mut observations: Vec<_> = self
             .observation_counts
-            .iter()
+            .values()
             .map(|(observation, count)| (observation.as_str(), *count))
             .collect();
         observations.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
@@ -71,7 +74,7 @@ pub fn causes(entries: &[Entry]) -> Vec<Cause> {
         let Some((_, report)) = entry.grade() else { continue };
         for error in &report.errors {
             let cause = causes.entry(mask_numbers(&error.message)).or_default();
-            cause.title = format!("not graded: {}", mask_numbers(&error.message));
+            merge(&mut cause.title, &format!("not graded: {}", error.message));
             cause.add_occurrence(&entry.name, &error.at);
         }
         for test in &report.tests {
@@ -91,7 +94,9 @@ pub fn causes(entries: &[Entry]) -> Vec<Cause> {
 impl Cause {
     fn add_occurrence(&mut self, name: &str, observation: &str) {
         self.by.insert(name.to_owned());
-        *self.observation_counts.entry(mask_numbers(observation)).or_default() += 1;
+        let (description, count) = self.observation_counts.entry(mask_numbers(observation)).or_default();
+        merge(description, observation);
+        *count += 1;
     }
 
     fn describe(&mut self, test: &Test) {
@@ -99,15 +104,21 @@ impl Cause {
         self.section = finding.map_or(&test.handout, |finding| &finding.section).clone();
         match finding {
             Some(finding) => (self.title, self.promised) = (finding.title.clone(), finding.promised.clone()),
-            None => self.title = mask_numbers(&test.reason_for_instructor()),
+            None => merge(&mut self.title, &test.reason_for_instructor()),
         }
     }
+}
+
+/// Makes `description` cover `text` too. It keeps its numbers as long as all texts are equal.
+fn merge(description: &mut String, text: &str) {
+    let text = cut(text, TEXT_MAX).to_string();
+    *description = if description.is_empty() || *description == text { text } else { mask_numbers(&text) };
 }
 
 /// Masks the numbers in `text`, so that messages that differ only in numbers become equal.
 fn mask_numbers(text: &str) -> String {
     let mut masked = String::new();
-    for c in cut(text, 300).chars() {
+    for c in cut(text, TEXT_MAX).chars() {
         match c {
             '0'..='9' if masked.ends_with('#') => {}
             '0'..='9' => masked.push('#'),
@@ -124,6 +135,7 @@ pub(super) fn render(causes: &[Cause], submission_count: usize) -> Markup {
         section {
             h2 { "What went wrong" }
             @if causes.is_empty() { p.fine { "Nothing went wrong: every submission has full points." } }
+            @else { p.legend { "The number counts submissions. # stands for a number that varies." } }
             @for (n, cause) in causes.iter().enumerate() {
                 details.cause {
                     summary {

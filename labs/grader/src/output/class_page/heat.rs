@@ -38,7 +38,7 @@ pub(super) fn table(entries: &[Entry], causes: &[Cause], file: &dyn Fn(&str) -> 
                             }
                         }
                         tr.passed {
-                            th.name { "passed by" } th.sum {}
+                            th.name { "% that passed" } th.sum {}
                             @for Column { passed_count: passed, test } in &columns {
                                 @let share = percent(*passed as u32, rows.len() as u32);
                                 td style=(format!("--share: {share}%")) title=(format!("{}: {share} %", test.name)) { (share) }

@@ -45,10 +45,13 @@ pub fn render(
     feedback: &[Option<String>],
     cell: &dyn Fn(usize, usize) -> String,
 ) -> String {
-    // A submission links to the feedback of its student, or else to its result file.
+    // A submission links to the feedback of its only student, or else to its result file.
     let mut files: HashMap<&str, &String> =
         sheet.entries.iter().map(|entry| &*entry.name).zip(&sheet.files).collect();
     let pages = sheet.counted.iter().zip(feedback).filter_map(|(counted, page)| counted.zip(page.as_ref()));
+    let has_one_student =
+        |entry: usize| sheet.counted.iter().filter(|other| **other == Some(entry)).count() == 1;
+    let pages = pages.filter(|(entry, _)| has_one_student(*entry));
     files.extend(pages.map(|(entry, page)| (&*sheet.entries[entry].name, page)));
     let file = |name: &str| files.get(name).map_or(String::new(), |file| (*file).clone());
     let copies =

@@ -23,8 +23,8 @@ pub fn render(entries: &[Entry], percents: &[f64]) -> Markup {
     };
     let tiles = [
         (entries.len(), "submissions", ""),
-        (count(Standing::Full), "full points", "good"),
-        (count(Standing::Partial), "points missing", "mild"),
+        (count(Standing::Full), "submissions with full points", "good"),
+        (count(Standing::Partial), "with points missing", "mild"),
         (count(Standing::Broken), "do not compile", "bad"),
         (count(Standing::Rejected), "rejected", "bad"),
         (entries.iter().filter(|entry| entry.grade().is_none()).count(), "not graded", "bad"),
@@ -38,7 +38,7 @@ pub fn render(entries: &[Entry], percents: &[f64]) -> Markup {
             @for (n, (count, what, style)) in tiles.iter().enumerate() {
                 @if n < 2 || *count > 0 { li class=(style) { strong { (count) } " " (what) } }
             }
-            @if let Some(median) = median { li { strong { (median) " %" } " median result" } }
+            @if let Some(median) = median { li { strong { (median) " %" } " median result of students" } }
         }
         figure.points {
             ol {
@@ -46,12 +46,12 @@ pub fn render(entries: &[Entry], percents: &[f64]) -> Markup {
                     li style=(format!("--share: {}%", count * 100 / highest)) {
                         span.count { @if *count > 0 { (count) } }
                         span.bar {}
-                        span.from { (n as u32 * 100 / HISTOGRAM_BARS) }
+                        span.from { (n as u32 * 100 / HISTOGRAM_BARS) "%" }
                     }
                 }
             }
-            figcaption { "The median and the histogram cover the " (shares.len()) " students whose cells are filled, after \
-                 penalties and overrides. The last bar counts those with full points." }
+            figcaption { "Students by their result in percent, after penalties and overrides. The bars and the median \
+                 cover the " (shares.len()) " students whose cells are filled, and a team's submission counts for each member." }
         }
     }
 }

@@ -19,6 +19,8 @@ mod requests;
 mod transaction_log;
 mod transactions;
 
+use std::collections::BTreeSet;
+
 use harness::simulation::Wrong;
 use harness::story::note_options;
 use kv::config::RaftStoreConfig;
@@ -38,6 +40,8 @@ pub struct Recording {
     /// The positions of the *admin events*, which change a region's range, members or peers. Each comes with
     /// the ids of the regions that it concerns.
     pub admin_events: Vec<(usize, Vec<u64>)>,
+    /// The regions that an event has concerned so far.
+    pub region_ids: BTreeSet<u64>,
     membership: MembershipRecording,
     regions: RegionRecording,
     transactions: TransactionRecording,

@@ -47,7 +47,8 @@ pub fn select(
     let first_recent = recent.first().copied().unwrap_or(events.len());
     if failure.is_stuck {
         let is_active = |at: &usize| {
-            is_on_failing_node(&events[*at]) && !matches!(events[*at].kind, EventKind::Tick | EventKind::Sync)
+            is_on_failing_node(&events[*at])
+                && !matches!(events[*at].kind, EventKind::Tick | EventKind::Report | EventKind::Sync)
         };
         recent.extend((0..events.len()).rev().filter(is_relevant).filter(is_active).take(FINAL_LINES));
     }

@@ -61,7 +61,7 @@ impl simulation::World for World<'_> {
     }
 
     fn place(&self) -> Place {
-        self.current_call.clone()
+        self.current_place()
     }
 
     fn tell_last(&mut self) {

@@ -21,6 +21,7 @@ use super::store::{REGION, first_peer_id};
 use crate::check::history::Outcome;
 use crate::check::observe::Db;
 use crate::check::words;
+use crate::disk::Image;
 use crate::sim::World;
 
 /// The number of log entries that the trace viewer shows per store.
@@ -146,7 +147,7 @@ impl World<'_> {
                 continue;
             }
             let applied = before.apply_state.applied_index < after.apply_state.applied_index;
-            let kind = if applied || duty == Duty::Apply { EventKind::Apply } else { EventKind::Tick };
+            let kind = if applied || duty == Duty::Apply { EventKind::Apply } else { EventKind::Report };
             self.record_event(
                 (i, after.region.id),
                 kind,
@@ -195,6 +196,7 @@ impl World<'_> {
         is_important: bool,
     ) -> Option<usize> {
         let event = self.recorder.is_some().then(|| self.build_event(place, kind, text))?;
+        self.recording.region_ids.extend(Some(event.region).filter(|id| *id != 0));
         let recorder = self.recorder.as_mut()?;
         recorder.push(event, is_important);
         Some(recorder.events_mut().len() - 1)
@@ -208,16 +210,22 @@ impl World<'_> {
         let status =
             status.map(|peer| Status { vote: words::store_of(&peer.region, peer.raft.vote), ..peer.raft });
         let machine = store.and_then(|store| store.machine.as_ref());
-        let durable = machine.map_or(0, |machine| durable_index(machine, shown_region));
+        let stopped = || Some(store?.disks.as_ref()?.raft.synced.clone());
+        let synced = machine.map(|machine| machine.raft.safe_image()).or_else(stopped);
+        let durable_in = |region| Some(durable_index(synced.as_ref()?, region));
+        let changes_all = matches!(kind, EventKind::Start | EventKind::Crash | EventKind::Sync);
+        let regions = self.recording.region_ids.iter().filter(|_| changes_all);
+        let durable_by_region = regions.filter_map(|&id| Some((id, durable_in(id)?))).collect();
         let log = machine
             .map_or(Vec::new(), |machine| last_entries(machine, shown_region, &status.unwrap_or_default()));
-        Event { durable, log, ..with_status(record::event(self.now, (node, region), kind, text), status) }
+        let event = with_status(record::event(self.now, (node, region), kind, text), status);
+        Event { durable: durable_in(shown_region), durable_by_region, log, ..event }
     }
 }
 
-/// Returns the last log index of `region` that would survive a power loss.
-fn durable_index(machine: &Machine, region: u64) -> u64 {
-    let state = states::load_raft_state(&machine.raft.safe_image(), region).ok().flatten();
+/// Returns the last log index of `region` that would survive a power loss. `synced` is what raftdb has synced.
+fn durable_index(synced: &Image, region: u64) -> u64 {
+    let state = states::load_raft_state(synced, region).ok().flatten();
     state.map_or(0, |state| state.last_index)
 }
 
@@ -266,7 +274,7 @@ fn describe_event(logged: LoggedEvent<'_>) -> (EventKind, String, bool) {
             )
         }
         LoggedEvent::Sync(db) => (EventKind::Sync, format!("syncs {}", db.name()), false),
-        LoggedEvent::Event(event) => (EventKind::Tick, describe_store_event(event), true),
+        LoggedEvent::Event(event) => (EventKind::Report, describe_store_event(event), true),
         LoggedEvent::Fault(fault) => (EventKind::Fault, describe_fault(fault), true),
         LoggedEvent::Mended(fault) => {
             (EventKind::Fault, format!("fault ends: {}", describe_fault(fault)), true)
@@ -374,10 +382,10 @@ fn describe_status_change(before: &PeerStatus, after: &PeerStatus) -> String {
     if applied(before) != applied(after) {
         changes.push(format!("applied {}", applied(after)));
     }
-    let truncated =
-        |status: &PeerStatus| status.apply_state.truncated_state.as_ref().map_or(0, |state| state.index);
-    if truncated(before) != truncated(after) {
-        changes.push(format!("log truncated at {}", truncated(after)));
+    let [was, truncated] =
+        [before, after].map(|status| status.apply_state.truncated_state.unwrap_or_default());
+    if was != truncated {
+        changes.push(format!("log truncated at {}@{}", truncated.index, truncated.term));
     }
     if before.applying_snapshot != after.applying_snapshot {
         let verb = if after.applying_snapshot { "begins to install" } else { "has installed" };
@@ -397,7 +405,7 @@ fn peer_name(id: u64) -> String {
 /// Formats an admin command, as in `AddNode of peer 9 on n4`.
 pub fn describe_admin(admin: &AdminCommand) -> String {
     match admin {
-        AdminCommand::CompactLog(last) => format!("compact the log up to index {}", last.index),
+        AdminCommand::CompactLog(last) => format!("compact the log up to {}@{}", last.index, last.term),
         AdminCommand::TransferLeader { to } => format!("transfer leadership to n{}", to.store_id),
         AdminCommand::ChangePeer(ChangePeer { change_type, peer }) => {
             format!("{} of peer {} on n{}", change_type.as_str_name(), peer.id, peer.store_id)

@@ -7,7 +7,7 @@ use harness::panics;
 use harness::plan::TICK_US;
 use harness::rng::{self, Stream};
 use harness::rule::Violation;
-use harness::simulation::Wrong;
+use harness::simulation::{Place, Wrong};
 use kv::batch::Address;
 use kv::clock::{ManualClock, Micros};
 use kv::raftstore::context::StoreEvent;
@@ -61,7 +61,7 @@ impl World<'_> {
         let clock = Arc::new(ManualClock::default());
         clock.set(self.local_time(i));
         self.current_call.node = id;
-        "start".clone_into(&mut self.current_call.call);
+        "starts".clone_into(&mut self.current_call.call);
         let started = Machine::start(disks, io_hooks.clone(), |engines| {
             let process = StoreProcess::start(id, engines, &directory, &io_hooks, (config, mode), clock)?;
             // A real store fetches the GC safe point before it serves requests.
@@ -114,16 +114,22 @@ impl World<'_> {
                 action(process)
             })
         };
-        let result = if may_crash { panics::catch(invoke) } else { Ok(invoke()) };
+        // After a panic, the recording still shows the disks.
+        let result = if may_crash || self.recorder.is_some() { panics::catch(invoke) } else { Ok(invoke()) };
         self.stores[i].machine = Some(machine);
         let result = match result {
             Err(panic) if !self.lock_shared().stores[i].has_crashed_mid_call => {
-                return Err(Wrong::Panicked(panic, self.current_call.clone()));
+                return Err(Wrong::Panicked(panic, self.current_place()));
             }
             result => result.ok(),
         };
         self.after_store_call(i)?;
         Ok(result.filter(|_| self.stores[i].is_up()))
+    }
+
+    /// Returns the store whose code is running, and the step that it takes.
+    pub fn current_place(&self) -> Place {
+        Place { node: self.current_call.node, call: format!("the step that {}", self.current_call.call) }
     }
 
     /// Returns the time on the clock of store `i`, which may run faster or slower than virtual time.

@@ -456,7 +456,11 @@ fn log_is_truncated_meanwhile(regions: &[u64]) -> Check {
     written.expect("this test injects no power loss here");
     let racing = RacingEngine { kv: disks.kv.clone(), pending_batch: Mutex::new(Some(next)) };
     let engines = Engines { kv: Arc::new(racing), ..disks.engines() };
+    story::note(format!("the regions {regions:?} have the entries 6 to 20, and are truncated at index 10"));
+    story::note("the log GC worker runs a task for each, with the end index 16".to_owned());
     run_log_gc(engines, regions, &[16]);
+    story::note(format!("right after the worker's sync of kvdb, region {REGION} was truncated at index 15"));
+    story::note("the power fails: raftdb keeps its unsynced writes, and kvdb loses them".to_owned());
     let after = disks.after_power_cut(Tail::Kept, Tail::Lost);
     let first = log(&after.raft.image()).first().map_or(0, |entry| entry.index);
     let (covered, _) = truncated(&apply_state(&after.kv.image()));

@@ -108,8 +108,7 @@ impl SentMessage<'_> {
         let repeated = is_vote_or_heartbeat(kind)
             && view.ready_record.vote_and_heartbeat_hashes.contains(&hash_message_header(message));
         self.ensure(!repeated, &rules::READY, || {
-            "The previous Ready already contained this message, and the peer has had no input since"
-                .to_owned()
+            "The peer has already returned this message, and the peer has had no input since".to_owned()
         })
     }
 

@@ -32,7 +32,7 @@ pub fn check_no_pending_work(settings: &RuleSettings, view: &PeerView, id: u64, 
     if reported.is_outstanding {
         return Ok(());
     }
-    let describe_missing = |reason: &str| format!("has_ready() is false, although {reason}");
+    let describe_missing = |reason: &str| format!("the caller is given no work, although {reason}");
     let hard = hard_state(status);
     let vote_changed = (hard.term, hard.vote) != (reported.hard_state.term, reported.hard_state.vote);
     let changed = vote_changed || (hard.commit != reported.hard_state.commit && !reported.is_first_ready);
@@ -178,7 +178,7 @@ pub fn check_entries(
     let (lowest, highest) = view.ready_record.unstable_from;
     let Some(first) = ready.entries.first() else {
         ensure(settings, highest == CLEAN, id, || {
-            format!("entries from index {highest} on are new, but are not in the Ready")
+            format!("entries from index {highest} on are new, but are not returned for persisting")
         })?;
         view.ready_record.outstanding_entries = None;
         view.ready_record.is_outstanding = true;
@@ -186,14 +186,14 @@ pub fn check_entries(
     };
     ensure(settings, first.index >= lowest, id, || {
         format!(
-            "entry {} is in a Ready again, although it has not changed; the new entries are: {}",
+            "entry {} is returned for persisting again, although it has not changed; the new entries are: {}",
             first.index,
             describe_new_entries(highest)
         )
     })?;
     ensure(settings, first.index <= highest, id, || {
         format!(
-            "the Ready's entries start at {}, but the new entries start at {highest}, so some are missing",
+            "the entries to persist start at {}, but the new entries start at {highest}, so some are missing",
             first.index
         )
     })?;
@@ -203,7 +203,7 @@ pub fn check_entries(
         let term = view.log.term(entry.index);
         ensure(settings, entry.index == index && term == Some(entry.term), id, || {
             format!(
-                "the Ready has entry {}@{} (index@term), but the next entry to persist has index {index} \
+                "entry {}@{} (index@term) is returned for persisting, but the next one has index {index} \
                  and term {term:?}",
                 entry.index, entry.term
             )
@@ -248,7 +248,7 @@ pub fn check_committed_entries(
         let next = view.ready_record.committed + 1;
         ensure(settings, entry.index == next, id, || {
             format!(
-                "the Ready returns the committed entry {}, but the next entry to apply is {next}: an entry \
+                "the committed entry {} is returned for applying, but the next one is {next}: an entry \
                  would be applied twice, or never",
                 entry.index
             )
@@ -271,7 +271,7 @@ pub fn check_committed_entries(
                 _ => "which has other data".to_owned(),
             };
             format!(
-                "the committed entry {}@{} (index@term) in the Ready is not the one in the log, {difference}",
+                "the committed entry {}@{} (index@term) that is returned is not the one in the log, {difference}",
                 at.index, at.term
             )
         })?;
