@@ -18,7 +18,7 @@ const OPTIONAL: &[(&str, &[&str], &[&str])] = &[
     ("rand 0.10.5", &["getrandom"], &["proptest"]),
     ("tokio", &["bytes", "libc", "mio", "signal-hook-registry"], &["tonic"]),
     ("tokio", &["socket2", "tokio-macros", "windows-link"], &["tonic"]),
-    ("tracing", &["tracing-attributes"], &["tonic"]),
+    ("tracing", &["tracing-attributes"], &["tonic", "mdbook-driver"]),
     ("zeroize", &["zeroize_derive"], &["zip"]),
 ];
 

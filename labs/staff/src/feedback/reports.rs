@@ -74,12 +74,14 @@ impl<'a> Book<'a> {
         let functions_of = |reference: &str| {
             let (page, anchor) = reference.split_once('#')?;
             let part = self.course.parts.iter().find(|part| part.handout == page)?;
-            Some(Vec::from_iter(Tasks::of(part).ok()?.functions_of_section(part, anchor).into_iter().map(str::to_owned)))
+            Some(Vec::from_iter(
+                Tasks::of(part).ok()?.functions_of_section(part, anchor).into_iter().map(str::to_owned),
+            ))
         };
         let named = Vec::from_iter(read.split(", ").filter_map(functions_of).flatten());
         let is_candidate = |hole: &&Hole| {
-            named.iter().any(|name| name == hole.name()) ||
-            read.split(", ").any(|reference| reference == hole.handout || reference == hole.path)
+            named.iter().any(|name| name == hole.name())
+                || read.split(", ").any(|reference| reference == hole.handout || reference == hole.path)
                 || text.split('`').skip(1).step_by(2).any(|name| self.is_only_name_of(name, hole))
         };
         let candidates = self.holes().filter(is_candidate).map(|hole| hole.path.clone()).collect();
