@@ -1,8 +1,8 @@
 //! Finds the byte range of an item in the source text, given the item's path.
 //!
-//! A path is `labs::module::function`, `labs::module::Type::function` or `labs::module::Type.field`, where
+//! A path is `crate::module::function`, `crate::module::Type::function` or `crate::module::Type.field`, where
 //! the module is the one that contains the `impl` block. If a name is ambiguous because several traits define
-//! it, write `labs::module::<Type as Trait>::name`.
+//! it, write `crate::module::<Type as Trait>::name`.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -235,7 +235,7 @@ fn split_item_path(path: &str) -> Result<Vec<String>> {
         segments.last_mut().expect("never empty").push(c);
     }
     let is_valid = segments.len() >= 2 && segments.iter().all(|s| !s.is_empty()) && depth == 0;
-    ensure!(is_valid, "not an item path: write labs::module::function or labs::module::Type::function");
+    ensure!(is_valid, "not an item path: write crate::module::function or crate::module::Type::function");
     Ok(segments)
 }
 

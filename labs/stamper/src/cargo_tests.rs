@@ -28,7 +28,7 @@ fn main() -> std::process::ExitCode {
 const PARTS_HEAD: &str = "\
 //! The parts of this tree that students write. This file is generated.
 
-use labs::part::Part;
+use crate::part::Part;
 ";
 
 /// Adds the tests of `parts` that `config` does not drop to `files`, and a target that runs them to each of the
