@@ -214,7 +214,7 @@ rules! {
     GIVE_FREE_VOTE "W1" Should "relation" "§5.2, 2a-election.md#votes" "an unused vote is granted"
         promised "a peer that has not voted in the term votes for a candidate that is up to date"
         why "if votes are withheld, elections take more rounds than they need, or never end"
-    ANSWER_VOTE "W2" Should "relation" "§5.2, 2a-election.md#terms" "a vote request gets a response"
+    ANSWER_VOTE "W2" Should "relation" "§5.2, 2a-election.md#votes, conventions.md#elections" "a vote request gets a response"
         promised "a vote request of the current term gets a response, even if it is rejected"
         why "a candidate that gets no responses waits for its whole election timeout"
     CANDIDATE_YIELDS "W3" Should "relation" "§5.2, 2a-election.md#roles" "a candidate follows the leader of its term"
@@ -227,7 +227,7 @@ rules! {
         promised "a follower raises its commit index to the lower of the leader's commit index and the last \
                   index up to which the logs are known to match"
         why "the follower applies late, or never"
-    NEXT_BEHIND "W6" Should "relation" "§5.3, 2a-replication.md#responses" "the next index exceeds the match index"
+    NEXT_BEHIND "W6" Should "relation" "§5.3, conventions.md#replication" "the next index exceeds the match index"
         promised "a leader's `next` for a peer stays above `matched`"
         why "entries that the peer has acknowledged are sent again and again"
     VOTERS_CAMPAIGN "W7" Should "relation" "thesis §4.2, 2a-election.md#campaign" "only voters campaign"

@@ -43,9 +43,10 @@ const STARTS_FROM_STORAGE: Scoped = Promise::new(
 )
 .needed();
 /// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
-/// > Each message and committed entry appears in exactly one `Ready`.
+///
+/// > Every message, new entry and committed entry is returned to the caller once, in order, and without gaps.
 const BECOMES_IDLE: Scoped = Promise::new(
-    "2a-rawnode.md#ready",
+    "2a-rawnode.md#ready, 2a-rawnode.md#invariants-to-keep-in-mind",
     "after an event, has_ready() becomes false once all of the event's output has been returned",
     "the store would spin on this peer forever",
 )
@@ -73,8 +74,7 @@ const MAJORITY_ELECTS: Scoped = Promise::new(
     "the group would have no leader",
 )
 .needed();
-/// > A follower that receives nothing from a leader for its election timeout starts an election, or
-/// > campaigns.
+/// > A follower that receives nothing from a leader for its election timeout campaigns.
 ///
 /// > The tests wait for up to `4 * election_ticks`.
 const TIMES_OUT: Scoped = Promise::new(

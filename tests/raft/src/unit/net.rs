@@ -20,11 +20,11 @@ const EXCHANGE_TERMINATES: Scoped = Promise::new(
     "peers that keep responding to each other saturate the network",
 )
 .needed();
-/// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
-///
 /// > It wins with a majority of all voters, not merely of those that responded.
+///
+/// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader.
 const MAJORITY_ELECTS: Scoped = Promise::new(
-    "§5.2, 2a-election.md#roles, 2a-election.md#campaign",
+    "§5.2, 2a-election.md#roles, 2a-election.md#campaign, 2a-election.md#terms",
     "a candidate that reaches a majority of peers with logs no newer than its own becomes leader, and the others follow it",
     "the group would have no leader",
 ).needed();

@@ -119,10 +119,9 @@ const SNAPSHOT_READ: Promise = Promise::new(
     "a write that depends on a read would overwrite data that it has not seen",
 );
 
-/// > By convention each response includes the current term, except that a successful read has the term of its
-/// > entry.
+/// > Each response includes the current term, except that a successful read has the term of its entry.
 pub(super) const TERM: Convention = Convention::new(
-    "2b-store.md#apply",
+    "conventions.md#commands",
     "a response carries the peer's current term, or the term of its entry",
     "the response would differ from TiKV's, although no given code reads its term",
 );

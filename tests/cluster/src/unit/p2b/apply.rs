@@ -522,10 +522,10 @@ const EPOCH_RECHECKED: Promise = Promise::new(
     "after a split, a region would write keys that it no longer owns, or its replicas would differ",
 );
 
-/// > By convention a write or a get with another `version` in its epoch is rejected even if its keys are
-/// > still in the region
+/// > A write or a get with another `version` in its epoch is rejected even if its keys are still in the
+/// > region
 const OTHER_VERSION: Convention = Convention::new(
-    "2b-store.md#write",
+    "conventions.md#commands",
     "a write with another version is rejected when it is applied, even if its keys are still in the region",
     "the client would learn of a split only with a later request",
 );

@@ -9,7 +9,7 @@ use crate::unit::{Check, Convention, Promise, ensure};
 
 /// > Each defect of a command has the error that the table of `pre_propose_raft_command` names.
 pub(super) const ERROR_KIND: Convention = Convention::new(
-    "2b-store.md#propose",
+    "conventions.md#commands",
     "an error has the kind and the fields that the doc comment names, for the first defect if there are \
      several",
     "the client would retry in the same way, but its error message would name another cause",

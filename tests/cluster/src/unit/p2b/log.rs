@@ -194,9 +194,9 @@ pub fn memory_agrees_with_the_disk() -> Check {
     new_entries_are_read_from_memory()
 }
 
-/// > By convention the new entries also go into the entry cache in memory
+/// > New entries also go into the entry cache in memory
 const FROM_MEMORY: Convention = Convention::new(
-    "2b-store.md#log",
+    "conventions.md#persisting",
     "entries that have just been written are read from memory",
     "a leader would read each entry from its disk once for every follower",
 );

@@ -67,7 +67,7 @@ fn advise_not_leader(store: &mut Store, role: &str) -> Check {
 
 /// > A command from two or more terms ago is rejected.
 const STALE_TERM: Convention = Convention::new(
-    "2b-store.md#propose",
+    "conventions.md#commands",
     "a command whose term is more than one behind the peer's is rejected before it is proposed",
     "a client could not use the term to keep a delayed command from being served",
 );
@@ -106,7 +106,7 @@ pub fn old_term_is_stale() -> Check {
 
 /// > The keys are checked before the proposal too
 const REJECTS_KEY: Convention = Convention::new(
-    "2b-store.md#propose",
+    "conventions.md#commands",
     "a command with any key outside its region is rejected before it is proposed",
     "every peer would have to persist the command, only to reject it when applying it",
 );

@@ -55,9 +55,9 @@ pub fn vote_of_a_new_peer_is_saved() -> Check {
     Ok(())
 }
 
-/// > By convention it is written whenever it changes
+/// > The commit index, which is volatile in the paper, is written whenever it changes.
 const SAVES_COMMIT: Convention = Convention::new(
-    "2b-store.md#save",
+    "conventions.md#persisting",
     "the hard state is written even if only the commit index changed",
     "a restarted peer would not know what is committed before a leader tells it again",
 );

@@ -38,9 +38,9 @@ const COMPACTS_LONG_LOG: Promise = Promise::new(
     "the disk would fill, or entries would be deleted that the apply FSM or a snapshot needs",
 );
 
-/// > The thresholds and indexes in the doc comment of `compact_index` are a convention
+/// > Compaction follows the thresholds and indexes in the doc comment of `compact_index`
 const COMPACT_INDEX: Convention = Convention::new(
-    "2c-store.md#compact",
+    "conventions.md#compaction",
     "the log is compacted when and as far as the doc comment of `compact_index` says, give or take two \
      entries",
     "the options for log GC would not have the effect that their documentation describes",

@@ -254,9 +254,10 @@ struct LaggingFollower {
     now: Data,
 }
 
-/// > A leader sends a snapshot to a follower that needs compacted entries.
+/// > If that entry has been compacted, the leader calls `Storage::snapshot()` and sends the result in a
+/// > `MsgSnapshot`.
 const SENDS_SNAPSHOT: Promise = Promise::new(
-    "2c-store.md#generate",
+    "2c-store.md#generate, 2c-snapshots.md#send",
     "a follower whose next entry is compacted is sent a snapshot",
     "the follower would never catch up",
 );

@@ -172,9 +172,9 @@ const GC_SURVIVES_STOP: Promise = Promise::new(
     "leaked entries would fill the disk, or a problem in one region would block log GC in all others",
 );
 
-/// > By convention it shares that sync between all regions, and deletes a long log in several batches
+/// > The log GC worker shares one sync of kvdb between all regions, and deletes a long log in several batches
 const GC_IS_BATCHED: Convention = Convention::new(
-    "2c-store.md#compact",
+    "conventions.md#compaction",
     "the log GC worker syncs kvdb once for all its tasks, and deletes a long log in several batches",
     "log GC would delay the store's other writes",
 );
@@ -312,9 +312,9 @@ const TRACKS_LOG_SIZE: Promise = Promise::new(
     "a log of large entries would fill the disk before it reached its limit in entries",
 );
 
-/// > The thresholds and indexes in the doc comment of `compact_index` are a convention
+/// > Compaction follows the thresholds and indexes in the doc comment of `compact_index`
 const KEEPS_SHORT_LOG: Convention = Convention::new(
-    "2c-store.md#compact",
+    "conventions.md#compaction",
     "a log that is below its threshold and its limits is not compacted",
     "a follower that pauses would need a snapshot sooner",
 );

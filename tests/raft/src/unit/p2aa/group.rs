@@ -17,9 +17,11 @@ fn all_follow(net: &Net, leader: PeerId) -> bool {
     })
 }
 
-/// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
+/// > It wins with a majority of all voters, not merely of those that responded.
+///
+/// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader.
 const ELECTS: Promise = Promise::new(
-    "§5.2, 2a-election.md#roles",
+    "§5.2, 2a-election.md#roles, 2a-election.md#campaign, 2a-election.md#terms",
     "without faults, a campaign elects one leader, and all other peers follow it after its first heartbeats",
     "the group could not serve clients",
 );
@@ -40,11 +42,13 @@ pub fn undisturbed_campaign_wins() -> Check {
     Ok(())
 }
 
-/// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
+/// > It wins with a majority of all voters, not merely of those that responded.
 ///
-/// > A later campaign has a higher term, so the old leader steps down.
+/// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader.
+///
+/// > Adopt that term, become a follower, and then handle the message.
 const LEADER_CHANGES: Promise = Promise::new(
-    "§5.2, 2a-election.md#roles",
+    "§5.2, 2a-election.md#roles, 2a-election.md#campaign, 2a-election.md#terms",
     "a peer that campaigns in the next term is elected, and the previous leader steps down",
     "a group could not replace a failed leader",
 );
@@ -67,11 +71,11 @@ pub fn leadership_changes_hands() -> Check {
     Ok(())
 }
 
-/// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
+/// > It wins with a majority of all voters, not merely of those that responded.
 ///
-/// > A candidate that cannot reach a majority does not win.
+/// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader.
 const QUORUM: Promise = Promise::new(
-    "§5.2, 2a-election.md#roles",
+    "§5.2, 2a-election.md#roles, 2a-election.md#campaign, 2a-election.md#terms",
     "a leader is elected if, and only if, the candidate reaches a majority",
     "both sides of a network partition would have a leader, or neither would",
 );
@@ -98,9 +102,9 @@ pub fn majority_must_be_reachable() -> Check {
     Ok(())
 }
 
-/// > If votes are split or lost, the term has no leader, and a later campaign elects one.
+/// > If the election is undecided when its timer expires, it campaigns again in the next term.
 const SPLIT_VOTE: Promise = Promise::new(
-    "§5.2, 2a-election.md#roles",
+    "§5.2, 2a-election.md#roles, 2a-election.md#campaign",
     "a split vote elects no leader in that term, and a later term elects one",
     "the group would have two leaders, or none forever",
 );
@@ -134,9 +138,12 @@ pub fn split_vote_elects_nobody() -> Check {
     Ok(())
 }
 
-/// > Of two candidates in the same term, at most one wins, and the other then follows it.
+/// > A term has at most one leader
+///
+/// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
+/// > follower.
 const ONE_WINNER_PER_TERM: Promise = Promise::new(
-    "§5.2, 2a-election.md#roles",
+    "§5.2, 2a-election.md#roles, 2a-election.md#invariants-to-keep-in-mind",
     "two candidates of one term: at most one of them wins, and the other follows it",
     "there would be two leaders in one term",
 );
@@ -167,9 +174,9 @@ pub fn rivals_settle_on_one() -> Check {
     Ok(())
 }
 
-/// > If votes are split or lost, the term has no leader, and a later campaign elects one.
+/// > If the election is undecided when its timer expires, it campaigns again in the next term.
 const LOST_VOTES: Promise = Promise::new(
-    "§5.2, 2a-election.md#roles",
+    "§5.2, 2a-election.md#roles, 2a-election.md#campaign",
     "lost votes elect no leader, and do not block the next election",
     "one lost message would cost the group its leader forever",
 );
@@ -192,8 +199,7 @@ pub fn lost_votes_are_made_up_for() -> Check {
     Ok(())
 }
 
-/// > With the election timer and the heartbeat timer, a group of connected peers elects a leader on its own,
-/// > and keeps it.
+/// > With these timers, a group of connected peers elects a leader on its own, and keeps it.
 const ELECTS_STABLE_LEADER: Promise = Promise::new(
     "§5.2, §5.6, 2a-election.md#timers",
     "a fully connected group elects a leader within a few election timeouts, and keeps it",

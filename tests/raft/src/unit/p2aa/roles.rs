@@ -176,10 +176,9 @@ pub fn heartbeat_context_comes_back() -> Check {
     Ok(())
 }
 
-/// > A leader should never receive a message from another leader of the same term. By convention it ignores
-/// > such a message
+/// > A leader ignores a message from another leader of the same term
 const ONE_LEADER: Convention = Convention::new(
-    "§5.2, 2a-election.md#roles",
+    "§5.2, conventions.md#elections",
     "a leader never follows another leader of its own term",
     "two leaders in one term mean that a peer has voted twice, and following the other leader hides that \
      bug",

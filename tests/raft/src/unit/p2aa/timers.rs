@@ -23,9 +23,9 @@ const NO_EARLY_CAMPAIGN: Promise = Promise::new(
     "a peer that receives no messages waits for at least election_ticks ticks before it campaigns",
     "a shorter timeout deposes a live leader, or elects a second one during its lease",
 );
-/// > By convention it is at most `2 * election_ticks`
+/// > The election timeout is at most `2 * election_ticks`
 const TIMEOUT_RANGE: Convention = Convention::new(
-    "§5.2, 2a-election.md#timers",
+    "§5.2, conventions.md#timers",
     "an election timeout is at most 2 * election_ticks ticks",
     "an administrator could not tell from election_ticks how long a failover takes",
 );

@@ -149,9 +149,9 @@ pub fn same_candidate_is_granted_again() -> Check {
     Ok(())
 }
 
-/// > In each new term, the peer can vote again.
+/// > A vote belongs to its term. It is cleared when the term increases
 const NEW_TERM: Promise = Promise::new(
-    "§5.2, 2a-election.md#votes",
+    "§5.2, 2a-election.md#votes, 2a-election.md#invariants-to-keep-in-mind",
     "a peer can vote again in each new term, regardless of its previous vote",
     "after a few elections every peer would have used its vote, and no leader could be elected",
 );
@@ -177,12 +177,13 @@ pub fn new_term_frees_the_vote() -> Check {
     Ok(())
 }
 
-/// > A vote request with a higher term first turns the receiver, whatever its role, into a follower with no
-/// > known leader (see Terms).
+/// > Adopt that term, become a follower, and then handle the message.
 ///
-/// > In each new term, the peer can vote again.
+/// > Otherwise the leader is not known yet.
+///
+/// > A vote belongs to its term. It is cleared when the term increases
 const VOTES_FROM_ANY_ROLE: Promise = Promise::new(
-    "§5.1, §5.2, 2a-election.md#votes",
+    "§5.1, §5.2, 2a-election.md#votes, 2a-election.md#terms, 2a-election.md#invariants-to-keep-in-mind",
     "a vote request with a higher term makes a peer of any role a follower in that term, with no known \
      leader and free to vote for the candidate",
     "a leader or candidate of an old term could not be replaced; a candidate mistaken for a leader would be \

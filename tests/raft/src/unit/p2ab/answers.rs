@@ -30,9 +30,9 @@ fn expect_progress(promise: Promise, peer: &Peer, follower: PeerId) -> Check<Pro
     Ok(progress.expect("just checked"))
 }
 
-/// > By convention `matched` never decreases during a term
+/// > `matched` never decreases during a term
 const MATCH_NEVER_DECREASES: Convention = Convention::new(
-    "§5.3, figure 2, 2a-replication.md#responses",
+    "§5.3, figure 2, conventions.md#replication",
     "a delayed acknowledgement does not lower the match index",
     "the leader would send entries again that the follower has",
 );
@@ -103,9 +103,9 @@ pub fn late_refusal_changes_nothing() -> Check {
     situations::owned_in_replication(situations::Responses::Repeated)
 }
 
-/// > Responses from earlier terms are dropped, as you implemented in 2aa.
+/// > If it is a response, drop it.
 const OLD_TERM: Promise = Promise::new(
-    "§5.1, §5.3, 2a-replication.md#responses",
+    "§5.1, §5.3, 2a-replication.md#responses, 2a-election.md#terms",
     "a response of an older term says nothing about the current one: the follower's log may have been replaced since",
     "an entry would be committed that a majority does not hold",
 );
@@ -261,15 +261,16 @@ pub fn higher_answer_deposes() -> Check {
 /// > A leader's `matched` index for a follower (the paper's `matchIndex`) never exceeds what that follower
 /// > has acknowledged in this term.
 const ANY_ORDER: Promise = Promise::new(
-    "§5.3, figure 2, 2a-replication.md#responses, 2a-replication.md#commit, 2a-replication.md#invariants-to-keep-in-mind",
+    "§5.3, figure 2, 2a-replication.md#responses, 2a-replication.md#commit, \
+     2a-replication.md#invariants-to-keep-in-mind",
     "in whatever order responses arrive, the commit index covers what a majority has acknowledged, and no \
      more. The next index is at most the leader's last index plus one",
     "the leader would send entries that do not exist, or commit entries that are not replicated",
 );
 
-/// > By convention `matched` never decreases during a term, and `next` stays above it.
+/// > `matched` never decreases during a term, and `next` stays above it.
 const NEXT_ABOVE_MATCH: Convention = Convention::new(
-    "2a-replication.md#responses",
+    "conventions.md#replication",
     "a follower's next index stays above its match index",
     "the leader would send entries again that the follower has",
 );

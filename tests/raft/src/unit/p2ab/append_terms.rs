@@ -6,11 +6,14 @@ use crate::unit::fixture::{ELECTION, Setup, TIMEOUT_MAX};
 use crate::unit::msg::{at, describe_log, ids};
 use crate::unit::{Check, Promise, ensure, msg, situations};
 
-/// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
+/// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
+/// > follower.
+///
+/// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader.
 ///
 /// > A follower that has this preceding entry accepts the append.
 const CANDIDATE_STEPS_DOWN: Promise = Promise::new(
-    "§5.2, 2a-replication.md#append",
+    "§5.2, 2a-replication.md#append, 2a-election.md#roles, 2a-election.md#terms",
     "a candidate that receives an append of its own term follows the sender, which has won the election, \
      and accepts the entries",
     "the candidate would keep campaigning, and depose a legitimate leader",
@@ -40,7 +43,10 @@ pub fn candidate_follows_an_append() -> Check {
     situations::check_appends(&[situations::Condition::Candidate])
 }
 
-/// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
+/// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
+/// > follower.
+///
+/// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader.
 ///
 /// > When a follower accepts an append, it deletes its first conflicting entry and all later ones, whether or
 /// > not they are already on disk (§5.3).
@@ -48,7 +54,8 @@ pub fn candidate_follows_an_append() -> Check {
 /// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
 /// > the append, whichever is lower.
 const HIGHER_TERM: Promise = Promise::new(
-    "§5.1, §5.3, 2a-replication.md#append, 2a-replication.md#conflicts, 2a-replication.md#commit",
+    "§5.1, §5.3, 2a-replication.md#append, 2a-replication.md#conflicts, 2a-replication.md#commit, \
+     2a-election.md#roles, 2a-election.md#terms",
     "an append with a higher term makes any peer a follower of its sender, and replaces a deposed leader's \
      conflicting entries",
     "a deposed leader would keep accepting proposals that it can never commit",
@@ -86,7 +93,7 @@ pub fn higher_append_deposes_a_leader() -> Check {
     Ok(())
 }
 
-/// > An append from an older term changes nothing, not even the timer.
+/// > A stale message must not change any state, and must not restart the election timer.
 ///
 /// > A response to a stale message carries the current term.
 const STALE: Promise = Promise::new(
@@ -195,9 +202,9 @@ pub fn append_restarts_the_wait() -> Check {
     situations::check_append_timers()
 }
 
-/// > An append from an older term changes nothing, not even the timer.
+/// > A stale message must not change any state, and must not restart the election timer.
 const STALE_APPEND_KEEPS_TIMER: Promise = Promise::new(
-    "§5.1, §5.2, 2a-replication.md#append",
+    "§5.1, §5.2, 2a-replication.md#append, 2a-election.md#terms",
     "an append with an older term does not reset the election timer",
     "a deposed leader that can send but not receive messages would stop its former followers from \
      campaigning, and the group would have no leader",

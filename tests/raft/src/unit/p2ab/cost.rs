@@ -197,10 +197,9 @@ pub fn small_gap_costs_little() -> Check {
     Ok(())
 }
 
-/// > An idle group should exchange only heartbeats and their responses. The limit is eight messages per
-/// > follower and heartbeat interval.
+/// > An idle group exchanges at most eight messages per follower and heartbeat interval
 const IDLE_TRAFFIC: Convention = Convention::new(
-    "2a-replication.md#flow-control",
+    "conventions.md#replication",
     "an idle group exchanges at most eight messages per follower and heartbeat interval",
     "ten thousand idle groups on one machine would keep it busy",
 );

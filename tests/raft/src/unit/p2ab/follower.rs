@@ -168,11 +168,11 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
     Ok(())
 }
 
-/// > A valid hint is never below the last entry that the two logs share.
+/// > A rejection's hint is never below the last entry that the two logs share
 ///
 /// > `log_term` is the term of the follower's entry at `reject_hint`, or 0 if it has none there.
 const VALID_HINT: Convention = Convention::new(
-    "§5.3, 2a-replication.md#conflicts",
+    "§5.3, 2a-replication.md#conflicts, conventions.md#replication",
     "the hint of a rejection is not below the last entry that the logs share, and has the follower's term \
      at that index",
     "the leader would go back further than it must, and send again what the follower holds",

@@ -76,10 +76,12 @@ pub fn proposals_reach_everybody() -> Check {
     Ok(())
 }
 
-/// > A leader that can reach only a minority commits nothing, and its uncommitted entries are overwritten
-/// > when the partition heals.
+/// > A leader commits an entry once a majority has stored it
+///
+/// > A candidate without that entry may win a later term and overwrite it. The losing peers follow the winner
+/// > and adopt its log.
 const MAJORITY_SIDE: Promise = Promise::new(
-    "§5.3, §5.4, 2a-replication.md#commit",
+    "§5.3, §5.4, 2a-replication.md#commit, 2a-replication.md#votes",
     "a leader without a majority commits nothing; when the network heals, the new leader's entries replace \
      its own",
     "lost writes would be acknowledged to clients, or replicas would diverge permanently",
@@ -239,12 +241,14 @@ pub fn peer_without_committed_entries_is_not_elected() -> Check {
     Ok(())
 }
 
-/// > A peer that returns with a higher term causes an election, but no committed entry is lost.
+/// > Adopt that term, become a follower, and then handle the message.
 ///
-/// > With the election timer and the heartbeat timer, a group of connected peers elects a leader on its own,
-/// > and keeps it.
+/// > A leader has every entry that was committed in an earlier term
+///
+/// > With these timers, a group of connected peers elects a leader on its own, and keeps it.
 const REJOINS: Promise = Promise::new(
-    "§5.1, §5.2, 2a-replication.md#commit, 2a-election.md#timers",
+    "§5.1, §5.2, 2a-replication.md#commit, 2a-election.md#timers, 2a-election.md#terms, \
+     2a-replication.md#invariants-to-keep-in-mind",
     "a peer that rejoins with a higher term causes an election, but the group soon has a leader again, \
      keeps its committed entries and commits new ones",
     "one peer with an unreliable link would stop the group",
@@ -293,9 +297,12 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
     Ok(())
 }
 
-/// > Committed entries survive a simultaneous crash of all peers, as long as the disks survive.
+/// > A peer starts with the log and the commit index on its disk
+///
+/// > A leader has every entry that was committed in an earlier term
 const CRASHES: Promise = Promise::new(
-    "§5.3, §5.4, 2a-replication.md#commit",
+    "§5.3, §5.4, 2a-replication.md#commit, 2a-replication.md#log, \
+     2a-replication.md#invariants-to-keep-in-mind",
     "committed entries survive the crash of every peer at once, as long as the disks do",
     "writes that were acknowledged to clients would be lost",
 );
@@ -328,11 +335,14 @@ pub fn committed_entries_survive_crashes() -> Check {
     Ok(())
 }
 
-/// > Of two candidates in the same term, at most one wins, and the other then follows it.
+/// > A term has at most one leader
+///
+/// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
+/// > follower.
 ///
 /// > The losing peers follow the winner and adopt its log.
 const LOSING_CANDIDATE: Promise = Promise::new(
-    "§5.2, §5.3, 2a-election.md#roles, 2a-replication.md#votes",
+    "§5.2, §5.3, 2a-election.md#roles, 2a-replication.md#votes, 2a-election.md#invariants-to-keep-in-mind",
     "a candidate that was cut off follows the leader that the others elected, and takes its log",
     "the candidate would campaign forever",
 );

@@ -165,9 +165,9 @@ const LEADERS_ONLY: Promise = Promise::new(
     "only a leader appends proposals",
     "two logs could have different entries with the same index and term",
 );
-/// > It may forward the proposal to its leader. Otherwise, by convention, it returns `ProposalDropped`
+/// > A peer that neither appends nor forwards a proposal returns `ProposalDropped`
 const DROPPED: Convention = Convention::new(
-    "2a-replication.md#append",
+    "conventions.md#replication",
     "a peer that neither appends nor forwards a proposal returns ProposalDropped",
     "the caller would wait for a timeout before it tries another peer",
 );
@@ -245,9 +245,9 @@ pub fn restart_keeps_the_log() -> Check {
     Ok(())
 }
 
-/// > A lower index gives `Compacted`, and an index after the last entry gives `Unavailable`.
+/// > `Compacted` for an earlier index, and `Unavailable` for an index after the last entry.
 const NOTHING_PAST_LAST_INDEX: Promise = Promise::new(
-    "§5.3, 2a-replication.md#log",
+    "§5.3, 2a-replication.md#log, raft::log::RaftLog::term",
     "the log has no entries and no terms past its last index",
     "an append past the end of the log would seem to match, and leave a gap",
 );

@@ -162,10 +162,9 @@ const LAZY_COMMIT: Promise = Promise::new(
     "with `lazy_commit`, the leader commits as usual, and the next append or heartbeat carries the commit index",
     "followers would apply the last write only when a client writes again",
 );
-/// > By convention, a leader with the option `lazy_commit` sends no extra message just to announce a commit
-/// > index
+/// > A leader with the option `lazy_commit` sends no extra message just to announce a commit index
 const NO_EXTRA_MESSAGE: Convention = Convention::new(
-    "2a-replication.md#commit",
+    "conventions.md#replication",
     "a leader with `lazy_commit` sends no message only to announce a commit index",
     "a store could not save these messages, which are up to half of all that it sends",
 );

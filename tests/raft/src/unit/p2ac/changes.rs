@@ -147,9 +147,9 @@ const HARD_STATE_ON_CHANGE: Promise = Promise::new(
     "a Ready contains hard_state if the term, the vote or the commit index has changed since the last Ready",
     "a crash would lose votes and terms",
 );
-/// > By convention it omits a state that has not changed
+/// > A `Ready` omits a hard state or soft state that has not changed
 const OMITS_UNCHANGED_STATE: Convention = Convention::new(
-    "2a-rawnode.md#ready",
+    "conventions.md#rawnode",
     "a Ready omits a hard state or a soft state that has not changed",
     "a caller that does not compare the states would write to disk for every heartbeat",
 );
@@ -279,9 +279,9 @@ pub fn soft_state_alone_is_news() -> Check {
     Ok(())
 }
 
-/// > `must_sync` is true if the term or the vote has changed, or if there are new entries or a snapshot.
+/// > It is set for a new term, vote, entry or snapshot, but not for a change of only the commit index.
 const MUST_SYNC: Promise = Promise::new(
-    "2a-rawnode.md#ready",
+    "2a-rawnode.md#ready, raft::ready::Ready",
     "must_sync is set whenever term, vote or entries are to be written",
     "a crash could undo a vote or an acknowledgement that was already sent, causing two leaders or a lost \
      entry",
@@ -319,9 +319,9 @@ pub fn must_sync_is_set_for_what_must_last() -> Check {
     Ok(())
 }
 
-/// > Each message and committed entry appears in exactly one `Ready`.
+/// > Every message, new entry and committed entry is returned to the caller once, in order, and without gaps.
 const MESSAGES_RETURNED_ONCE: Promise = Promise::new(
-    "2a-rawnode.md#ready",
+    "2a-rawnode.md#ready, 2a-rawnode.md#invariants-to-keep-in-mind",
     "each message is returned once",
     "the network would fill with duplicates",
 );

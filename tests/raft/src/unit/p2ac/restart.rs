@@ -131,11 +131,11 @@ pub fn restart_takes_members_from_storage() -> Check {
     Ok(())
 }
 
-/// > Any state that a message depends on is in the same `Ready` as the message, or in an earlier one.
+/// > That state is thus in the same `Ready` as the message, or in an earlier one.
 ///
-/// > So if the message was sent, that state survives a crash.
+/// > The state that a message depends on is persisted before the message is sent
 const DURABLE: Promise = Promise::new(
-    "figure 2, 2a-rawnode.md#restart",
+    "figure 2, 2a-rawnode.md#restart, 2a-rawnode.md#invariants-to-keep-in-mind",
     "the state that a message depends on is in the same Ready as the message, or in an earlier one. An \
      acknowledgement depends on its entries, and a vote response on the term and vote",
     "a crash would lose state that other peers rely on",

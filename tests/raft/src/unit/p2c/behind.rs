@@ -168,7 +168,7 @@ pub fn longer_log_that_differs_gives_way() -> Check {
     Ok(())
 }
 
-/// > A snapshot message from an older term changes nothing
+/// > A stale message must not change any state, and must not restart the election timer.
 ///
 /// > A response to a stale message carries the current term.
 const STALE: Promise = Promise::new(
@@ -253,9 +253,9 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
 ///
 /// > The term at `first_index() - 1`, the last compacted entry, remains known.
 ///
-/// > A lower index gives `Compacted`, and an index after the last entry gives `Unavailable`.
+/// > `Compacted` for an earlier index, and `Unavailable` for an index after the last entry.
 const COMPACTED: Promise = Promise::new(
-    "§7, 2c-snapshots.md#compaction, 2c-snapshots.md#invariants-to-keep-in-mind, 2a-replication.md#log",
+    "§7, 2c-snapshots.md#compaction, 2c-snapshots.md#invariants-to-keep-in-mind, raft::log::RaftLog::term",
     "entries that the application has compacted are no longer in the log; the term of the last compacted \
      entry is still known",
     "memory would grow forever, or appends right after the snapshot would be rejected",

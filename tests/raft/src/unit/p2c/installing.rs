@@ -185,9 +185,9 @@ const RETURNED_ONCE: Promise = Promise::new(
     "the state machine would be reset repeatedly, or never receive the snapshot",
 );
 
-/// > `must_sync` is true if the term or the vote has changed, or if there are new entries or a snapshot.
+/// > It is set for a new term, vote, entry or snapshot, but not for a change of only the commit index.
 const MUST_SYNC: Promise = Promise::new(
-    "2a-rawnode.md#ready",
+    "2a-rawnode.md#ready, raft::ready::Ready",
     "must_sync is set in a Ready that contains a snapshot",
     "a crash could lose a snapshot that the follower has acknowledged",
 );

@@ -99,8 +99,7 @@ const TIMER_KEEPS_RUNNING: Scoped = Promise::new(
     "such messages could keep a group without a leader forever",
 )
 .needed();
-/// > A follower that receives nothing from a leader for its election timeout starts an election, or
-/// > campaigns.
+/// > A follower that receives nothing from a leader for its election timeout campaigns.
 ///
 /// > A peer that is not a voter of the group never campaigns, and its vote is not counted.
 const TIMES_OUT: Scoped = Promise::new(

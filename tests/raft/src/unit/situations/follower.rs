@@ -32,9 +32,9 @@ const REJECTS_MISMATCH: Scoped = Promise::new(
 .needed();
 /// > `log_term` is the term of the follower's entry at `reject_hint`
 ///
-/// > A valid hint is never below the last entry that the two logs share.
+/// > A rejection's hint is never below the last entry that the two logs share
 const HINTS: Convention = Convention::new(
-    "2a-replication.md#conflicts",
+    "2a-replication.md#conflicts, conventions.md#replication",
     "the hint of a rejection is not below the last entry that the logs share, and has the follower's term \
      at that index",
     "the leader would send entries again that the follower already has",

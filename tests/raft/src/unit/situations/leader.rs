@@ -19,9 +19,9 @@ const TRACKS_PROGRESS: Scoped = Promise::new(
     "entries would never be committed, or the leader would try to send entries that do not exist",
 )
 .needed();
-/// > By convention `matched` never decreases during a term
+/// > `matched` never decreases during a term
 const MATCH_NEVER_DECREASES: Convention = Convention::new(
-    "2a-replication.md#responses",
+    "conventions.md#replication",
     "a delayed acknowledgement does not lower the match index",
     "the leader would send entries again that the member has",
 )
