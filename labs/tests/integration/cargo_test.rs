@@ -181,7 +181,10 @@ fn a_filter_selects_the_scripted_tests() {
     let tree = Tree::new(Level::Guided, "2aa");
     // The real crate would take long to compile.
     let manifest = fs::read_to_string(tree.0.path().join("tests/scenarios/Cargo.toml")).unwrap();
-    tree.write("tests/scenarios/Cargo.toml", &without_dependencies(&manifest));
+    tree.write(
+        "tests/scenarios/Cargo.toml",
+        &without_dependencies(&manifest).replace("\"dep:cluster-tests\"", ""),
+    );
     tree.write("tests/scenarios/src/lib.rs", "");
     tree.write("tests/scenarios/tests/mine.rs", "#[test] fn my_good() {} #[test] fn my_bad() { panic!() }");
     tree.update_lock_file();
