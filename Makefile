@@ -84,7 +84,7 @@ course $(PARTS):
 	@$(LAB) grade $@ $(HOW)
 
 watch:
-	@$(LAB) watch $(call need,PART,make watch needs PART=2aa or another part) $(HOW)
+	@exec $(LAB) watch $(call need,PART,make watch needs PART=2aa or another part) $(HOW)
 
 debug:
 	@$(LAB) debug $(if $(PLAN)$(HUNT),$(if $(TEST),--test "$$TEST"),--test $(call need,TEST,make debug needs TEST=name or PLAN=file or HUNT=name)) \

@@ -113,17 +113,33 @@ pub(crate) fn unlink(file: &Path, text: &str, leave_out: &[String]) -> String {
         }
         result.push_str(&line);
     }
-    result
+    if is_summary { without_empty_sections(&result) } else { result }
+}
+
+/// Removes the headings that have no list of pages below them.
+fn without_empty_sections(summary: &str) -> String {
+    let mut sections = summary.split("\n# ");
+    let head = sections.next().unwrap_or_default().to_owned();
+    sections.fold(head, |text, section| match section.split_once('\n') {
+        Some((_, rest)) if !rest.contains("- [") => text + rest.trim_start(),
+        _ => text + "\n# " + section,
+    })
 }
 
 /// Removes the rows of tables whose first cell links to a file in `leave_out`, and the tables that have no other rows.
 pub(crate) fn without_rows(file: &Path, text: &str, leave_out: &[String]) -> String {
-    let is_dead = |line: &&str| {
-        let cell = line.strip_prefix('|').and_then(|cells| cells.split('|').next()).unwrap_or_default();
-        links(cell).first().is_some_and(|link| links_to_omitted_page(file, link, leave_out))
-    };
     let paragraphs = text.split_inclusive("\n\n").map(|paragraph| {
-        let kept = String::from_iter(paragraph.split_inclusive('\n').filter(|line| !is_dead(line)));
+        let mut is_dead = false;
+        let is_kept = |line: &&str| {
+            let cell = line.strip_prefix('|').and_then(|cells| cells.split('|').next()).unwrap_or("no row");
+            // A row whose first cell is empty continues the one above.
+            if !cell.trim().is_empty() {
+                is_dead =
+                    links(cell).first().is_some_and(|link| links_to_omitted_page(file, link, leave_out));
+            }
+            !is_dead
+        };
+        let kept = String::from_iter(paragraph.split_inclusive('\n').filter(is_kept));
         let is_only_head = kept != paragraph && kept.trim_end().lines().count() <= 2;
         if is_only_head { String::new() } else { kept }
     });
@@ -158,6 +174,15 @@ mod tests {
     }
 
     #[test]
+    fn the_rows_of_an_omitted_page_are_removed() {
+        let without = |text: &str| without_rows(Path::new("a.md"), text, &["b.md".to_owned()]);
+        let (head, dead, kept) =
+            ("| a | b |\n|---|---|\n", "| [B](b.md) | 1 |\n| | 2 |\n", "| C | [B](b.md) |\n");
+        assert_eq!(without(&format!("{head}{dead}{kept}")), format!("{head}{kept}"));
+        assert_eq!(without(&format!("A.\n\n{head}{dead}\nZ.\n")), "A.\n\nZ.\n");
+    }
+
+    #[test]
     fn links_to_omitted_pages_become_plain_text() {
         let leave_out = ["docs/src/walk.md".to_string(), "tests/".into()];
         let page = |name: &str, text: &str| unlink(Path::new(name), text, &leave_out);
@@ -169,6 +194,9 @@ mod tests {
         assert_eq!(page("docs/src/a.md", "[y](https://walk.md)"), "[y](https://walk.md)");
         assert_eq!(page("docs/src/a.md", "One.\n\n[More](walk.md#h)\n\nTwo.\n"), "One.\n\nTwo.\n");
         assert_eq!(page("docs/src/a.md", "See\n[more](walk.md#h)\n\nTwo.\n"), "See\nmore\n\nTwo.\n");
-        assert_eq!(page("docs/src/SUMMARY.md", "- [A](a.md)\n- [W](walk.md)\n"), "- [A](a.md)\n");
+        assert_eq!(
+            page("docs/src/SUMMARY.md", "- [A](a.md)\n- [W](walk.md)\n\n# B\n\n- [W](walk.md)\n"),
+            "- [A](a.md)\n"
+        );
     }
 }

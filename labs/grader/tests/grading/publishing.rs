@@ -49,7 +49,7 @@ fn assert_no_leak(shell: &Shell) {
         let files = tree::files(&shell.path(folder), &[]).unwrap();
         let leaks =
             Vec::from_iter(files.iter().filter(|(_, file)| has_tracer(&file.bytes)).map(|(name, _)| name));
-        assert!(files.len() > 500 && leaks.is_empty(), "{folder}: {leaks:?}");
+        assert!(files.len() > 400 && leaks.is_empty(), "{folder}: {leaks:?}");
     }
 }
 

@@ -249,6 +249,58 @@ fn an_open_tree_of_the_last_release_keeps_its_points() {
 }
 
 #[test]
+fn a_tree_of_the_last_release_keeps_its_work_in_a_part_that_is_not_graded() {
+    let shell = Shell::new();
+    if !shell.check_out(LAST_RELEASE) {
+        return;
+    }
+    shell.copy_course();
+    shell.run(
+        ".",
+        &format!("echo \"parts = ['2a']\" | tee instructor/course.toml >{LAST_RELEASE}/course.toml"),
+        "",
+    );
+    shell.run(LAST_RELEASE, "make -s lab FROM=2aa OUT=../course; cp -R ../course ../alice", "");
+    shell.run("alice", "change kv/src/txn/mvcc/txn.rs 'todo!(\"4a' 'let mine = 1; todo!(\"4a'", "");
+    shell.run(".", "staff publish FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course", "committed");
+    shell.run("alice", "make -s update UPSTREAM=../course", "is updated");
+    shell.run("alice", "test -f docs/src/4a-mvcc.md; grep mine kv/src/txn/mvcc/txn.rs", "let mine = 1;");
+    shell.run("alice", "cargo tree --locked --depth 0 -p cluster-tests", "cluster-tests");
+}
+
+#[test]
+fn a_raft_module_grows_into_the_whole_course_and_keeps_its_points() {
+    let shell = Shell::new();
+    if !can_grade("no module was graded") {
+        return;
+    }
+    shell.copy_course();
+    let staff =
+        |target: &str| format!("staff {target} FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course");
+    shell.run("instructor", "echo \"parts = ['2a', '2c-raft', '3a']\" >course.toml", "");
+    shell.run(".", &staff("init-course PART=2aa"), "is ready");
+    shell.run(
+        ".",
+        "cp -R course/students alice; cp -R instructor/labs/cores/second/raft alice; test ! -e alice/kv",
+        "",
+    );
+    let check_points = || {
+        shell.run("alice", "make -s project2aa", "project2aa: 90/90 points");
+        grade(&shell, "2aa", "alice", &["project2aa: 90/90 points"]);
+    };
+    check_points();
+    shell.run(".", &format!(": >instructor/course.toml; {}", staff("publish")), "committed");
+    shell.run("alice", "make -s update UPSTREAM=../course/students", "is updated");
+    check_points();
+    shell.run(
+        "alice",
+        "diff -r raft/src/raft ../instructor/labs/cores/second/raft/src/raft; make -s",
+        "project4c",
+    );
+    shell.expect_failure("alice", "make -s project1", "project1: 0/60 points");
+}
+
+#[test]
 fn an_older_tree_that_no_longer_compiles_is_reported_to_the_student_and_the_instructor() {
     let shell = Shell::new();
     if !can_grade("no old tree was graded") || !shell.check_out(FIRST_RELEASE) {
