@@ -159,7 +159,7 @@ impl Record {
 
     /// Describes the difference between `cell` and its released results, if there is one.
     fn change(&self, cell: &Cell, basis: &Basis) -> Option<String> {
-        let earlier = Some(self.earlier_results(cell)).filter(|earlier| !earlier.is_empty())?.join(" and ");
+        let earlier = Some(self.earlier_results(cell)).filter(|earlier| !earlier.is_empty())?.join(" or ");
         let how = if self.is_returned { "returned or written for import" } else { "written for import" };
         let cause = match (&self.basis, cell.final_points) {
             (_, None) => return Some(format!("{earlier} was {how}, and the cell is now empty")),

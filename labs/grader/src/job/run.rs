@@ -65,6 +65,7 @@ pub fn run(settings: &Settings, machine: &dyn Machine) -> Result<Outcome> {
         staff.commit("Keep the work of an interrupted run")?;
     }
     // Without the server, the run still collects into this clone. Its next push reports the error.
+    let old_tip = staff.server_tip().filter(|_| !is_on_ci());
     let pulled = staff.pull();
     if staff::course_version(root)? != course_version {
         return Ok(Outcome::CourseHasChanged);
@@ -86,6 +87,11 @@ pub fn run(settings: &Settings, machine: &dyn Machine) -> Result<Outcome> {
     };
     if let Some(conflict) = pulled.err().filter(anyhow::Error::is::<Conflict>) {
         run.report(&conflict.to_string(), "");
+    }
+    if old_tip.is_some_and(|tip| run.staff.has_removed_commits(&tip)) {
+        let title =
+            "a forced push had removed commits, and this run restores them: undo a change with a new commit";
+        run.report(title, "");
     }
     let summary = run.work(&course_version)?;
     Ok(Outcome::Finished { problems: run.problems, summary })

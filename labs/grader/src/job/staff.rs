@@ -107,6 +107,19 @@ impl Staff {
         bail!(Conflict)
     }
 
+    /// Returns the commit that the server had at the last pull or push.
+    pub fn server_tip(&self) -> Option<String> {
+        self.git(&["rev-parse", "--verify", &format!("refs/remotes/origin/{}", self.branch)]).ok()
+    }
+
+    /// Returns whether this clone has changes of `old_tip` that a forced push has since removed from the server.
+    pub fn has_removed_commits(&self, old_tip: &str) -> bool {
+        self.server_tip().is_some_and(|tip| {
+            self.git(&["merge-base", "--is-ancestor", old_tip, &tip]).is_err()
+                && self.head().is_ok_and(|head| head != tip)
+        })
+    }
+
     /// Pushes the commits that the server lacks.
     pub fn push(&self) -> Result<()> {
         let push = || self.git(&["push", "--quiet", "origin", &format!("HEAD:refs/heads/{}", self.branch)]);

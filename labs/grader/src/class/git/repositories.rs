@@ -34,6 +34,8 @@ struct Disagreement {
     compared: Option<f64>,
     /// Whether the older roster's repositories give no points, or have no commits.
     is_older_empty: bool,
+    /// Whether the newer roster gives the student a repository that another student has had before.
+    has_changed_hands: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -62,7 +64,7 @@ fn rule_for(facts: Disagreement) -> Rule {
     let compared_is_not_better =
         facts.compared.is_some_and(|compared| compared <= facts.deciding.unwrap_or(0.0));
     match facts.change {
-        Change::Address if facts.is_older_empty => Rule::CorrectedAddress,
+        Change::Address if facts.is_older_empty && !facts.has_changed_hands => Rule::CorrectedAddress,
         _ if facts.deciding.is_some() && facts.deciding == facts.compared => Rule::EqualPoints,
         Change::Team if facts.is_newer => Rule::LaterTeam,
         Change::Team if facts.is_for_other_part => Rule::OtherPart,
@@ -161,6 +163,7 @@ fn disagreement<'a>(
     let older = if is_newer { deciding } else { compared };
     let has_begun_later = is_newer && compared.commits(context).all(|commit| context.is_late(commit.time));
     Disagreement {
+        has_changed_hands: alternative.has_changed_hands,
         change: if alternative.is_other_team { Change::Team } else { Change::Address },
         is_newer,
         is_for_other_part: alternative.relation.is_for_other_part || has_begun_later,
@@ -225,6 +228,7 @@ mod tests {
                 deciding,
                 compared,
                 is_older_empty: (if is_newer { deciding } else { compared }) == Some(0.0),
+                has_changed_hands: false,
             };
             assert_eq!(rule_for(facts), expected, "{facts:?}");
         }

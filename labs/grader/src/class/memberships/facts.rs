@@ -106,6 +106,19 @@ impl<'a> Memberships<'a> {
         repositories
     }
 
+    /// Returns whether another student has had `repository` before `student` first had it.
+    pub(super) fn was_anothers(&self, repository: RepositoryIndex, student: StudentIndex) -> bool {
+        let since = |student: &Student<'_>| {
+            student
+                .memberships
+                .iter()
+                .find(|membership| membership.repository == repository)
+                .map(Membership::second)
+        };
+        let own = since(&self.students[student.0]);
+        self.students.iter().filter_map(since).any(|second| Some(second) < own)
+    }
+
     /// Returns the membership of `student` whose collection is nearest to `second`.
     fn nearest(&self, student: StudentIndex, second: i64) -> Option<&Membership<'a>> {
         let memberships = &self.students[student.0].memberships;

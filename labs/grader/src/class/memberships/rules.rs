@@ -22,6 +22,8 @@ pub struct Alternative {
     pub relation: Relation,
     /// Whether the student's team differs too.
     pub is_other_team: bool,
+    /// Whether the newer of the two rosters gives the student a repository that another student has had before.
+    pub has_changed_hands: bool,
 }
 
 impl Memberships<'_> {
@@ -59,11 +61,16 @@ impl Memberships<'_> {
         for (roster, relation) in rosters::compared(&times, roster, deadlines) {
             let compared = &memberships[roster.0];
             let is_other_team = teams::differ(&team, &self.team(compared));
-            assigned.add(Alternative {
-                repositories: self.with_teammates(compared),
-                relation,
-                is_other_team,
-            });
+            let newer = if relation.is_newer { compared } else { deciding };
+            let has_changed_hands =
+                compared.repository != deciding.repository && self.was_anothers(newer.repository, student);
+            // *Undone exchange*
+            let is_undone = memberships.last().is_some_and(|last| last.repository == deciding.repository);
+            if has_changed_hands && relation.is_newer && is_undone && !is_other_team {
+                continue;
+            }
+            let repositories = self.with_teammates(compared);
+            assigned.add(Alternative { repositories, relation, is_other_team, has_changed_hands });
         }
         // *New partners*: the gradebook's roster is a newer one. Students with a common address have no other
         // repository.
@@ -73,6 +80,7 @@ impl Memberships<'_> {
                 repositories: &assigned.deciding | of_partners,
                 relation,
                 is_other_team: true,
+                has_changed_hands: false,
             });
         }
         assigned

@@ -131,6 +131,17 @@ fn a_corrected_address_settles_the_entry_about_the_old_one() {
 }
 
 #[test]
+fn a_roster_with_one_sorted_column_gives_nobody_anothers_grade_and_can_be_undone() {
+    let (term, roster) = (class(&["ann", "bo", "cy"], 0), "id,login\n1,ann\n2,bo\n3,cy");
+    term.enrol(roster).push("ann", noon(5), 90).push("bo", noon(5), 80).collect(after(6));
+    assert_eq!(graded(&term), "90, 80, 0");
+    term.enrol("id,login\n1,cy\n2,ann\n3,bo").collect(after(7));
+    assert_eq!(graded(&term), "?, ?, ?");
+    term.enrol(roster).collect(after(8));
+    assert_eq!(graded(&term), "90, 80, 0");
+}
+
+#[test]
 fn each_date_that_no_collection_confirms_has_an_entry() {
     for (collections, dated, expected) in [
         (&[after(6) + 3599][..], noon(6), None),

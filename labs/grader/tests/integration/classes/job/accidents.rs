@@ -173,6 +173,16 @@ fn a_push_during_a_run_is_applied_by_the_next() {
 
 #[test]
 #[ignore = "slow"]
+fn a_run_that_restores_the_commits_of_a_forced_push_says_so() {
+    let class = Class::started(false);
+    let good = class.succeed(hourly(6, 0)).head();
+    class.edit(OVERRIDES, "student,part,points,reason\nann,2aa,45,x").succeed(hourly(6, 1));
+    class.sh(&format!("git -C staff.git update-ref refs/heads/main {good}"));
+    assert_eq!(class.fail(hourly(6, 2), "a forced push").succeed(hourly(6, 3)).cells(), "45, 50, 0");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_changed_grade_is_listed_until_it_is_returned_again() {
     let class = Class::started(true);
     assert!(class.request(noon(6), Some("2aa")).contains("has no grades"));
