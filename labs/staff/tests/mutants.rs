@@ -11,7 +11,7 @@ use staff::mutants::{mutant, owned};
 use stamper::Stamper;
 
 fn golden_course() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/in")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../stamper/tests/golden/in")
 }
 
 #[test]

@@ -55,6 +55,7 @@ fn class_with_a_team() -> Term {
     let mut result: serde_json::Value =
         serde_json::from_str(include_str!("../../golden/result.json")).unwrap();
     let tests = result["tests"].as_array_mut().unwrap();
+    tests[1]["failure"]["findings"][0]["seen"] = "The vote of term 3 went to 2.".into();
     let unwritten = tests.iter().find(|test| !test["missing"].is_null()).unwrap().clone();
     tests.extend(vec![unwritten; 2]);
     term.put("out/cy.zip.json", result.to_string());
@@ -82,8 +83,8 @@ fn a_teams_submission_links_to_no_members_feedback() {
 #[test]
 fn a_cause_that_was_seen_once_keeps_its_numbers() {
     let script = "const page = await open('index.html');
-        return [...page.document.querySelectorAll('.cause dd')].filter((text) => text.textContent.includes('#')).length;";
-    check_in_browser(script, "0");
+        return [...page.document.querySelectorAll('.cause dd')].map((text) => text.textContent).filter((text) => text.includes('vote of'));";
+    check_in_browser(script, "The vote of term 3 went to 2.");
 }
 
 #[test]
