@@ -53,6 +53,8 @@ pub struct Recorder {
     /// The lines of the failure report's event log, if the simulation has selected them itself. If this is
     /// `None`, [`Recorder::story`] selects them.
     pub event_log: Option<Vec<String>>,
+    /// The virtual time at which the run ended. A call that fails may have recorded no event.
+    pub ended_at_us: Option<u64>,
 }
 
 impl Recorder {
@@ -193,8 +195,18 @@ impl Recorder {
     ///
     /// The log shows the state changes that led to the last event at peer `node`. It is limited to the latest
     /// `max_events` events. Set `is_stuck` if the run failed by making no progress. The log then also shows
-    /// the run's final events, although they changed nothing.
+    /// the run's final events, although they changed nothing. Otherwise it ends at the time of the failure.
     pub fn story(&self, node: u64, max_events: usize, is_stuck: bool) -> Vec<String> {
+        let mut lines = self.earlier_lines(node, max_events, is_stuck);
+        if let Some(at_us) = self.ended_at_us.filter(|_| node != 0 && !is_stuck)
+            && !lines.last().is_some_and(|line| line.starts_with(&format_line(at_us, node, "")))
+        {
+            lines.push(format_line(at_us, node, "the failure is detected"));
+        }
+        lines
+    }
+
+    fn earlier_lines(&self, node: u64, max_events: usize, is_stuck: bool) -> Vec<String> {
         if let Some(lines) = &self.event_log {
             // The selection may be far apart in time from the output, so the output gets its own section.
             let output = self.lines_with_output(&[]);
@@ -261,7 +273,7 @@ impl Recorder {
                 .cloned()
                 .or_else(|| last.clone());
             let Some(last_node_event) = last_node_event else { continue };
-            let at_us = last.as_ref().map_or(last_node_event.at_us, |last| last.at_us);
+            let at_us = self.ended_at_us.unwrap_or(last.as_ref().unwrap_or(&last_node_event).at_us);
             let text = format!("{}: {}", finding.rule, finding.seen);
             events.push(Event {
                 at_us,

@@ -109,6 +109,7 @@ pub fn play(mut world: impl World) -> Played {
     let location = world.place();
     if let Some(recorder) = &mut run_result.recorder {
         recorder.collect_output(run_result.now, location.node);
+        recorder.ended_at_us = Some(run_result.now);
     }
     if let Err(panic) = panics::catch(|| drop(world))
         && run_result.result.is_ok()

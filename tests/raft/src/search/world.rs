@@ -318,7 +318,8 @@ impl World {
                 return Ok(());
             }
         }
-        let seen = format!("Peer {id}: has_ready() is still true after {ROUNDS_MAX} Readys in a row");
+        let seen =
+            format!("Peer {id}: the caller is still given work after {ROUNDS_MAX} rounds without input");
         Err(Violation { rule: &READY, node: id, seen })
     }
 

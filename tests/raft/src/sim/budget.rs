@@ -84,8 +84,8 @@ impl World<'_> {
         };
         let node = self.nodes[i].id;
         let seen = format!(
-            "n{node} is still not idle after {READY_ROUNDS} rounds of ready() and advance() without input; \
-             the last Readys contained {parts_text}"
+            "n{node} is still not idle after {READY_ROUNDS} rounds of the caller's loop without input; \
+             the last rounds returned {parts_text}"
         );
         Err(Violation { rule: &laws::L5_READY, node, seen }.into())
     }

@@ -42,10 +42,9 @@ rules! {
     ONCE "L6" Safety "liveness" "§8, 2a-replication.md#append" "a command is applied at most once"
         promised "Each proposal enters the log at most once, and a rejected proposal never enters it."
         why "A rejected client retries on another peer, so the command would take effect twice."
-    L5_READY "L5a" Contract "budget" "2a.md#a-machine-without-hands" "has_ready() eventually returns false"
-        promised "After a few rounds of ready and advance without any input, has_ready() is false."
-        why "The caller loops while has_ready() is true, so a Ready that never empties causes an endless \
-             loop."
+    L5_READY "L5a" Contract "budget" "2a.md#a-machine-without-hands" "a peer without input becomes idle"
+        promised "After a few rounds of its caller's loop without any input, a peer has no more work."
+        why "The caller loops while the peer has work, so work that never ends causes an endless loop."
     L5_STORM "L5b" Contract "budget" "2a-election.md#heartbeats" "no message storm"
         promised "The number of messages stays in proportion to ticks, entries and elections."
         why "Two peers that keep responding to each other's responses saturate the network without making \

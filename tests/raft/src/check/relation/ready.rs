@@ -132,7 +132,7 @@ pub fn check_soft_and_hard_state(
     let idle = idle && ready.entries.is_empty() && ready.messages.is_empty();
     let idle = idle && ready.committed_entries.is_empty() && ready.read_states.is_empty();
     ensure(settings, !idle, id, || {
-        "has_ready() is true, but the Ready has nothing new, so the caller would loop forever".to_owned()
+        "the caller is told that there is work but is given none, so it would loop forever".to_owned()
     })
 }
 
