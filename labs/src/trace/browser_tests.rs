@@ -134,3 +134,41 @@ fn moving_the_focus_to_the_toolbar_keeps_the_selection_in_view() {
         return seen;"##;
     check(&long_trace(900), script, "true,true");
 }
+
+#[test]
+fn a_wrong_response_opens_its_region_with_the_syncs_of_that_region() {
+    let mut t = TraceBuilder::new("regions", 1);
+    t.start(1).wait(1_000).add_event(1, EventKind::Sync, "syncs kvdb");
+    t.add_event(1, EventKind::Report, "has installed a snapshot");
+    t.wait(1_000).add_event(1, EventKind::Client, "client 4 receives: get k7 → nothing");
+    t.wait(1_000).add_event(1, EventKind::Sync, "syncs raftdb").add_event(1, EventKind::Report, "a snapshot");
+    let mut trace = t.add_event(0, EventKind::Violation(0), "H3").finish(figure_8().findings);
+    let ms = trace.events[3].at_us as f64 / 1_000.0;
+    trace.findings[0].seen = format!("client 4: get k7, sent at 0.001 ms, returned at {ms:.3} ms: nothing");
+    [(2, 7), (3, 7), (5, 8)].into_iter().for_each(|(at, region)| trace.events[at].region = region);
+    let script = r##"
+        page = await open("trace.html");
+        const seen = [find("#region").value, Boolean(find("#row-e2")), Boolean(find("#row-e5"))];
+        find(".goto").click();
+        seen.push(heading());
+        for (const words of ["snapshot", "#5"]) {
+          find("#search").value = words;
+          find("#search").dispatchEvent(new page.Event("input"));
+          seen.push(find("#matches").textContent);
+        }
+        return seen.join("|");"##;
+    check(&trace, script, "7|true|false|Event 4|1 match, and 1 in region 8|1 match");
+}
+
+#[test]
+fn no_row_overlaps_the_next() {
+    let mut t = TraceBuilder::new("long words", 3);
+    for length in 1..60 {
+        t.add_event(1, EventKind::Report, &vec!["W".repeat(length % 30 + 1); length / 10 + 2].join(" "));
+    }
+    let script = r#"
+        page = await open("trace.html", { width: 1366 });
+        const rows = [...page.document.querySelectorAll(".row")].map((row) => row.getBoundingClientRect());
+        return [rows.length, rows.slice(1).filter((row, k) => row.top + 4 < rows[k].bottom).length];"#;
+    check(&t.finish(Vec::new()), script, "59,0");
+}

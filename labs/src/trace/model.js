@@ -9,17 +9,25 @@ function regionsOf(raw) {
   return [...new Set(raw.events.map((event) => event.region).filter((region) => region > 0))].sort((a, b) => a - b);
 }
 
+/** Returns the client's response that the description `seen` of a violation names first, if any. */
+function namedResponse(events, seen) {
+  const [, client, ms] = /(client \d+): .*?(?:returned|rejected) at ([\d.]+) ms/.exec(seen) || [];
+  return events.find(({ at_us, text }) => at_us === Math.round(ms * 1000) && text.startsWith(`${client} receives`));
+}
+
 /**
- * Filters a multi-region trace to one region: `wanted`, or else the region that a violation names, or else
+ * Filters a multi-region trace to one region: `wanted`, or else the region of the violation, or else
  * the last active one. Store-wide events are kept, with the state that the store's peer of this region had
  * at the time.
  */
 function ofRegion(raw, wanted) {
   const named = raw.events.map((event) => event.region).filter((region) => region > 0);
   const regions = regionsOf(raw);
-  if (regions.length < 2) return { ...raw, regions: [] };
-  const blamed = /[Rr]egion (\d+)/.exec(raw.findings.length > 0 ? raw.findings[0].seen : "") || [];
-  const region = [wanted, Number(blamed[1]), named[named.length - 1]].find((id) => regions.includes(id));
+  if (regions.length < 2 || raw.question) return { ...raw, regions: [] };
+  const seen = raw.findings[0]?.seen ?? "";
+  const blamed = [Number(/[Rr]egion (\d+)/.exec(seen)?.[1]), namedResponse(raw.events, seen)?.region];
+  const region = [wanted, ...blamed, named.at(-1)].find((id) => regions.includes(id));
+  const rounds = new Set(raw.events.filter((event) => event.region === region).map(({ node, at_us }) => `${node} ${at_us}`));
   const none = { role: "-", term: 0, vote: 0, commit: 0, durable: null, last: 0, log: [] };
   const states = new Map();
   const sent = new Set();
@@ -30,7 +38,7 @@ function ofRegion(raw, wanted) {
     if (kind.Send) sent.add(kind.Send.message);
     if (kind === "Crash") states.delete(node);
     if (event.durable_by_region) states.set(node, { ...(states.get(node) || none), durable: event.durable_by_region[region] ?? 0 });
-    return [{ ...(states.get(node) || none), number, at_us, node, kind, text }];
+    return [{ ...(states.get(node) || none), number, at_us, node, kind, text, isForOthers: !rounds.has(`${node} ${at_us}`) }];
   };
   return { ...raw, regions, region, before: raw.before.flatMap(keep), events: raw.events.flatMap(keep) };
 }
@@ -141,7 +149,7 @@ function readBands(events) {
     const begins = /^(.*) begins$/s.exec(text);
     const ends = /^(.*) ends$/s.exec(text);
     const over = /^fault ends: (.*)$/s.exec(text);
-    if (/^all faults end/.test(text)) [...open.keys()].forEach((key) => close(key, event.i));
+    if (/^all (current )?faults end/.test(text)) [...open.keys()].forEach((key) => close(key, event.i));
     else if (/^resumes/.test(text)) close(`pause ${event.node}`, event.i);
     else if (over || ends) close((over || ends)[1], event.i);
     else if (paused || begins || /cut off|^messages from n\d+ to n\d+ are dropped/.test(text)) {
@@ -154,12 +162,13 @@ function readBands(events) {
 }
 
 /**
- * Returns whether the event is a tick, a write, a heartbeat or a heartbeat response that changed nothing.
+ * Returns whether the event is a tick, a write, a heartbeat or a heartbeat response that changed nothing. A store
+ * syncs for all its regions, so a sync counts if the shown region's peer acts at the same time.
  */
 function isIdle(trace, event) {
   if (event.isCause) return false;
   if (event.kind === "Tick") return !event.changed;
-  if (event.kind === "Sync") return !event.changed && (event.text === "writes nothing" || trace.regions.length > 0);
+  if (event.kind === "Sync") return !event.changed && (event.text === "writes nothing" || event.isForOthers);
   const message = event.message;
   if (!message || !/Heartbeat/.test(message.name)) return false;
   return message.receives.every((i) => !trace.events[i].changed && !trace.events[i].isCause);
@@ -208,9 +217,9 @@ function stateAt(trace, node, i) {
   return k === null ? trace.before.get(node) || null : trace.events[k];
 }
 
-/** Returns whether the text of `event` contains `words`, which are in lower case. */
+/** Returns whether `words`, which are in lower case, are in the text of `event`, or are its number. */
 function matches(event, words) {
-  return words !== "" && event.text.toLowerCase().includes(words);
+  return words !== "" && (event.text.toLowerCase().includes(words) || words === `#${event.number}`);
 }
 
 /** Selects the events to show. No filter hides the selected event, or a match of the search. */

@@ -99,7 +99,7 @@ function showFindings() {
 }
 
 function findingCard(finding, k) {
-  const request = filter && k === 0 ? violatingRequest(trace, finding.seen) : undefined;
+  const request = filter && k === 0 ? violatingRequest(trace, finding.seen) : namedResponse(trace.events, finding.seen)?.i;
   const event = request === undefined ? trace.violations.find((i) => trace.events[i].data.finding === k) : request;
   const mild = finding.strength === "should";
   const kind = mild ? "probable cause" : `${finding.strength} broken`;
@@ -162,13 +162,18 @@ function listRow(event, k) {
 /** Computes the height of each row of the event list for the given text width in pixels. */
 function textHeights(events, width, withTime) {
   const pen = document.createElement("canvas").getContext("2d");
-  pen.font = getComputedStyle(document.body).font;
+  const { fontSize, fontFamily } = getComputedStyle(document.body);
+  // A scroll bar may appear after this measurement.
+  const room = width - 20;
   return events.map((event) => {
-    const words = rowPrefix(event, withTime) + wordsOf(event);
-    // A line wraps before the first word that does not fit, so on average it is half a word shorter than the
-    // column.
-    const lines = words.split("\n").reduce((sum, line) => sum + Math.ceil(pen.measureText(line).width / (width - 36) + 0.05), 0);
-    return 4 + LINE * Math.max(1, lines);
+    pen.font = `${event.kind === "Violation" ? "bold " : ""}${fontSize} ${fontFamily}`;
+    let [lines, used] = [1, 0];
+    for (const [word] of (rowPrefix(event, withTime) + wordsOf(event)).matchAll(/\n|[^ \n]+ *| +/g)) {
+      const size = pen.measureText(word).width;
+      if (word === "\n" || (used > 0 && used + size > room)) [lines, used] = [lines + 1, 0];
+      if (word !== "\n") [lines, used] = [lines + Math.floor(size / room), used + (size % room)];
+    }
+    return 4 + LINE * lines;
   });
 }
 
@@ -316,7 +321,9 @@ function describeMatches() {
   if (options.search === "") return "";
   const [here, all] = [trace, whole].map(({ events }) => events.filter((event) => matches(event, options.search)));
   const nth = here.indexOf(shown[cursor]) + 1;
-  const elsewhere = all.length > here.length ? `, and ${all.length - here.length} in other views` : "";
+  const regions = regionsOf({ events: all }).filter((id) => id !== trace.region);
+  const views = regions.length === 0 ? "other views" : `region ${regions.join(", ")}`;
+  const elsewhere = all.length > here.length ? `, and ${all.length - here.length} in ${views}` : "";
   return `${nth > 0 ? `${nth} of ` : ""}${here.length} ${here.length === 1 ? "match" : "matches"}${elsewhere}`;
 }
 
@@ -381,13 +388,15 @@ function showChoices(id, choices, selected, queryOf) {
   const choice = byId(id);
   choice.hidden = choices.length < 2;
   choice.append(...choices.map(([value, label]) => el("option", { value, selected: value === selected ? "" : null }, label)));
-  choice.addEventListener("change", () => location.assign(`?${new URLSearchParams(queryOf(choice.value))}`));
+  choice.addEventListener("change", () => location.assign(`?${new URLSearchParams(queryOf(choice.value))}${id === "region" ? location.hash : ""}`));
 }
 
 function showViews() {
   const { transactions, keys } = transactionChoices(whole);
   const regions = regionsOf(whole);
-  const views = regions.map((id) => [id, `region ${id}`]);
+  // A region's last metadata begins with its range.
+  const range = (id) => whole.events.findLast((event) => event.region === id && event.kind.Metadata)?.kind.Metadata.region.split(", conf_ver")[0];
+  const views = regions.map((id) => [id, `region ${id} ${range(id) ?? ""}`]);
   if (transactions.length > 0) views.unshift(["transactions", "transactions"]);
   showChoices("region", views, filter ? "transactions" : trace.region || regions[0], (region) => ({ region }));
   if (!filter) return;

@@ -151,8 +151,13 @@ fn diagnose_value(
         (Some(_), None) => format!("{key} = {value_text} is a deleted value that reappeared"),
         (Some(_), Some(_)) => format!("{key} = {value_text} is stale"),
     };
+    let cause = if value.is_none() {
+        "a write had certainly set it"
+    } else {
+        "another write had certainly replaced it"
+    };
     Some(format!(
-        "{change}: {} before this request, another write had certainly replaced it ({overwriter}).",
+        "{change}: {} before this request, {cause} ({overwriter}).",
         format_time(reader.invoked - end)
     ))
 }

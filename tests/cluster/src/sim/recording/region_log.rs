@@ -37,7 +37,11 @@ pub fn select(
     let is_named = |region: &u64| regions.is_empty() || regions.contains(region);
     let is_on_failing_node = |event: &Event| failure.node == 0 || event.node == failure.node;
     let is_relevant = |at: &usize| match &events[*at] {
-        Event { region: 0, kind: EventKind::Client, .. } => regions.is_empty() || failure.concerns_clients,
+        event @ Event { kind: EventKind::Client, .. }
+            if event.region == 0 || event.text.starts_with("client ") =>
+        {
+            regions.is_empty() || failure.concerns_clients
+        }
         event if event.region == 0 => is_on_failing_node(event),
         event => is_named(&event.region),
     };

@@ -95,6 +95,8 @@ struct PendingRequest {
     remaining_range: Option<Range>,
     invoked_at: u64,
     attempt_count: u64,
+    /// The index of the store that got the latest attempt, and the id of its region, or 0 in a run with one region.
+    sent_to: Option<(usize, u64)>,
     retry: Retry,
     /// The id of the attempt (one try of this request) whose response the client is waiting for, if any.
     attempt: Option<usize>,
@@ -167,14 +169,12 @@ impl Clients {
     }
 
     /// Describes what the client at index `client_index` is waiting for. Returns the client's id, its current
-    /// request, and the index of the store that it believes to be the leader. Returns `None` if the client
-    /// has no request in progress.
-    pub fn describe_pending_request(&self, client_index: usize) -> Option<(u64, &Call, usize)> {
+    /// request, and the index of the store and the id of the region that got its latest attempt. Returns `None` if
+    /// the client has no request in progress.
+    pub fn describe_pending_request(&self, client_index: usize) -> Option<(u64, &Call, (usize, u64))> {
         let client = &self.all[client_index];
-        client
-            .current_request
-            .as_ref()
-            .map(|current| (client.history_id, &current.call, client.presumed_leader))
+        let current = client.current_request.as_ref()?;
+        Some((client.history_id, &current.call, current.sent_to.unwrap_or((client.presumed_leader, 0))))
     }
 
     /// Describes the requests in progress.
@@ -241,6 +241,7 @@ impl World<'_> {
             remaining_range: remaining,
             invoked_at: invoked,
             attempt_count: 0,
+            sent_to: None,
             retry,
             attempt: None,
         });
@@ -269,13 +270,16 @@ impl World<'_> {
         let number = self.clients.attempts.len();
         current.attempt = Some(number);
         let call = current.call.clone();
-        let attempt_count = current.attempt_count;
+        let place = (store, route.as_ref().map_or(0, |route| route.region.id));
+        let previous = current.sent_to.replace(place);
         let attempt =
             Attempt { client: client_index, store, store_incarnation: 0, defect, route, call, reply: None };
         self.clients.attempts.push(attempt);
         self.queue.push(self.now + 1 + delay_us, Event::Arrive { attempt: number });
-        if attempt_count == 1 {
+        if previous.is_none() {
             self.log_client_event(client_index, None);
+        } else if self.scheduler.is_some() && previous != Some(place) {
+            self.log_client_retry(client_index);
         }
     }
 

@@ -42,7 +42,7 @@ pub enum LoggedEvent<'a> {
     /// A message was lost.
     Lose { number: u64, to: u64 },
     /// The transport reported the outcome of sending a message.
-    Report { peer: u64, what: Report },
+    Report { region: u64, peer: u64, what: Report },
     /// A database was synced.
     Sync(Db),
     /// A store reported an event.
@@ -66,7 +66,7 @@ impl LoggedEvent<'_> {
     fn region(self) -> u64 {
         match self {
             LoggedEvent::Send { message, .. } | LoggedEvent::Receive { message, .. } => message.region_id,
-            LoggedEvent::Change { region, .. } => region,
+            LoggedEvent::Change { region, .. } | LoggedEvent::Report { region, .. } => region,
             LoggedEvent::Event(
                 StoreEvent::PeerStarted { region_id, .. }
                 | StoreEvent::RoleChanged { region_id, .. }
@@ -163,14 +163,24 @@ impl World<'_> {
         if self.recorder.is_none() {
             return;
         }
-        let Some((name, call, store)) = self.clients.describe_pending_request(client_index) else { return };
+        let Some((name, call, place)) = self.clients.describe_pending_request(client_index) else { return };
         let text = match outcome {
-            None => format!("client {name} sends to n{}: {call}", store + 1),
+            None => format!("client {name} sends to n{}: {call}", place.0 + 1),
             Some(Outcome::Ok(answer)) => format!("client {name} receives: {call} → {answer}"),
             Some(Outcome::Unknown) => format!("client {name} does not learn the outcome of: {call}"),
             Some(Outcome::Failed) => format!("client {name} gives up: {call}"),
         };
-        self.record_event((store, 0), EventKind::Client, text, true);
+        self.record_event(place, EventKind::Client, text, true);
+    }
+
+    /// Records that the client at index `client_index` sends its request again, to another peer.
+    pub fn log_client_retry(&mut self, client_index: usize) {
+        let pending =
+            self.recorder.as_ref().and_then(|_| self.clients.describe_pending_request(client_index));
+        if let Some((name, call, place)) = pending {
+            let text = format!("a retry of client {name} goes to n{}: {call}", place.0 + 1);
+            self.record_event(place, EventKind::Client, text, false);
+        }
     }
 
     /// Adds the call to a store that was in progress when the run failed to the event log, so that the log
@@ -261,7 +271,7 @@ fn describe_event(logged: LoggedEvent<'_>) -> (EventKind, String, bool) {
         LoggedEvent::Lose { number, to } => {
             (EventKind::Lose { message: number, to }, format!("the message to n{to} is lost"), false)
         }
-        LoggedEvent::Report { peer, what: report } => {
+        LoggedEvent::Report { region, peer, what: report } => {
             let outcome_text = match report {
                 Report::Unreachable => "cannot be reached",
                 Report::SnapshotArrived => "received the snapshot",
@@ -269,7 +279,7 @@ fn describe_event(logged: LoggedEvent<'_>) -> (EventKind, String, bool) {
             };
             (
                 EventKind::Tick,
-                format!("learns that {} {outcome_text}", peer_name(peer)),
+                format!("{}learns that {} {outcome_text}", region_prefix(region), peer_name(peer)),
                 outcome_text != "cannot be reached",
             )
         }
@@ -288,7 +298,7 @@ fn describe_event(logged: LoggedEvent<'_>) -> (EventKind, String, bool) {
             format!("is asked to change region {region}: {}", describe_admin(admin)),
             true,
         ),
-        LoggedEvent::Heal => (EventKind::Fault, "all faults end".to_owned(), true),
+        LoggedEvent::Heal => (EventKind::Fault, "all current faults end".to_owned(), true),
     }
 }
 
@@ -388,7 +398,7 @@ fn describe_status_change(before: &PeerStatus, after: &PeerStatus) -> String {
         changes.push(format!("log truncated at {}@{}", truncated.index, truncated.term));
     }
     if before.applying_snapshot != after.applying_snapshot {
-        let verb = if after.applying_snapshot { "begins to install" } else { "has installed" };
+        let verb = if after.applying_snapshot { "begins to install" } else { "continues after" };
         changes.push(format!("{verb} a snapshot"));
     }
     changes.join(", ")

@@ -435,7 +435,7 @@ impl World<'_> {
         if self.stores[i].incarnation != incarnation || !self.stores[i].is_up() {
             return Ok(());
         }
-        self.log_event(i, LoggedEvent::Report { peer, what: report });
+        self.log_event(i, LoggedEvent::Report { region, peer, what: report });
         self.run_at_store(i, "handles a transport report", |process| match report {
             Report::Unreachable => process.router.report_unreachable(region, peer),
             Report::SnapshotArrived => process.router.report_snapshot(region, peer, SnapshotStatus::Finish),
