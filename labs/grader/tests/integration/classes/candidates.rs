@@ -276,6 +276,7 @@ fn ordinary_class_with_branches_needs_few_reviews_and_grading_runs() {
     term.branch("s58", "main", "main~").push("s58", noon(7), 100).collect(after(9));
     let (gradings, entries) = (term.grade_commits("2aa"), term.entries());
     println!("{gradings} gradings, and these entries: {entries:#?}");
-    assert_eq!((term.cells(), entries.len()), (expected.join(", "), 2));
+    // The third entry lists the late work, because no collection confirms its day.
+    assert_eq!((term.cells(), entries.len()), (expected.join(", "), 3));
     assert!(gradings <= 2 * students.len(), "{gradings}");
 }
