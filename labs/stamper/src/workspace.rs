@@ -135,9 +135,10 @@ pub fn split_workspace(files: &mut Files, course: &Course) -> Result<()> {
 /// `workspace_members`.
 fn dependencies<'a>(members: &'a [Member], workspace_members: &[&Member]) -> Dependencies<'a> {
     let dependencies_of = |member: &'a Member| {
-        let extra = member.optional_dependencies.iter().filter(|_| {
-            workspace_members.iter().any(|workspace_members| workspace_members.name == member.name)
-        });
+        let extra = member
+            .optional_dependencies
+            .iter()
+            .filter(|_| workspace_members.iter().any(|other| other.name == member.name));
         (member.name.as_str(), member.required_dependencies.iter().chain(extra).map(String::as_str).collect())
     };
     members.iter().map(dependencies_of).collect()

@@ -29,18 +29,18 @@ use crate::submission::grader::{Grader, SUBMISSION};
 pub fn grade(grader: &mut Grader, submission: &Path, json: Option<&Path>, outputs: &[Output]) -> Result<u8> {
     let guard = WorkflowCommandsGuard::begin()?;
     grader.select_submission(submission)?;
-    let note = ResultWriter {
+    let writer = ResultWriter {
         grader,
         scorecard: Scorecard::new(),
         results: Mutex::default(),
         json_path: json,
         outputs,
     };
-    note.write_partial()?;
-    let graded = grader.grade(submission, &note).inspect_err(|_| note.delete_outputs())?;
+    writer.write_partial()?;
+    let graded = grader.grade(submission, &writer).inspect_err(|_| writer.delete_outputs())?;
     print_result(grader, &graded)?;
     drop(guard);
-    note.write(&graded, true)?;
+    writer.write(&graded, true)?;
     Ok(graded.status())
 }
 
