@@ -191,9 +191,9 @@ fn grader_checks() -> Vec<Check> {
         Check::shell("grader-tests", grading("{}"))
             .small("additions:: debugging::a_failure git_class::git_assignment isolation:: publishing::the_next update::")
             .full("additions:: debugging:: git_class:: isolation:: publishing:: update::"),
-        Check::shell("older-trees", grading("{}")).small("term::a_guided_tree").full("term::"),
+        Check::shell("older-trees", grading("{}")).small("term::a_tree_of_the_last").full("term::"),
         // In shards, one wrong command does not repeat all of the manual.
-        Check::make("guide").small("SHARD=4/5 ONLY=my-course").split(&[1, 2, 3, 4, 5], "SHARD={}/5"),
+        Check::make("guide").small("SHARD=4/5 ONLY='my-course GIT=1'").split(&[1, 2, 3, 4, 5], "SHARD={}/5"),
         Check::make("install-check").small("QUICK=1"),
     ]
 }
