@@ -98,7 +98,7 @@ struct Grade {
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
     /// Write a diagram of each failing run, and of the run selected by --seed or --plan, to
-    /// target/trace/<test>.html.
+    /// target/trace/<part>-<test>.html.
     #[arg(long)]
     trace: bool,
     /// Run every seed twice, and check that both runs are identical.
