@@ -56,8 +56,6 @@ impl Rules {
             roots.extend(self.folders_of(suite)?);
         }
         let assemble = || {
-            let (submitted, files) = &moved::to_current_paths(self, submitted, base.files);
-            let base = &Base { files, is_exact: base.is_exact };
             let (notes, may_break_build) = others::ignored_file_notes(self, base, submitted);
             let assembly = Assembly { files: self.files.clone(), own: Files::new(), notes, may_break_build };
             let (added_fields, code_to_scan) = Default::default();

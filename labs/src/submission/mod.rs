@@ -25,7 +25,6 @@ pub(crate) mod additions;
 mod assemble;
 mod merge;
 mod modules;
-mod moved;
 mod others;
 mod rules;
 pub mod scan;

@@ -6,7 +6,7 @@ use course::handout;
 use course::tree::{Content, Files};
 use labs::submission::Effect;
 
-use crate::submissions::{GRADER, SOLVED_2AA, append, notes, on_disk, text};
+use crate::submissions::{GRADER, SOLVED_2AA, append, notes, on_disk};
 
 /// Returns a tree that was handed out with the given `file`, which the current course lacks.
 fn handed_out_with(file: &str, text: &str) -> Files {
@@ -33,17 +33,6 @@ fn a_removed_file_is_not_the_students_code_and_a_change_to_it_is_reported() {
     append(&tree.path().join(removed), "fn added() {}");
     let replaced = notes(&GRADER.prepare(tree.path(), &["cluster"]).unwrap(), Effect::Replaced);
     assert!(replaced.starts_with(&format!("{removed}:1 The course no longer has this file")), "{replaced}");
-}
-
-#[test]
-fn an_addition_follows_a_file_that_has_moved_since_the_last_release() {
-    let (old, new) = ("kv/src/raftstore/peer/ready_state.rs", "kv/src/raftstore/work.rs");
-    let tree = on_disk(&handed_out_with(old, text(&SOLVED_2AA, new)));
-    std::fs::remove_file(tree.path().join(new)).unwrap();
-    append(&tree.path().join(old), "fn added() {}");
-    let assembly = GRADER.prepare(tree.path(), &["cluster"]).unwrap().assembly;
-    assert_eq!(assembly.notes, []);
-    assert!(text(&assembly.files, new).contains("fn added() {}"));
 }
 
 #[test]
