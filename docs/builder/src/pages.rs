@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use course::links;
-use maud::{DOCTYPE, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::report;
 
@@ -65,7 +65,7 @@ fn source_page(file: &Path, text: &str) -> String {
                 title { (name) " · TinyKV in Rust" }
                 link rel="stylesheet" href={ (to_root) "highlight.css" } media="(prefers-color-scheme: light)";
                 link rel="stylesheet" href={ (to_root) "tomorrow-night.css" } media="(prefers-color-scheme: dark)";
-                style { (PreEscaped(include_str!("source.css"))) }
+                style { (Html::from_already_escaped_const(include_str!("source.css"))) }
             }
             body {
                 header { a href={ (to_root) "index.html" } { "TinyKV in Rust" } " · " b { (name) } }
@@ -190,7 +190,7 @@ fn svg_figure(file: &Path, caption: &str) -> Result<String> {
         file.display()
     );
     let svg: Vec<&str> = svg.lines().filter(|line| !line.trim().is_empty()).collect();
-    let svg = PreEscaped(svg.join("\n"));
+    let svg = Html::from_already_escaped(svg.join("\n"));
     let figure = html! {
         figure.picture {
             // On a phone, a tap checks the box, and book.css then shows the picture at its full size.

@@ -1,7 +1,7 @@
 //! Renders code blocks marked `report`, which quote terminal output such as a failure report. Instead of
 //! fixed 80-column lines, each paragraph wraps to the screen's width with a hanging indent, as on a terminal.
 
-use maud::{PreEscaped, html};
+use maud::{Html, html};
 
 const OPEN: &str = "```text,report\n";
 const CLOSE: &str = "\n```\n";
@@ -20,7 +20,10 @@ pub fn reports_to_html(text: &str) -> String {
                 p style={ "--hang: " (hanging_indent) "ch" } { (paragraph) } "\n"
             }
         };
-        output.push_str(&html! { (PreEscaped(before)) div.report { "\n" (lines) } "\n" }.into_string());
+        output.push_str(
+            &html! { (Html::from_already_escaped(before.to_owned())) div.report { "\n" (lines) } "\n" }
+                .into_string(),
+        );
         rest = after;
     }
     output.push_str(rest);

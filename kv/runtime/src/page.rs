@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{DOCTYPE, Markup, PreEscaped, Render, html};
+use maud::{DOCTYPE, Html, ToHtml, html};
 
 use crate::text::{readable, transactional_key};
 
@@ -14,7 +14,7 @@ pub const EPOCH_LEGEND: &str =
     "The epoch is version.conf_ver. Splits raise the version, and membership changes raise conf_ver.";
 
 /// Wraps `body` in a document that loads no other resource and refreshes itself.
-pub fn document(title: impl Render, body: Markup) -> String {
+pub fn document(title: impl ToHtml, body: Html) -> String {
     let health = html! { a href="/healthz" { "health check of this process" } };
     let page = html! {
         (DOCTYPE)
@@ -24,8 +24,8 @@ pub fn document(title: impl Render, body: Markup) -> String {
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 link rel="icon" href="data:,";
                 title { (title) " · TinyKV" }
-                style { (PreEscaped(STYLE)) }
-                script { (PreEscaped(SCRIPT)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
+                script { (Html::from_already_escaped_const(SCRIPT)) }
                 noscript { meta http-equiv="refresh" content="2"; }
             }
             body {
@@ -60,7 +60,7 @@ impl Severity {
 }
 
 /// Renders the box at the top of a page, which says whether anything is wrong.
-pub fn summary(severity: Severity, headline: &str, details: &[String]) -> Markup {
+pub fn summary(severity: Severity, headline: &str, details: &[String]) -> Html {
     html! {
         section.summary.(severity.class()) {
             h2 { (headline) }
@@ -70,42 +70,42 @@ pub fn summary(severity: Severity, headline: &str, details: &[String]) -> Markup
 }
 
 /// Renders headline figures as tiles, one for each pair of a caption and a value.
-pub fn tiles(tiles: &[(&str, String)]) -> Markup {
+pub fn tiles(tiles: &[(&str, String)]) -> Html {
     html! { section.tiles { @for (caption, value) in tiles { div { b { (value) } span { (caption) } } } } }
 }
 
 /// Renders a heading and a table. `head` holds the header cells.
-pub fn table(title: &str, head: Markup, rows: Markup) -> Markup {
+pub fn table(title: &str, head: Html, rows: Html) -> Html {
     html! { h2 { (title) } table { thead { tr { (head) } } tbody { (rows) } } }
 }
 
 /// Renders the last row of a table of regions, which says that `count` more regions are not shown. The row
 /// spans `columns` columns. Renders nothing if `count` is 0.
-pub fn omitted_regions_row(count: usize, columns: usize) -> Markup {
+pub fn omitted_regions_row(count: usize, columns: usize) -> Html {
     let text = html! { "and " (count) " more: " code { "tinykv-ctl region list" } };
     html! { @if count > 0 { tr { td.none colspan=(columns) { (text) } } } }
 }
 
 /// Links `text` to the status page at `address`, unless the address is empty. The link has the scheme of the
 /// current page, because either all servers of a cluster use TLS or none does.
-pub fn link(text: &str, address: &str) -> Markup {
+pub fn link(text: &str, address: &str) -> Html {
     html! { @if address.is_empty() { span { (text) } } @else { a href={"//" (address) "/"} { (text) } } }
 }
 
 /// Renders one segment of a horizontal bar. Its share of the bar's width is `part / whole`.
-pub fn bar_part(class: &str, part: u64, whole: u64) -> Markup {
+pub fn bar_part(class: &str, part: u64, whole: u64) -> Html {
     html! { i.(class) style=(format!("width:{:.1}%", 100.0 * part as f64 / whole.max(1) as f64)) {} }
 }
 
 /// Renders the key range of a region.
-pub fn key_range(start: &[u8], end: &[u8]) -> Markup {
+pub fn key_range(start: &[u8], end: &[u8]) -> Html {
     html! { (key_bound(start, "first")) " … " (key_bound(end, "last")) }
 }
 
 /// Renders the first 24 characters of a region's start or end key. An empty key means that there is no bound,
 /// and is shown as the text in `unbounded`. A key in the encoding that transactions use is decoded, and
 /// prefixed with `txn`.
-pub fn key_bound(key: &[u8], unbounded: &str) -> Markup {
+pub fn key_bound(key: &[u8], unbounded: &str) -> Html {
     let decoded = transactional_key(key);
     let text = readable(decoded.as_deref().unwrap_or(key));
     let short: String = text.chars().take(24).collect();
@@ -168,10 +168,16 @@ mod tests {
 
     #[test]
     fn keys_and_addresses_are_escaped() {
-        assert_eq!(key_range(b"", b"<b>&\xff").0, "<em>first</em> … <code>&lt;b&gt;&amp;\\xff</code>");
-        assert_eq!(key_bound(b"m\0\0\0\0\0\0\0\xf8", "first").0, "<small>txn </small><code>m</code>");
-        assert_eq!(key_bound("ключ".as_bytes(), "first").0, "<code>ключ</code>");
-        assert_eq!(link("<", "\">").0, "<a href=\"//&quot;&gt;/\">&lt;</a>");
+        assert_eq!(
+            key_range(b"", b"<b>&\xff").into_string(),
+            "<em>first</em> … <code>&lt;b&gt;&amp;\\xff</code>"
+        );
+        assert_eq!(
+            key_bound(b"m\0\0\0\0\0\0\0\xf8", "first").into_string(),
+            "<small>txn </small><code>m</code>"
+        );
+        assert_eq!(key_bound("ключ".as_bytes(), "first").into_string(), "<code>ключ</code>");
+        assert_eq!(link("<", "\">").into_string(), "<a href=\"//&quot;&gt;/\">&lt;</a>");
     }
 
     /// Tests that no column in the status pages' CSS has a minimum width that would overflow the narrowest

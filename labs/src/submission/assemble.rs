@@ -13,7 +13,7 @@ use super::merge::{AddedFields, Versions};
 use super::rules::{Base, Rules, manifests};
 use super::scan::{self, MutableTypes};
 use super::sources::Sources;
-use super::{Effect, Note, additions, modules, moved, others, unused};
+use super::{Effect, Note, additions, modules, others, unused};
 
 /// Maximum number of notes about one submission.
 const NOTES_MAX: usize = 50;

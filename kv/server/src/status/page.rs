@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kv::raftstore::context::PeerStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::metapb::Store;
 use runtime::page::{self, Severity, age, group_digits, key_range, size};
 
@@ -41,7 +41,7 @@ pub fn render(status: &Status) -> String {
     page::document(&title, body)
 }
 
-fn summary(status: &Status, phase: &str) -> Markup {
+fn summary(status: &Status, phase: &str) -> Html {
     if phase != SERVING {
         return page::summary(Severity::Warn, "This store is not serving", &[phase.to_owned()]);
     }
@@ -52,7 +52,7 @@ fn summary(status: &Status, phase: &str) -> Markup {
     }
 }
 
-fn tiles(metrics: &Metrics, peers: &[PeerStatus]) -> Markup {
+fn tiles(metrics: &Metrics, peers: &[PeerStatus]) -> Html {
     let leaders = peers.iter().filter(|peer| peer.raft.role == raft::Role::Leader).count();
     let unapplied = peers.iter().map(|peer| peer.raft.commit.saturating_sub(peer.apply_state.applied_index));
     let snapshots = format!("{} / {}", metrics.snapshots_sent.get(), metrics.snapshots_received.get());
@@ -72,7 +72,7 @@ fn tiles(metrics: &Metrics, peers: &[PeerStatus]) -> Markup {
     ])
 }
 
-fn stores(stores: &[Store], local_store_id: u64) -> Markup {
+fn stores(stores: &[Store], local_store_id: u64) -> Html {
     html! {
         @if !stores.is_empty() {
             nav {
@@ -87,7 +87,7 @@ fn stores(stores: &[Store], local_store_id: u64) -> Markup {
     }
 }
 
-fn regions(peers: &[PeerStatus]) -> Markup {
+fn regions(peers: &[PeerStatus]) -> Html {
     let head = html! {
         th.n { "region" } th { "role" } th { "leader" } th { "keys" } th.n { "size" }
         @for name in ["term", "epoch", "first", "applied", "committed", "last"] { th.n { (name) } }
@@ -101,7 +101,7 @@ fn regions(peers: &[PeerStatus]) -> Markup {
     html! { section { (page::table("Regions", head, rows)) p { (page::EPOCH_LEGEND) } } }
 }
 
-fn region(peer: &PeerStatus) -> Markup {
+fn region(peer: &PeerStatus) -> Html {
     let (region, raft, applied) = (&peer.region, &peer.raft, peer.apply_state.applied_index);
     let role = if peer.applying_snapshot { "installing" } else { role_name(raft.role) };
     let leader = region.peers.iter().find(|other| other.id == raft.leader_id);
@@ -124,7 +124,7 @@ fn region(peer: &PeerStatus) -> Markup {
 
 /// Draws a peer's Raft log, from index `first` to `last`, as a bar of three parts: the applied entries, those
 /// that are committed but not applied, and those that are not committed yet.
-fn log_bar(first: u64, applied: u64, commit: u64, last: u64) -> Markup {
+fn log_bar(first: u64, applied: u64, commit: u64, last: u64) -> Html {
     let (length, base_index) = ((last + 1).saturating_sub(first), first.saturating_sub(1));
     html! {
         div.log title="applied, committed, appended" {
@@ -135,7 +135,7 @@ fn log_bar(first: u64, applied: u64, commit: u64, last: u64) -> Markup {
     }
 }
 
-fn requests(metrics: &Metrics) -> Markup {
+fn requests(metrics: &Metrics) -> Html {
     let used: Vec<_> = metrics.requests.iter().filter(|requests| requests.took.count() > 0).collect();
     let head = html! {
         th { "rpc" }
@@ -156,7 +156,7 @@ fn requests(metrics: &Metrics) -> Markup {
     html! { section { (page::table("Requests since start", head, rows)) } }
 }
 
-fn events(status: &Status) -> Markup {
+fn events(status: &Status) -> Html {
     html! {
         section {
             h2 { "Recent events" }

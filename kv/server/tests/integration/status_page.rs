@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use maud::{PreEscaped, html};
+use maud::{Html, html};
 use runtime::page::document;
 
 use crate::support::assert_contains;
@@ -34,7 +34,7 @@ fn a_page_is_current_or_says_that_it_is_not_and_keeps_selection_and_focus() {
     };
     let served =
         serde_json::to_string(&page("degraded", &["store1", "store2"])).unwrap().replace("</", "<\\/");
-    let user = html! { script { "let served = " (PreEscaped(served)) ";" (PreEscaped(USER)) } }.into_string();
+    let user = html! { script { "let served = " (Html::from_already_escaped(served)) ";" (Html::from_already_escaped_const(USER)) } }.into_string();
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("page.html");
     std::fs::write(&file, page("healthy", &["store2"]).replacen("</head>", &format!("{user}</head>"), 1))

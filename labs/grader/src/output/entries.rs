@@ -1,6 +1,6 @@
 //! "Needs action" for all assignments, as the Markdown of the summary of the staff's job.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::class::actions::{Action, Problem};
 use crate::class::scores::Scores;
@@ -42,7 +42,7 @@ pub fn render(scores: &Scores) -> String {
 }
 
 /// Renders the codes with which the instructor can acknowledge `actions` in one row.
-pub(super) fn render_codes<'a>(actions: impl IntoIterator<Item = &'a Action>) -> Markup {
+pub(super) fn render_codes<'a>(actions: impl IntoIterator<Item = &'a Action>) -> Html {
     let codes = Vec::from_iter(actions.into_iter().filter_map(|action| action.code.as_deref()));
     html! { @if !codes.is_empty() { " " code { (codes.join(" ")) } } }
 }

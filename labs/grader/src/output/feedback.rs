@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use course::handout;
 use course::tree::{Content, Files};
 use labs::report::text::count;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::class_page::POLICY;
 use crate::class::cells::{Cell, Column};
@@ -144,7 +144,7 @@ fn is_page(stem: &str, html: &str, target: &str) -> bool {
     stem == names::shorten(&row.map_or(name.clone(), |row| format!("{name}-{row}")))
 }
 
-fn render_page(title: &str, points: &Markup, report: Option<&Report>) -> String {
+fn render_page(title: &str, points: &Html, report: Option<&Report>) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -153,7 +153,7 @@ fn render_page(title: &str, points: &Markup, report: Option<&Report>) -> String 
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta http-equiv="Content-Security-Policy" content=(POLICY);
                 title { (title) }
-                style { (PreEscaped(CSS)) }
+                style { (Html::from_already_escaped_const(CSS)) }
             }
             body {
                 h1 { (title) }
@@ -165,7 +165,7 @@ fn render_page(title: &str, points: &Markup, report: Option<&Report>) -> String 
     page.into_string()
 }
 
-fn render_points(cells: &[(&Column, &Cell)]) -> Markup {
+fn render_points(cells: &[(&Column, &Cell)]) -> Html {
     html! {
         table {
             tr { th { "part" } th { "raw points" } th { "penalty" } th { "result" } }
@@ -182,7 +182,7 @@ fn render_points(cells: &[(&Column, &Cell)]) -> Markup {
 }
 
 /// Renders the tests of `report`: first the failures with their explanations, then the unwritten code, then the rest.
-fn render_tests(report: &Report) -> Markup {
+fn render_tests(report: &Report) -> Html {
     let (passed, mut failed): (Vec<_>, Vec<_>) =
         report.tests.iter().partition(|test| test.status == Status::Passed);
     let mut unwritten = BTreeMap::<String, Vec<&Test>>::new();
@@ -213,7 +213,7 @@ fn render_tests(report: &Report) -> Markup {
     }
 }
 
-fn render_list(tests: &[&Test]) -> Markup {
+fn render_list(tests: &[&Test]) -> Html {
     html! {
         table { @for test in tests { tr {
             td { (test.points) "/" (test.max) } td { code { (test.name) } br; (test.about) }

@@ -1,6 +1,6 @@
 //! The scheduler's status page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::metapb::Peer;
 use rpc::controlpb::{ListOperatorsResponse, Operator};
 use runtime::page::{self, Severity, age_ms, group_digits, key_range, size};
@@ -47,7 +47,7 @@ pub fn render(snapshot: &Snapshot) -> String {
     page::document(format!("Scheduler: {}", health.state.name()), body)
 }
 
-fn stores(snapshot: &Snapshot) -> Markup {
+fn stores(snapshot: &Snapshot) -> Html {
     let heaviest = snapshot.overview.stores.iter().map(|store| store.weight).max().unwrap_or_default();
     let head = html! {
         @for name in ["store", "condition", "address", "last heartbeat"] { th { (name) } }
@@ -85,7 +85,7 @@ fn stores(snapshot: &Snapshot) -> Markup {
     page::table("Stores", head, rows)
 }
 
-fn operators(ListOperatorsResponse { under_way, ended }: &ListOperatorsResponse) -> Markup {
+fn operators(ListOperatorsResponse { under_way, ended }: &ListOperatorsResponse) -> Html {
     let head = html! { @for name in ["region", "purpose", "outcome", "steps"] { th { (name) } } };
     let shown = under_way.iter().chain(ended.iter().take(ENDED_SHOWN));
     let rows = html! {
@@ -100,7 +100,7 @@ fn operators(ListOperatorsResponse { under_way, ended }: &ListOperatorsResponse)
     page::table("Operators", head, rows)
 }
 
-fn garbage_collection(gc: &GcStatus) -> Markup {
+fn garbage_collection(gc: &GcStatus) -> Html {
     html! {
         h2 { "Garbage collection" }
         @if gc.safe_point == 0 { div { "The safe point has not advanced yet." } }
@@ -114,7 +114,7 @@ fn garbage_collection(gc: &GcStatus) -> Markup {
     }
 }
 
-fn regions(Snapshot { overview, health, .. }: &Snapshot) -> Markup {
+fn regions(Snapshot { overview, health, .. }: &Snapshot) -> Html {
     let head = html! {
         th { "region" } th { "state" } th { "keys" } th.n { "size" } th.n { "epoch" } th { "leader" }
         th { "replicas on stores" }
@@ -128,7 +128,7 @@ fn regions(Snapshot { overview, health, .. }: &Snapshot) -> Markup {
     page::table("Regions", head, rows)
 }
 
-fn region(RegionInfo { region, leader, bytes, .. }: &RegionInfo, health: Option<&RegionHealth>) -> Markup {
+fn region(RegionInfo { region, leader, bytes, .. }: &RegionInfo, health: Option<&RegionHealth>) -> Html {
     let epoch = region.region_epoch.unwrap_or_default();
     let state = health.map(|health| health.state);
     let severity = match state {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::links::{cause_id, row_id};
 use crate::class::entry::Entry;
@@ -130,7 +130,7 @@ fn mask_numbers(text: &str) -> String {
 
 /// Renders the report's section on the causes of test failures, most frequent first. `submission_count` is
 /// the total number of submissions.
-pub(super) fn render(causes: &[Cause], submission_count: usize) -> Markup {
+pub(super) fn render(causes: &[Cause], submission_count: usize) -> Html {
     html! {
         section {
             h2 { "What went wrong" }

@@ -1,6 +1,6 @@
 //! The heat map of test outcomes: one row per submission, best first, and one column per test.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::causes::{self, Cause};
 use super::links::{cause_id, href, row_id};
@@ -16,7 +16,7 @@ struct Column<'a> {
 
 /// Renders the heat map of test outcomes. `file` returns the path of a submission's result file, to link to
 /// it.
-pub(super) fn table(entries: &[Entry], causes: &[Cause], file: &dyn Fn(&str) -> String) -> Markup {
+pub(super) fn table(entries: &[Entry], causes: &[Cause], file: &dyn Fn(&str) -> String) -> Html {
     let mut rows: Vec<&Entry> = entries.iter().filter(|entry| entry.grade().is_some()).collect();
     rows.sort_by_key(|entry| std::cmp::Reverse(entry.grade().map(|(grade, _)| grade.points)));
     let columns = columns(&rows);
@@ -52,7 +52,7 @@ pub(super) fn table(entries: &[Entry], causes: &[Cause], file: &dyn Fn(&str) -> 
     }
 }
 
-fn render_row(entry: &Entry, file: &str, columns: &[Column<'_>], causes: &[Cause]) -> Markup {
+fn render_row(entry: &Entry, file: &str, columns: &[Column<'_>], causes: &[Cause]) -> Html {
     let Some((grade, report)) = entry.grade() else { return html! {} };
     html! {
         tr id=(row_id(&entry.name)) {
@@ -71,7 +71,7 @@ fn render_row(entry: &Entry, file: &str, columns: &[Column<'_>], causes: &[Cause
     }
 }
 
-fn render_cell(test: &Test, causes: &[Cause]) -> Markup {
+fn render_cell(test: &Test, causes: &[Cause]) -> Html {
     let (class, symbol) = match test.status {
         Status::Passed => return html! { span.cell.passed title=(test.name) { "·" } },
         Status::Failed => ("cell failed", "×"),

@@ -22,7 +22,7 @@ mod students;
 
 use std::collections::HashMap;
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::class::entry::{Entry, OUTDATED};
 use crate::class::scores::{Scores, Sheet};
@@ -67,7 +67,7 @@ pub fn render(
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta http-equiv="Content-Security-Policy" content=(POLICY);
                 title { (sheet.target) ": " (entries.len()) " submissions" }
-                style { (PreEscaped(CSS)) }
+                style { (Html::from_already_escaped_const(CSS)) }
             }
             body {
                 header { h1 { (sheet.target) } }
@@ -93,7 +93,7 @@ pub(super) fn page_of(target: &str) -> String {
 }
 
 /// Renders the links to the HTML reports of all graded assignments, and to the CSV files.
-fn render_links(scores: &Scores, current: &Sheet) -> Markup {
+fn render_links(scores: &Scores, current: &Sheet) -> Html {
     html! {
         nav {
             @for sheet in &scores.targets {
@@ -106,7 +106,7 @@ fn render_links(scores: &Scores, current: &Sheet) -> Markup {
 }
 
 /// Lists the graded submissions and commits that count for no student. `file` returns the path of a result file.
-fn render_superseded(unused: &[Entry], file: &dyn Fn(&str) -> String) -> Markup {
+fn render_superseded(unused: &[Entry], file: &dyn Fn(&str) -> String) -> Html {
     html! {
         @if !unused.is_empty() {
             details.skipped {

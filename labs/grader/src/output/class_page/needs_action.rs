@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use labs::report::text::count;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::links::{href, row_id, student_id};
 use crate::class::actions::Action;
@@ -14,7 +14,7 @@ use crate::similarity::winnowing::Source;
 
 /// Renders the entries of `sheet`, grouped by kind. It also mentions copies, and those of the `shown` submissions whose
 /// results are not fit for a grade.
-pub fn render(scores: &Scores, sheet: &Sheet, shown: &[Entry]) -> Markup {
+pub fn render(scores: &Scores, sheet: &Sheet, shown: &[Entry]) -> Html {
     let mut actions: Vec<&Action> = sheet.actions.iter().collect();
     actions.sort();
     let reports = shown.iter().filter_map(Entry::grade).map(|(_, report)| report);
@@ -46,7 +46,7 @@ pub fn render(scores: &Scores, sheet: &Sheet, shown: &[Entry]) -> Markup {
 }
 
 /// Renders the name in an entry, with the student's id and a link to the student's or the submission's row.
-fn render_subject(action: &Action, scores: &Scores, shown: &[Entry]) -> Markup {
+fn render_subject(action: &Action, scores: &Scores, shown: &[Entry]) -> Html {
     let row = action.student.and_then(|n| Some((n, &scores.rows.get(n)?.student)));
     html! {
         @if let Some((n, student)) = row {

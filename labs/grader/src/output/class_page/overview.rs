@@ -1,6 +1,6 @@
 //! The figures on the class page: the outcomes of the submissions, and the median and a histogram of the students' results.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::class::entry::Entry;
 use crate::results::store::Standing;
@@ -10,7 +10,7 @@ const HISTOGRAM_BARS: u32 = 10;
 
 /// Renders the number of `entries` with each outcome, and the median and a histogram of `percents`, which are the students'
 /// results in the gradebook.
-pub fn render(entries: &[Entry], percents: &[f64]) -> Markup {
+pub fn render(entries: &[Entry], percents: &[f64]) -> Html {
     let mut sorted = percents.to_vec();
     sorted.sort_by(f64::total_cmp);
     // Rounding down shows only full points as 100. The small addend makes up for the error of a sum of decimals.

@@ -1,11 +1,11 @@
 //! The section "Similar submissions" of the class page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::similarity::winnowing::{self, SimilarPair, Source};
 
 /// Renders the pairs of similar submissions.
-pub fn render(similar_pairs: &[SimilarPair]) -> Markup {
+pub fn render(similar_pairs: &[SimilarPair]) -> Html {
     let solved_trees = winnowing::matched_with(similar_pairs, Source::SolvedTree);
     let similar_pairs =
         Vec::from_iter(similar_pairs.iter().filter(|pair| pair.source() != Source::SolvedTree));

@@ -1,6 +1,6 @@
 //! The table of students on the class page, with their cells and remarks.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::links::{href, row_id, student_id};
 use crate::class::scores::{Scores, Sheet, number};
@@ -12,7 +12,7 @@ pub fn render(
     sheet: &Sheet,
     feedback: &[Option<String>],
     cell: &dyn Fn(usize, usize) -> String,
-) -> Markup {
+) -> Html {
     html! {
         section {
             h2 { "Students" }
@@ -52,7 +52,7 @@ pub fn render(
     }
 }
 
-fn render_result_link(sheet: &Sheet, index: usize) -> Markup {
+fn render_result_link(sheet: &Sheet, index: usize) -> Html {
     let entry = &sheet.entries[index];
     html! {
         (entry.name)

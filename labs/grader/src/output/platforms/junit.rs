@@ -1,11 +1,11 @@
 //! The JUnit XML format, which GitLab, Jenkins and most other CI systems read.
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use crate::results::report::{Report, Status, Test};
 
-const HEAD: PreEscaped<&str> = PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-const LINE_END: PreEscaped<&str> = PreEscaped("\n");
+const HEAD: Html = Html::from_already_escaped_const("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
+const LINE_END: Html = Html::from_already_escaped_const("\n");
 
 /// Renders the result as XML, with one test suite for each part. A violated requirement is a `failure`, a
 /// crash is an `error`, and a test of unimplemented code is `skipped`.
@@ -43,7 +43,7 @@ pub(super) fn render(report: &Report) -> String {
     page.into_string()
 }
 
-fn render_suite(tests: &[Test], base: u64, properties: &Markup) -> Markup {
+fn render_suite(tests: &[Test], base: u64, properties: &Html) -> Html {
     let count = |status: Status| tests.iter().filter(|test| test.status == status).count();
     let name = tests.first().map_or("", Test::part);
     html! {
@@ -63,7 +63,7 @@ fn render_suite(tests: &[Test], base: u64, properties: &Markup) -> Markup {
     }
 }
 
-fn render_outcome(test: &Test, base: u64) -> Markup {
+fn render_outcome(test: &Test, base: u64) -> Html {
     let finding = test.failure.as_ref().and_then(|failure| failure.findings.first());
     let rule = finding.map_or("crashed", |finding| &finding.rule);
     html! {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{PreEscaped, html};
+use maud::{Html, html};
 
 use crate::results::report::{Report, Status, Test, cut};
 
@@ -45,7 +45,7 @@ pub(crate) fn render(report: &Report) -> String {
     let failed: Vec<&Test> =
         report.tests.iter().filter(|test| test.failure.is_some() || test.died.is_some()).collect();
     for (n, test) in failed.iter().enumerate() {
-        let body = PreEscaped(preformatted_block(&test.explanation(report.base)));
+        let body = Html::from_already_escaped(preformatted_block(&test.explanation(report.base)));
         let section = html! { "\n" details { summary { code { (test.name) } } "\n\n" (body) "\n\n" } "\n" };
         let section = section.into_string();
         if page.len() + section.len() > BYTES_MAX - RESERVED_BYTES {
