@@ -191,8 +191,13 @@ impl Service {
         action: impl FnOnce(&mut Cluster, u64) -> T,
     ) -> Result<Decided<T>, Status> {
         let leadership = self.leadership()?;
-        let now_ms = leadership.age_ms();
-        leadership.decide(depends_on, |cluster| action(cluster, now_ms)).map_err(stopping_status)
+        let decided = leadership.decide(depends_on, |cluster| {
+            // In the other order, a pause between the two readings would set the cluster's time ahead.
+            let (system_ms, age_ms) = (now_ms(), leadership.age_ms());
+            self.advance_clock(cluster, system_ms, age_ms);
+            action(cluster, age_ms)
+        });
+        decided.map_err(stopping_status)
     }
 
     /// Runs the closure `action` on the cluster state, and returns its result once all of the scheduler's
@@ -242,12 +247,16 @@ impl Service {
     }
 
     /// Returns the scheduler's time for new timestamps, in milliseconds ([`Cluster::time_ms`]). That time
-    /// never goes back, so it can be ahead of the system clock. Logs a message when the system clock falls
-    /// far behind, and another when it has caught up.
+    /// never goes back, so it can be ahead of the system clock.
     pub(crate) fn time_ms(&self, cluster: &mut Cluster, now: u64) -> u64 {
-        let system_ms = now_ms();
-        let time_ms = cluster.time_ms(system_ms, now);
-        let lag_ms = time_ms - system_ms;
+        // `decide` has given it the system time that belongs to `now`.
+        cluster.time_ms(0, now)
+    }
+
+    /// Lets the cluster's time follow the system clock. Logs a message when the system clock falls far behind,
+    /// and another when it has caught up.
+    fn advance_clock(&self, cluster: &mut Cluster, system_ms: u64, age_ms: u64) {
+        let lag_ms = cluster.time_ms(system_ms, age_ms) - system_ms;
         let is_behind = &self.inner.is_clock_behind;
         if lag_ms >= CLOCK_LAG_WARNING_MS && !is_behind.swap(true, Ordering::Relaxed) {
             log::warn!(
@@ -259,7 +268,6 @@ impl Service {
         } else if lag_ms == 0 && is_behind.swap(false, Ordering::Relaxed) {
             log::info!("the system clock is no longer behind the timestamps that the scheduler allocates");
         }
-        time_ms
     }
 
     /// Returns the address that this scheduler advertises.
@@ -327,4 +335,28 @@ pub(crate) fn log_change<T>(request: &Request<T>, change: Arguments<'_>) {
     let from = request.extensions().get::<Arc<ConnectionSlot>>().and_then(|slot| slot.ends.remote_addr);
     let from = from.map_or("an unknown address".to_owned(), |addr| addr.to_string());
     log::info!("administrative change from {from}: {change}");
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduler::cluster::ClusterConfig;
+
+    use super::*;
+    use crate::disk::Disk;
+
+    #[tokio::test]
+    async fn a_slow_request_does_not_set_the_time_ahead() {
+        let folder = tempfile::tempdir().unwrap();
+        let service = Service::new(Security::default(), "here".to_owned(), Duration::ZERO);
+        let cluster = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 1 });
+        service.lead_alone(cluster, Box::new(Disk::open(folder.path()).unwrap()));
+        for pause in [Duration::from_millis(200), Duration::ZERO] {
+            let time_ms = service.with_cluster_and_time(|cluster, now| {
+                std::thread::sleep(pause);
+                service.time_ms(cluster, now)
+            });
+            // Both clocks are rounded to milliseconds.
+            assert!(time_ms.await.unwrap() <= now_ms() + 1);
+        }
+    }
 }
