@@ -107,6 +107,8 @@ pub struct Stamper {
     assigned: CourseConfig,
     /// The files, and folders with a slash at the end, that no assigned part needs.
     unneeded: Vec<String>,
+    /// The parts whose code only [`Stamper::with`] has added. They may be assigned later, so they are never solved.
+    added_parts: Vec<String>,
     crates: Crates,
     settings: Settings,
     /// The configuration of the open level, at which students design the internals. `None` selects the guided
@@ -140,6 +142,7 @@ impl Stamper {
             assigned: config.clone(),
             config,
             unneeded: Vec::new(),
+            added_parts: Vec::new(),
             course,
             crates,
             settings,
@@ -161,6 +164,8 @@ impl Stamper {
     /// Adds `folders`, which students normally do not get, and the files of all parts to the generated trees. The paths
     /// in `exceptions` are still left out.
     pub fn with(mut self, folders: &[&str], exceptions: &[&str]) -> Stamper {
+        let added = self.course.parts.iter().filter(|part| !self.has_code_of(part));
+        self.added_parts = added.map(|part| part.id.clone()).collect();
         self.unneeded.clear();
         self.settings.leave_out.retain(|left_out| !folders.contains(&left_out.as_str()));
         self.settings.leave_out.extend(exceptions.iter().map(|left_out| (*left_out).to_owned()));
@@ -294,7 +299,9 @@ impl Stamper {
     /// Returns whether the course omits `part`, although a later part is built on it.
     fn is_skipped(&self, part: &Part) -> bool {
         let last = self.config.graded_parts(&self.course).map(|part| part.order).max();
-        !self.config.is_graded(&self.course, part) && Some(part.order) < last
+        !self.config.is_graded(&self.course, part)
+            && Some(part.order) < last
+            && !self.added_parts.contains(&part.id)
     }
 
     /// Reads the files that students get in some form. Of the folder of added tests, those are only the tests that

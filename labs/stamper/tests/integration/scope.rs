@@ -118,3 +118,14 @@ fn a_published_tree_never_loses_a_part() {
     let next = stamper().for_students().unwrap().keeping(write(&whole).path()).files(&open).unwrap().0;
     assert_eq!(Vec::from_iter(next.keys()), Vec::from_iter(whole.keys()));
 }
+
+#[test]
+fn the_graders_tree_of_a_raft_module_has_no_solution_of_a_part_that_may_be_assigned_later() {
+    let (module, open) = (course_with(RAFT_MODULE), Open::AllBut(Vec::new()));
+    let stamper = |root: &Path| Level::Open.stamper(root).unwrap().for_students().unwrap();
+    let grader = stamper(module.path()).with(&[], &[]).files(&open).unwrap().0;
+    let whole = stamper(course_with("").path()).files(&open);
+    for (file, content) in whole.unwrap().0.iter().filter(|(file, _)| file.starts_with("kv/src")) {
+        assert!(grader[file].bytes == content.bytes, "{}", file.display());
+    }
+}
