@@ -42,6 +42,6 @@ pub fn check(root: &Path, id: &str) -> Result<usize> {
     say('✔', "the reference solution", "passes");
     let scope = Scope { parts: vec![id.to_owned()], ..Scope::default() };
     let missed = detection::check_bugs(root, &scope)?;
-    let stale = matrix::add_missing(root, true)? + check::check(root)?;
+    let stale = matrix::add_missing(root, None, true)? + check::check(root)?;
     Ok(missed + usize::from(stale) + variants::check(root, &scope)?)
 }

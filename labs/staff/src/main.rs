@@ -59,6 +59,9 @@ enum Command {
         /// Test only the planted bugs that have no current row in labs/bugs/matrix.md, and update their rows.
         #[arg(long, conflicts_with = "only")]
         missing: bool,
+        /// Also update all rows of this part, because its tests have changed.
+        #[arg(long, requires = "missing")]
+        part: Option<String>,
         /// Skip the slow measurement of how reliably simulations catch planted bugs. It takes 100 gradings
         /// with different base seeds, and covers the bugs that no unit test catches.
         #[arg(long)]
@@ -127,7 +130,9 @@ fn run(root: &Path, command: Command) -> Result<u8> {
         Command::CourseSample { workers } => grading::grade_course(root, &workers),
         Command::Pages { check } => pages::run(root, check),
         Command::CheckOff { part, seed, out } => check_off::run(root, &part, seed, &out),
-        Command::Bugs { missing: true, quick, .. } => matrix::add_missing(root, !quick),
+        Command::Bugs { missing: true, part, quick, .. } => {
+            matrix::add_missing(root, part.as_deref(), !quick)
+        }
         Command::Bugs { only, quick, .. } => matrix::run(root, only.as_deref(), !quick),
         Command::Soak { suite, runs, test } => soak::soak(root, &suite, runs, test.as_deref()),
         Command::BenchEdit { part } => wait::measure(root, &part),

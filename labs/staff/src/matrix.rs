@@ -140,15 +140,16 @@ pub fn run(root: &Path, only: Option<&str>, measure_reliability: bool) -> Result
     Ok(summarize(&rows))
 }
 
-/// Tests only the planted bugs whose hash is not in [`FILE`], prints their rows, and puts them into the file.
-/// Also removes the rows of bugs that no longer exist. `measure_reliability` and the exit status are as for
-/// [`run`].
-pub fn add_missing(root: &Path, measure_reliability: bool) -> Result<u8> {
+/// Tests only the planted bugs of `changed_part` and those whose hash is not in [`FILE`], prints their rows, and puts
+/// them into the file. Also removes the rows of bugs that no longer exist. `measure_reliability` and the exit status
+/// are as for [`run`].
+pub fn add_missing(root: &Path, changed_part: Option<&str>, measure_reliability: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let mut lines = stored_lines(root)?;
     let all = switchable::injections(root, &stamper)?;
-    let missing =
-        Vec::from_iter(all.iter().filter(|bug| bug.kind == Kind::Bug && !has_current_row(&lines, bug)));
+    changed_part.map(|id| stamper.course().part(id)).transpose()?;
+    let is_stale = |bug: &Injection| changed_part == Some(&bug.part) || !has_current_row(&lines, bug);
+    let missing = Vec::from_iter(all.iter().filter(|bug| bug.kind == Kind::Bug && is_stale(bug)));
     let parts = missing.iter().map(|bug| stamper.course().part(&bug.part)).collect::<Result<Vec<_>>>()?;
     let switchable = SwitchableBuild::open_with(root, &stamper, &Part::suites(&parts), Effort::Usual)?;
     let rows = all_rows(root, &stamper, &switchable, &missing, measure_reliability)?;
