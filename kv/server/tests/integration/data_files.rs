@@ -153,15 +153,18 @@ fn a_half_copied_journal_is_reported_with_the_remedy() {
     server.start("").unwrap();
 }
 
-/// Cuts the last batch off the journal of the database `$db`, whose file has zeros after its batches.
-const CUT_JOURNAL: &str = r"truncate -s $(grep -abo FJL $db/0.jnl | tail -1 | cut -d: -f1) $db/0.jnl";
+/// Returns a script that cuts the journal of the database `$db` where it first has `text`. That must be in an
+/// acknowledged write, because a killed server's last batch may be unsynced, and is then no loss.
+fn cut_journal(text: &str) -> String {
+    format!("truncate -s $(grep -aboF {text} $db/0.jnl | head -1 | cut -d: -f1) $db/0.jnl")
+}
 
 #[test]
 fn a_server_that_has_lost_writes_starts_only_after_the_owner_of_a_standalone_store_accepts_that() {
     let mut server = Server::store();
     server.check = format!("{STORE_CTL} get key && {STORE_CTL} put last value");
     server.start("").unwrap();
-    server.run(CUT_JOURNAL);
+    server.run(&cut_journal("last"));
     for _ in 0..2 {
         assert_contains(
             &server.start("").unwrap_err(),
@@ -174,9 +177,9 @@ fn a_server_that_has_lost_writes_starts_only_after_the_owner_of_a_standalone_sto
     server.start("").unwrap();
 
     let mut server = Server::scheduler();
-    server.run(CUT_JOURNAL);
+    server.run(&cut_journal("127.0.0.1"));
     assert_contains(&server.start("").unwrap_err(), &["lost writes", "recover-scheduler"]);
-    server.run(&format!("db=data/store1/raft/data/db; {CUT_JOURNAL}"));
+    server.run(&format!("db=data/store1/raft/data/db; {}", cut_journal("value")));
     assert_contains(
         &server.site.run("tinykv-ctl accept-loss data/store1").unwrap_err(),
         &["replace the store"],
