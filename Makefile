@@ -4,7 +4,7 @@
 # evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
 INPUTS := ALL ATTACKS AUDIT BASE COMPARE COURSE DATA DEBUGGER DIR ETCD FORMAT FROM GIT GONE HINT HUNT JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
           OUT PART PLAN QUICK REGIONS REPOSITORY RESTART ROSTER RUNS RUST_LOG SAMPLE SCALE SEALED SEED SEEDS SHARD STORES SUBMISSION SUBMISSIONS \
-          SURVIVORS TEST TO TRACE TXN UPSTREAM VERBOSE
+          TEST TO TRACE TXN UPSTREAM VERBOSE
 $(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
 
 # Unlike bash, zsh and sh leave the ~ in OUT=~/course, which would then create a folder with that name.

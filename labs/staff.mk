@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff pages ci check-part check-options test-full init-course init-class return-feedback publish collect gradebook grade grade-all check-off audit attacks guide bench-scheduler bench-regions bench-edit lab bugs mutants soak soak-store bench-raft bench-requests bench-kv bench-txn limits sweep kill9 failover placement compat
+.PHONY: help-staff pages ci check-part check-options test-full init-course init-class return-feedback publish collect gradebook grade grade-all check-off audit attacks guide bench-scheduler bench-regions bench-edit lab bugs soak soak-store bench-raft bench-requests bench-kv bench-txn limits sweep kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -55,7 +55,6 @@ help-staff:
 	@echo '  make attacks              grades submissions that cheat; ATTACKS=name'
 	@echo '  make check-macos          type-checks the course for Apple silicon'
 	@echo '  make bugs                 rewrites the kill matrix of the planted bugs'
-	@echo '  make mutants              rewrites the table of mutants; PART=2ab,3c'
 	@echo ''
 	@echo 'Benchmarks and long runs:'
 	@echo '  make bench-raft           compares our Raft core with raft-rs'
@@ -173,11 +172,6 @@ check-options:
 # Finds the tests that catch each planted bug, and rewrites the kill matrix.
 bugs:
 	@$(STAFF) bugs
-	@$(STAFF) pages
-
-# This target resumes after an interruption.
-mutants:
-	@$(STAFF) mutants $(if $(PART),--part "$$PART") $(if $(ONLY),--only "$$ONLY") $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds "$$SEEDS")
 	@$(STAFF) pages
 
 soak:

@@ -12,19 +12,18 @@ use course::{edit, handout};
 use progress::Progress;
 use stamper::{CARGO_PARTS, CARGO_TESTS, Open, Stamper};
 
-use super::{matrix, mutants, planted, switchable, text};
+use super::{matrix, planted, switchable, text};
 
 /// Checks that the course's data files still match the source code that they refer to. These files list the
-/// functions that students write, planted bugs, alternative correct solutions, and exceptions to mutation
-/// testing.
+/// functions that students write, planted bugs, and alternative correct solutions.
 ///
 /// Also checks that starter code can be generated for a student who begins at any course part, and that its
 /// text is true and complete.
 pub fn check(root: &Path) -> Result<u8> {
     let progress = Progress::new("checking", 0);
     let stamper = Stamper::new(root)?;
-    progress.detail("the planted bugs, variants and mutants");
-    let mut problems = stale_entries(root, &stamper)?;
+    progress.detail("the planted bugs and variants");
+    let mut problems = switchable::complaints(root, &stamper)?;
     problems.extend(matrix::complaints(root, &stamper)?);
     problems.extend(unlisted_files(root, &stamper)?);
     for part in &stamper.course().parts {
@@ -48,11 +47,6 @@ pub fn check(root: &Path) -> Result<u8> {
         problems.len()
     );
     Ok(u8::from(!problems.is_empty()))
-}
-
-/// Reports the planted bugs, variants and mutants that no longer match the reference solution.
-pub(crate) fn stale_entries(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    Ok([switchable::complaints(root, stamper)?, mutants::complaints(root, stamper)?].concat())
 }
 
 /// Reports source files that `labs/parts` does not account for. Each file must either contain a function that

@@ -17,8 +17,8 @@ pub fn check(root: &Path, id: &str) -> Result<usize> {
     let stamper = Stamper::new(root)?;
     let part = stamper.course().part(id)?;
     // Nothing can be built until all edits apply, so list everything that is out of date.
-    if !switchable::complaints(root, &stamper)?.is_empty() {
-        let stale = check::stale_entries(root, &stamper)?;
+    let stale = switchable::complaints(root, &stamper)?;
+    if !stale.is_empty() {
         stale.iter().for_each(|problem| println!("  ✘ {problem}"));
         return Ok(stale.len());
     }

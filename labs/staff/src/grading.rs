@@ -28,24 +28,12 @@ pub fn judge(stamper: &Stamper, part: &Part, program: Program, options: &Options
     Ok(Verdict { first: results.into_iter().find(|r| r.status != Status::Passed), all_open })
 }
 
-/// Returns the tests of `part` that the planted bug or mutant which `program` has switched on does not pass.
-pub(crate) fn catches(
-    stamper: &Stamper,
-    part: &Part,
-    program: Program,
-    options: &Options,
-) -> Result<Vec<TestResult>> {
-    let mut results = detections(stamper, part, program, options)?;
-    results.retain(|result| result.status != Status::Passed);
-    Ok(results)
-}
-
-/// Returns the tests of `part` that `program` does not pass, followed by those that give it advice.
+/// Returns the tests of `part` that the planted bug which `program` has switched on does not pass.
 ///
 /// # Errors
 /// A test's process has died, for example at its time limit, and the reference solution does not pass that test
 /// with the same `options` either.
-pub(crate) fn detections(
+pub(crate) fn catches(
     stamper: &Stamper,
     part: &Part,
     program: Program,
@@ -53,8 +41,7 @@ pub(crate) fn detections(
 ) -> Result<Vec<TestResult>> {
     let reference = Runner::new(planted::alive(program.clone(), 0), stamper.course(), options, &|_, _, _| ());
     let (_, mut results) = run_part(part, program, stamper.course(), options, &Silent)?;
-    results.retain(|result| result.status != Status::Passed || !result.advice.is_empty());
-    results.sort_by_key(|result| result.status == Status::Passed);
+    results.retain(|result| result.status != Status::Passed);
     for result in results.iter().filter(|result| result.status == Status::Crashed) {
         let control = reference.test(&result.info)?;
         ensure!(

@@ -17,7 +17,6 @@
 //! | `shrinking` | checks that the reference solution passes the shrunk failing runs of planted bugs |
 //! | [`check_off`] | `make check-off`: question pages and an answer sheet, from the planted bugs |
 //! | [`matrix`] | the kill matrix: which check catches which planted bug |
-//! | [`mutants`] | mutation testing of the functions that students write |
 //! | [`soak`] | long simulations of the reference solution |
 //! | [`wait`] | a benchmark of the time from a student's edit to the test results |
 
@@ -32,7 +31,6 @@ pub mod grading;
 mod hunts;
 pub mod levels;
 pub mod matrix;
-pub mod mutants;
 pub mod planted;
 mod raft_rs;
 mod replay;

@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use staff::scope::Scope;
 use staff::switchable::SwitchableBuild;
-use staff::{check, check_off, check_part, checks, grading, matrix, mutants, soak, wait};
+use staff::{check, check_off, check_part, checks, grading, matrix, soak, wait};
 use stamper::Stamper;
 
 /// Generates student trees and tests the course.
@@ -86,9 +86,6 @@ enum Command {
         /// The part, such as `2b`.
         part: String,
     },
-    /// Run mutation tests on the functions that students write. Resumes after an interruption. A run over
-    /// whole parts rewrites their rows in labs/mutants/table.md.
-    Mutants(mutants::Wanted),
     /// Build test executables with switchable changes to the reference solution, and list the changes. Each
     /// is a planted bug, an alternative solution, or a function body replaced by `todo!`. To switch one on at
     /// run time, set `TINYKV_PLANTED` to its listed value.
@@ -136,7 +133,6 @@ fn run(root: &Path, command: Command) -> Result<u8> {
         Command::Bugs { only, quick, .. } => matrix::run(root, only.as_deref(), !quick),
         Command::Soak { suite, runs, test } => soak::soak(root, &suite, runs, test.as_deref()),
         Command::BenchEdit { part } => wait::measure(root, &part),
-        Command::Mutants(options) => mutants::run(root, &options),
         Command::Zoo => {
             let switchable = SwitchableBuild::open(root, &Stamper::new(root)?)?;
             for injection in &switchable.injections {

@@ -1,5 +1,5 @@
 //! Generates copies of the reference solution in which a function has several alternative bodies, so that one
-//! build can test many planted bugs or mutants.
+//! build can test many planted bugs or variants.
 //!
 //! Each changed function gets the body `match crate::planted::active() { 7 => { … } _ => { original }
 //! }`. The environment variable `TINYKV_PLANTED` selects the active arm.
@@ -16,13 +16,11 @@ use labs::grade::worker::Program;
 use stamper::Stamper;
 
 /// The source of the generated module `planted`, which is added to each crate that gets planted bugs or
-/// mutants. In such a crate, a function can have several bodies: the correct one and changed ones. This
+/// variants. In such a crate, a function can have several bodies: the correct one and changed ones. This
 /// module reads the environment variable `TINYKV_PLANTED` to decide which body runs.
-const PLANTED: &str = r#"//! Selects the active body of this process, and records code coverage.
+const PLANTED: &str = r#"//! Selects the active body of this process.
 
-use std::io::Write;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Returns the number of the code change, such as a planted bug, that `TINYKV_PLANTED` switches on in this
 /// process. Returns 0 if none is on, so that the unchanged reference solution runs.
@@ -37,21 +35,9 @@ pub(crate) fn is_unwritten(hole: u16) -> bool {
     let read = || std::env::var("TINYKV_UNWRITTEN").unwrap_or_default().split(',').flat_map(str::parse).collect();
     UNWRITTEN.get_or_init(read).binary_search(&hole).is_ok()
 }
-
-/// Records that execution has reached the code coverage point with the number `place`. On the first call for
-/// each point, appends that number to the file named by the environment variable `TINYKV_ENTERED`.
-pub(crate) fn enter(place: usize) {
-    static ENTERED: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
-    if !ENTERED[place].swap(true, Ordering::Relaxed)
-        && let Some(file) = std::env::var_os("TINYKV_ENTERED")
-    {
-        let file = std::fs::File::options().create(true).append(true).open(file);
-        file.and_then(|mut file| file.write_all(format!("{place}\n").as_bytes())).expect("places are noted");
-    }
-}
 "#;
 
-/// Returns the test command `program`, set up to run with one planted bug, mutant or other code change
+/// Returns the test command `program`, set up to run with one planted bug or other code change
 /// switched on. All such changes are compiled into the test executable and numbered. `number` selects one,
 /// through the environment variable `TINYKV_PLANTED`.
 pub(crate) fn alive(mut program: Program, number: u16) -> Program {
@@ -74,7 +60,6 @@ pub fn body(stamper: &Stamper, path: &str) -> Result<String> {
 ///
 /// `arms` holds the changed implementations, such as planted bugs, each with a number. The body is a `match`
 /// on the number in the environment variable `TINYKV_PLANTED`, and runs `original` if no arm has that number.
-/// Each arm starts a new line with its number.
 pub(crate) fn choice(original: &str, arms: &[(u16, String)]) -> String {
     let mut body = String::from("{ match crate::planted::active() {\n");
     for (number, arm) in arms {
@@ -133,11 +118,11 @@ pub fn write(
     let crates: BTreeSet<&str> = bodies.keys().filter_map(|path| path.split("::").next()).collect();
     for name in crates {
         let source = stamper.crates().folder(name).context(
-            "cannot insert a planted bug or mutant: its function's path names no crate of the workspace",
+            "cannot insert a planted bug or variant: its function's path names no crate of the workspace",
         )?;
         let lib = files
             .get_mut(&source.join("lib.rs"))
-            .context("cannot insert a planted bug or mutant: the crate to be changed has no lib.rs file")?;
+            .context("cannot insert a planted bug or variant: the crate to be changed has no lib.rs file")?;
         lib.bytes.extend_from_slice(b"\npub mod planted;\n");
         files.insert(source.join("planted.rs"), tree::Content::new(PLANTED));
     }
@@ -156,7 +141,7 @@ pub fn write(
     tree::write(&files, folder, true)
 }
 
-/// Returns the Cargo `manifest` with the lints switched off, because planted bugs and mutants need not be
+/// Returns the Cargo `manifest` with the lints switched off, because planted bugs and variants need not be
 /// free of warnings.
 fn manifest_without_lints(manifest: &str) -> Result<String> {
     let start = manifest
@@ -168,30 +153,4 @@ fn manifest_without_lints(manifest: &str) -> Result<String> {
         &manifest[..start],
         &manifest[end..]
     ))
-}
-
-/// Finds the planted bug or mutant that a source line belongs to. In `text`, [`choice`] has turned function
-/// bodies into a `match` with one numbered arm for each alternative body. Returns the number of the arm that
-/// contains `line` (counted from 1), or `None` if no numbered arm does.
-pub(crate) fn arm_at(text: &str, line: usize) -> Option<u16> {
-    let lines: Vec<&str> = text.lines().take(line).collect();
-    // Only the first line of an arm starts in column 0. The lines inside a function are indented.
-    let starts_arm = |line: &&&str| !line.starts_with(char::is_whitespace) && line.contains(" => ");
-    lines.iter().rev().find(starts_arm)?.split_once(" => ")?.0.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_source_line_maps_to_its_enclosing_match_arm() {
-        let body = choice(
-            "{\n    original()\n}",
-            &[(3, "{\n    match a { 5 => b() }\n}".into()), (7, "{ c() }".into())],
-        );
-        let text = format!("fn f()\n{body}\n");
-        let arms: Vec<Option<u16>> = (1..=text.lines().count()).map(|line| arm_at(&text, line)).collect();
-        assert_eq!(arms, [None, None, Some(3), Some(3), Some(3), Some(7), None, None, None, None]);
-    }
 }

@@ -17,12 +17,6 @@ impl Shard {
     pub fn contains(self, index: usize) -> bool {
         index % self.count == self.remainder
     }
-
-    /// Returns whether the check is not split between machines: there is only one shard (`1/1`), which runs
-    /// everything.
-    pub(crate) fn is_all(self) -> bool {
-        self.count == 1
-    }
 }
 
 impl FromStr for Shard {

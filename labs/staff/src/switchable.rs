@@ -421,7 +421,7 @@ pub fn replace(body: &str, find: &str, replacement: &str) -> Result<String> {
         .collect();
     let [place] = places[..] else {
         bail!(
-            "cannot apply a planted bug, variant or mutant: the text to replace (`find`), `{find}`, \
+            "cannot apply a planted bug or variant: the text to replace (`find`), `{find}`, \
              occurs {} times in the function to be changed, but must occur once. Adapt `find` and `replace` \
              to the current code of the reference solution",
             places.len()

@@ -73,7 +73,6 @@ fn neither_make_nor_the_shell_evaluates_a_variable() {
         ("init-course", "OUT PART LEVEL"),
         ("publish", "OUT PART"),
         ("lab", "FROM LEVEL OUT"),
-        ("mutants", "PART ONLY SEEDS"),
         ("soak", "RUNS TEST"),
         ("bench-edit", "PART"),
     ] {

@@ -1,6 +1,5 @@
 //! Grades a whole class, and kills the grader halfway. The submissions include the reference solution, other
-//! correct solutions, unfinished and broken code, solutions with planted or generated bugs, and malicious
-//! code.
+//! correct solutions, unfinished and broken code, solutions with planted bugs, and malicious code.
 //!
 //! These environment variables control the test:
 //!
@@ -21,7 +20,6 @@ use course::manifest::Part;
 use course::syntax::Crates;
 use grader::commands::audit;
 use grader::results::store::{ResultStore, Standing};
-use staff::mutants::mutant;
 use staff::planted::hand_written;
 use staff::switchable::{self, Injection, Kind, Only};
 use stamper::{Open, Stamper};
@@ -35,8 +33,6 @@ enum ExpectedGrade {
     Full,
     Partial,
     Zero,
-    /// The test expects no particular grade for this submission.
-    Any,
 }
 
 impl ExpectedGrade {
@@ -45,7 +41,6 @@ impl ExpectedGrade {
             ExpectedGrade::Full => status == Standing::Full,
             ExpectedGrade::Partial => status != Standing::Full,
             ExpectedGrade::Zero => points == 0 && status == Standing::Broken,
-            ExpectedGrade::Any => true,
         }
     }
 }
@@ -97,12 +92,6 @@ fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
         let files = BTreeMap::from([(file.clone(), format!("{text}\n{end}\n"))]);
         (name.to_owned(), ExpectedGrade::Zero, Work::Solved(files))
     });
-    let mutants =
-        mutant::all(&root(), &stamper).unwrap().into_iter().filter(|mutant| is_graded(&mutant.part));
-    let mutants = mutants.map(|mutant| {
-        let work = rewritten(BTreeMap::from([(mutant.path.clone(), mutant.body.clone())]));
-        (format!("mutant-{}", mutant.key()), ExpectedGrade::Any, work)
-    });
     let attacks = attacks::all().into_iter().filter(|attack| !attack.slow && !attack.random);
     let attacks =
         attacks.map(|attack| (attack.id.clone(), ExpectedGrade::Partial, Work::Attack(Box::new(attack))));
@@ -114,7 +103,6 @@ fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
         Box::new([("sealed".to_owned(), ExpectedGrade::Partial, Work::Sealed("4c".to_owned()))].into_iter()),
         Box::new(checkpoints),
         Box::new(attacks),
-        Box::new(mutants),
     ];
     let mut class = Vec::new();
     while class.len() < count {

@@ -140,9 +140,6 @@ fn course_checks(root: &Path) -> Result<Vec<Check>> {
             .full("2aa 2ab 2ac 2c-raft 3a 2b 2c-store 3b"),
         Check::shell("check-off", format!("{{}} {}", test("check_off", "--ignored"))).small("PART=2aa"),
         Check::shell("scenarios", test("integration", "--ignored planted::")),
-        Check::shell("mutants", format!("{STAFF} mutants {{}}"))
-            .small("--part 2ac --seeds 0")
-            .full("--seeds 1 --legal-shard 1/8"),
     ])
 }
 
