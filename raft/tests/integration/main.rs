@@ -5,7 +5,6 @@
 mod env;
 mod golden;
 mod log_prop;
-mod paper;
 mod progress_prop;
 mod quorum_prop;
 mod unit;
