@@ -141,8 +141,7 @@ impl Client {
     }
 }
 
-/// Tests that three stores on real threads and disks serve requests while any one is down. The test stops and
-/// restarts each store in turn, and finally all of them at once.
+/// The test stops and restarts each store in turn, and finally all of them at once.
 pub fn stores_serve_as_they_are_run() -> Check {
     let mut client = Client::start(course_config())?;
     client.run_workload(0)?;
@@ -160,8 +159,6 @@ pub fn stores_serve_as_they_are_run() -> Check {
     client.run_workload(4)
 }
 
-/// Tests that on real threads and disks, a restarted store catches up from a snapshot.
-///
 /// The test stops one of three stores, and writes until the others have compacted the entries that it lacks.
 /// It then restarts that store and stops another one. From then on, writes can commit only if the restarted
 /// store has caught up.

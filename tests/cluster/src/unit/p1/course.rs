@@ -105,7 +105,7 @@ const GET: Promise = Promise::new(
     "a store must return what was written to it",
 );
 
-/// Tests that a get returns the value of an existing key. Corresponds to TinyKV's `TestRawGet1`.
+/// Corresponds to TinyKV's `TestRawGet1`.
 pub fn raw_get() -> Check {
     let server = Server::with_pairs(&[(Cf::Default, "99", "42")]);
     let response = server.get("default", "99")?;
@@ -125,8 +125,7 @@ const NOT_FOUND: Promise = Promise::new(
     "a client could not tell a missing key from a failure, or from an empty value",
 );
 
-/// Tests that a get of a missing key sets `not_found` and is not an error. Corresponds to TinyKV's
-/// `TestRawGetNotFound1`.
+/// Corresponds to TinyKV's `TestRawGetNotFound1`.
 pub fn raw_get_not_found() -> Check {
     for stored in [&[][..], &[(Cf::Default, "98", "1"), (Cf::Default, "999", "2")][..]] {
         let server = Server::with_pairs(stored);
@@ -162,7 +161,7 @@ fn check_table(promise: &Promise, server: &Server, expected: &Table) -> Check {
     Ok(())
 }
 
-/// Tests that a put sets its key and changes nothing else. Corresponds to TinyKV's `TestRawPut1`.
+/// Corresponds to TinyKV's `TestRawPut1`.
 pub fn raw_put() -> Check {
     let server = Server::with_pairs(&[(Cf::Default, "7", "old"), (Cf::Lock, "99", "other")]);
     server.put("default", "99", "42")?;
@@ -179,7 +178,7 @@ const READ_YOUR_WRITE: Promise = Promise::new(
     "a client would not find what it has just written",
 );
 
-/// Tests that a get returns the value that was put last. Corresponds to TinyKV's `TestRawGetAfterRawPut1`.
+/// Corresponds to TinyKV's `TestRawGetAfterRawPut1`.
 pub fn raw_get_after_raw_put() -> Check {
     let server = Server::with_pairs(&[(Cf::Default, "99", "old"), (Cf::Write, "99", "w")]);
     for value in ["42", "43", "44"] {
@@ -202,7 +201,7 @@ pub fn raw_get_after_raw_put() -> Check {
     Ok(())
 }
 
-/// Tests that a get does not find a deleted key. Corresponds to TinyKV's `TestRawGetAfterRawDelete1`.
+/// Corresponds to TinyKV's `TestRawGetAfterRawDelete1`.
 pub fn raw_get_after_raw_delete() -> Check {
     let server = Server::with_pairs(&[(Cf::Default, "99", "42"), (Cf::Lock, "99", "43")]);
     server.delete("default", "99")?;
@@ -232,7 +231,7 @@ const DELETE: Promise = Promise::new(
     "other data would vanish, or deleted data would remain",
 );
 
-/// Tests that a delete removes its key and changes nothing else. Corresponds to TinyKV's `TestRawDelete1`.
+/// Corresponds to TinyKV's `TestRawDelete1`.
 pub fn raw_delete() -> Check {
     let stored = [(Cf::Default, "99", "42"), (Cf::Default, "9", "1"), (Cf::Write, "99", "43")];
     let server = Server::with_pairs(&stored);
@@ -277,8 +276,7 @@ const FIVE_PAIRS: [(Cf, &str, &str); 5] = [
     (Cf::Lock, "25", "other"),
 ];
 
-/// Tests that a scan returns the first pairs from its start key on, up to its limit. Corresponds to TinyKV's
-/// `TestRawScan1`.
+/// Corresponds to TinyKV's `TestRawScan1`.
 pub fn raw_scan() -> Check {
     let server = Server::with_pairs(&FIVE_PAIRS);
     check_scan(&server, "default", "1", 3, &[("1", "233"), ("2", "234"), ("3", "235")])?;
@@ -287,7 +285,7 @@ pub fn raw_scan() -> Check {
     check_scan(&server, "lock", "1", 10, &[("25", "other")])
 }
 
-/// Tests that a scan returns newly put keys in key order. Corresponds to TinyKV's `TestRawScanAfterRawPut1`.
+/// Corresponds to TinyKV's `TestRawScanAfterRawPut1`.
 pub fn raw_scan_after_raw_put() -> Check {
     let server = Server::with_pairs(&FIVE_PAIRS);
     server.put("default", "5", "237")?;
@@ -297,16 +295,14 @@ pub fn raw_scan_after_raw_put() -> Check {
     check_scan(&server, "default", "1", 10, &expected)
 }
 
-/// Tests that a scan omits deleted keys. The original TinyKV course, in Go, calls this test
-/// `TestRawScanAfterRawDelete1`.
+/// The original TinyKV course, in Go, calls this test `TestRawScanAfterRawDelete1`.
 pub fn raw_scan_after_raw_delete() -> Check {
     let server = Server::with_pairs(&FIVE_PAIRS);
     server.delete("default", "3")?;
     check_scan(&server, "default", "1", 10, &[("1", "233"), ("2", "234"), ("4", "236")])
 }
 
-/// Tests that deletes do not affect an open iterator. The test deletes all keys but one while a scan is open.
-/// Corresponds to TinyKV's `TestIterWithRawDelete1`.
+/// The test deletes all keys but one while a scan is open. Corresponds to TinyKV's `TestIterWithRawDelete1`.
 pub fn iter_with_raw_delete() -> Check {
     let server = Server::with_pairs(&FIVE_PAIRS);
     let reader = server.bench.reader()?;

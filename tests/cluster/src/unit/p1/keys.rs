@@ -82,7 +82,6 @@ fn check_data_after(promise: &Promise, reader: &TableReader, modifies: &[Modify]
     Ok(())
 }
 
-/// Tests that get, put and delete use the column family named in the request.
 pub fn families_are_separate() -> Check {
     for (name, cf, value) in CF_NAMES {
         let reader = sample_reader();
@@ -109,7 +108,6 @@ const EMPTY_VALUE: Promise = Promise::new(
     "a client that stores an empty value as a marker would never find it",
 );
 
-/// Tests that a key that was put with an empty value is reported as found.
 pub fn empty_value_is_a_value() -> Check {
     let reader = TableReader::holding(&[(Cf::Default, "empty", "")]);
     let found = get(&reader, "", b"empty")?;
@@ -132,8 +130,8 @@ const ANY_BYTES: Promise = Promise::new(
     "the keys of transactions contain zeros and other non-text bytes",
 );
 
-/// Tests that keys and values may contain arbitrary bytes, up to the maximum length. The test uses zero
-/// bytes, 0xff bytes, invalid UTF-8, the two longest key lengths and a long value, in each column family.
+/// The test uses zero bytes, 0xff bytes, invalid UTF-8, the two longest key lengths and a long value, in each
+/// column family.
 pub fn keys_and_values_are_any_bytes() -> Check {
     let (longest, long) = (vec![b'k'; KEY_BYTES_MAX], vec![b'v'; 5 << 20]);
     let short = [&b"\x00"[..], b"\xff\xff", b"a\x00b", b"\xc3\x28", &longest, &longest[1..]];
@@ -168,8 +166,8 @@ const RETURNS_ERROR: Promise = Promise::new(
     "the client would mistake a request to the wrong store for a missing key",
 );
 
-/// Tests that an error from the reader is returned to the client. The test injects a region error into gets
-/// and scans, and a corrupt block at each position of a scan in both directions.
+/// The test injects a region error into gets and scans, and a corrupt block at each position of a scan in
+/// both directions.
 pub fn errors_of_the_reader_are_passed_on() -> Check {
     let reader = sample_reader().with_fault(ReadFault::Region);
     let request = RawGetRequest { key: Bytes::from_static(b"k"), ..RawGetRequest::default() };

@@ -32,8 +32,6 @@ fn keys(reader: &dyn Reader, cf: Cf) -> Check<Vec<String>> {
     pairs.map(|pair| pair.map(|(key, _)| show(&key)).map_err(|error| failed(error.to_string()))).collect()
 }
 
-/// Tests that all gets and scans through one reader see the same snapshot, even if writes happen between
-/// them.
 pub fn reader_is_one_moment() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "1"), (Cf::Lock, "a", "1")]);
     let reader = bench.reader()?;
@@ -80,8 +78,6 @@ const READS_STORED_DATA: Promise = Promise::new(
     "every request that uses the reader would read the wrong data",
 );
 
-/// Tests that a reader's gets and its scans in both directions respect the requested column family and
-/// bounds.
 pub fn reader_brings_what_is_asked_for() -> Check {
     let stored = [(Cf::Default, "b", "d"), (Cf::Lock, "b", "l"), (Cf::Write, "b", "w"), (Cf::Raft, "b", "r")];
     let extra = ["a", "c", "e"].map(|key| (Cf::Default, key, "d"));
@@ -150,7 +146,6 @@ const SEES_ACKNOWLEDGED: Promise = Promise::new(
     "a client would read a value that it knows to be overwritten: reads would not be linearizable",
 );
 
-/// Checks that new readers see new writes, while older readers keep their snapshots.
 pub fn reader_sees_all_that_was_answered() -> Check {
     let bench = Bench::new();
     let mut readers = Vec::new();
@@ -172,7 +167,6 @@ pub fn reader_sees_all_that_was_answered() -> Check {
     Ok(())
 }
 
-/// Checks that writes and dropped readers leave no snapshot or iterator open.
 pub fn nothing_is_left_open() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "1"), (Cf::Default, "c", "1")]);
     for round in 0..3 {
@@ -205,8 +199,6 @@ const LAZY_SCAN: Promise = Promise::new(
     "a scan of ten keys would read the whole database, and keep it in memory",
 );
 
-/// Tests that a scan reads no more pairs from the engine than the caller consumes, which here is three of
-/// 800.
 pub fn scan_reads_what_is_asked_for() -> Check {
     // Allow for a little read-ahead.
     const SLACK: usize = 8;

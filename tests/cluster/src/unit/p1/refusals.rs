@@ -33,7 +33,6 @@ const REJECTS_CF: Promise = Promise::new(
      column family",
 );
 
-/// Tests that requests for unknown column families and for the store's internal `raft` family are rejected.
 pub fn wrong_families_are_refused() -> Check {
     let reader = sample_reader();
     let key = || Bytes::from_static(b"secret");
@@ -64,7 +63,6 @@ const REJECTS_KEY: Promise = Promise::new(
     "the engine would fail on a key that it cannot store, and stop the whole store",
 );
 
-/// Tests that the raw handlers reject empty and oversized keys.
 pub fn wrong_keys_are_refused() -> Check {
     let reader = sample_reader();
     let too_long = Bytes::from(vec![b'k'; KEY_BYTES_MAX + 1]);
@@ -162,7 +160,6 @@ const REJECTS_TTL: Promise = Promise::new(
     "the client would rely on the value expiring",
 );
 
-/// Tests that a put with a TTL is rejected, and that one without a TTL is not.
 pub fn time_to_live_is_refused() -> Check {
     let put = |ttl| RawPutRequest { key: Bytes::from_static(b"k"), ttl, ..RawPutRequest::default() };
     for ttl in [1, 3_600, u64::MAX] {

@@ -106,8 +106,7 @@ const LIMIT: Promise = Promise::new(
     "a scan of ten keys would read the whole database",
 );
 
-/// Tests that a scan reads and returns at most `limit` pairs. Covers limits below, at and above the number of
-/// pairs, the maximum limit, and large values.
+/// Covers limits below, at and above the number of pairs, the maximum limit, and large values.
 pub fn scan_stops_at_its_limit() -> Check {
     let small = sample_reader();
     for (limit, expected) in [(1, 1), (2, 2), (5, 5), (6, 6), (7, 6), (10_240, 6)] {
@@ -149,8 +148,6 @@ const BACKWARDS: Promise = Promise::new(
      a region boundary",
 );
 
-/// Tests that a reverse scan runs down from its start key (exclusive) to its end key (inclusive), with
-/// various bounds and limits.
 pub fn scan_backwards() -> Check {
     let cases = [
         ("", "", 100, "fedcba"),
@@ -178,8 +175,6 @@ const KEY_ONLY: Promise = Promise::new(
     "a client that counts keys would be sent all the data",
 );
 
-/// Tests that a scan with `key_only` returns keys without values, in both directions, with and without
-/// bounds.
 pub fn scan_without_values() -> Check {
     let cases = [
         (false, request("b", "", 2), "bc"),
@@ -210,7 +205,6 @@ const STAYS_IN_CF: Promise = Promise::new(
     "locks would be returned as data",
 );
 
-/// Tests that a scan of the lock or write column family returns no keys of other families.
 pub fn scan_stays_in_its_family() -> Check {
     for (name, expected) in [("lock", "bb"), ("write", "cc")] {
         for reverse in [false, true] {

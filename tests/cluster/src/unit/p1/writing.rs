@@ -83,7 +83,6 @@ const APPLIES_ALL: Promise = Promise::new(
     "the client was told that all changes were written",
 );
 
-/// Tests that a write applies every change in a batch of puts and deletes to all data column families.
 pub fn every_change_of_a_batch_is_made() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "x", "1"), (Cf::Lock, "x", "1"), (Cf::Write, "x", "1")]);
     let mut changes: Vec<Modify> = Cf::DATA
@@ -116,7 +115,6 @@ const APPLIES_IN_ORDER: Promise = Promise::new(
     "a key that was removed would come back",
 );
 
-/// Tests that if a batch changes the same key several times, the last change wins.
 pub fn changes_are_made_in_order() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "gone", "1"), (Cf::Default, "back", "1")]);
     bench.write_ok(vec![
@@ -263,12 +261,10 @@ fn check_failure(fault: Fault) -> Check {
     Ok(())
 }
 
-/// Tests that the storage returns an error if the disk fails during a write.
 pub fn failed_write_is_told() -> Check {
     check_failure(Fault::Write)
 }
 
-/// Tests that the storage returns an error if the disk fails during the fsync of a write.
 pub fn failed_sync_is_told() -> Check {
     check_failure(Fault::Sync)
 }
@@ -321,8 +317,7 @@ const DELETES_RANGE: Promise = Promise::new(
     "data outside the range would vanish, or data inside would stay",
 );
 
-/// Tests that a range deletion takes effect in order with the other changes of its batch. Covers ranges with
-/// and without bounds.
+/// Covers ranges with and without bounds.
 pub fn ranges_are_removed() -> Check {
     let stored = [
         (Cf::Default, "a", "1"),

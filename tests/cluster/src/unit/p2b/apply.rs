@@ -147,8 +147,6 @@ const INDEX_ADVANCES: Promise = Promise::new(
     "a restart would apply those entries again",
 );
 
-/// Tests that every entry is applied and advances the applied index, including the empty entries of new
-/// leaders.
 pub fn applied_index_moves_with_every_entry() -> Check {
     let mut store = Setup::new(3).follower()?;
     let empty = |index, term| Entry { index, term, ..Entry::default() };
@@ -260,8 +258,7 @@ pub fn old_values_do_not_come_back() -> Check {
     Ok(())
 }
 
-/// Tests that a command whose entry was overwritten fails. The test deposes a leader before its three
-/// proposals are replicated, and overwrites their entries.
+/// The test deposes a leader before its three proposals are replicated, and overwrites their entries.
 pub fn overwritten_commands_are_stale() -> Check {
     for new_entries in 1..=4 {
         let mut store = Setup::new(3).start_as_leader()?;
@@ -302,8 +299,7 @@ const SURVIVES_LEADER_CHANGE: Promise = Promise::new(
     "the client would repeat a write that has already taken effect",
 );
 
-/// Tests that a command succeeds if the next leader commits its entry. The test deposes a leader after one of
-/// its two entries has reached the new leader, which commits it.
+/// The test deposes a leader after one of its two entries has reached the new leader, which commits it.
 pub fn command_survives_its_leader() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let (term, base) = (store.term(), store.last_index());
@@ -493,8 +489,8 @@ const UNDECODABLE_STOPS: Promise = Promise::new(
     "the other replicas would execute it, and this one would diverge permanently",
 );
 
-/// Tests that the store stops when it reaches a committed entry that cannot be decoded as a command. The test
-/// commits a put, the damaged entry and another put. The applied index must stay below the damaged entry.
+/// The test commits a put, the damaged entry and another put. The applied index must stay below the damaged
+/// entry.
 pub fn damaged_entry_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
     let damaged = Entry { data: text("no command"), ..put_entry(7, 6, "a", "1") };

@@ -18,8 +18,7 @@ const ENTRIES_WRITTEN: Promise = Promise::new(
     "acknowledged entries would be lost",
 );
 
-/// Tests that all entries of a `Ready` are written to the log and survive a power loss. The test saves three
-/// entries in one `Ready`, and one in the next.
+/// The test saves three entries in one `Ready`, and one in the next.
 pub fn entries_are_written() -> Check {
     let mut fixture = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 6, 7]);
@@ -51,8 +50,6 @@ const LAST_INDEX: Promise = Promise::new(
     "a restart would not find the entries, although they are on disk",
 );
 
-/// Tests that the persisted Raft state records the last log index, both after an append and after an
-/// overwrite.
 pub fn last_index_is_saved() -> Check {
     let mut fixture = StorageFixture::new()?;
     fixture.save_ready(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
@@ -90,9 +87,8 @@ const OLD_TAIL_DELETED: Promise = Promise::new(
     "the code that deletes a log stops at its last index, so the old entries could stay on disk forever",
 );
 
-/// Tests that overwriting conflicting entries also deletes the old entries after them. The test overwrites
-/// the first, a middle, and the last entry of the log, both at once and after a restart. The new entries
-/// can also have a lower term than the old ones.
+/// The test overwrites the first, a middle, and the last entry of the log, both at once and after a restart.
+/// The new entries can also have a lower term than the old ones.
 pub fn old_tail_is_deleted() -> Check {
     let old = entries(6, &[6, 7, 7, 7, 7]);
     let conflicts = [(6, vec![8]), (7, vec![8, 8]), (7, vec![6]), (8, vec![8]), (9, vec![8]), (10, vec![8])];
@@ -135,8 +131,6 @@ const LAST_TERM: Promise = Promise::new(
     "the peer would compare logs using an outdated term, and vote for a candidate that lacks entries",
 );
 
-/// Tests that `term(last_index())` returns the new last entry's term after entries of higher terms are
-/// appended.
 pub fn last_term_moves() -> Check {
     let mut fixture = StorageFixture::new()?;
     let term = fixture.term(5)?;
@@ -228,7 +222,6 @@ const LOG_UNCHANGED: Promise = Promise::new(
     "a heartbeat would truncate the log",
 );
 
-/// Tests that saving an empty `Ready`, or one with only a hard state, leaves the log unchanged.
 pub fn no_entries_change_nothing() -> Check {
     let mut fixture = StorageFixture::new()?;
     let all = entries(6, &[6, 6]);
@@ -251,7 +244,6 @@ const USES_REGION_KEYS: Promise = Promise::new(
     "regions on one store would overwrite each other's logs",
 );
 
-/// Checks that appending to region 7 does not change the logs of other regions.
 pub fn other_regions_are_left_alone() -> Check {
     use kv::raftstore::meta::{keys, states};
     let mut fixture = StorageFixture::new()?;

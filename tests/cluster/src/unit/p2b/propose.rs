@@ -83,7 +83,6 @@ const CURRENT_TERM: Promise = Promise::new(
     "a client's valid command would never succeed",
 );
 
-/// Tests that a leader serves a command unless the term in its header is too old.
 pub fn old_term_is_stale() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let term = store.term();
@@ -207,7 +206,6 @@ const COMMAND_UNCHANGED: Promise = Promise::new(
     "the command's epoch could not be checked when it is applied",
 );
 
-/// Tests that a proposed log entry decodes to the unchanged command.
 pub fn entry_holds_the_command() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let mut request = command(&[put("a", "1"), put("b", "2")]);
@@ -239,8 +237,7 @@ const WAITS_FOR_ITS_ENTRY: Promise = Promise::new(
     "clients would get each other's responses, or wait until another command arrives",
 );
 
-/// Tests that each command gets the response for its own log entry. The test proposes one command, then four
-/// together, and then 500.
+/// The test proposes one command, then four together, and then 500.
 pub fn each_command_waits_for_its_entry() -> Check {
     let mut setup = Setup::new(3);
     setup.config.messages_per_round = 1_000;

@@ -95,8 +95,6 @@ const READS_NAMED_CF: Promise = Promise::new(
     "clients would find locks where they look for values, or retry forever",
 );
 
-/// Tests that a get reads the column family that it names, using keys that exist in only some of the three
-/// families.
 pub fn get_reads_its_family() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
     store.submit(command(&[
@@ -137,7 +135,6 @@ const SNAPSHOT_READ: Promise = Promise::new(
      its position",
 );
 
-/// Tests that a snapshot returned for reading does not see later writes.
 pub fn snap_stands_still() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
     store.submit(command(&[put("a", "1")]));
@@ -180,8 +177,8 @@ const NO_DEPOSED_READ: Promise = Promise::new(
     "a client would read a value that an acknowledged write has replaced",
 );
 
-/// Tests that a deposed leader serves no read. The test sends reads to a leader whose followers no longer
-/// respond, and then overwrites the reads' log entries with a new leader's entry.
+/// The test sends reads to a leader whose followers no longer respond, and then overwrites the reads' log
+/// entries with a new leader's entry.
 pub fn deposed_leader_answers_no_read() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     store.submit(command(&[put("a", "old")]));
@@ -221,7 +218,6 @@ const READ_CHANGES_NOTHING: Promise = Promise::new(
     "a follower would get stuck at the entry",
 );
 
-/// Tests that a follower changes no data when it applies a read entry, for which no local client waits.
 pub fn reads_of_others_are_passed_over() -> Check {
     use crate::unit::fixture::words::{apply_state, entry};
     let mut store = Setup::new(3).follower()?;

@@ -24,8 +24,7 @@ const DURABLE: Promise = Promise::new(
     "a power loss would undo state that other peers rely on",
 );
 
-/// Tests that a message is sent only after the state that it depends on is durable. Covers an election,
-/// appends and a vote.
+/// Covers an election, appends and a vote.
 pub fn nothing_is_sent_before_it_is_durable() -> Check {
     let mut leader = Setup::new(3).leader()?;
     leader.submit(command(&[put("a", "1")]));
@@ -140,8 +139,7 @@ const LOG_FIRST: Promise = Promise::new(
     "after a power loss the data would be ahead of the log, and the store could not start",
 );
 
-/// Tests that an entry is applied only after it is durable in the log. The test sends entries that are
-/// already committed, so that one `Ready` both saves and applies them.
+/// The test sends entries that are already committed, so that one `Ready` both saves and applies them.
 pub fn nothing_is_applied_before_it_is_durable() -> Check {
     let mut store = Setup::new(3).follower()?;
     store.disks.power.forget();
@@ -178,8 +176,6 @@ pub fn nothing_is_applied_before_it_is_durable() -> Check {
     Ok(())
 }
 
-/// Checks that a peer outputs the messages and committed entries of a `Ready` after its writes are persisted,
-/// and not before.
 pub fn nothing_leaves_between_the_halves() -> Check {
     let mut peer = Halves::new()?;
     let mut append = msg::append(TWO, ME, 7, msg::at(INIT, 5), &[], 8);
@@ -331,8 +327,7 @@ const APPLIED_ONCE: Promise = Promise::new(
     "replicas would differ forever",
 );
 
-/// Tests that every committed entry goes to the apply FSM exactly once, in order. The test advances the
-/// commit index by several entries, by one, by none, and by thousands.
+/// The test advances the commit index by several entries, by one, by none, and by thousands.
 pub fn committed_entries_are_handed_on_in_order() -> Check {
     let mut store = Setup::new(3).follower()?;
     let puts: Vec<_> = (6..=3_000).map(|index| put_entry(index, 6, "k", &format!("{index}"))).collect();
@@ -438,8 +433,6 @@ const HANDLES_ALL_WORK: Promise = Promise::new(
     "a follower would lag until the next message or tick made the leader act",
 );
 
-/// Tests that a leader can handle, in the same poller iteration, a response that commits one entry and a
-/// command that proposes another.
 pub fn a_round_may_commit_and_propose() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     let first = store.submit(command(&[put("a", "1")]));

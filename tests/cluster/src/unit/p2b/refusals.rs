@@ -134,7 +134,6 @@ const IGNORES_CONF_VER: Promise = Promise::new(
     "after every membership change, the requests in flight would have to be retried",
 );
 
-/// Tests that a command for another store is rejected.
 pub fn other_store_is_refused() -> Check {
     only_owned(check_single_faults)
 }
@@ -267,8 +266,7 @@ fn check_not_dropped(store: &Store, last_before: u64, reply: &Ask, when: &str) -
     Ok(is_rejected)
 }
 
-/// Tests that a command whose proposal Raft drops gets an error response. The test proposes on a leader with
-/// too many uncommitted bytes, and during a leader transfer.
+/// The test proposes on a leader with too many uncommitted bytes, and during a leader transfer.
 pub fn refused_by_raft_is_answered() -> Check {
     let mut setup = Setup::new(3);
     setup.config.raft_uncommitted_bytes_max = 1_000;

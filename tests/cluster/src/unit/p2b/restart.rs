@@ -70,9 +70,8 @@ fn submit_four_commands(store: &mut Store) -> Check<Vec<Ask>> {
     Ok(replies)
 }
 
-/// Tests that acknowledged writes survive a power loss. The test sends four write commands, and cuts the
-/// power after each of the resulting disk writes and fsyncs in turn. At each point, it tries every
-/// combination of unsynced writes that may survive.
+/// The test sends four write commands, and cuts the power after each of the resulting disk writes and fsyncs
+/// in turn. At each point, it tries every combination of unsynced writes that may survive.
 pub fn acknowledged_writes_survive_power_cuts() -> Check {
     let mut baseline = Setup::new(1).start_as_leader()?;
     baseline.disks.power.forget();
@@ -119,8 +118,7 @@ const REPLAYS_LOG: Promise = Promise::new(
     "the follower's data would lack committed writes",
 );
 
-/// Tests that a follower recovers unsynced data by replaying its log. The test restarts a follower that has
-/// lost all, or all but the first, of its unsynced kvdb batches.
+/// The test restarts a follower that has lost all, or all but the first, of its unsynced kvdb batches.
 pub fn follower_replays_its_log() -> Check {
     for kv in [Tail::Lost, Tail::First] {
         let mut store = Setup::new(3).follower()?;
@@ -150,8 +148,8 @@ const FAIL_STOP: Promise = Promise::new(
     "the contents of the disk are unknown, so anything that the store reports may be false",
 );
 
-/// Tests that after a disk failure, the store reports no success to clients. The test runs eight times:
-/// either raftdb or kvdb fails, after 0, 1, 2 or 3 more successful disk operations.
+/// The test runs eight times: either raftdb or kvdb fails, after 0, 1, 2 or 3 more successful disk
+/// operations.
 pub fn failing_disk_silences_the_store() -> Check {
     for db in [Db::Raft, Db::Kv] {
         for after in 0..4 {

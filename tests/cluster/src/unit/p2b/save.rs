@@ -20,7 +20,6 @@ const HARD_STATE: Promise = Promise::new(
     "after a restart the peer could vote for another candidate in the same term, which allows two leaders",
 );
 
-/// Tests that term and vote survive a power loss even if the `Ready` has no entries.
 pub fn vote_is_saved() -> Check {
     let mut fixture = StorageFixture::new()?;
     // Change term and vote together, and each alone.

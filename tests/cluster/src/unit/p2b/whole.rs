@@ -234,8 +234,8 @@ const REGIONS_ISOLATED: Promise = Promise::new(
      after a restart",
 );
 
-/// Tests that two regions on one store do not interfere with each other. The test sends valid and invalid
-/// commands for two regions in the same poller iterations, and then injects a power loss.
+/// The test sends valid and invalid commands for two regions in the same poller iterations, and then injects
+/// a power loss.
 pub fn regions_share_a_store() -> Check {
     let mut setup = Setup::new(1);
     setup.region.end_key = text("m");
@@ -302,7 +302,6 @@ const MAJORITY_SERVES: Promise = Promise::new(
     "the failure of one store would stop all of them, which defeats replication",
 );
 
-/// Tests that a majority keeps serving requests however long a follower is down: here, for 300 commands.
 pub fn majority_serves_while_a_follower_is_away() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     for n in 1..=300 {

@@ -62,7 +62,6 @@ const PUT: Promise = Promise::new(
      families, and these would overwrite each other",
 );
 
-/// Tests that a put goes to the column family that it names, by putting the same key in three families.
 pub fn put_goes_to_its_family() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
     let puts = [("default", "d"), ("lock", "l"), ("write", "w")];
@@ -95,7 +94,6 @@ const DELETE: Promise = Promise::new(
     "a deleted key would remain, or another would disappear",
 );
 
-/// Tests that a delete removes its key only from the column family that it names.
 pub fn delete_goes_to_its_family() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
     let all = [("default", Cf::Default), ("lock", Cf::Lock), ("write", Cf::Write)];
@@ -121,7 +119,6 @@ const EXECUTES_ALL: Promise = Promise::new(
     "only a part of a client's batch would take effect",
 );
 
-/// Tests that all requests of a command are executed in order, using puts and deletes of the same keys.
 pub fn all_requests_are_carried_out() -> Check {
     let mut store = Setup::new(1).start_as_leader()?;
     execute_and_check(&mut store, &EXECUTES_ALL, &[put("a", "1"), put("b", "1"), put("c", "1")])?;

@@ -146,8 +146,6 @@ const EVERY_PEER_TRUNCATES: Promise = Promise::new(
      is unknown",
 );
 
-/// Tests that `CompactLog` advances the truncated state and Raft's first index, and that the compacted
-/// entries are deleted from disk.
 pub fn compact_log_truncates() -> Check {
     // If the worker itself leaves the last entry, its own test reports that.
     let may_leave_one = worker_deletes_no_more_than_it_may().is_err();

@@ -43,8 +43,6 @@ const ONE_TASK: Promise = Promise::new(
     "each call would discard the previous task, and no snapshot would ever be finished",
 );
 
-/// Tests that five calls of `snapshot()` by Raft start only one generation task, whose result is then
-/// delivered.
 pub fn snapshot_is_asked_for_once() -> Check {
     let mut fixture = peer()?;
     let premature = fixture.snapshot().is_some();
@@ -103,8 +101,7 @@ const RETRIES: Promise = Promise::new(
     "this peer would never send a snapshot again, and a follower would wait forever",
 );
 
-/// Tests that failed snapshot generation is retried. The test drops the generation task 30 times in a row, as
-/// a failing worker would.
+/// The test drops the generation task 30 times in a row, as a failing worker would.
 pub fn failed_attempt_is_repeated() -> Check {
     let mut fixture = peer()?;
     for attempt in 1..=30 {
@@ -133,7 +130,6 @@ const STARTS_NEXT_TASK: Promise = Promise::new(
     "a second lagging follower would get a stale snapshot or none",
 );
 
-/// Tests that a new snapshot can be generated after the previous one was delivered.
 pub fn snapshots_are_made_in_turn() -> Check {
     let mut fixture = peer()?;
     for index in 17..=19 {
@@ -205,8 +201,7 @@ const ONLY_USABLE: Promise = Promise::new(
      not among the snapshot's members",
 );
 
-/// Tests that a snapshot older than the truncated index is not sent. The test passes generated snapshots at
-/// several indexes to a peer whose log is truncated at 15.
+/// The test passes generated snapshots at several indexes to a peer whose log is truncated at 15.
 pub fn old_snapshot_is_not_sent() -> Check {
     let mut old_members = region(3);
     old_members.region_epoch.get_or_insert_default().conf_ver = 0;
@@ -369,9 +364,8 @@ const CONSISTENT: Promise = Promise::new(
     "the follower would miss entries forever, or apply them twice",
 );
 
-/// Tests that a snapshot contains exactly the data at its index. The test sends a snapshot request and a
-/// committed entry to the apply FSM together, and lets the snapshot file be written only after more entries
-/// are applied.
+/// The test sends a snapshot request and a committed entry to the apply FSM together, and lets the snapshot
+/// file be written only after more entries are applied.
 pub fn snapshot_is_of_one_moment() -> Check {
     let mut lagging = LaggingFollower::new()?;
     // If plain writes already lack the apply state, `2b::data_and_applied_index_survive_together` reports that.
@@ -426,8 +420,7 @@ fn check_data_is_written_with_apply_state(store: &Store) -> Check {
     Ok(())
 }
 
-/// Tests that a snapshot carries the term of the entry at its index. The test requests a snapshot from a
-/// leader that has not yet applied an entry of its own term.
+/// The test requests a snapshot from a leader that has not yet applied an entry of its own term.
 pub fn snapshot_bears_the_term_of_its_entry() -> Check {
     let mut lagging = LaggingFollower::new()?;
     let term = lagging.store.term();
@@ -467,7 +460,6 @@ const RESENDS_LOST: Promise = Promise::new(
     "the leader would wait forever for a response",
 );
 
-/// Tests that a snapshot is sent again after the transport reports its transfer as failed.
 pub fn lost_snapshot_is_sent_again() -> Check {
     let mut lagging = LaggingFollower::new()?;
     lagging.tick_until_snapshot()?;

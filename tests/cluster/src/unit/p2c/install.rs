@@ -81,8 +81,6 @@ const REPLACES_DATA: Promise = Promise::new(
     "deleted keys would reappear, or other keys would be missing",
 );
 
-/// Tests that installing a snapshot replaces the region's existing data in all column families with exactly
-/// the snapshot's data.
 pub fn snapshot_replaces_the_data() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     snapshot.deliver_to(&store, 6);
@@ -228,8 +226,7 @@ const PAUSES_PEER: Promise = Promise::new(
      entries yet",
 );
 
-/// Tests that a peer pauses until the snapshot's data is installed, and then resumes. The test sends entries
-/// that follow the snapshot, both before and after the region worker has installed it.
+/// The test sends entries that follow the snapshot, both before and after the region worker has installed it.
 pub fn peer_waits_for_its_data() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     store.take_messages();
@@ -342,7 +339,6 @@ const SYNCS_KVDB_FIRST: Promise = Promise::new(
     "in the opposite order, a power loss could leave the log deleted and no record of the snapshot in kvdb",
 );
 
-/// Tests that a store that installs a snapshot syncs kvdb before it deletes the old log.
 pub fn kvdb_is_durable_before_the_log_goes() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     store.disks.power.forget();

@@ -82,8 +82,6 @@ const CLEARS_METADATA: Promise = Promise::new(
      store",
 );
 
-/// Tests that clearing the metadata of a region with a compacted log removes all of it, and leaves the two
-/// neighbouring regions intact.
 pub fn forgotten_region_leaves_nothing() -> Check {
     let disks = Disks::new();
     for region_id in [6, REGION, 8] {
@@ -412,8 +410,7 @@ const GC_AFTER_SNAPSHOT: Promise = Promise::new(
     "the next compaction would try to delete every entry that the region has ever had",
 );
 
-/// Tests that the first compaction after a snapshot starts after the snapshot's index. The test installs a
-/// snapshot at a high index, appends some entries, and compacts them.
+/// The test installs a snapshot at a high index, appends some entries, and compacts them.
 pub fn compaction_goes_on_behind_a_snapshot() -> Check {
     let mut new = StorageFixture::created_by_a_message()?;
     let mut first = ready(Some(hard(6, 0, 30)), Vec::new());

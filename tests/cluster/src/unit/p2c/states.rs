@@ -64,8 +64,6 @@ pub(super) const STATES: Promise = Promise::new(
     "a restart would find a log, a region and data that do not belong together",
 );
 
-/// Tests that saving a `Ready` with a snapshot replaces the peer's log, states and region all at once, both
-/// on disk and in memory.
 pub fn snapshot_replaces_the_states() -> Check {
     check_states_are_replaced(peer()?)?;
     let mut fixture = peer()?;
@@ -295,9 +293,8 @@ const STEPS: [&str; 5] = [
     "after the sync of raftdb",
 ];
 
-/// Tests that a power loss while a snapshot is saved to kvdb and raftdb leaves either the old or the new peer
-/// state. The test injects it at each point in `STEPS`, with every combination of surviving writes, with and
-/// without entries after the snapshot.
+/// The test injects it at each point in `STEPS`, with every combination of surviving writes, with and without
+/// entries after the snapshot.
 pub fn power_cut_between_the_databases() -> Check {
     for later_terms in [&[][..], &[8, 8]] {
         for (step, name) in STEPS.iter().enumerate() {
@@ -390,7 +387,6 @@ const REJECTS_OTHER_REGION: Promise = Promise::new(
     "the peer would turn into a peer of another region",
 );
 
-/// Tests that a snapshot of another region, or without a region, is rejected.
 pub fn snapshot_of_another_region_is_refused() -> Check {
     let mut other = new_region();
     other.id = 8;

@@ -42,8 +42,6 @@ const CONF_CHANGE_ENTRY: Promise = Promise::new(
     "Raft would allow two changes at once, or the command could not be recovered when the entry is applied",
 );
 
-/// Tests that each type of membership change is proposed as a conf change entry that contains the command,
-/// and that a change gets the result of its own entry.
 pub fn change_has_an_entry_of_its_kind() -> Check {
     let learner = |id| Peer::learner(id, PEER_104.store_id);
     for (kind, peer) in [
@@ -412,8 +410,7 @@ const NO_STALE_REDIRECT: Promise = Promise::new(
     "until the next election, the client would be sent to a store that no longer has the region",
 );
 
-/// Tests that clients are not redirected to a removed peer. The test applies the leader's removal on a
-/// follower before a new leader is elected.
+/// The test applies the leader's removal on a follower before a new leader is elected.
 pub fn nobody_is_sent_to_a_removed_peer() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(TWO, 2)));
@@ -437,8 +434,7 @@ const STALE_CONF_VER: Promise = Promise::new(
     "two schedulers, or one that retries, would produce a membership that neither intended",
 );
 
-/// Tests that a membership change with a stale `conf_ver` has no effect. The test applies two changes that
-/// were both proposed for the original three members.
+/// The test applies two changes that were both proposed for the original three members.
 pub fn change_for_other_members_changes_nothing() -> Check {
     let mut store = Setup::new(3).follower()?;
     let peer_105 = Peer::voter(105, 5);
@@ -493,9 +489,8 @@ fn check_peer_destroyed(store: &Store, when: &str) -> Check {
     Ok(())
 }
 
-/// Tests that a peer that applies its own removal deletes its log and data, and leaves a tombstone. In the
-/// test's log, one put precedes the removal and another follows it. Also tests the epoch in the tombstone,
-/// and a power loss at any point of the removal.
+/// In the test's log, one put precedes the removal and another follows it. Also tests the epoch in the
+/// tombstone, and a power loss at any point of the removal.
 pub fn removed_peer_ends() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(7, 6, &change_peer(RemoveNode, Peer::voter(ME, 1)));
@@ -592,8 +587,6 @@ fn check_promotion(target: Peer) -> Check {
     Ok(())
 }
 
-/// Checks that a follower that has applied the addition of a voter asks that voter for a vote when its
-/// election timeout expires.
 pub fn new_members_are_asked_for_votes() -> Check {
     let mut store = Setup::new(3).follower()?;
     store.deliver_append(6, (5, 5), &[change_entry(6, 6, &change_peer(AddNode, PEER_104))], 6);

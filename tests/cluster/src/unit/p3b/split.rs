@@ -70,8 +70,6 @@ const LISTS_REGIONS: Promise = Promise::new(
     "the caller could not tell which regions the split has created",
 );
 
-/// Tests that after a split, each region serves its own keys and keeps their data, whether the original
-/// region keeps the left or the right half.
 pub fn both_halves_serve() -> Check {
     for right_derive in [false, true] {
         let mut store = single_peer_store()?;
@@ -271,8 +269,6 @@ const UPDATES_METADATA: Promise = Promise::new(
      know yet",
 );
 
-/// Tests that the error for a request with the epoch from before a split carries both resulting regions, so
-/// that the client can update its region cache.
 pub fn old_maps_are_corrected() -> Check {
     for right_derive in [false, true] {
         let mut store = single_peer_store()?;
@@ -377,8 +373,8 @@ const STAYS_DESTROYED: Promise = Promise::new(
     "a peer would come back having forgotten its vote, or a live region would lose its data",
 );
 
-/// Tests that a split does not recreate a peer that has a tombstone. The test applies a split late, after one
-/// or both of the new regions' peers were created on this store by a snapshot and destroyed again.
+/// The test applies a split late, after one or both of the new regions' peers were created on this store by a
+/// snapshot and destroyed again.
 pub fn peer_that_has_gone_is_not_born_again() -> Check {
     let cuts = [("m", NEW_REGION), ("t", NEW_REGION + 1)];
     let parts = split_parts(&region(3), &cuts, false);
@@ -439,7 +435,6 @@ const SURVIVES_POWER_LOSS: Promise = Promise::new(
     "the new region would be lost with all its data, or two regions would write the same keys",
 );
 
-/// Tests that a store recovers from a power loss after any write or sync of a split, at one key or at two.
 pub fn power_cut_anywhere_in_a_split() -> Check {
     check_power_loss_at_each_step(&[("m", NEW_REGION)], false)?;
     check_power_loss_at_each_step(&[("g", NEW_REGION), ("m", NEW_REGION + 1)], true)
@@ -556,8 +551,7 @@ const SPLITS_AGAIN: Promise = Promise::new(
     "a region that was split near its edge would stay too large until much more is written to it",
 );
 
-/// Tests that a region that is still too large after a split is split again. The test splits a quarter off a
-/// 4000-byte region whose size limit is 2000 bytes.
+/// The test splits a quarter off a 4000-byte region whose size limit is 2000 bytes.
 pub fn half_that_is_too_large_is_split_again() -> Check {
     let placement = Arc::new(RecordingPlacement::default());
     let mut setup = Setup::new(1);
@@ -610,8 +604,7 @@ const STORES_APPLY_STATE: Convention = Convention::new(
     "kvdb would not show the region's applied index until its first entry",
 );
 
-/// Tests that a region created by a split starts with an empty log. The test checks the new region's apply
-/// state on a follower, before any entry is applied to it.
+/// The test checks the new region's apply state on a follower, before any entry is applied to it.
 pub fn new_region_begins_with_an_empty_log() -> Check {
     let store = split_follower()?;
     let state = states::load_apply_state(&store.data(), NEW_REGION).ok().flatten();

@@ -108,7 +108,6 @@ const DROPS_STALE: Promise = Promise::new(
     "a late response would make a leader step down, or would count towards a majority",
 );
 
-/// Tests that a removed peer's responses and heartbeats are dropped, even if they have a higher term.
 pub fn late_echoes_are_dropped() -> Check {
     let mut store = leader_after_removing_peer()?;
     let term = store.term();
@@ -213,9 +212,8 @@ const PEER_ID_ORDER: Promise = Promise::new(
     "the new peer would never be created, or would inherit the old peer's vote and log",
 );
 
-/// Tests that a message for a higher peer id destroys the store's current peer of the region, and that a
-/// message for a lower id is dropped. The test replaces peer 101, which missed its removal, by peer 201, and
-/// then replaces the uninitialized 201 by 301.
+/// The test replaces peer 101, which missed its removal, by peer 201, and then replaces the uninitialized 201
+/// by 301.
 pub fn later_peer_takes_the_place() -> Check {
     let mut store = Setup::new(3).follower()?;
     let first_message = |store: &Store, id: u64| {

@@ -43,7 +43,6 @@ const UPDATES_MEMBERS: Promise = Promise::new(
      from the old one",
 );
 
-/// Tests that adding, removing and promoting peers each yield the right peers and epoch.
 pub fn members_by_the_table() -> Check {
     let table = [
         ("a voter is added", AddNode, Peer::voter(50, 2), vec![A, B, C, Peer::voter(50, 2)]),
@@ -109,7 +108,6 @@ const REJECTS_CHANGE: Promise = Promise::new(
      would be left",
 );
 
-/// Tests that the invalid membership changes that a scheduler with stale information might send are rejected.
 pub fn impossible_changes_by_the_table() -> Check {
     let table = [
         ("a voter is added again", AddNode, A),
@@ -213,8 +211,8 @@ const SPLIT_RESULT: Promise = Promise::new(
      version, clients would also be sent to the wrong region",
 );
 
-/// Tests that a split produces regions with the right ranges, ids, peers and epochs. The test cases split at
-/// one key or at two. The original region's id goes to either the leftmost or the rightmost part.
+/// The test cases split at one key or at two. The original region's id goes to either the leftmost or the
+/// rightmost part.
 pub fn parts_by_the_table() -> Check {
     let table = [
         (
@@ -283,8 +281,6 @@ const REJECTS_SPLIT: Promise = Promise::new(
     "the split would create an empty region or one without a majority, or its caller would retry it in vain",
 );
 
-/// Tests that a split point with an invalid key or the wrong number of peer ids is rejected, both alone and
-/// next to valid split points.
 pub fn impossible_splits_by_the_table() -> Check {
     let check_rejected = |label: &str, cuts: Vec<Cut>| {
         story::forget();

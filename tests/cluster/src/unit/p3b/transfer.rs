@@ -20,8 +20,7 @@ const NO_ENTRY: Promise = Promise::new(
      after a restart",
 );
 
-/// Tests that a leader transfer starts and gets a response without a log entry. The test transfers leadership
-/// to peer 102, which is up to date and only needs `MsgTimeoutNow`.
+/// The test transfers leadership to peer 102, which is up to date and only needs `MsgTimeoutNow`.
 pub fn transfer_is_no_entry() -> Check {
     let mut store = Setup::new(3).start_as_leader()?;
     store.take_messages();
@@ -73,7 +72,6 @@ fn lagging_peer_can_become_leader() -> Check {
     Ok(())
 }
 
-/// Tests that a transfer goes only to the voter that it names.
 pub fn only_a_voter_is_asked_to_lead() -> Check {
     check_every_transfer_target()
 }
@@ -85,7 +83,6 @@ const LEADERSHIP_MOVES: Promise = Promise::new(
     "a draining or overloaded store would keep its load",
 );
 
-/// Tests that leadership moves to the requested peer, from each store to the next.
 pub fn leadership_moves() -> Check {
     let mut stores = Stores::start(3)?;
     for n in 0..3 {

@@ -34,8 +34,7 @@ const ADDED_PEER_JOINS: Promise = Promise::new(
     "a store that replaces a failed one would stay empty",
 );
 
-/// Tests that an added peer receives a snapshot and then replicates the log. The test adds a learner on a
-/// fourth store, and promotes it once it has the data.
+/// The test adds a learner on a fourth store, and promotes it once it has the data.
 pub fn added_member_gets_the_data() -> Check {
     let mut stores = Stores::start(3)?;
     stores.request_ok(&ADDED_PEER_JOINS, REGION, &command(&[put("a", "1")]))?;
@@ -133,7 +132,6 @@ const LEARNS_OF_REMOVAL: Promise = Promise::new(
     "its store would keep a stale replica forever",
 );
 
-/// Tests that a peer that was removed during a partition is destroyed when the partition heals.
 pub fn removed_while_away() -> Check {
     let sends_tombstones = removed_peer_is_told().is_ok();
     let mut stores = Stores::start(3)?;
@@ -171,8 +169,8 @@ const PEER_REPLACED: Promise = Promise::new(
     "a store whose disk was replaced would never get its regions back",
 );
 
-/// Tests that a store can receive a new peer of a region that it held before. The test replaces a store's
-/// peer twice: once while the store is connected, and once while it is partitioned.
+/// The test replaces a store's peer twice: once while the store is connected, and once while it is
+/// partitioned.
 pub fn later_peer_comes_to_the_same_store() -> Check {
     let mut stores = Stores::start(3)?;
     stores.request_ok(&PEER_REPLACED, REGION, &command(&[put("a", "1")]))?;
@@ -220,7 +218,6 @@ const CAMPAIGNS: Convention = Convention::new(
     "half of the keys would be unavailable for an election timeout",
 );
 
-/// Tests that a region created by a split is the same on all three stores, and elects a leader.
 pub fn split_region_is_led_at_once() -> Check {
     let mut stores = Stores::start(3)?;
     stores.request_ok(&NEW_REGION_ELECTS, REGION, &command(&[put("p", "1")]))?;
@@ -262,8 +259,7 @@ const LATE_SPLIT: Promise = Promise::new(
     "a slow store would lose half of the keys",
 );
 
-/// Tests that a store that applies a split late ends up with the right regions and data. The test pauses one
-/// store's apply poller while the region is split and the new region is written to.
+/// The test pauses one store's apply poller while the region is split and the new region is written to.
 pub fn store_that_splits_late_catches_up() -> Check {
     let mut stores = Stores::start(3)?;
     let lagging = stores.leader(REGION)? % 3 + 1;

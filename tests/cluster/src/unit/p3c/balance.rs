@@ -49,8 +49,8 @@ fn movable_regions_on_the_emptiest_store() -> TestCluster {
     TestCluster::new(4).with(&[1, 2], 500).with(&[1, 3], 10).with(&[2, 3], 10).with(&[4], 30)
 }
 
-/// Tests that a region moves from the most loaded store to the least loaded one. The test uses clusters in
-/// which the fullest and emptiest stores are in varying positions, and other stores are overloaded too.
+/// The test uses clusters in which the fullest and emptiest stores are in varying positions, and other stores
+/// are overloaded too.
 pub fn from_the_fullest_to_the_emptiest() -> Check {
     let table = [
         (vec![([1, 2], 30), ([1, 2], 30), ([1, 3], 30), ([1, 3], 10)], 4, (1, 4)),
@@ -182,8 +182,6 @@ const ONE_PEER: Promise = Promise::new(
     "one disk failure would destroy two replicas",
 );
 
-/// Tests that a region does not move to a store that already has a peer of it, even if that store is the
-/// emptiest.
 pub fn no_second_peer_on_a_store() -> Check {
     for mut cluster in [
         || TestCluster::new(3).with(&[1, 2], 20).with(&[1, 2], 20).with(&[1, 3], 1).with(&[1, 3], 1),
@@ -225,8 +223,7 @@ const TARGET_IS_ELIGIBLE: Promise = Promise::new(
     "the region would soon lose that replica, or an overloaded store would get more load",
 );
 
-/// Tests that no region moves to a draining, disconnected, busy or full store. The test makes the emptiest
-/// store unhealthy, with and without a healthy alternative.
+/// The test makes the emptiest store unhealthy, with and without a healthy alternative.
 pub fn stores_in_trouble_get_nothing() -> Check {
     for problem in StoreProblem::ALL {
         let found = four_regions(3, 30).in_trouble(3, problem).next_move();
@@ -362,8 +359,7 @@ const COUNTS_PLANNED: Promise = Promise::new(
     "every region would move at once to the store that is currently empty",
 );
 
-/// Tests that moves in progress count towards a store's load and its limit of moves. The test counts the
-/// moves that the balancer starts before any of them completes.
+/// The test counts the moves that the balancer starts before any of them completes.
 pub fn moves_under_way_count() -> Check {
     // With few regions, the loads limit the moves. With many, `moves_max` does.
     check_moves(TestCluster::new(4), 6, |_| [1, 2])?;
@@ -484,8 +480,6 @@ const NO_DOWN_PEERS: Convention = Convention::new(
     "the scheduler could not replace that peer until the move has ended",
 );
 
-/// Tests that the balancer does not move a region without a leader, with too few peers, or with a peer that
-/// is down.
 pub fn regions_in_trouble_stay() -> Check {
     let next_move = |problem: &str, cause: fn(&mut RegionInfo)| {
         let mut cluster = TestCluster::new(3);
@@ -562,8 +556,7 @@ fn check_moves_run_concurrently() -> Check {
     Ok(())
 }
 
-/// Tests that rebalancing ends, and leaves the stores about evenly loaded. The test places regions of random
-/// sizes on the first two stores, and balances until nothing moves.
+/// The test places regions of random sizes on the first two stores, and balances until nothing moves.
 pub fn the_balance_comes_to_rest() -> Check {
     let mut rng = Rng::new(0x3c, 2);
     for _ in 0..12 {

@@ -105,7 +105,6 @@ const REJECTS_OLD_TERM: Promise = Promise::new(
      leader",
 );
 
-/// Tests that the scheduler rejects a region heartbeat whose leader has a lower term than the known leader.
 pub fn deposed_leaders_are_refused() -> Check {
     let known = [region_heartbeat(1, ("a", "m"), (5, 5), 7)];
     for (term, is_new) in [(7, true), (8, true), (6, false), (0, true)] {
@@ -210,8 +209,6 @@ const ANY_ORDER: Promise = Promise::new(
     "the network delays and duplicates messages, so the scheduler's region table would depend on chance",
 );
 
-/// Tests that the scheduler's region map ends up current when the heartbeats from a series of splits arrive
-/// in random order.
 pub fn news_in_any_order_end_in_the_newest() -> Check {
     let mut rng = Rng::new(0x3c, 1);
     for _ in 0..40 {

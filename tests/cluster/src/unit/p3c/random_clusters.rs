@@ -309,7 +309,6 @@ fn apply_instruction(info: &mut RegionInfo, instruction: Instruction, voters_min
     Ok(())
 }
 
-/// Tests that every move is legal, and that rebalancing goes on until the stores are about even.
 pub fn random_clusters_are_balanced() -> Check {
     check_random_choices(5)?;
     check_random_concurrent_moves(5)

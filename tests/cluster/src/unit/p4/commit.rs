@@ -39,7 +39,6 @@ const WRITES_RECORDS: Promise = Promise::new(
     "a deletion would be committed as a value, or a value would be lost",
 );
 
-/// Tests that a commit replaces each kind of lock with a write record.
 pub fn commit_turns_locks_into_records() -> Check {
     let before = [
         write("b", 4, 3, Kind::Put, "old"),
@@ -104,8 +103,6 @@ const NEEDS_LOCK: Promise = Promise::new(
     "a client would be told that its write is committed although it does not exist",
 );
 
-/// Tests that a commit fails for a key that was rolled back, was never locked, or is locked or written by
-/// another transaction.
 pub fn commit_needs_a_lock() -> Check {
     for other in [
         Some(rollback("b", 5)),

@@ -54,9 +54,8 @@ const KEEPS_OTHER_RECORD: Promise = Promise::new(
     "a committed write would disappear",
 );
 
-/// Tests that a rollback removes the transaction's lock and value, and leaves a rollback record. The test
-/// rolls back puts of a short and a long value, a deletion, a key without a lock, and a key that another
-/// transaction has locked. It also covers a key that another transaction committed at exactly this
+/// The test rolls back puts of a short and a long value, a deletion, a key without a lock, and a key that
+/// another transaction has locked. It also covers a key that another transaction committed at exactly this
 /// transaction's start timestamp.
 pub fn rollback_leaves_a_record() -> Check {
     let others = [
@@ -116,7 +115,6 @@ const REJECTS_LATE_PREWRITE: Promise = Promise::new(
     "the late prewrite would leave a lock that its client, which has given up, never removes",
 );
 
-/// Tests that a prewrite that arrives after the rollback of its transaction is rejected.
 pub fn late_prewrites_are_refused() -> Check {
     let rows = [write("a", 4, 3, Kind::Put, "old")];
     let (action, result, after) = roll_back(&rows, &["a"]);

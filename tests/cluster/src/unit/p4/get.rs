@@ -16,8 +16,6 @@ const SNAPSHOT: Promise = Promise::new(
     "two reads of one transaction would see the data as of two different moments",
 );
 
-/// Tests that a read before, at or after a commit timestamp returns the value in the snapshot at its own
-/// timestamp.
 pub fn get_sees_its_snapshot() -> Check {
     let mvcc_rows =
         MvccRows::of(&[write("k", 12, 10, Kind::Put, "one"), write("k", 22, 20, Kind::Delete, "")]);
@@ -64,8 +62,6 @@ const NOT_BLOCKED: Promise = Promise::new(
     "readers would wait for transactions that cannot change what they read",
 );
 
-/// Tests that a read fails on the lock of an earlier transaction, which could still commit before the read's
-/// timestamp, but not on the lock of a later one.
 pub fn get_waits_for_earlier_locks() -> Check {
     let before = write("k", 12, 10, Kind::Put, "one");
     for (kind, value) in [(Kind::Put, "two"), (Kind::Delete, "")] {

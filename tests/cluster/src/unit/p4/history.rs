@@ -102,8 +102,7 @@ const IGNORES_OTHER_KEYS: Promise = Promise::new(
     "a key that was never written would have its neighbour's value",
 );
 
-/// Tests that the records of adjacent keys do not affect a read. The test reads unwritten keys next to keys
-/// that sort before them, after them, or share their prefix.
+/// The test reads unwritten keys next to keys that sort before them, after them, or share their prefix.
 pub fn neighbours_do_not_count() -> Check {
     let rows: Vec<Row> = ["j", "k\u{0}", "kk", "l", "a key of more than eight bytes"]
         .iter()
@@ -291,7 +290,6 @@ const ANY_HISTORY: Promise = Promise::new(
     "a transaction would not read a consistent snapshot",
 );
 
-/// Tests that reads at every timestamp match a simple model, on random version histories of similar keys.
 pub fn any_history_is_read_as_it_was() -> Check {
     let mut rng = Rng::new(0x4a, 1);
     for _ in 0..60 {

@@ -50,7 +50,6 @@ const LOCKS_EVERY_KEY: Promise = Promise::new(
     "the commit would have nothing to write, or other transactions would write the same key meanwhile",
 );
 
-/// Tests that a prewrite locks every key and stores its pending change, for each kind of mutation.
 pub fn prewrite_locks_every_key() -> Check {
     let before = write("b", 4, 3, Kind::Put, "old");
     let longest_short = "e".repeat(255);
@@ -93,7 +92,6 @@ const IDEMPOTENT: Promise = Promise::new(
     "a client that retries after a lost response would conflict with its own locks",
 );
 
-/// Tests that a prewrite that the client repeats after a lost response succeeds and keeps the existing locks.
 pub fn prewrite_again_changes_nothing() -> Check {
     let rows = [lock("a", 5, Kind::Put, "new"), lock("b", 5, Kind::Delete, "")];
     let mutations = [(Op::Put, "a", "new"), (Op::Del, "b", ""), (Op::Put, "c", "new")];
@@ -140,7 +138,6 @@ fn check_prewrite_rejected(
     Ok(response.errors.into_iter().next().expect("there is one"))
 }
 
-/// Tests that a prewrite fails on a key that an earlier or a later transaction has locked.
 pub fn prewrite_respects_foreign_locks() -> Check {
     for (other_ts, op) in [3, 9].into_iter().flat_map(|other_ts| OPERATIONS.map(|op| (other_ts, op))) {
         let rows = [lock("a", other_ts, Kind::Put, "theirs")];
@@ -167,8 +164,7 @@ const CONFLICT: Promise = Promise::new(
     "the other write would be overwritten by a transaction that has not seen it: a lost update",
 );
 
-/// Tests that a prewrite detects write conflicts. Covers write records before, at and after its start
-/// timestamp.
+/// Covers write records before, at and after its start timestamp.
 pub fn prewrite_meets_what_was_written_since() -> Check {
     let put = [(Op::Put, "b", "ours")];
     for (row, other_ts) in [
@@ -221,7 +217,6 @@ const ALL_OR_NOTHING: Promise = Promise::new(
     "the client restarts with a new timestamp, and the locks left behind would block other transactions",
 );
 
-/// Tests that a prewrite of four keys, of which two conflict, locks no key.
 pub fn prewrite_locks_all_or_none() -> Check {
     let rows = [lock("b", 3, Kind::Put, "theirs"), write("d", 9, 7, Kind::Put, "theirs")];
     let long = long('c');
@@ -294,8 +289,7 @@ const INSERT: Promise = Promise::new(
     "two clients could both insert the same unique key, such as a user name",
 );
 
-/// Tests that an insert or an existence check fails if the key has a value. Covers keys that have a value,
-/// never had one, or were deleted.
+/// Covers keys that have a value, never had one, or were deleted.
 pub fn insert_needs_an_absent_key() -> Check {
     let rows = [write("a", 3, 2, Kind::Put, "there"), rollback("a", 4), write("b", 4, 3, Kind::Delete, "")];
     for op in [Op::Insert, Op::CheckNotExists] {

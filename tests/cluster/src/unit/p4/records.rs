@@ -45,7 +45,6 @@ pub fn locks_are_found_again() -> Check {
     Ok(())
 }
 
-/// Checks that a new lock replaces the old one, and that deleting a lock affects only its key.
 pub fn a_key_has_one_lock() -> Check {
     let mvcc_rows = MvccRows::of(&[lock("a", 5, Kind::Delete, ""), lock("b", 5, Kind::Put, "x")]);
     let ((), after) =
@@ -93,7 +92,6 @@ const WRITE_LAYOUT: Promise = Promise::new(
      write too early, too late, or never",
 );
 
-/// Checks that a write record is stored at the commit timestamp, not the start timestamp.
 pub fn writes_stand_at_their_timestamp() -> Check {
     let before = [write("a", 4, 3, Kind::Put, "x")];
     let record = Write { kind: Kind::Delete, start_ts: 5, short_value: None };

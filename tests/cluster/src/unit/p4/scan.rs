@@ -119,8 +119,6 @@ fn sample_rows() -> Vec<Row> {
     ]
 }
 
-/// Tests that a scan returns the range's snapshot at its timestamp, in both directions, at several timestamps
-/// and with several bounds.
 pub fn scan_brings_the_snapshot() -> Check {
     let (mvcc_rows, a) = (MvccRows::of(&sample_rows()), long('a'));
     let d = ("d-more-than-eight", "d1");
@@ -166,8 +164,6 @@ const SKIPS_ABSENT: Promise = Promise::new(
     "a client would see keys that do not exist, or stop before the end of its range",
 );
 
-/// Tests that a scan skips keys that have no value at its timestamp because they were deleted, rolled back or
-/// only locked.
 pub fn scan_leaves_out_what_has_no_value() -> Check {
     let rows = [
         write("a", 12, 10, Kind::Delete, ""),

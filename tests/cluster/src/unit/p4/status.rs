@@ -209,8 +209,7 @@ const ROLLS_BACK_EXPIRED: Promise = Promise::new(
      response would not say what was done",
 );
 
-/// Tests that a status check rolls back a transaction whose primary lock is expired or missing. The test also
-/// covers a caller that forces the lock to expire by passing the maximum timestamp.
+/// The test also covers a caller that forces the lock to expire by passing the maximum timestamp.
 pub fn dead_transactions_are_rolled_back() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
     let others = write("a", 7, 5, Kind::Put, "old");

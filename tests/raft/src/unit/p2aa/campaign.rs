@@ -13,7 +13,6 @@ const FIRST_START: Promise = Promise::new(
     "a peer that starts in any other state disrupts the group, or helps to elect two leaders",
 );
 
-/// Tests that a new peer starts as a follower in term 0, with no vote and no known leader.
 pub fn starts_as_follower() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     let (status, sent) = (peer.status(), peer.take_messages());
@@ -34,7 +33,6 @@ const RESTORES_TERM_AND_VOTE: Promise = Promise::new(
     "a peer that forgets its vote votes again in the same term, and two leaders are elected",
 );
 
-/// Tests that a restarted peer recovers its persisted term and vote.
 pub fn restart_keeps_term_and_vote() -> Check {
     let mut peer = Setup::bare(1, 3).hard(5, 2, 0).start()?;
     let status = peer.status();
@@ -66,8 +64,7 @@ const VOTE_STORED: Promise = Promise::new(
     "after a crash the peer would vote again in the same term, and two leaders are elected",
 );
 
-/// Tests that a vote is persisted before the response is sent, and survives a crash. The test crashes a peer
-/// after it has voted, then lets another candidate of the same term request its vote.
+/// The test crashes a peer after it has voted, then lets another candidate of the same term request its vote.
 pub fn vote_survives_a_crash() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.receive(msg::vote(2, 1, 4, msg::at(0, 0)))?;
@@ -107,7 +104,6 @@ const CAMPAIGN: Promise = Promise::new(
      to a majority",
 );
 
-/// Tests that a candidate increments its term, votes for itself and requests a vote from every other voter.
 pub fn campaign_asks_everybody() -> Check {
     for voters in [2, 3, 5] {
         let mut peer = Setup::bare(1, voters).hard(6, 2, 0).start()?;
@@ -150,8 +146,7 @@ fn role_after_votes(voters: u64, granted: u64) -> Check<Role> {
     Ok(peer.role())
 }
 
-/// Tests that a candidate wins if and only if a majority of all voters grants its vote. The test tries each
-/// combination of group size and number of votes.
+/// The test tries each combination of group size and number of votes.
 pub fn majority_wins() -> Check {
     for voters in 1..=7 {
         for granted in 0..voters {
@@ -177,7 +172,6 @@ const SINGLE_VOTER_WINS: Promise = Promise::new(
     "a group of one could never serve clients",
 );
 
-/// Checks that a single voter elects itself without sending messages.
 pub fn single_peer_leads_at_once() -> Check {
     let mut peer = Setup::bare(1, 1).start()?;
     peer.tick_until_campaign()?;
@@ -206,8 +200,7 @@ const REJECTIONS_DO_NOT_COUNT: Promise = Promise::new(
     "two leaders could be elected in one term",
 );
 
-/// Tests that rejected vote requests do not count towards a majority. The test delivers rejections before and
-/// between granted votes.
+/// The test delivers rejections before and between granted votes.
 pub fn refusals_do_not_count() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaign()?;
@@ -280,7 +273,7 @@ const GRANT_COUNTS_ONCE: Promise = Promise::new(
     "the network may deliver a message twice; a candidate would lead without a majority",
 );
 
-/// Tests that a duplicated vote response counts once. The test delivers the same granted vote three times.
+/// The test delivers the same granted vote three times.
 pub fn repeated_grant_counts_once() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaign()?;
@@ -310,7 +303,6 @@ const ONLY_MEMBERS_VOTE: Promise = Promise::new(
     "removed peers could elect a leader without a majority of the group",
 );
 
-/// Tests that a candidate does not count votes from peers outside the group.
 pub fn strangers_have_no_vote() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaign()?;
@@ -334,8 +326,7 @@ const NOT_A_MEMBER: Promise = Promise::new(
      yet would elect itself",
 );
 
-/// Tests that a peer that is not a member of its group never campaigns. The test covers a removed peer, and
-/// an uninitialized peer that does not know its group yet.
+/// The test covers a removed peer, and an uninitialized peer that does not know its group yet.
 pub fn non_member_never_campaigns() -> Check {
     for voters in [&[1, 2, 3][..], &[]] {
         let mut peer = Setup::bare(4, 3).voters(voters).start()?;
@@ -372,7 +363,6 @@ const RETRIES_ELECTION: Promise = Promise::new(
     "after a split vote the group would stay without a leader",
 );
 
-/// Tests that a candidate that gets no responses times out and starts another election.
 pub fn candidate_tries_again() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaign()?;
@@ -408,8 +398,7 @@ const OLD_VOTES_DO_NOT_COUNT: Promise = Promise::new(
     "a candidate would lead without a majority in its term, perhaps beside another leader",
 );
 
-/// Tests that votes granted in an earlier term do not count. The test delivers a vote for term 1 to a
-/// candidate that is already in term 2.
+/// The test delivers a vote for term 1 to a candidate that is already in term 2.
 pub fn late_grant_is_not_counted() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaign()?;

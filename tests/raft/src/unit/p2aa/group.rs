@@ -26,7 +26,6 @@ const ELECTS: Promise = Promise::new(
     "the group could not serve clients",
 );
 
-/// Tests that without faults, a campaign elects one leader in groups of one to seven peers.
 pub fn undisturbed_campaign_wins() -> Check {
     for n in 1..=7 {
         let mut net = Net::bare(n)?;
@@ -53,7 +52,7 @@ const LEADER_CHANGES: Promise = Promise::new(
     "a group could not replace a failed leader",
 );
 
-/// Tests that each peer of a group can be elected in turn. The test elects each peer twice.
+/// The test elects each peer twice.
 pub fn leadership_changes_hands() -> Check {
     let mut net = Net::bare(3)?;
     for (campaign, id) in [1, 2, 3, 1, 2, 3].into_iter().enumerate() {
@@ -80,8 +79,7 @@ const QUORUM: Promise = Promise::new(
     "both sides of a network partition would have a leader, or neither would",
 );
 
-/// Tests that a candidate wins if and only if it can reach a majority. The test runs a campaign in groups in
-/// which some peers are partitioned away.
+/// The test runs a campaign in groups in which some peers are partitioned away.
 pub fn majority_must_be_reachable() -> Check {
     for (n, isolated, should_win) in
         [(3, 1, true), (3, 2, false), (4, 1, true), (4, 2, false), (5, 2, true), (5, 3, false)]
@@ -109,8 +107,7 @@ const SPLIT_VOTE: Promise = Promise::new(
     "the group would have two leaders, or none forever",
 );
 
-/// Tests that a split vote elects no leader, and a later term elects one. The test splits the votes evenly
-/// between two candidates of one term. One of them then campaigns again.
+/// The test splits the votes evenly between two candidates of one term. One of them then campaigns again.
 pub fn split_vote_elects_nobody() -> Check {
     let mut net = Net::bare(4)?;
     net.cut(1, 4);
@@ -148,8 +145,7 @@ const ONE_WINNER_PER_TERM: Promise = Promise::new(
     "there would be two leaders in one term",
 );
 
-/// Tests that at most one of two candidates in the same term wins, and the other follows it. The test lets
-/// two candidates compete in one term, while messages of one of them are lost at first.
+/// The test lets two candidates compete in one term, while messages of one of them are lost at first.
 pub fn rivals_settle_on_one() -> Check {
     let mut net = Net::bare(3)?;
     net.cut(1, 3);
@@ -181,8 +177,7 @@ const LOST_VOTES: Promise = Promise::new(
     "one lost message would cost the group its leader forever",
 );
 
-/// Tests that lost vote responses elect no leader and do not block the next election. The test drops all vote
-/// responses of the first election.
+/// The test drops all vote responses of the first election.
 pub fn lost_votes_are_made_up_for() -> Check {
     let mut net = Net::bare(3)?;
     net.drop_kind(MsgRequestVoteResponse);
@@ -206,8 +201,7 @@ const ELECTS_STABLE_LEADER: Promise = Promise::new(
     "the group would be unavailable some or all of the time",
 );
 
-/// Tests that a healthy group elects a leader by itself, and keeps it. The test ticks all peers in lockstep,
-/// so that only their random timeouts break the tie.
+/// The test ticks all peers in lockstep, so that only their random timeouts break the tie.
 pub fn group_elects_and_keeps_a_leader() -> Check {
     for n in [2, 3, 5] {
         let mut net = Net::bare(n)?;

@@ -20,7 +20,6 @@ const ONE_PRE_VOTE_PER_TIMEOUT: Promise = Promise::new(
     "a partitioned peer would flood the network with requests",
 );
 
-/// Tests that a peer that gets no responses requests pre-votes at most once per election timeout.
 pub fn pre_votes_come_once_a_timeout() -> Check {
     // A pre-vote does not change the term, so the timeout may stay the same too. Some of these seeds draw the
     // shortest timeout.
@@ -242,8 +241,7 @@ const LEARNERS_FOLLOW: Promise = Promise::new(
     "a learner would never hear from its leader",
 );
 
-/// Tests that learners receive heartbeats, but their votes do not count and they never campaign. The test
-/// uses a group of three voters and two learners.
+/// The test uses a group of three voters and two learners.
 pub fn learners_follow_and_elect_nobody() -> Check {
     let group = |id| Setup::bare(id, 3).learners(&[4, 5]);
     let mut peer = group(1).start()?;

@@ -15,7 +15,6 @@ const CANDIDATE_STEPS_DOWN: Promise = Promise::new(
     "the candidate would keep campaigning, and depose a legitimate leader",
 );
 
-/// Tests that a candidate becomes a follower when it receives a heartbeat of its own term.
 pub fn candidate_follows_the_winner() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 0, 0).start()?;
     peer.campaign()?;
@@ -47,7 +46,6 @@ const LATE_VOTES: Promise = Promise::new(
     "the leader would step down after each contested election",
 );
 
-/// Tests that a leader ignores vote responses that arrive after it has won.
 pub fn late_votes_do_not_depose() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaign()?;
@@ -78,7 +76,6 @@ const LEADER_IGNORES_CAMPAIGN: Promise = Promise::new(
     "the leader would depose itself unnecessarily",
 );
 
-/// Tests that a leader ignores a request to campaign.
 pub fn leader_does_not_campaign() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
@@ -104,8 +101,7 @@ const LEADER_HAS_NO_TIMEOUT: Promise = Promise::new(
     "a short outage of the network would cost an election, although check-quorum is off",
 );
 
-/// Tests that a leader does not step down or campaign when an election timeout passes. The test ticks a
-/// leader that gets no responses for several election timeouts.
+/// The test ticks a leader that gets no responses for several election timeouts.
 pub fn leader_stays_leader() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
@@ -156,8 +152,7 @@ const CONTEXT: Promise = Promise::new(
     "the leader could not tell which heartbeat was acknowledged, and therefore which reads it may serve",
 );
 
-/// Tests that a heartbeat response echoes the heartbeat's context. The test delivers heartbeats with
-/// different contexts, and one without a context.
+/// The test delivers heartbeats with different contexts, and one without a context.
 pub fn heartbeat_context_comes_back() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 0, 0).start()?;
     for context in ["round 7", "", "round 8"] {
@@ -184,8 +179,8 @@ const ONE_LEADER: Convention = Convention::new(
      bug",
 );
 
-/// Tests that a leader never follows another leader of the same term. The test delivers another peer's
-/// heartbeat of the same term to a leader, which cannot happen in a correct group.
+/// The test delivers another peer's heartbeat of the same term to a leader, which cannot happen in a correct
+/// group.
 pub fn leader_follows_nobody_in_its_term() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
@@ -219,8 +214,7 @@ const BEAT_SENDS_HEARTBEATS: Promise = Promise::new(
     "a caller could not make the leader contact its followers before the next interval",
 );
 
-/// Tests that `MsgBeat` makes a leader send heartbeats immediately. The test passes `MsgBeat` to a leader and
-/// to peers that do not lead.
+/// The test passes `MsgBeat` to a leader and to peers that do not lead.
 pub fn beat_sends_heartbeats() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.win_election()?;

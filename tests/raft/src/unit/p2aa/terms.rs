@@ -43,9 +43,8 @@ const HIGHER_TERM: Promise = Promise::new(
     "a deposed leader would keep leading, and the peers would never agree on a term",
 );
 
-/// Tests that a message with a higher term makes its receiver a follower in that term. The test delivers each
-/// message type of this part to each role, with a slightly higher and a much higher term. Pre-vote requests
-/// are an exception, because they carry a term that no peer has entered.
+/// The test delivers each message type of this part to each role, with a slightly higher and a much higher
+/// term. Pre-vote requests are an exception, because they carry a term that no peer has entered.
 pub fn higher_term_makes_a_follower() -> Check {
     for (role, term) in ROLES.into_iter().flat_map(|role| [(role, 4), (role, 1_000_000)]) {
         let kinds = kinds::handled_by(Since::Elections).filter(|&kind| kind != MsgRequestPreVote);
@@ -84,8 +83,7 @@ const LEADER_KNOWN_FROM_HEARTBEATS: Promise = Promise::new(
     "clients would be sent to a leader that is deposed",
 );
 
-/// Tests that a peer learns who leads a term only from that leader's messages. The test checks `leader_id`
-/// across term changes.
+/// The test checks `leader_id` across term changes.
 pub fn leader_is_known_only_from_its_own_messages() -> Check {
     for role in ROLES {
         let mut peer = peer_in_role(role)?;
@@ -139,8 +137,7 @@ const STALE: Promise = Promise::new(
     "a deposed leader or a late response would undo what the new term has decided",
 );
 
-/// Tests that a message with an older term does not change the receiver's state. The test delivers each
-/// message type with an older term to each role.
+/// The test delivers each message type with an older term to each role.
 pub fn older_terms_change_nothing() -> Check {
     for role in ROLES {
         let samples = kinds::network_types().map(|kind| kinds::sample(kind, 2, 1, 2));
@@ -239,8 +236,7 @@ const STALE_PRE_VOTE_REJECTED: Promise = Promise::new(
      current term from others",
 );
 
-/// Tests that a pre-vote request with an older term is rejected with the current term. The test delivers a
-/// pre-vote request from a peer that has missed a term.
+/// The test delivers a pre-vote request from a peer that has missed a term.
 pub fn late_pre_candidate_is_told() -> Check {
     for role in [Role::Follower, Role::Leader] {
         let sent = responses_in_term_3(
@@ -300,8 +296,7 @@ const CARRIES_SENDER_TERM: Promise = Promise::new(
     "the receiver could not distinguish a current message from one that was delayed for an hour",
 );
 
-/// Tests that every message carries its sender's term. The test checks the term of the messages that a peer
-/// sends as follower, candidate and leader.
+/// The test checks the term of the messages that a peer sends as follower, candidate and leader.
 pub fn messages_carry_the_term() -> Check {
     let mut peer = Setup::bare(1, 3).hard(7, NONE, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 8, 0))?;

@@ -30,8 +30,8 @@ const TIMEOUT_RANGE: Convention = Convention::new(
     "an administrator could not tell from election_ticks how long a failover takes",
 );
 
-/// Tests that a peer that receives no messages campaigns after one to two election timeouts. The test
-/// measures a peer's first election timeout, and its later timeouts as a candidate without responses.
+/// The test measures a peer's first election timeout, and its later timeouts as a candidate without
+/// responses.
 pub fn timeout_is_in_range() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
@@ -56,8 +56,7 @@ const RANDOM: Promise = Promise::new(
     "peers that time out together split the vote, again and again",
 );
 
-/// Tests that election timeouts are randomized for each peer and each election. The test compares successive
-/// timeouts of one peer, and the timeouts of several peers with the same seed.
+/// The test compares successive timeouts of one peer, and the timeouts of several peers with the same seed.
 pub fn timeout_is_random() -> Check {
     let mut peer = follower(1)?;
     let mut successive_timeouts = BTreeSet::new();
@@ -115,8 +114,7 @@ const HEARTBEAT_RESETS_TIMER: Promise = Promise::new(
     "followers would depose a healthy leader",
 );
 
-/// Tests that a heartbeat resets a follower's election timer. The test delivers each heartbeat just before
-/// the shortest possible timeout.
+/// The test delivers each heartbeat just before the shortest possible timeout.
 pub fn heartbeat_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
@@ -152,8 +150,8 @@ const NEW_LEADER_RESETS_TIMER: Promise = Promise::new(
     "a newly elected leader would be deposed by a peer whose timer was still running from the previous term",
 );
 
-/// Tests that a heartbeat from the leader of a new term resets the election timer. The test delivers a new
-/// leader's heartbeat to a follower and to a candidate, just before they could time out.
+/// The test delivers a new leader's heartbeat to a follower and to a candidate, just before they could time
+/// out.
 pub fn new_leader_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         for campaigned in [false, true] {
@@ -185,8 +183,7 @@ const GRANT_RESETS_TIMER: Convention = Convention::new(
     "the voter could campaign before the winner has sent its first heartbeat",
 );
 
-/// Tests that granting a vote resets the election timer. The test lets a follower grant its vote just before
-/// it could time out.
+/// The test lets a follower grant its vote just before it could time out.
 pub fn given_vote_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
@@ -213,8 +210,7 @@ const REJECTION_KEEPS_TIMER: Promise = Promise::new(
     "a candidate that cannot win but keeps retrying would stop the peers that could win from campaigning",
 );
 
-/// Tests that rejecting a vote request does not reset the election timer. The test repeatedly delivers a vote
-/// request of the current term that the peer must reject.
+/// The test repeatedly delivers a vote request of the current term that the peer must reject.
 pub fn refused_vote_does_not_restart_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = Setup::bare(1, 3).hard(2, 3, 0).seed(seed).start()?;
@@ -244,8 +240,7 @@ const STALE_MESSAGE_KEEPS_TIMER: Promise = Promise::new(
      campaigning, and the group would have no leader",
 );
 
-/// Tests that messages with an older term do not reset the election timer. The test delivers a heartbeat or
-/// vote request with an older term at every tick.
+/// The test delivers a heartbeat or vote request with an older term at every tick.
 pub fn old_messages_do_not_restart_the_wait() -> Check {
     for seed in 0..SEEDS {
         for message in [msg::heartbeat(2, 1, 1, 0), msg::vote(2, 1, 1, msg::at(0, 0)), msg::grant(2, 1, 1)] {
@@ -277,8 +272,7 @@ const SENDS_HEARTBEATS: Promise = Promise::new(
     "with fewer heartbeats, followers may start elections; with more, every idle group wastes messages",
 );
 
-/// Tests that a leader sends one heartbeat per interval to every other member. The test counts a leader's
-/// heartbeats to each follower over many intervals.
+/// The test counts a leader's heartbeats to each follower over many intervals.
 pub fn leader_sends_heartbeats() -> Check {
     for interval in [1, HEARTBEAT, 7] {
         let mut setup = Setup::bare(1, 5);

@@ -36,8 +36,7 @@ const ANY_MEMBERSHIP: Promise = Promise::new(
     "a group that has just added this peer may need its vote to elect a leader",
 );
 
-/// Tests that a peer that has not voted in a term grants its vote, persists it and responds. The test covers
-/// a member, and an uninitialized peer that does not know its group yet.
+/// The test covers a member, and an uninitialized peer that does not know its group yet.
 pub fn free_vote_is_given() -> Check {
     for (is_new, term, candidate) in [(false, 1, 2), (false, 1, 3), (false, 7, 2), (true, 1, 3), (true, 7, 2)]
     {
@@ -74,8 +73,7 @@ const ONE_VOTE: Promise = Promise::new(
     "two candidates could both reach a majority, and lead in the same term",
 );
 
-/// Tests that a peer votes for at most one candidate per term. The test delivers vote requests from two
-/// candidates of the same term.
+/// The test delivers vote requests from two candidates of the same term.
 pub fn one_vote_per_term() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     request_vote(&mut peer, 2, 3)?;
@@ -102,7 +100,6 @@ const SENDS_REJECTION: Convention = Convention::new(
     "a candidate that cannot win would wait for its whole timeout",
 );
 
-/// Checks that the second candidate of a term gets a rejection.
 pub fn refused_candidate_is_told() -> Check {
     let mut peer = Setup::bare(1, 3).hard(3, 2, 0).start()?;
     let responses = request_vote(&mut peer, 3, 3)?;
@@ -125,8 +122,6 @@ const REPEATED_REQUEST_GRANTED: Convention = Convention::new(
     "if the first response was lost, the vote would be lost with it",
 );
 
-/// Tests that a peer grants its vote again if the same candidate repeats its request, as it does when the
-/// response is lost.
 pub fn same_candidate_is_granted_again() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     let grants = request_vote(&mut peer, 2, 3)?;
@@ -156,8 +151,7 @@ const NEW_TERM: Promise = Promise::new(
     "after a few elections every peer would have used its vote, and no leader could be elected",
 );
 
-/// Tests that a peer can vote again in each new term. The test delivers a vote request from a different
-/// candidate in each of several terms.
+/// The test delivers a vote request from a different candidate in each of several terms.
 pub fn new_term_frees_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 1, 0).start()?;
     for (term, candidate) in [(2, 2), (3, 3), (5, 2), (9, 3)] {
@@ -190,7 +184,6 @@ const VOTES_FROM_ANY_ROLE: Promise = Promise::new(
      sent proposals",
 );
 
-/// Tests that followers, candidates and leaders can all vote for a candidate with a higher term.
 pub fn votes_from_any_role() -> Check {
     for role in [Role::Follower, Role::Candidate, Role::Leader] {
         let mut peer = Setup::bare(1, 3).start()?;
@@ -233,7 +226,6 @@ const KEEPS_SELF_VOTE: Promise = Promise::new(
     "a candidate that also votes for a rival has voted twice in one term, and two leaders are elected",
 );
 
-/// Tests that candidates and leaders reject other candidates of their own term.
 pub fn candidate_keeps_its_own_vote() -> Check {
     for role in [Role::Candidate, Role::Leader] {
         let mut peer = Setup::bare(1, 3).start()?;
@@ -269,7 +261,6 @@ const STALE_CANDIDATE: Promise = Promise::new(
     "the vote of the current term would be spent on an election that is over",
 );
 
-/// Tests that a candidate with an older term gets no vote.
 pub fn stale_candidate_gets_nothing() -> Check {
     let mut peer = Setup::bare(1, 3).hard(5, NONE, 0).start()?;
     peer.receive(msg::vote(2, 1, 4, msg::at(9, 4)))?;
@@ -306,8 +297,7 @@ const KEPT_VOTE: Promise = Promise::new(
     "a second vote in the same term can elect a second leader",
 );
 
-/// Tests that a candidate that steps down within its term does not vote again in that term. The test lets a
-/// candidate step down for the leader of its term, then requests its vote in that term.
+/// The test lets a candidate step down for the leader of its term, then requests its vote in that term.
 pub fn vote_is_kept_when_a_candidate_gives_up() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaign()?;

@@ -37,8 +37,7 @@ const MATCH_NEVER_DECREASES: Convention = Convention::new(
     "the leader would send entries again that the follower has",
 );
 
-/// Tests that a delayed acknowledgement does not lower a follower's match index. The test delivers an old
-/// acknowledgement late, and repeats it.
+/// The test delivers an old acknowledgement late, and repeats it.
 pub fn late_success_does_not_lower_match() -> Check {
     let mut peer = leader(3)?;
     peer.receive(msg::append_ok(2, 1, 2, 6))?;
@@ -67,8 +66,7 @@ const STALE_REJECTION_IGNORED: Promise = Promise::new(
      the follower already has",
 );
 
-/// Tests that a leader ignores a delayed rejection of an append. The test delivers a rejection after the
-/// acknowledgement of the retried append.
+/// The test delivers a rejection after the acknowledgement of the retried append.
 pub fn late_refusal_changes_nothing() -> Check {
     for in_flight_count in [0, 2] {
         let mut peer = leader(3)?;
@@ -110,8 +108,7 @@ const OLD_TERM: Promise = Promise::new(
     "an entry would be committed that a majority does not hold",
 );
 
-/// Tests that a leader ignores append responses with an older term. The test delivers delayed responses from
-/// an earlier term of the same leader.
+/// The test delivers delayed responses from an earlier term of the same leader.
 pub fn old_answers_are_not_counted() -> Check {
     let mut peer = leader(3)?;
     for follower in [2, 3] {
@@ -149,8 +146,7 @@ const MATCH_RESET_ON_ELECTION: Promise = Promise::new(
     "an entry would be committed that a majority does not hold",
 );
 
-/// Tests that a newly elected leader resets the match indexes of its followers. The test elects a peer,
-/// deposes it and elects it again.
+/// The test elects a peer, deposes it and elects it again.
 pub fn match_is_forgotten_at_each_election() -> Check {
     let mut peer = leader(5)?;
     for follower in [2, 3, 4, 5] {
@@ -192,8 +188,8 @@ const ONLY_LEADERS: Promise = Promise::new(
     "a follower would commit what its leader has not committed",
 );
 
-/// Tests that a peer that is not the leader ignores append responses. The test delivers append responses to a
-/// deposed leader, both for its old appends and for appends that it never sent.
+/// The test delivers append responses to a deposed leader, both for its old appends and for appends that it
+/// never sent.
 pub fn followers_ignore_answers() -> Check {
     let mut peer = leader(3)?;
     peer.receive(msg::heartbeat(3, 1, 3, 0))?;
@@ -275,9 +271,8 @@ const NEXT_ABOVE_MATCH: Convention = Convention::new(
     "the leader would send entries again that the follower has",
 );
 
-/// Tests that a leader's indexes stay valid when responses are reordered. The test delivers the
-/// responses of one correct follower, shuffled and duplicated. The follower's log only grows, and it rejects
-/// only indexes that it did not have yet.
+/// The test delivers the responses of one correct follower, shuffled and duplicated. The follower's log only
+/// grows, and it rejects only indexes that it did not have yet.
 pub fn answers_in_any_order() -> Check {
     for seed in 1..=30_u64 {
         let mut peer = leader(3)?;

@@ -19,7 +19,6 @@ const CANDIDATE_STEPS_DOWN: Promise = Promise::new(
     "the candidate would keep campaigning, and depose a legitimate leader",
 );
 
-/// Tests that a candidate becomes a follower when it receives an append of its own term.
 pub fn candidate_follows_an_append() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
     peer.campaign()?;
@@ -61,8 +60,7 @@ const HIGHER_TERM: Promise = Promise::new(
     "a deposed leader would keep accepting proposals that it can never commit",
 );
 
-/// Tests that a leader steps down when it receives an append with a higher term. The test delivers an append
-/// with a higher term to a leader that has unreplicated entries.
+/// The test delivers an append with a higher term to a leader that has unreplicated entries.
 pub fn higher_append_deposes_a_leader() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).leader()?;
     peer.propose("a")?;
@@ -102,8 +100,7 @@ const STALE: Promise = Promise::new(
     "a deposed leader would overwrite committed entries",
 );
 
-/// Tests that an append with an older term does not change the receiver's state. The test delivers appends
-/// with an older term that would extend, overwrite or commit the log.
+/// The test delivers appends with an older term that would extend, overwrite or commit the log.
 pub fn old_append_changes_nothing() -> Check {
     for is_leader in [false, true] {
         let appends = [
@@ -150,8 +147,8 @@ const LEADER_APPEND_ONLY: Promise = Promise::new(
     "followers may already have acknowledged the entries that the leader removes",
 );
 
-/// Tests that a leader does not accept an append of its own term. The test delivers another peer's append of
-/// the same term to a leader. This cannot happen in a correct group.
+/// The test delivers another peer's append of the same term to a leader. This cannot happen in a correct
+/// group.
 pub fn leader_takes_no_append_of_its_term() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).leader()?;
     let log = peer.log();
@@ -179,8 +176,7 @@ const APPEND_RESETS_TIMER: Promise = Promise::new(
     "followers would depose a leader that is alive, just when it is busy",
 );
 
-/// Tests that an append resets a follower's election timer. The test delivers each append just before the
-/// shortest possible timeout.
+/// The test delivers each append just before the shortest possible timeout.
 pub fn append_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         for prev in [at(1, 1), at(7, 2)] {
@@ -210,8 +206,7 @@ const STALE_APPEND_KEEPS_TIMER: Promise = Promise::new(
      campaigning, and the group would have no leader",
 );
 
-/// Tests that an append with an older term does not reset the election timer. The test delivers an append
-/// from a deposed leader at every tick.
+/// The test delivers an append from a deposed leader at every tick.
 pub fn old_append_does_not_restart_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = Setup::bare(1, 3).log(&[1]).hard(2, NONE, 0).seed(seed).start()?;

@@ -68,7 +68,6 @@ const RETRIES: Promise = Promise::new(
     "catching up would take one heartbeat interval for each step back, or never end",
 );
 
-/// Tests that a leader retries immediately, from a lower index, after each of several rejected appends.
 pub fn refused_append_is_tried_again_at_once() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1, 1, 1, 1]).start()?;
     peer.win_election()?;
@@ -100,8 +99,7 @@ const HINT: Promise = Promise::new(
     "a follower that misses two entries could be sent the whole log, or a snapshot",
 );
 
-/// Tests that after a rejection, a leader backs up no further than the follower's hint. The test uses a
-/// follower that lacks the end of a long log and gives a good hint.
+/// The test uses a follower that lacks the end of a long log and gives a good hint.
 pub fn leader_goes_back_no_further_than_needed() -> Check {
     let log = [70; 60];
     let mut peer = Setup::bare(1, 3).log(&log).start()?;
@@ -134,7 +132,7 @@ const LOST_APPENDS_RESENT: Promise = Promise::new(
     "one lost message would leave a follower behind forever",
 );
 
-/// Tests that a leader resends entries whose appends were lost. The test drops all appends for a while.
+/// The test drops all appends for a while.
 pub fn lost_appends_are_sent_again() -> Check {
     let log = [1; 9];
     let mut peer = Setup::bare(1, 3).log(&log).start()?;
@@ -167,8 +165,7 @@ pub fn lost_appends_are_sent_again() -> Check {
     situations::owned_in_replication(situations::Responses::Once)
 }
 
-/// Tests that replication recovers from lost append responses. The test delivers all appends, but drops the
-/// responses for a while.
+/// The test delivers all appends, but drops the responses for a while.
 pub fn lost_answers_are_made_up_for() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
@@ -203,8 +200,8 @@ const UNREADABLE: Promise = Promise::new(
     "one failed read would hang the leader, or leave a follower behind forever",
 );
 
-/// Tests that entries that storage temporarily cannot read are sent later. The test makes the leader's disk
-/// temporarily unreadable while a follower lacks all entries. The leader may also stop with a panic.
+/// The test makes the leader's disk temporarily unreadable while a follower lacks all entries. The leader may
+/// also stop with a panic.
 pub fn unreadable_log_is_sent_later() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1; 9]).start()?;
     peer.win_election()?;
@@ -278,8 +275,8 @@ const REJOINS: Promise = Promise::new(
     "the follower would lag until the next client write, and add no fault tolerance until then",
 );
 
-/// Tests that a follower that was unreachable catches up with the leader. The test lets one follower miss all
-/// entries. The leader notices its return only through a heartbeat response.
+/// The test lets one follower miss all entries. The leader notices its return only through a heartbeat
+/// response.
 pub fn returning_follower_catches_up() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
     peer.win_election()?;

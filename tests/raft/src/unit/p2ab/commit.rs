@@ -28,8 +28,7 @@ const MAJORITY: Promise = Promise::new(
      group",
 );
 
-/// Tests that a leader commits an entry if and only if a majority has stored it. The test tries each
-/// combination of group size and number of acknowledgements.
+/// The test tries each combination of group size and number of acknowledgements.
 pub fn majority_commits() -> Check {
     for voters in 2..=7 {
         let mut peer = leader(voters, 1)?;
@@ -57,8 +56,7 @@ const HIGHEST_MAJORITY_INDEX: Promise = Promise::new(
     "a higher commit index covers entries that a crash can lose; a lower one delays entries unnecessarily",
 );
 
-/// Tests that the leader's commit index is the highest index that a majority has stored. The test puts
-/// followers at different match indexes.
+/// The test puts followers at different match indexes.
 pub fn commit_is_what_a_majority_holds() -> Check {
     let cases: [(&[Index], Index); 8] = [
         (&[5, 0], 5),
@@ -103,8 +101,7 @@ const SINGLE_VOTER_COMMITS: Promise = Promise::new(
     "a group of one would never respond to a client",
 );
 
-/// Tests that a leader that is the only voter commits without any messages. The test covers a voter that is
-/// alone, and one with a learner that is down.
+/// The test covers a voter that is alone, and one with a learner that is down.
 pub fn single_peer_commits_at_once() -> Check {
     for learners in [&[4][..], &[]] {
         let mut peer = Setup::bare(1, 1).learners(learners).leader()?;
@@ -139,8 +136,7 @@ const COMMITS_ONLY_CURRENT_TERM: Promise = Promise::new(
      replicas could lose a committed entry",
 );
 
-/// Tests that a leader does not commit entries of older terms by counting replicas. The test replicates
-/// entries of earlier terms to a majority first, and the leader's own entry afterwards.
+/// The test replicates entries of earlier terms to a majority first, and the leader's own entry afterwards.
 pub fn old_terms_are_not_counted() -> Check {
     let mut peer = Setup::bare(1, 5).log(&[1, 2, 2]).leader()?;
     for index in [1, 2, 3] {
@@ -180,8 +176,7 @@ const MEMBERS_COUNT_ONCE: Promise = Promise::new(
     "an entry would be committed that a majority does not hold",
 );
 
-/// Tests that duplicated acknowledgements and those from non-members do not count towards a commit. The test
-/// delivers duplicated acknowledgements, and acknowledgements from peers outside the group.
+/// The test delivers duplicated acknowledgements, and acknowledgements from peers outside the group.
 pub fn answers_count_once_and_from_members_only() -> Check {
     let mut peer = leader(5, 1)?;
     for _ in 0..4 {
@@ -214,8 +209,7 @@ const FOLLOWERS_LEARN_COMMIT: Promise = Promise::new(
     "followers would apply the last write only when a client writes again",
 );
 
-/// Tests that followers learn of a commit without a new proposal. The test commits one proposal, then lets
-/// only heartbeat intervals pass.
+/// The test commits one proposal, then lets only heartbeat intervals pass.
 pub fn followers_learn_of_the_commit() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
@@ -251,9 +245,8 @@ const LOST_COMMIT_RESENT: Promise = Promise::new(
     "after one lost message, a follower would not apply the last write until a client writes again",
 );
 
-/// Tests that followers learn the commit index even if the message that announced it is lost. The test drops
-/// every message that carries the new commit index until the group is idle, then lets heartbeat intervals
-/// pass.
+/// The test drops every message that carries the new commit index until the group is idle, then lets
+/// heartbeat intervals pass.
 pub fn lost_commit_news_is_made_up_for() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
@@ -299,8 +292,7 @@ const WITHIN_MATCH: Promise = Promise::new(
     "the receiver may have different entries at those indexes, and would treat them as committed",
 );
 
-/// Tests that a heartbeat's commit index does not exceed its receiver's match index. The test uses one
-/// follower that is up to date and one that has never responded.
+/// The test uses one follower that is up to date and one that has never responded.
 pub fn heartbeat_commit_stays_within_match() -> Check {
     let mut peer = leader(3, 4)?;
     peer.receive(msg::append_ok(2, 1, 1, 5))?;
@@ -360,8 +352,7 @@ const APPLIED_ONCE_IN_ORDER: Promise = Promise::new(
     "state machines would differ",
 );
 
-/// Tests that a leader applies each entry once, in order. The test commits entries of an earlier term, the
-/// leader's empty entry and new proposals.
+/// The test commits entries of an earlier term, the leader's empty entry and new proposals.
 pub fn leader_applies_in_order() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
     peer.win_election()?;
@@ -390,8 +381,7 @@ const NO_APPLY_BEFORE_COMMIT: Promise = Promise::new(
     "a write could take effect, and be lost",
 );
 
-/// Tests that nothing is applied before it is committed. The test makes proposals that no follower
-/// acknowledges at first.
+/// The test makes proposals that no follower acknowledges at first.
 pub fn nothing_is_applied_before_it_is_committed() -> Check {
     let mut peer = leader(3, 3)?;
     peer.tick(2 * HEARTBEAT)?;

@@ -111,8 +111,8 @@ const DELAYED_RESPONSES: Promise = Promise::new(
     "the busier the group, the more bandwidth would go to resent entries, which delays responses further",
 );
 
-/// Tests that each entry is sent about once, even if responses are delayed. The test delays all append
-/// responses until after the last proposal. A heartbeat response arrives before them.
+/// The test delays all append responses until after the last proposal. A heartbeat response arrives before
+/// them.
 pub fn late_answers_cost_no_copies() -> Check {
     for batch_size in [1, 25] {
         let mut line = LeaderAndFollower::with_appends_in_flight(DELAYED_RESPONSES, batch_size)?;
@@ -135,8 +135,7 @@ const ONE_LOSS: Promise = Promise::new(
     "a slightly lossy network would be flooded with resent entries, and lose even more",
 );
 
-/// Tests that one lost append causes only a bounded number of resent entries. The test drops one of many
-/// in-flight appends, so that the follower rejects the later ones.
+/// The test drops one of many in-flight appends, so that the follower rejects the later ones.
 pub fn one_loss_costs_few_copies() -> Check {
     for lost in [0, 10, 40] {
         let mut line = LeaderAndFollower::with_appends_in_flight(ONE_LOSS, 1)?;
@@ -158,8 +157,7 @@ const SMALL_GAP: Promise = Promise::new(
     "a follower that missed four entries would be sent thousands",
 );
 
-/// Tests that a follower that lacks a few entries of a long log is sent only a few. The test uses long logs
-/// that differ only in their last entries.
+/// The test uses long logs that differ only in their last entries.
 pub fn small_gap_costs_little() -> Check {
     const SHARED_PREFIX_LEN: usize = 300;
     let suffixes: [(&str, &[Term]); 4] = [
@@ -204,8 +202,7 @@ const IDLE_TRAFFIC: Convention = Convention::new(
     "ten thousand idle groups on one machine would keep it busy",
 );
 
-/// Tests that an idle group sends few messages besides heartbeats. The test counts the messages of an idle
-/// group whose followers are up to date.
+/// The test counts the messages of an idle group whose followers are up to date.
 pub fn calm_group_is_quiet() -> Check {
     let mut net = Net::bare(5)?;
     net.elect(1)?;

@@ -18,8 +18,8 @@ const MESSAGE_SIZE_LIMIT: Promise = Promise::new(
     "a follower that is far behind would be sent its whole backlog in one message, again and again",
 );
 
-/// Tests that appends respect the configured size limit. The test lets a follower that is far behind catch up
-/// under several size limits. Each entry has 3 or 4 bytes of data.
+/// The test lets a follower that is far behind catch up under several size limits. Each entry has 3 or 4
+/// bytes of data.
 pub fn appends_respect_the_byte_limit() -> Check {
     for limit in [0, 1, 7, 10, 1 << 20] {
         let mut setup = Setup::bare(1, 3).log(&[1; 30]);
@@ -75,8 +75,7 @@ const HEARTBEATS_DESPITE_FULL_WINDOW: Promise = Promise::new(
     "if the append responses are lost, replication to that follower would stall forever",
 );
 
-/// Tests that a leader limits the number of in-flight appends to a follower that does not respond. The test
-/// lets a follower stop responding. Its responses then either arrive late or are lost.
+/// The test lets a follower stop responding. Its responses then either arrive late or are lost.
 pub fn unanswered_appends_are_limited() -> Check {
     for (limit, lost) in [(1, false), (3, false), (1, true), (3, true)] {
         let mut setup = Setup::bare(1, 3);
@@ -137,8 +136,7 @@ const INFLIGHT_BYTES: Promise = Promise::new(
     "a few large entries would fill the memory of a leader with a slow follower",
 );
 
-/// Tests that a leader limits the in-flight bytes to a follower that does not respond. The test lets a
-/// follower stop responding while the leader sends large entries, one per message.
+/// The test lets a follower stop responding while the leader sends large entries, one per message.
 pub fn unanswered_bytes_are_limited() -> Check {
     for limit in [1, 100] {
         let mut setup = Setup::bare(1, 3);
@@ -187,8 +185,7 @@ const ACK_FREES_SLOT: Promise = Promise::new(
     "once the in-flight limit is reached, replication would proceed only at the pace of heartbeats",
 );
 
-/// Tests that an acknowledgement frees an in-flight slot for the next append. The test acknowledges proposals
-/// one by one, without any ticks.
+/// The test acknowledges proposals one by one, without any ticks.
 pub fn acknowledged_appends_make_room() -> Check {
     for limit in [1, 2] {
         let mut setup = Setup::bare(1, 3);
@@ -248,7 +245,6 @@ const OTHERS_NOT_DELAYED: Promise = Promise::new(
     "one slow machine would delay every write until the next heartbeat",
 );
 
-/// Checks that one follower gets each proposal immediately while the other never responds.
 pub fn silent_follower_holds_up_nobody() -> Check {
     for unresponsive in [2, 3] {
         let mut setup = Setup::bare(1, 3);

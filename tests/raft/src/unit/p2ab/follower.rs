@@ -63,7 +63,6 @@ const RESPONDS: Promise = Promise::new(
     "the leader could neither commit nor find where the logs match",
 );
 
-/// Tests that a follower stores an append that matches its log, and acknowledges the append's last index.
 pub fn matching_append_is_taken() -> Check {
     let cases: [Replacement; 5] = [
         (&[], at(0, 0), &[5], &[5]),
@@ -102,8 +101,7 @@ const ACKS_LAST_MATCHED_INDEX: Promise = Promise::new(
     "the leader would count entries as stored that its followers do not hold, and lose what it committed",
 );
 
-/// Tests that an append response acknowledges only the indexes that the append covered. The test delivers
-/// short appends to a follower whose long log differs from the leader's at the end.
+/// The test delivers short appends to a follower whose long log differs from the leader's at the end.
 pub fn success_names_what_was_covered() -> Check {
     let cases: [(LogId, &[Term], Index); 4] =
         [(at(2, 1), &[], 2), (at(1, 1), &[1], 2), (at(0, 0), &[1], 1), (at(2, 1), &[1], 3)];
@@ -134,8 +132,6 @@ const REJECTS_MISMATCH: Promise = Promise::new(
     "logs would have gaps, or differ below entries that are equal",
 );
 
-/// Tests that a follower rejects an append whose previous entry is missing from its log or has a different
-/// term.
 pub fn append_that_does_not_fit_is_refused() -> Check {
     let cases: [(&[Term], LogId, &[Term]); 6] = [
         (&[], at(1, 1), &[5]),
@@ -178,8 +174,7 @@ const VALID_HINT: Convention = Convention::new(
     "the leader would go back further than it must, and send again what the follower holds",
 );
 
-/// Tests that a rejection carries a correct hint of where the two logs may match. The test uses followers
-/// whose logs have high terms and are too short or conflict with the leader's.
+/// The test uses followers whose logs have high terms and are too short or conflict with the leader's.
 pub fn refusal_hints_honestly() -> Check {
     // Each case has the follower's log, the append's previous entry, and the last index that both logs share.
     let cases: [(&[Term], LogId, Index); 4] = [
@@ -218,8 +213,7 @@ const REPLACES_CONFLICTS: Promise = Promise::new(
     "logs would differ forever",
 );
 
-/// Tests that a follower replaces entries that conflict with the leader's. The test delivers appends that
-/// conflict with the log at various indexes.
+/// The test delivers appends that conflict with the log at various indexes.
 pub fn conflicting_entries_are_replaced() -> Check {
     let cases: [Replacement; 6] = [
         (&[1, 1, 1], at(2, 1), &[2], &[1, 1, 2]),
@@ -266,7 +260,6 @@ pub fn conflicting_entries_are_replaced() -> Check {
     Ok(())
 }
 
-/// Tests that a follower replaces conflicting entries even if it has not persisted them yet.
 pub fn unwritten_conflicts_are_replaced() -> Check {
     let cases: [Replacement; 4] = [
         (&[1, 1, 1], at(2, 1), &[2], &[1, 1, 2]),
@@ -318,8 +311,7 @@ const KEEPS_MATCHING_ENTRIES: Promise = Promise::new(
     "a delayed message would delete entries that the leader counts as replicated and may have committed",
 );
 
-/// Tests that a delayed append does not truncate matching entries. The test delivers delayed and duplicated
-/// appends.
+/// The test delivers delayed and duplicated appends.
 pub fn late_append_does_not_shorten_the_log() -> Check {
     let cases: [(LogId, &[Term]); 6] = [
         (at(0, 0), &[1]),
@@ -373,8 +365,7 @@ const COMMIT: Promise = Promise::new(
     "a follower would apply entries that the leader is about to replace",
 );
 
-/// Tests that a follower does not commit past the last entry that an append covers. The test delivers appends
-/// whose commit index is below, at and beyond their last entry.
+/// The test delivers appends whose commit index is below, at and beyond their last entry.
 pub fn commit_stops_at_the_last_new_entry() -> Check {
     let cases: [Commit; 8] = [
         (&[1, 1, 1], at(1, 1), &[], 3, 1),
@@ -410,8 +401,7 @@ const COMMIT_NEVER_DECREASES: Promise = Promise::new(
     "committed entries may already be applied, which cannot be undone",
 );
 
-/// Tests that a follower's commit index never decreases. The test delivers appends and heartbeats whose
-/// commit index is lower than the follower's.
+/// The test delivers appends and heartbeats whose commit index is lower than the follower's.
 pub fn commit_never_falls() -> Check {
     let mut peer = follower(&[1, 1, 1, 1], 3)?;
     let messages = [
@@ -475,8 +465,7 @@ const APPLIES: Promise = Promise::new(
     "state machines would differ",
 );
 
-/// Tests that a follower applies each entry once, in order. The test delivers entries and commit indexes in
-/// several appends, some of them duplicated.
+/// The test delivers entries and commit indexes in several appends, some of them duplicated.
 pub fn follower_applies_in_order() -> Check {
     let mut peer = follower(&[], 0)?;
     let messages = [
@@ -516,8 +505,7 @@ const APPLIED: Promise = Promise::new(
     "the peer could not tell which entries are still waiting to be applied",
 );
 
-/// Tests that each committed entry is returned for applying once, regardless of batching. The test takes
-/// twenty committed entries in batches of several sizes, while the state machine lags.
+/// The test takes twenty committed entries in batches of several sizes, while the state machine lags.
 pub fn committed_entries_are_given_once() -> Check {
     for limit in [1, 7, 8, 1 << 20] {
         let mut setup = Setup::bare(1, 3).log(&[1; 20]).hard(1, NONE, 20);
@@ -557,8 +545,7 @@ const NEW_ENTRIES_STAY_UNSTABLE: Promise = Promise::new(
     "the entries would be acknowledged without being persisted",
 );
 
-/// Tests that entries that arrive during a write are persisted by a later write. The test delivers an append
-/// while the previous one is being persisted.
+/// The test delivers an append while the previous one is being persisted.
 pub fn entries_that_come_during_a_write_are_written() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.answer = peer.call().step(msg::append(2, 1, 5, at(1, 1), &[5], 0));

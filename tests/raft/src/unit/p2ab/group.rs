@@ -49,8 +49,7 @@ const REPLICATES: Promise = Promise::new(
     "replicas would differ",
 );
 
-/// Tests that all peers apply the same entries across a change of leader. The test makes proposals under two
-/// successive leaders.
+/// The test makes proposals under two successive leaders.
 pub fn proposals_reach_everybody() -> Check {
     // The log of a store's peer starts after index 5.
     for (n, base) in [2, 3, 5].into_iter().flat_map(|n| [(n, msg::at(0, 0)), (n, msg::at(5, 5))]) {
@@ -133,7 +132,6 @@ const OVERWRITES: Promise = Promise::new(
     "a former leader would keep entries that no other peer has",
 );
 
-/// Tests that a leader replaces uncommitted entries even if their term is newer than that of its own entries.
 /// The test elects peer 1 in this state: peers 1 and 2 have an entry of term 1, peer 3 has one of term 2, and
 /// peers 4 and 5 voted in term 2 and have empty logs.
 pub fn newer_uncommitted_entries_are_replaced() -> Check {
@@ -173,8 +171,7 @@ const NEW_LEADER_COMMITS: Promise = Promise::new(
     "the last writes of a crashed leader would hang until a client writes again",
 );
 
-/// Tests that a new leader commits the entries that the previous leader left uncommitted. The test lets the
-/// old leader replicate entries to a majority and crash before it commits them.
+/// The test lets the old leader replicate entries to a majority and crash before it commits them.
 pub fn new_leader_commits_what_was_left() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -209,8 +206,7 @@ const STALE_CANDIDATE: Promise = Promise::new(
     "committed entries would be lost",
 );
 
-/// Tests that a peer that lacks committed entries cannot be elected. The test lets a peer campaign after it
-/// was partitioned away while the others committed entries.
+/// The test lets a peer campaign after it was partitioned away while the others committed entries.
 pub fn peer_without_committed_entries_is_not_elected() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -254,8 +250,7 @@ const REJOINS: Promise = Promise::new(
     "one peer with an unreliable link would stop the group",
 );
 
-/// Tests that a peer that rejoins after a partition causes at most one election. The test lets a partitioned
-/// peer campaign for a long time, then heals the network.
+/// The test lets a partitioned peer campaign for a long time, then heals the network.
 pub fn returning_peer_does_not_stop_the_group() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -307,7 +302,7 @@ const CRASHES: Promise = Promise::new(
     "writes that were acknowledged to clients would be lost",
 );
 
-/// Tests that committed entries survive crashes. The test crashes all peers, then elects a different leader.
+/// The test crashes all peers, then elects a different leader.
 pub fn committed_entries_survive_crashes() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -347,8 +342,7 @@ const LOSING_CANDIDATE: Promise = Promise::new(
     "the candidate would campaign forever",
 );
 
-/// Tests that a candidate that was partitioned away follows the elected leader afterwards. The test lets two
-/// candidates compete. The loser receives the winner's messages only later.
+/// The test lets two candidates compete. The loser receives the winner's messages only later.
 pub fn cut_off_candidate_follows() -> Check {
     let mut net = Net::bare(3)?;
     net.isolate(1);

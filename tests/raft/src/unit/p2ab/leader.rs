@@ -22,8 +22,7 @@ const SENT_AT_ONCE: Promise = Promise::new(
     "until the next heartbeat, nothing is committed and no peer learns of the new leader",
 );
 
-/// Tests that a new leader appends an empty entry and sends it to its followers. The test elects leaders with
-/// logs of several lengths.
+/// The test elects leaders with logs of several lengths.
 pub fn new_leader_appends_an_empty_entry() -> Check {
     let logs: [&[Term]; 4] = [&[], &[1], &[1, 1, 2], &[3, 3, 3, 5]];
     for log in logs {
@@ -69,8 +68,7 @@ const PROPOSED: Promise = Promise::new(
     "writes would be lost, or reach the logs of only some peers",
 );
 
-/// Tests that a leader appends a proposal to its log and sends it to every follower. The test makes three
-/// proposals in sequence, one of them without data.
+/// The test makes three proposals in sequence, one of them without data.
 pub fn proposal_is_appended_and_sent() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
     peer.win_election()?;
@@ -120,8 +118,7 @@ const BATCH: Promise = Promise::new(
     "all but one of the proposals would be lost",
 );
 
-/// Tests that entries proposed together get consecutive indexes. The test proposes four entries in one
-/// `MsgPropose`.
+/// The test proposes four entries in one `MsgPropose`.
 pub fn proposals_in_one_message_follow_each_other() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
@@ -213,7 +210,6 @@ const RESTORES_LOG: Promise = Promise::new(
     "committed entries would be lost, or missing entries would be treated as present",
 );
 
-/// Tests that a restarted peer recovers its persisted log.
 pub fn restart_keeps_the_log() -> Check {
     let log = [1, 1, 2, 4];
     let mut peer = Setup::bare(1, 3).log(&log).hard(5, 0, 2).start()?;
@@ -252,8 +248,7 @@ const NOTHING_PAST_LAST_INDEX: Promise = Promise::new(
     "an append past the end of the log would seem to match, and leave a gap",
 );
 
-/// Tests that the log returns no term for an index past its last entry. The test queries terms past the end
-/// of the log, before and after an append.
+/// The test queries terms past the end of the log, before and after an append.
 pub fn no_term_behind_the_end() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
     for index in [3, 4, 100] {

@@ -20,8 +20,7 @@ const RESPONSES_KEEP_LEADER: Promise = Promise::new(
     "healthy leaders would step down again and again",
 );
 
-/// Tests that with check-quorum, any response marks a follower as active. The test lets one of two followers
-/// respond, either only to heartbeats or only to appends.
+/// The test lets one of two followers respond, either only to heartbeats or only to appends.
 pub fn any_answer_keeps_a_leader() -> Check {
     for responded_kind in [MsgHeartbeat, MsgAppend] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
@@ -90,8 +89,7 @@ const READS: Promise = Promise::new(
     "a store could not serve reads, or would serve stale ones",
 );
 
-/// Tests that a leader confirms a read once a majority has responded to its heartbeats. The test lets a
-/// follower request a read index on behalf of its client.
+/// The test lets a follower request a read index on behalf of its client.
 pub fn read_is_confirmed_by_heartbeats() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
@@ -223,8 +221,7 @@ const LEARNERS: Promise = Promise::new(
      majority of the voters",
 );
 
-/// Tests that a learner receives the log but does not count towards a commit. The test replicates to learner
-/// 4 in a group of three voters. At first only the learner responds.
+/// The test replicates to learner 4 in a group of three voters. At first only the learner responds.
 pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     let mut peer = Setup::bare(1, 3).learners(&[4]).start()?;
     peer.win_election()?;

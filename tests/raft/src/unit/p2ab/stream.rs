@@ -27,9 +27,8 @@ const GAP_RESENT_AT_ONCE: Promise = Promise::new(
     "after one lost append, the follower would lag until the next heartbeat",
 );
 
-/// Tests that a leader immediately resends the entries that a rejection shows to be missing. The test drops
-/// the first of three appends, so that the follower rejects the others. No tick passes, and the other
-/// follower does not respond.
+/// The test drops the first of three appends, so that the follower rejects the others. No tick passes, and
+/// the other follower does not respond.
 pub fn gap_in_the_stream_is_closed_at_once() -> Check {
     let (mut peer, mut models) = leader(Setup::bare(1, 3))?;
     for number in 1..=3 {
@@ -62,8 +61,8 @@ const EMPTY_APPEND_TAKES_NO_SLOT: Promise = Promise::new(
     "appends that only announce a commit would delay later entries",
 );
 
-/// Tests that appends without entries do not count towards the in-flight limit. The test leaves the empty
-/// appends that announce a commit unacknowledged, then proposes an entry. The in-flight limit is one append.
+/// The test leaves the empty appends that announce a commit unacknowledged, then proposes an entry. The
+/// in-flight limit is one append.
 pub fn empty_appends_take_no_place() -> Check {
     let mut setup = Setup::bare(1, 3);
     setup.config.max_inflight_messages = 1;
@@ -98,8 +97,8 @@ const NO_BROADCAST_WITHOUT_COMMIT: Promise = Promise::new(
     "the number of messages would grow with the square of the group's size",
 );
 
-/// Tests that a response that commits nothing triggers no messages to other followers. The test commits an
-/// entry through two of four followers, then delivers the acknowledgements of the other two.
+/// The test commits an entry through two of four followers, then delivers the acknowledgements of the other
+/// two.
 pub fn answer_that_commits_nothing_is_no_news() -> Check {
     let (mut peer, _) = leader(Setup::bare(1, 5))?;
     peer.propose("a")?;
@@ -164,7 +163,7 @@ const WITHIN_LEADER_COMMIT: Promise = Promise::new(
     "followers would apply entries that may still be replaced",
 );
 
-/// Tests that appends carry the leader's commit index. The test commits each proposal before making the next.
+/// The test commits each proposal before making the next.
 pub fn appends_tell_the_commit() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1, 2]).start()?;
     peer.win_election()?;

@@ -26,9 +26,8 @@ const PERSISTED_ENTRIES_LEAVE_TAIL: Promise = Promise::new(
 /// 4. the terms of all entries in the expected final log.
 type Case = (&'static [Term], Option<Message>, Vec<LogId>, &'static [Term]);
 
-/// Tests that only entries that were persisted are removed from the in-memory tail of the log. The test
-/// covers writes during which nothing arrives, more entries arrive, all entries are replaced, or the last two
-/// are replaced.
+/// The test covers writes during which nothing arrives, more entries arrive, all entries are replaced, or the
+/// last two are replaced.
 pub fn written_entries_leave_the_tail() -> Check {
     let cases: [Case; 4] = [
         (&[5], None, vec![], &[1, 5]),

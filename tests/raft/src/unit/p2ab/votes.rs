@@ -17,8 +17,7 @@ const UP_TO_DATE: Promise = Promise::new(
     "a leader without all committed entries would be elected, and delete them everywhere; or none could be elected",
 );
 
-/// Tests that a peer votes only for a candidate whose log is at least as up to date as its own. The test
-/// tries many combinations of voter and candidate logs. The commit index must not affect the vote.
+/// The test tries many combinations of voter and candidate logs. The commit index must not affect the vote.
 pub fn vote_needs_an_up_to_date_log() -> Check {
     let cases: [(&[Term], LogId, bool); 14] = [
         (&[], at(0, 0), true),
@@ -68,8 +67,7 @@ const REQUEST: Promise = Promise::new(
     "voters would compare against the wrong entry, and elect the wrong candidate or none",
 );
 
-/// Tests that a vote request carries the index and term of the candidate's last entry. The test uses
-/// candidates with different logs.
+/// The test uses candidates with different logs.
 pub fn request_names_the_last_entry() -> Check {
     let cases: [(&[Term], u64); 4] = [(&[], 0), (&[1, 1], 0), (&[1, 1, 2], 1), (&[1, 2, 4], 3)];
     for (log, commit) in cases {
@@ -99,8 +97,7 @@ const REJECTION_ADOPTS_TERM: Promise = Promise::new(
     "the peer that could win would stay in an old term, and all others would reject it",
 );
 
-/// Tests that a peer that rejects a candidate adopts its higher term and can still vote in that term. The
-/// test delivers a vote request with an outdated log, then one with an up-to-date log in the same term.
+/// The test delivers a vote request with an outdated log, then one with an up-to-date log in the same term.
 pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;
     peer.receive(msg::vote(2, 1, 8, at(9, 1)))?;
@@ -141,8 +138,7 @@ const LEADER_STEPS_DOWN: Promise = Promise::new(
     "a deposed leader would keep accepting proposals that it can never commit",
 );
 
-/// Tests that a leader steps down for a candidate with a higher term, even if it rejects that candidate. The
-/// test delivers a vote request with a higher term and an outdated log to a leader and to a candidate.
+/// The test delivers a vote request with a higher term and an outdated log to a leader and to a candidate.
 pub fn leader_steps_down_even_if_it_refuses() -> Check {
     for is_leader in [true, false] {
         let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;

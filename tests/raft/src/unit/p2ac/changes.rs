@@ -18,7 +18,6 @@ const NO_READY_WHEN_IDLE: Promise = Promise::new(
     "the caller would handle empty Readys, or loop forever",
 );
 
-/// Checks that idle peers have no `Ready`.
 pub fn idle_peer_has_no_ready() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1]).hard(1, 2, 2).applied(2).start()?;
     ensure!(
@@ -54,7 +53,6 @@ const ANY_WORK_MAKES_READY: Promise = Promise::new(
     "a message, an entry or a vote would not be sent or persisted until other work produces a Ready",
 );
 
-/// Checks that an outgoing message alone produces a `Ready`.
 pub fn message_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 5, 0))?;
@@ -74,7 +72,6 @@ pub fn message_alone_is_news() -> Check {
     Ok(())
 }
 
-/// Checks that a changed hard state alone produces a `Ready`.
 pub fn hard_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.answer = peer.call().step(msg::refuse(2, 1, 7));
@@ -93,8 +90,7 @@ pub fn hard_state_alone_is_news() -> Check {
     Ok(())
 }
 
-/// Tests that a new entry alone produces a `Ready`. The test makes a proposal while both followers have yet
-/// to acknowledge the first append.
+/// The test makes a proposal while both followers have yet to acknowledge the first append.
 pub fn entry_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).leader()?;
     peer.answer = peer.call().propose("a");
@@ -111,7 +107,6 @@ pub fn entry_alone_is_news() -> Check {
     Ok(())
 }
 
-/// Checks that committed entries alone produce a `Ready`, with a limit of one entry per `Ready`.
 pub fn committed_entry_alone_is_news() -> Check {
     let mut setup = Setup::raw(1, 3).log(&[1, 1, 1]);
     setup.config.max_ready_bytes = 1;
@@ -154,8 +149,8 @@ const OMITS_UNCHANGED_STATE: Convention = Convention::new(
     "a caller that does not compare the states would write to disk for every heartbeat",
 );
 
-/// Tests that a `Ready` contains the hard state if and only if it has changed. The test checks `hard_state`
-/// through a campaign, an idle period, a proposal, a commit and another idle period.
+/// The test checks `hard_state` through a campaign, an idle period, a proposal, a commit and another idle
+/// period.
 pub fn hard_state_comes_on_change_only() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.call().campaign();
@@ -218,8 +213,8 @@ const SOFT_STATE_ON_CHANGE: Promise = Promise::new(
     "the store would not notice when its peer gains or loses leadership",
 );
 
-/// Tests that a `Ready` contains the soft state if and only if it has changed. The test checks `soft_state`
-/// as a peer goes from follower without a leader to candidate, leader and follower of peer 3.
+/// The test checks `soft_state` as a peer goes from follower without a leader to candidate, leader and
+/// follower of peer 3.
 pub fn soft_state_comes_on_change_only() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     let mut reported = Vec::new();
@@ -253,8 +248,8 @@ pub fn soft_state_comes_on_change_only() -> Check {
     Ok(())
 }
 
-/// Tests that a changed role alone produces a `Ready`. The test lets a majority reject a candidate. The
-/// candidate need not step down, but if it does, a `Ready` must report its new role.
+/// The test lets a majority reject a candidate. The candidate need not step down, but if it does, a `Ready`
+/// must report its new role.
 pub fn soft_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.campaign()?;
@@ -287,8 +282,7 @@ const MUST_SYNC: Promise = Promise::new(
      entry",
 );
 
-/// Tests that `must_sync` is set when a `Ready` contains a new term, a new vote or entries. The test checks
-/// `must_sync` after a granted vote, a campaign, a proposal, an append and a higher term.
+/// The test checks `must_sync` after a granted vote, a campaign, a proposal, an append and a higher term.
 pub fn must_sync_is_set_for_what_must_last() -> Check {
     type Action = fn(&mut Peer) -> raft::Result<()>;
     let cases: [(&str, bool, Action); 6] = [
@@ -359,7 +353,6 @@ const KEEPS_OUTPUT_BEFORE_ADVANCE: Promise = Promise::new(
     "responses would be lost, and elections with them",
 );
 
-/// Tests that messages created between `ready()` and `advance()` are not lost.
 pub fn messages_made_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.answer = peer.call().step(msg::heartbeat(2, 1, 5, 0));

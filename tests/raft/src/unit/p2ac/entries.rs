@@ -22,8 +22,7 @@ const RETURNS_UNPERSISTED_ENTRIES: Promise = Promise::new(
     "each Ready would write the whole log, or overwrite what is on disk",
 );
 
-/// Tests that a `Ready` contains the entries that are not persisted yet. The test starts with persisted
-/// entries, then proposes new ones one at a time.
+/// The test starts with persisted entries, then proposes new ones one at a time.
 pub fn entries_are_handed_out_until_stored() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1]).start()?;
     peer.win_election()?;
@@ -60,7 +59,6 @@ const KEEPS_ENTRIES_BEFORE_ADVANCE: Promise = Promise::new(
     "entries would be acknowledged without being persisted",
 );
 
-/// Tests that entries appended between `ready()` and `advance()` are not lost.
 pub fn entries_appended_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.call().campaign();
@@ -96,8 +94,7 @@ const REPLACED: Promise = Promise::new(
     "the disk would keep entries that have been replaced in the in-memory log",
 );
 
-/// Tests that entries replaced between `ready()` and `advance()` appear in the next `Ready`. The test
-/// delivers a new leader's append between `ready()` and `advance()`.
+/// The test delivers a new leader's append between `ready()` and `advance()`.
 pub fn entries_replaced_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.call().step(msg::append(2, 1, 1, at(0, 0), &[1, 1, 1], 0));
@@ -132,8 +129,7 @@ const APPLIED: Promise = Promise::new(
     "entries would count as applied while the state machine still works on them",
 );
 
-/// Tests that each committed entry appears in exactly one `Ready`, even if applying lags. The test takes
-/// several `Ready`s before it reports any entry as applied.
+/// The test takes several `Ready`s before it reports any entry as applied.
 pub fn committed_entries_are_handed_out_once() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     let mut returned: Vec<Index> = Vec::new();
@@ -229,8 +225,7 @@ const LIMIT: Promise = Promise::new(
     "a restarted peer would apply its whole log at once, and block the store's other peers",
 );
 
-/// Tests that the committed entries of a `Ready` respect the configured limit. The test checks several size
-/// limits with many committed entries, both at startup and later.
+/// The test checks several size limits with many committed entries, both at startup and later.
 pub fn committed_entries_respect_the_limit() -> Check {
     for limit in [0, 9, 12, 1 << 20] {
         let mut setup = Setup::raw(1, 3).log(&[1; 9]).hard(1, 0, 9);
@@ -299,8 +294,8 @@ const REJECTS_MALFORMED: Convention = Convention::new(
     "a peer with another peer's disk or with corrupted memory would go unnoticed",
 );
 
-/// Tests that `step()` rejects local message types that arrive from the network. The test passes `step` local
-/// message types, with and without a term, and messages that no correct peer can send.
+/// The test passes `step` local message types, with and without a term, and messages that no correct peer can
+/// send.
 pub fn local_messages_are_refused() -> Check {
     for (kind, term) in kinds::never_sent().flat_map(|kind| [(kind, 0), (kind, 1)]) {
         for is_leader in [false, true] {
@@ -396,8 +391,7 @@ const GROUP_REPLICATES: Promise = Promise::new(
     "the store could not use this Raft implementation",
 );
 
-/// Tests that a group that is driven through `Ready` replicates its log. The test drives a group of three
-/// through `RawNode`, and then one leader with model followers.
+/// The test drives a group of three through `RawNode`, and then one leader with model followers.
 pub fn group_works_through_ready() -> Check {
     let mut net = Net::raw(3)?;
     net.elect(1)?;

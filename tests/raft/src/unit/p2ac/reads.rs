@@ -27,8 +27,7 @@ fn read_states(ready: &Ready) -> Vec<(String, Index)> {
     ready.read_states.iter().map(|read| (name(&read.context), read.index)).collect()
 }
 
-/// Tests that each confirmed read appears in exactly one `Ready`. The test covers a single voter, a leader
-/// whose followers respond, and a follower whose leader responds.
+/// The test covers a single voter, a leader whose followers respond, and a follower whose leader responds.
 pub fn confirmed_read_is_handed_out_once() -> Check {
     let mut single_voter = Setup::raw(1, 1).leader()?;
     let mut leader = Setup::raw(1, 3).start()?;

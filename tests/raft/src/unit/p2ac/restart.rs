@@ -21,8 +21,7 @@ const RESUMES: Promise = Promise::new(
     "writes would be applied twice, or not at all",
 );
 
-/// Tests that after a restart, `Ready` returns the entries that are committed but not applied. The test
-/// restarts from a disk with four entries, three of them committed, at various applied indexes.
+/// The test restarts from a disk with four entries, three of them committed, at various applied indexes.
 pub fn restart_resumes_after_applied() -> Check {
     for applied in 0..=3 {
         let mut disk = Disk::new(&[1, 2, 3]);
@@ -91,8 +90,7 @@ const MEMBERS: Promise = Promise::new(
     "a peer would compute majorities over the wrong members",
 );
 
-/// Tests that a restarted peer reads its membership from storage. The test starts a peer in a group of five
-/// with non-consecutive ids.
+/// The test starts a peer in a group of five with non-consecutive ids.
 pub fn restart_takes_members_from_storage() -> Check {
     let voters: [PeerId; 5] = [1, 4, 7, 8, 9];
     let mut peer = Setup::raw(1, 5).voters(&voters).start()?;
@@ -141,8 +139,7 @@ const DURABLE: Promise = Promise::new(
     "a crash would lose state that other peers rely on",
 );
 
-/// Tests that granted votes and acknowledged entries survive a crash. The test crashes a peer right after it
-/// has sent a message.
+/// The test crashes a peer right after it has sent a message.
 pub fn promises_survive_a_crash() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.receive(msg::append(2, 1, 3, msg::at(0, 0), &[1, 3, 3], 1))?;

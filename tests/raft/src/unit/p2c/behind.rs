@@ -83,8 +83,7 @@ const KEEPS_MEMBERS: Promise = Promise::new(
     "earlier membership changes would be applied on top of later ones",
 );
 
-/// Tests that a follower keeps its later entries if its log contains the snapshot's last entry. The test
-/// delivers a snapshot that ends in the middle of a matching log.
+/// The test delivers a snapshot that ends in the middle of a matching log.
 pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     let mut peer = follower(&[1, 1, 1, 2, 2, 2], 2)?;
     peer.receive(msg::snapshot(2, 1, 4, at(4, 2), &[1, 2, 3]))?;
@@ -145,9 +144,8 @@ const DIVERGENT: Promise = Promise::new(
     "the follower would keep conflicting entries forever",
 );
 
-/// Tests that a snapshot replaces a longer log that conflicts with it. The test delivers a snapshot to
-/// followers whose long logs have a different term at its index: an older term, or a newer one in which the
-/// follower was an isolated leader.
+/// The test delivers a snapshot to followers whose long logs have a different term at its index: an older
+/// term, or a newer one in which the follower was an isolated leader.
 pub fn longer_log_that_differs_gives_way() -> Check {
     for (log_term, term) in [(1, 3), (3, 2)] {
         let mut terms = [log_term; 12];
@@ -177,8 +175,7 @@ const STALE: Promise = Promise::new(
     "a deposed leader could replace the log of a peer that no longer follows it",
 );
 
-/// Tests that a snapshot message with an older term does not change the receiver's state. The test delivers a
-/// snapshot from a deposed leader.
+/// The test delivers a snapshot from a deposed leader.
 pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     let mut peer = follower(&[1, 1], 1)?;
     let before = (peer.status(), peer.log());
@@ -212,8 +209,7 @@ const APPEND_BELOW_SNAPSHOT: Promise = Promise::new(
     "the leader would go further back, and fall back on a snapshot that the follower does not need",
 );
 
-/// Tests that an append that starts before the follower's snapshot is not rejected. The test delivers appends
-/// that start or end in the compacted part of the log.
+/// The test delivers appends that start or end in the compacted part of the log.
 pub fn append_below_the_snapshot_is_accepted() -> Check {
     let appends = [
         msg::append(2, 1, 4, at(5, 1), &[], 10),
@@ -261,7 +257,7 @@ const COMPACTED: Promise = Promise::new(
     "memory would grow forever, or appends right after the snapshot would be rejected",
 );
 
-/// Tests that compacted entries are no longer part of the log. The test compacts the log in several steps.
+/// The test compacts the log in several steps.
 pub fn log_shrinks_when_the_host_compacts() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1, 2, 2, 2]).hard(2, 0, 6).start()?;
     for index in [3, 5, 6] {
@@ -308,8 +304,7 @@ const CATCHES_UP: Promise = Promise::new(
     "the peer would never catch up, and would add no fault tolerance",
 );
 
-/// Tests that a peer that was unreachable for a long time catches up through a snapshot. The test lets a peer
-/// miss fifty entries, which are then compacted.
+/// The test lets a peer miss fifty entries, which are then compacted.
 pub fn absent_peer_catches_up_by_snapshot() -> Check {
     let mut net = Net::raw(3)?;
     net.elect(1)?;
@@ -365,8 +360,7 @@ const ONE_SNAPSHOT_SUFFICES: Promise = Promise::new(
     "each further snapshot copies the whole state machine again",
 );
 
-/// Tests that one snapshot brings a peer up to date. The test counts the snapshots that a returning peer is
-/// sent on a lossless network.
+/// The test counts the snapshots that a returning peer is sent on a lossless network.
 pub fn one_snapshot_is_enough() -> Check {
     let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3)))?;
     net.elect(1)?;

@@ -28,8 +28,7 @@ const REPLACES_LOG: Promise = Promise::new(
     "old entries would remain at indexes that the snapshot covers, and the next append would be rejected",
 );
 
-/// Tests that a snapshot replaces a log that is shorter or conflicts with it. The test delivers a snapshot to
-/// followers with empty logs, short logs and long conflicting logs.
+/// The test delivers a snapshot to followers with empty logs, short logs and long conflicting logs.
 pub fn snapshot_replaces_the_log() -> Check {
     let logs: [&[Term]; 4] = [&[], &[1, 1, 1], &[1; 10], &[1; 14]];
     for log in logs {
@@ -90,7 +89,6 @@ const CONTINUES: Promise = Promise::new(
     "the follower would never catch up",
 );
 
-/// Tests that a follower acknowledges a snapshot and accepts the entries that follow it.
 pub fn snapshot_is_answered() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.receive(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
@@ -130,8 +128,7 @@ const MEMBERS: Promise = Promise::new(
     "the follower would campaign and count votes in an outdated membership",
 );
 
-/// Tests that a follower adopts the membership in a snapshot. The test delivers a snapshot with a different
-/// membership, then lets the peer campaign.
+/// The test delivers a snapshot with a different membership, then lets the peer campaign.
 pub fn snapshot_brings_the_members() -> Check {
     let mut peer = follower(&[], 0)?;
     let voters: [PeerId; 5] = [1, 2, 5, 6, 7];
@@ -192,7 +189,6 @@ const MUST_SYNC: Promise = Promise::new(
     "a crash could lose a snapshot that the follower has acknowledged",
 );
 
-/// Tests that a received snapshot appears in exactly one `Ready`.
 pub fn snapshot_is_handed_out_once() -> Check {
     let mut peer = follower(&[1, 1, 1], 0)?;
     peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
@@ -243,8 +239,8 @@ const KEEPS_SNAPSHOT_AND_ENTRIES: Promise = Promise::new(
     "the log would have a gap, or entries from before the snapshot",
 );
 
-/// Tests that one `Ready` can contain both a snapshot and the entries that follow it. The test delivers a
-/// snapshot and an append before one `ready()`, and a snapshot between `ready()` and `advance()`.
+/// The test delivers a snapshot and an append before one `ready()`, and a snapshot between `ready()` and
+/// `advance()`.
 pub fn snapshot_and_entries_come_together() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
@@ -295,8 +291,7 @@ const NEWER_SNAPSHOT_KEPT: Promise = Promise::new(
      acknowledged writes would be lost",
 );
 
-/// Tests that a snapshot that arrives while another is being installed is not lost. The test delivers a
-/// second snapshot between `ready()` and `advance()` of the first.
+/// The test delivers a second snapshot between `ready()` and `advance()` of the first.
 pub fn newer_snapshot_is_not_lost() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
@@ -334,8 +329,7 @@ const SNAPSHOT_COUNTS_AS_LOG: Promise = Promise::new(
      elected itself",
 );
 
-/// Tests that in elections, a snapshot's last index and term count as part of the log. The test checks the
-/// votes and vote requests of a peer with only a snapshot, before and after a restart.
+/// The test checks the votes and vote requests of a peer with only a snapshot, before and after a restart.
 pub fn snapshot_counts_as_log() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.receive(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
@@ -384,8 +378,7 @@ const FOLLOWS_SNAPSHOT_SENDER: Promise = Promise::new(
     "a candidate would go on campaigning against the leader of its term",
 );
 
-/// Tests that a peer that receives a snapshot follows its sender, as it does for an append. The test delivers
-/// a snapshot to a candidate, and to a leader of an older term.
+/// The test delivers a snapshot to a candidate, and to a leader of an older term.
 pub fn snapshot_makes_a_follower() -> Check {
     for (is_leader, term) in [(false, 1), (false, 3), (true, 2)] {
         let mut peer = Setup::raw(1, 3).start()?;

@@ -17,7 +17,6 @@ const HEARTBEATS_DURING_SNAPSHOT: Promise = Promise::new(
     "a follower that receives nothing during a snapshot transfer would campaign against its leader",
 );
 
-/// Tests that while a snapshot is in flight, its receiver gets heartbeats and other followers get entries.
 /// The test runs heartbeats and a proposal while a snapshot to peer 2 is in flight. Peer 3 then needs a
 /// snapshot too.
 pub fn snapshot_on_its_way_silences_nobody() -> Check {
@@ -67,8 +66,7 @@ const RECEIVER_COUNTS_AS_ACTIVE: Promise = Promise::new(
     "a leader would step down while its only reachable follower is catching up",
 );
 
-/// Tests that with check-quorum, a follower that responds to heartbeats while it waits for a snapshot counts
-/// as active. The test lets only that follower respond.
+/// The test lets only that follower respond.
 pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
     let setup = Setup::raw(1, 3).mode(Mode::CheckQuorum).compacted(at(5, 1)).log(&[1, 1, 1]);
     let mut peer = setup.start()?;
@@ -97,8 +95,7 @@ const PAUSED_DURING_SNAPSHOT: Promise = Promise::new(
     "each late response would cost a snapshot, the biggest message there is",
 );
 
-/// Tests that delayed responses do not trigger a second snapshot. The test delivers delayed acknowledgements
-/// and rejections from before the log was compacted.
+/// The test delivers delayed acknowledgements and rejections from before the log was compacted.
 pub fn late_answers_bring_no_second_snapshot() -> Check {
     let mut peer = leader()?;
     reject_until_snapshot(PAUSED_DURING_SNAPSHOT, &mut peer)?;
@@ -135,8 +132,7 @@ const LATE_REPORT: Promise = Promise::new(
      each entry",
 );
 
-/// Tests that a leader ignores a snapshot status report that arrives after the follower's response. The test
-/// reports a snapshot's status after the follower has already acknowledged the whole log.
+/// The test reports a snapshot's status after the follower has already acknowledged the whole log.
 pub fn late_report_changes_nothing() -> Check {
     for status in [SnapshotStatus::Finish, SnapshotStatus::Failure] {
         let mut peer = leader()?;
@@ -188,8 +184,6 @@ const MEMBERS: Promise = Promise::new(
      lacks it",
 );
 
-/// Tests that a learner is sent a snapshot and installs it, and that a peer ignores a snapshot whose
-/// membership omits it.
 pub fn snapshots_are_for_members() -> Check {
     let mut peer = Setup::raw(1, 3).learners(&[4]).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
     peer.win_election()?;

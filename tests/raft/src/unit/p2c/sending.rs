@@ -70,7 +70,6 @@ const SENDS_SNAPSHOT: Promise = Promise::new(
     "a peer that was away too long would never catch up",
 );
 
-/// Checks that a follower with an empty log is sent a snapshot.
 pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     let mut peer = leader()?;
     let message = reject_until_snapshot(SENDS_SNAPSHOT, &mut peer)?;
@@ -120,8 +119,7 @@ const PREFERS_LOG: Promise = Promise::new(
     "a snapshot copies the whole state machine, however few entries are missing",
 );
 
-/// Tests that a follower whose missing entries are still in the log is sent entries, not a snapshot. The test
-/// uses followers whose logs end at and after the leader's compacted index.
+/// The test uses followers whose logs end at and after the leader's compacted index.
 pub fn follower_within_the_log_gets_entries() -> Check {
     for follower_last in 5..=8 {
         let mut peer = leader()?;
@@ -154,8 +152,7 @@ const RETRIES_UNAVAILABLE_SNAPSHOT: Promise = Promise::new(
     "the peer would crash, or the follower wait forever, because making a snapshot takes a while",
 );
 
-/// Tests that a leader retries if storage is still generating the snapshot. The test makes the snapshot
-/// temporarily unavailable, and proposes an entry meanwhile.
+/// The test makes the snapshot temporarily unavailable, and proposes an entry meanwhile.
 pub fn busy_storage_is_asked_again() -> Check {
     let mut peer = leader()?;
     peer.core.storage_mut().snapshot_busy = true;
@@ -187,8 +184,7 @@ const ONE_AT_A_TIME: Promise = Promise::new(
     "snapshots are big: the network, and the follower's disk, would be full of them",
 );
 
-/// Tests that at most one snapshot is in flight to a follower. The test keeps a snapshot in flight while the
-/// follower responds to heartbeats.
+/// The test keeps a snapshot in flight while the follower responds to heartbeats.
 pub fn one_snapshot_at_a_time() -> Check {
     let mut peer = leader()?;
     reject_until_snapshot(ONE_AT_A_TIME, &mut peer)?;
@@ -212,7 +208,6 @@ const RESENDS_AFTER_FAILURE: Promise = Promise::new(
     "after one lost snapshot, the follower would never catch up",
 );
 
-/// Tests that a leader sends another snapshot after the transport reports the first one as failed.
 pub fn failed_snapshot_is_sent_again() -> Check {
     let mut peer = leader()?;
     reject_until_snapshot(RESENDS_AFTER_FAILURE, &mut peer)?;

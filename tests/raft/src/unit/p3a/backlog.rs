@@ -62,9 +62,8 @@ fn check_campaign_with_backlog(mut peer: Peer, change: Index, commit: Index, app
     Ok(())
 }
 
-/// Tests that a membership change anywhere among the committed but unapplied entries prevents a campaign. The
-/// test tries four entries with the change at each position and every commit and applied index, then several
-/// megabytes of unapplied entries.
+/// The test tries four entries with the change at each position and every commit and applied index, then
+/// several megabytes of unapplied entries.
 pub fn change_anywhere_in_the_backlog_counts() -> Check {
     for change in 1..=4 {
         let entries: Vec<Entry> =

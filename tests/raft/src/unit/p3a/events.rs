@@ -113,7 +113,6 @@ const TRANSFER_CONTINUES: Promise = Promise::new(
     "transfers would fail in a busy group, and the scheduler could not move leaders",
 );
 
-/// Tests that a leader transfer outlasts the everyday events of a busy group.
 pub fn nothing_else_ends_a_hand_over() -> Check {
     let events: [Event; 8] = [
         ("the application repeats the transfer request", |peer| request_transfer(peer, 3)),
@@ -143,9 +142,8 @@ const TRANSFER_AFTER_SNAPSHOT: Promise = Promise::new(
     "leadership could not be transferred to a peer that has just joined",
 );
 
-/// Tests that a transfer target that needs a snapshot is sent the snapshot and then `MsgTimeoutNow`. The test
-/// starts a transfer while a snapshot to the target is in flight. The snapshot either covers the whole log or
-/// is followed by entries.
+/// The test starts a transfer while a snapshot to the target is in flight. The snapshot either covers the
+/// whole log or is followed by entries.
 pub fn target_on_a_snapshot_is_told_in_the_end() -> Check {
     [false, true].into_iter().try_for_each(check_transfer_after_snapshot)
 }

@@ -37,8 +37,8 @@ fn voters_of(net: &mut Net, id: PeerId) -> Vec<PeerId> {
     net.peer(id).core.conf_state().voters
 }
 
-/// Tests that a group grows and shrinks one peer at a time. The test adds peer 4, which catches up from the
-/// log or, after compaction, from a snapshot. Leader 1 then transfers leadership and is removed.
+/// The test adds peer 4, which catches up from the log or, after compaction, from a snapshot. Leader 1 then
+/// transfers leadership and is removed.
 pub fn group_changes_peer_by_peer() -> Check {
     for compacted in [false, true] {
         let joining = if compacted { Setup::raw(4, 3).voters(&[]) } else { Setup::raw(4, 3) };
@@ -119,8 +119,7 @@ const PERSISTS: Promise = Promise::new(
     "the peer would compute majorities over an outdated membership",
 );
 
-/// Tests that the membership survives a restart. The test shrinks a group from three peers to two, then
-/// restarts its members.
+/// The test shrinks a group from three peers to two, then restarts its members.
 pub fn membership_survives_a_restart() -> Check {
     let mut net = Net::raw(3)?;
     net.elect(1)?;
@@ -151,8 +150,7 @@ const LEARNER_DOES_NOT_COUNT: Promise = Promise::new(
     "a new peer without data would delay commits, which learners exist to avoid",
 );
 
-/// Tests that a learner receives the log but does not count towards the quorum. The test adds peer 4 to a
-/// group of three as a learner, then promotes it.
+/// The test adds peer 4 to a group of three as a learner, then promotes it.
 pub fn learner_gets_the_log_and_does_not_count() -> Check {
     let mut peer = leader(3)?;
     let learner = ConfChange { change_type: ConfChangeType::AddLearnerNode as i32, ..msg::add(4) };

@@ -25,8 +25,7 @@ const CHANGE_IS_AN_ENTRY: Promise = Promise::new(
     "the change would never be applied, or be given to the state machine as a command",
 );
 
-/// Tests that a membership change is replicated as an entry of type `EntryConfChange`. The test follows a
-/// membership change as it is proposed, persisted, committed and returned for applying.
+/// The test follows a membership change as it is proposed, persisted, committed and returned for applying.
 pub fn change_travels_as_an_entry_of_its_type() -> Check {
     let mut peer = leader(3)?;
     let change = ConfChange { context: "address of 4".into(), ..msg::add(4) };
@@ -81,8 +80,7 @@ const EFFECTIVE_WHEN_APPLIED: Promise = Promise::new(
      than those that exist",
 );
 
-/// Tests that a membership change takes effect when it is applied. The test checks the membership before and
-/// after an addition and a removal are applied.
+/// The test checks the membership before and after an addition and a removal are applied.
 pub fn change_takes_effect_when_applied() -> Check {
     let mut peer = leader(3)?;
     peer.propose_conf_change(&msg::add(4))?;
@@ -155,8 +153,7 @@ const NEW_MEMBER_COUNTS: Promise = Promise::new(
     "the new member would stay empty, or entries would be committed without a majority of the new group",
 );
 
-/// Tests that a new voter receives the log and counts towards the quorum. The test adds peer 4 to a group of
-/// three.
+/// The test adds peer 4 to a group of three.
 pub fn new_member_gets_the_log_and_counts() -> Check {
     let mut peer = leader(3)?;
     peer.propose_conf_change(&msg::add(4))?;
@@ -213,7 +210,6 @@ const REPEATED_ADD_IGNORED: Promise = Promise::new(
     "the member's match index would fall to 0, and commits could stall until it responds again",
 );
 
-/// Tests that adding a voter again has no effect.
 pub fn adding_a_member_again_changes_nothing() -> Check {
     let mut peer = leader(3)?;
     let before = peer.progress(2);
@@ -259,8 +255,7 @@ const DROPS_REMOVED_PROGRESS: Promise = Promise::new(
     "messages would keep going to a peer that no longer exists",
 );
 
-/// Tests that a removed peer does not count towards the quorum. The test removes peer 3, then delivers its
-/// delayed responses.
+/// The test removes peer 3, then delivers its delayed responses.
 pub fn removed_member_counts_for_nothing() -> Check {
     let mut peer = leader(3)?;
     peer.propose_conf_change(&msg::remove(3))?;
@@ -342,8 +337,7 @@ pub(super) const SMALLER_QUORUM_COMMITS: Promise = Promise::new(
     "the entries would stay uncommitted until the next write",
 );
 
-/// Tests that after a removal, the leader commits the entries that a majority of the smaller group has. The
-/// test removes a peer from groups of two and of four.
+/// The test removes a peer from groups of two and of four.
 pub fn removal_commits_what_the_smaller_group_holds() -> Check {
     let mut peer = leader(2)?;
     peer.propose_conf_change(&msg::remove(2))?;
@@ -401,8 +395,7 @@ const STEPS_DOWN: Convention = Convention::new(
     "the others would elect no leader until the application stops the removed peer",
 );
 
-/// Tests that a leader that removes itself steps down and does not campaign. The test lets the leader remove
-/// itself from a group of one and from a group of three.
+/// The test lets the leader remove itself from a group of one and from a group of three.
 pub fn leader_can_remove_itself() -> Check {
     for voters in [1, 3] {
         let mut peer = leader(voters)?;
@@ -450,9 +443,8 @@ const SENDS_FINAL_COMMIT: Convention = Convention::new(
     "after one lost message, the others would count votes in the old membership",
 );
 
-/// Tests that a leader that removes itself announces the commit of its removal before it steps down. The test
-/// drops the messages that first announce that commit. No heartbeat will follow, so the leader must announce
-/// it again.
+/// The test drops the messages that first announce that commit. No heartbeat will follow, so the leader must
+/// announce it again.
 pub fn removed_leader_tells_the_others() -> Check {
     let mut setup = Setup::raw(1, 3).hard(4, 0, 0);
     setup.config.lazy_commit = true;
@@ -498,8 +490,7 @@ const PROMOTED: Promise = Promise::new(
     "entries that a majority of the new group has would stay uncommitted until the next write",
 );
 
-/// Tests that a promoted learner's entries count towards the quorum immediately. The test promotes an
-/// up-to-date learner while the only other voter does not respond.
+/// The test promotes an up-to-date learner while the only other voter does not respond.
 pub fn promoted_learner_counts_at_once() -> Check {
     let mut peer = Setup::raw(1, 2).learners(&[3]).leader()?;
     for follower in [2, 3] {

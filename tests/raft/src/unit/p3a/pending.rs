@@ -71,8 +71,8 @@ fn ensure_error_has_pending_index(peer: &Peer, index: Index) -> Check {
     Ok(())
 }
 
-/// Tests that at most one membership change is pending at a time. The test proposes a second change at three
-/// points: when the first is uncommitted, committed but unapplied, and applied.
+/// The test proposes a second change at three points: when the first is uncommitted, committed but unapplied,
+/// and applied.
 pub fn one_change_at_a_time() -> Check {
     let mut peer = leader(3)?;
     peer.propose_conf_change(&msg::add(4))?;
@@ -128,8 +128,7 @@ fn append_adding_peer_4(commit: Index) -> Message {
     Message { entries: vec![change], ..msg::append(2, 1, 1, at(0, 0), &[], commit) }
 }
 
-/// Tests that a new leader accepts no membership change until it has applied those already in its log. The
-/// test elects a leader whose log has its predecessor's uncommitted membership change.
+/// The test elects a leader whose log has its predecessor's uncommitted membership change.
 pub fn new_leader_waits_for_inherited_changes() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.receive(append_adding_peer_4(0))?;
@@ -168,8 +167,7 @@ const PENDING_WITHIN_BATCH: Promise = Promise::new(
      rejects every change cannot replace a failed peer",
 );
 
-/// Tests that a membership change that is proposed in a batch with other entries counts as pending. The test
-/// proposes membership changes together with other entries in one `MsgPropose`.
+/// The test proposes membership changes together with other entries in one `MsgPropose`.
 pub fn change_among_other_entries_is_pending() -> Check {
     let change = |node| Entry {
         entry_type: EntryType::EntryConfChange as i32,
@@ -221,8 +219,7 @@ const ONLY_LEADER_APPENDS: Promise = Promise::new(
     "two logs could have different entries with the same index and term",
 );
 
-/// Tests that only a leader accepts membership changes. The test proposes a membership change to a follower
-/// and to a candidate.
+/// The test proposes a membership change to a follower and to a candidate.
 pub fn only_a_leader_takes_changes() -> Check {
     for candidate in [false, true] {
         let mut peer = Setup::raw(1, 3).log(&[1]).start()?;
@@ -253,10 +250,9 @@ const NO_CAMPAIGN_BEFORE_APPLY: Promise = Promise::new(
     "the peer would count votes in an outdated membership, which allows two leaders",
 );
 
-/// Tests that a peer does not campaign until it has applied a committed membership change. The test triggers
-/// a campaign in three ways: by calling `campaign()`, by sending `MsgTimeoutNow`, and by letting the election
-/// timer expire. It tries each before and after the change is applied. It also covers a peer that cannot read
-/// its log, which may stop with a panic.
+/// The test triggers a campaign in three ways: by calling `campaign()`, by sending `MsgTimeoutNow`, and by
+/// letting the election timer expire. It tries each before and after the change is applied. It also covers a
+/// peer that cannot read its log, which may stop with a panic.
 pub fn no_campaign_before_a_change_is_applied() -> Check {
     type Trigger = fn(&mut Peer);
     let triggers: [(&str, Trigger); 3] = [
@@ -346,8 +342,7 @@ const EMPTY_CHANGE_IGNORED: Promise = Promise::new(
     "a peer that does not exist would count in every majority",
 );
 
-/// Tests that a membership change without a peer id has no effect. The test applies each change type with
-/// node id 0, on a leader and on a follower.
+/// The test applies each change type with node id 0, on a leader and on a follower.
 pub fn empty_change_changes_nothing() -> Check {
     for is_leader in [false, true] {
         for kind in [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode] {

@@ -22,9 +22,8 @@ const TIMEOUT_NOW_AT_ONCE: Promise = Promise::new(
     "the transfer would be delayed unnecessarily",
 );
 
-/// Tests that a transfer target that is up to date is sent `MsgTimeoutNow` immediately. The test requests the
-/// transfer in two ways: by calling `transfer_leader` on the leader, and by delivering a forwarded
-/// `MsgTransferLeader`.
+/// The test requests the transfer in two ways: by calling `transfer_leader` on the leader, and by delivering
+/// a forwarded `MsgTransferLeader`.
 pub fn caught_up_target_is_told_at_once() -> Check {
     for by_message in [false, true] {
         let mut peer = leader(3)?;
@@ -55,8 +54,7 @@ const TARGET_CATCHES_UP_FIRST: Promise = Promise::new(
     "the target would lose its election, and the group be without a leader meanwhile",
 );
 
-/// Tests that a lagging transfer target catches up before it is sent `MsgTimeoutNow`. The test transfers
-/// leadership to a target that lacks one entry.
+/// The test transfers leadership to a target that lacks one entry.
 pub fn lagging_target_catches_up_first() -> Check {
     let mut peer = leader(3)?;
     peer.propose("a")?;
@@ -108,8 +106,7 @@ const STAYS_LEADER: Convention = Convention::new(
     "a lost MsgTimeoutNow would cost an election, or a new entry would make the target lose its own",
 );
 
-/// Tests that a leader rejects proposals during a leader transfer. The test proposes during a transfer to a
-/// lagging target, and to one that was already sent `MsgTimeoutNow`.
+/// The test proposes during a transfer to a lagging target, and to one that was already sent `MsgTimeoutNow`.
 pub fn no_proposals_during_a_transfer() -> Check {
     let mut peer = leader(3)?;
     peer.propose("a")?;
@@ -162,8 +159,7 @@ const ONE_TARGET: Promise = Promise::new(
     "two targets would campaign against each other",
 );
 
-/// Tests that a transfer request with another target replaces the transfer in progress. The test requests a
-/// transfer to a lagging peer, then to one that is up to date.
+/// The test requests a transfer to a lagging peer, then to one that is up to date.
 pub fn second_target_replaces_the_first() -> Check {
     let mut peer = leader(3)?;
     peer.propose("a")?;
@@ -201,7 +197,6 @@ const INVALID_TARGET_IGNORED: Promise = Promise::new(
     "the group would reject writes, waiting for a transfer that cannot succeed",
 );
 
-/// Tests that a request to transfer to the leader itself, a learner or a non-member starts no transfer.
 pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
     for target in [1, 4, 9, NONE] {
         let mut peer = Setup::raw(1, 3).learners(&[4]).leader()?;
@@ -318,8 +313,7 @@ const CAMPAIGNS: Promise = Promise::new(
     "the transfer would wait for an election timeout that never comes while the leader lives",
 );
 
-/// Tests that `MsgTimeoutNow` makes its receiver campaign immediately. The test delivers `MsgTimeoutNow`
-/// right after a heartbeat.
+/// The test delivers `MsgTimeoutNow` right after a heartbeat.
 pub fn timeout_now_starts_a_campaign() -> Check {
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 4, 0))?;
@@ -351,8 +345,7 @@ const STALE_TIMEOUT_NOW_IGNORED: Promise = Promise::new(
     "a message that comes late would disturb a healthy group",
 );
 
-/// Tests that `MsgTimeoutNow` is ignored if its term is old or its receiver is not a voter. The test delivers
-/// `MsgTimeoutNow` with an older term, and to a removed peer.
+/// The test delivers `MsgTimeoutNow` with an older term, and to a removed peer.
 pub fn old_or_misdirected_order_is_ignored() -> Check {
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 4, 0))?;

@@ -19,8 +19,8 @@ const ABORTS_ON_TIMEOUT: Promise = Promise::new(
     "a dead target would block all writes forever",
 );
 
-/// Tests that a leader aborts a transfer that takes too long. The test transfers to two targets that never
-/// respond: one that lags, and one that was sent `MsgTimeoutNow`.
+/// The test transfers to two targets that never respond: one that lags, and one that was sent
+/// `MsgTimeoutNow`.
 pub fn transfer_is_given_up_after_a_while() -> Check {
     for caught_up in [false, true] {
         let mut peer = leader(3)?;
@@ -73,8 +73,7 @@ const GETS_FULL_TIMEOUT: Convention = Convention::new(
     "a transfer that starts at the wrong moment would be aborted before the target could respond",
 );
 
-/// Tests that a leader transfer gets a full election timeout, whenever it starts. The test starts a transfer
-/// at every possible value of the leader's timer.
+/// The test starts a transfer at every possible value of the leader's timer.
 pub fn hand_over_has_its_full_time() -> Check {
     for delay_ticks in 0..2 * ELECTION {
         let mut peer = leader(3)?;
@@ -126,8 +125,7 @@ const REPEAT_KEEPS_DEADLINE: Promise = Promise::new(
     "a caller that keeps retrying would prevent the group from ever accepting a write",
 );
 
-/// Tests that a repeated transfer request does not extend the transfer's timeout. The test repeats the
-/// transfer request every few ticks, for a target that does not respond.
+/// The test repeats the transfer request every few ticks, for a target that does not respond.
 pub fn repeated_request_prolongs_nothing() -> Check {
     for interval in [1, 3] {
         let mut peer = leader(3)?;
@@ -159,8 +157,7 @@ const TARGET_REMOVAL_ABORTS: Convention = Convention::new(
     "the leader would reject writes for up to an election timeout, for a transfer that cannot succeed",
 );
 
-/// Tests that a leader aborts a transfer when the target is removed from the group. The test starts a
-/// transfer while the target's removal is pending.
+/// The test starts a transfer while the target's removal is pending.
 pub fn transfer_ends_when_the_target_is_removed() -> Check {
     let mut peer = leader(3)?;
     peer.propose_conf_change(&msg::remove(3))?;
@@ -210,8 +207,7 @@ const NOT_RESUMED_IN_NEW_TERM: Promise = Promise::new(
     "the leader would reject writes from the start of its new term",
 );
 
-/// Tests that a re-elected leader does not resume a transfer from an earlier term. The test deposes a leader
-/// during a transfer, then elects it again.
+/// The test deposes a leader during a transfer, then elects it again.
 pub fn next_leadership_starts_without_a_transfer() -> Check {
     let mut peer = leader(3)?;
     peer.call().transfer_leader(3);
@@ -254,8 +250,7 @@ const OVERRIDES_LEASE: Promise = Promise::new(
     "leadership could not be transferred in a healthy group",
 );
 
-/// Tests that in a healthy group, the transfer target becomes the next leader. The test transfers leadership
-/// to a peer and back, and then to a peer that missed entries.
+/// The test transfers leadership to a peer and back, and then to a peer that missed entries.
 ///
 /// With check-quorum, a peer normally rejects vote requests shortly after it has heard from a leader. The
 /// test never ticks the followers, so it also shows that a transfer overrides this rule.
@@ -331,8 +326,7 @@ const NO_LEASE: Promise = Promise::new(
      data",
 );
 
-/// Tests that a leader that has sent `MsgTimeoutNow` stops serving reads from its lease. The test drops
-/// `MsgTimeoutNow` while all followers keep responding to heartbeats.
+/// The test drops `MsgTimeoutNow` while all followers keep responding to heartbeats.
 pub fn order_to_campaign_ends_the_lease() -> Check {
     let mut peer = Setup::raw(1, 3).mode(Mode::Leases).start()?;
     peer.win_election()?;

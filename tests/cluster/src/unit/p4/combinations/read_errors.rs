@@ -45,7 +45,6 @@ const REGION_ERROR: Promise = Promise::new(
     "the key would look like one that was never written, and the client would not look for its region",
 );
 
-/// Tests the lookups of `MvccReader`.
 pub fn lookups_return_read_errors() -> Check {
     check_outside_region(&[KeyState::new(None, &[])], &[Command::GetLock])?;
     check_single_keys(&[
@@ -56,7 +55,6 @@ pub fn lookups_return_read_errors() -> Check {
     ])
 }
 
-/// Tests reads, prewrites and commits.
 pub fn commands_return_read_errors() -> Check {
     let prewrite = |ops: &[Op]| {
         let mutations = ops.iter().map(|&op| (op, Size::Empty)).collect();
@@ -73,7 +71,6 @@ pub fn commands_return_read_errors() -> Check {
     check_triples_outside_region(&commands)
 }
 
-/// Tests scans, status checks, rollbacks and lock resolution.
 pub fn recovery_returns_read_errors() -> Check {
     let scans =
         [Direction::Forward, Direction::Backward].map(|direction| Command::Scan { direction, ts: START });

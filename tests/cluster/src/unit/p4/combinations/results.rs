@@ -118,7 +118,6 @@ const GET: Promise = Promise::new(
     "a transaction would miss a write that belongs to its snapshot, or see one that does not",
 );
 
-/// Tests reads in every state of a key.
 pub fn get_in_every_state() -> Check {
     check_single_keys(&GET, &[START, LATE, u64::MAX].map(|ts| Command::Get { ts }))
 }
@@ -279,7 +278,6 @@ const ROLLBACK: Promise = Promise::new(
     "a committed write would disappear, or a delayed prewrite would lock a key for an aborted transaction",
 );
 
-/// Tests rollbacks in every state of a key, and rollbacks of three keys.
 pub fn rollback_in_every_state() -> Check {
     check_single_keys(&ROLLBACK, &[START, LATE].map(|start_ts| Command::Rollback { start_ts }))?;
     check_key_triples(&ROLLBACK, &states_for_writes(), &[Command::Rollback { start_ts: START }])
