@@ -19,9 +19,7 @@ use anyhow::{Context, Result, anyhow};
 use client::pd::{self, Pd};
 use kv::config::RaftStoreConfig;
 use kv::engine::{Cf, Engines};
-use kv::raftstore::bootstrap::{
-    bootstrap_store, check_store_ident, clear_prepare_bootstrap, prepare_bootstrap,
-};
+use kv::raftstore::bootstrap::{bootstrap_region, bootstrap_store, check_store_ident};
 use kv::raftstore::forced::Replicas;
 use kv::raftstore::meta::states;
 use kv::raftstore::peer_message::PeerMessage;
@@ -346,17 +344,13 @@ where
 /// Creates this store's peer of the cluster's first region, if the store has no region yet and is one of that
 /// region's initial members.
 async fn create_first_region(engines: &Engines, store_id: u64, pd: &Pd, board: &Board) -> Result<()> {
-    let prepared = states::load_prepare_bootstrap(&*engines.kv)?;
-    let has_regions = !states::load_region_states(&*engines.kv)?.is_empty();
-    if prepared.is_none() && !has_regions {
+    if states::load_region_states(&*engines.kv)?.is_empty() {
         let region = retry_until_available(board, || async { pd.clone().region_at(b"").await }).await?.region;
         if has_initial_epoch(&region) && region.peers.iter().any(|peer| peer.store_id == store_id) {
-            tokio::task::block_in_place(|| prepare_bootstrap(engines, &region))?;
+            tokio::task::block_in_place(|| bootstrap_region(engines, &region))?;
         }
     }
-    // The scheduler chose the region before any store knew of it, so the bootstrap cannot have been lost to
-    // another store.
-    Ok(tokio::task::block_in_place(|| clear_prepare_bootstrap(engines))?)
+    Ok(())
 }
 
 /// Returns whether `region` has never had a split or a membership change, which its initial epoch shows.

@@ -1,9 +1,8 @@
 //! Initializes a new store and a new cluster. Each step is idempotent, so it can be repeated after a crash.
 //!
 //! ```text
-//! bootstrap_store            writes the store's identity (cluster id, store id) and format version
-//! prepare_bootstrap          writes the first region, and marks it as unconfirmed
-//! clear_prepare_bootstrap    removes the mark, after the cluster has accepted the region
+//! bootstrap_store     writes the store's identity (cluster id, store id) and format version
+//! bootstrap_region    writes the first region
 //! ```
 //!
 //! The scheduler allocates the ids and the first region, and the server requests them. All stores that start
@@ -15,10 +14,10 @@ use std::ops::Bound;
 use proto::metapb::Region;
 use proto::raft_serverpb::{PeerState, RegionLocalState, StoreIdent};
 
+use super::StoreId;
 use super::error::{Error, Result};
 use super::meta::{keys, states};
-use super::peer_storage::{RoundWrites, clear_meta, write_initial_apply_state, write_initial_raft_state};
-use super::{RegionId, StoreId};
+use super::peer_storage::{write_initial_apply_state, write_initial_raft_state};
 use crate::engine::{self, AFTER_DAMAGE, Cf, Engine, Engines, Read, WriteBatch};
 
 /// The version of the raftstore's on-disk format. A store does not open data with a newer version. Version 2
@@ -90,16 +89,13 @@ pub fn bootstrap_store(engines: &Engines, cluster_id: u64, store_id: StoreId) ->
 /// Writes the cluster's first region to this store, with its initial Raft state and apply state. Does nothing
 /// if the region already exists here, because it may have been serving for a long time.
 ///
-/// Also writes a record that the bootstrap is unfinished, so that the store can resume it after a crash.
-/// [`states::load_prepare_bootstrap`] reads that record, and [`clear_prepare_bootstrap`] deletes it.
-///
 /// # Crash
 /// Writes and fsyncs raftdb first, then kvdb. The region exists only once kvdb has its state, and by then its
 /// Raft state is durable. A Raft state without a region is ignored, and the next call overwrites it.
 ///
 /// # Errors
 /// Fails if the storage engine fails.
-pub fn prepare_bootstrap(engines: &Engines, region: &Region) -> Result<()> {
+pub fn bootstrap_region(engines: &Engines, region: &Region) -> Result<()> {
     if states::load_region_state(&*engines.kv, region.id)?.is_some() {
         return Ok(());
     }
@@ -113,36 +109,9 @@ pub fn prepare_bootstrap(engines: &Engines, region: &Region) -> Result<()> {
         region: Some(region.clone()),
         ..RegionLocalState::default()
     };
-    kv.put_msg(Cf::Raft, keys::prepare_bootstrap_key(), region);
     kv.put_msg(Cf::Raft, keys::region_state_key(region.id), &state);
     write_initial_apply_state(&mut kv, region.id);
     Ok(write_and_sync(&*engines.kv, kv)?)
-}
-
-/// Records that the cluster has accepted the region that [`prepare_bootstrap`] wrote.
-///
-/// # Errors
-/// Fails if the storage engine fails.
-pub fn clear_prepare_bootstrap(engines: &Engines) -> Result<()> {
-    let mut kv = WriteBatch::new();
-    kv.delete(Cf::Raft, keys::prepare_bootstrap_key());
-    Ok(write_and_sync(&*engines.kv, kv)?)
-}
-
-/// Deletes the region that [`prepare_bootstrap`] wrote, because another store bootstrapped the cluster first.
-/// Must be called before the store is started with that region.
-///
-/// # Crash
-/// Writes kvdb first. Once the region state is deleted, the region's remaining keys in raftdb are ignored.
-///
-/// # Errors
-/// Fails if the storage engine fails.
-pub fn undo_prepare_bootstrap(engines: &Engines, region_id: RegionId) -> Result<()> {
-    let mut writes = RoundWrites::default();
-    clear_meta(engines, region_id, &mut writes)?;
-    writes.kv.delete(Cf::Raft, keys::prepare_bootstrap_key());
-    write_and_sync(&*engines.kv, writes.kv)?;
-    Ok(write_and_sync(&*engines.raft, writes.raft)?)
 }
 
 fn load_ident(db: &dyn Engine, name: &str, cfs: &[Cf]) -> Result<Option<StoreIdent>> {

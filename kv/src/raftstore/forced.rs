@@ -14,7 +14,7 @@ use proto::metapb::{Region, RegionEpoch};
 use proto::raft_serverpb::{PeerState, RaftMessage, RegionLocalState};
 use proto::recoverypb::{ForceCommit, Replica, ReplicaState};
 
-use super::bootstrap::{clear_prepare_bootstrap, prepare_bootstrap};
+use super::bootstrap::bootstrap_region;
 use super::command::{AdminCommand, Command, CommandBody};
 use super::context::Mailboxes;
 use super::error::{Error, Result};
@@ -192,8 +192,7 @@ impl Replicas {
             }
             meta.set_region(region.clone());
         }
-        prepare_bootstrap(&self.engines, &region)?;
-        clear_prepare_bootstrap(&self.engines)?;
+        bootstrap_region(&self.engines, &region)?;
         let create_peers = StoreMsg::Births(vec![Birth { region: Arc::new(region), campaigns: true }]);
         if self.store.router.force_send_store(create_peers).is_err() {
             log::debug!(

@@ -128,14 +128,6 @@ fn write_identity(text: &mut String, raft: &dyn Read, kv: &dyn Read) -> Result<(
             None => writeln!(text, "{name:<10} no identity: the store has never completed its first start")?,
         }
     }
-    if let Some(region) = states::load_prepare_bootstrap(kv)? {
-        writeln!(
-            text,
-            "bootstrap  unfinished: the first region (id {}) is written to disk, but the scheduler has not \
-             confirmed it",
-            region.id
-        )?;
-    }
     Ok(())
 }
 

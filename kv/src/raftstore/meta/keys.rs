@@ -10,7 +10,6 @@
 //! | [`raft_gc_key`] | 01 02 region 05 | log entries are deleted up to this index, inclusive | raftdb |
 //! | [`region_state_key`] | 01 03 region 01 | `RegionLocalState` | kvdb |
 //! | [`store_ident_key`] | 01 01 | `StoreIdent` | both |
-//! | [`prepare_bootstrap_key`] | 01 02 | `Region` | kvdb |
 //! | [`format_version_key`] | 01 04 | `u32` | both |
 //! | [`store_progress_key`] | 01 05 | `StoreProgress`; in kvdb, only its run | both |
 //! | [`scheduler_limits_key`] | 01 06 | `Limits` | raftdb |
@@ -27,14 +26,14 @@ use crate::raftstore::RegionId;
 
 /// The prefix byte of every key that the raftstore writes for its own state.
 const LOCAL: u8 = 0x01;
-/// The second byte of the database keys for a region's Raft log and states. The key `[LOCAL, REGION_RAFT]`,
-/// with nothing after it, is special: it holds the cluster's first region during bootstrap.
+/// The second byte of the database keys for a region's Raft log and states. A store of a release before 0.10 may
+/// also have the bare key `[LOCAL, REGION_RAFT]`, which nothing reads.
 const REGION_RAFT: u8 = 0x02;
 /// Second byte of the keys for region states.
 const REGION_META: u8 = 0x03;
 
 const STORE_IDENT: [u8; 2] = [LOCAL, 0x01];
-const PREPARE_BOOTSTRAP: [u8; 2] = [LOCAL, REGION_RAFT];
+const REGION_RAFT_PREFIX: [u8; 2] = [LOCAL, REGION_RAFT];
 const FORMAT_VERSION: [u8; 2] = [LOCAL, 0x04];
 const STORE_PROGRESS: [u8; 2] = [LOCAL, 0x05];
 const SCHEDULER_LIMITS: [u8; 2] = [LOCAL, 0x06];
@@ -80,16 +79,10 @@ pub fn scheduler_decisions_key() -> Bytes {
     Bytes::from_static(&SCHEDULER_DECISIONS)
 }
 
-/// Returns the key of the record that marks an unfinished cluster bootstrap. Its value is the first region
-/// that this store has created. The record is deleted once the scheduler has registered that region.
-pub fn prepare_bootstrap_key() -> Bytes {
-    Bytes::from_static(&PREPARE_BOOTSTRAP)
-}
-
 /// Returns the key of the entry at `index` in a region's Raft log.
 pub fn raft_log_key(region_id: RegionId, index: u64) -> Bytes {
     let mut key = BytesMut::with_capacity(LOG_KEY_BYTES);
-    key.put_slice(&PREPARE_BOOTSTRAP);
+    key.put_slice(&REGION_RAFT_PREFIX);
     key.put_u64(region_id);
     key.put_u8(LOG_SUFFIX);
     key.put_u64(index);
@@ -141,12 +134,12 @@ pub fn decode_region_state_key(key: &[u8]) -> Option<RegionId> {
 /// Returns the region id in the key of a region's log entry, Raft state or apply state
 /// ([`region_raft_range`]), or `None` for any other key.
 pub fn decode_region_raft_key(key: &[u8]) -> Option<RegionId> {
-    Some(split_u64(key.strip_prefix(&PREPARE_BOOTSTRAP)?)?.0)
+    Some(split_u64(key.strip_prefix(&REGION_RAFT_PREFIX)?)?.0)
 }
 
 /// Returns the region id and the index in a log key, or `None` for any other key.
 pub fn decode_raft_log_key(key: &[u8]) -> Option<(RegionId, u64)> {
-    let rest = key.strip_prefix(&PREPARE_BOOTSTRAP)?;
+    let rest = key.strip_prefix(&REGION_RAFT_PREFIX)?;
     let (region_id, rest) = split_u64(rest)?;
     let (index, rest) = split_u64(rest.strip_prefix(&[LOG_SUFFIX])?)?;
     rest.is_empty().then_some((region_id, index))
@@ -181,7 +174,6 @@ mod tests {
         assert_eq!(raft_gc_key(id), expected_key(&[1, 2], &[5]));
         assert_eq!(region_state_key(id), expected_key(&[1, 3], &[1]));
         assert_eq!(store_ident_key(), [1, 1].as_slice());
-        assert_eq!(prepare_bootstrap_key(), [1, 2].as_slice());
         assert_eq!(format_version_key(), [1, 4].as_slice());
     }
 
@@ -205,7 +197,7 @@ mod tests {
             assert!(!range.contains(&raft_log_key(id - 1, u64::MAX)));
             assert!(!range.contains(&raft_state_key(id + 1)));
             assert!(!range.contains(&region_state_key(id)));
-            assert!(!range.contains(&prepare_bootstrap_key()));
+            assert!(!range.contains(&Bytes::from_static(&REGION_RAFT_PREFIX)));
             assert!(region_state_range().contains(&region_state_key(id)));
         }
         assert!(!region_state_range().contains(&format_version_key()));
@@ -215,7 +207,12 @@ mod tests {
     fn decoding_inverts_encoding_and_rejects_other_keys() {
         assert_eq!(decode_raft_log_key(&raft_log_key(7, 9)), Some((7, 9)));
         assert_eq!(decode_region_state_key(&region_state_key(7)), Some(7));
-        for other in [raft_state_key(7), region_state_key(7), store_ident_key(), prepare_bootstrap_key()] {
+        for other in [
+            raft_state_key(7),
+            region_state_key(7),
+            store_ident_key(),
+            Bytes::from_static(&REGION_RAFT_PREFIX),
+        ] {
             assert_eq!(decode_raft_log_key(&other), None);
         }
         let longer = [raft_log_key(7, 9).as_ref(), &[0]].concat();

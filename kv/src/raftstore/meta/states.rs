@@ -8,7 +8,6 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use proto::eraftpb::Entry;
-use proto::metapb::Region;
 use proto::raft_serverpb::{
     RaftApplyState, RaftLocalState, RaftTruncatedState, RegionLocalState, StoreIdent,
 };
@@ -80,14 +79,6 @@ pub fn load_snapshot_raft_state(kvdb: &dyn Read, region_id: RegionId) -> Result<
 /// Loads the store's cluster id and store id from either database. Returns `None` before the bootstrap.
 pub fn load_store_ident(db: &dyn Read) -> Result<Option<StoreIdent>> {
     load(db, &keys::store_ident_key(), || "identity of the store".to_owned())
-}
-
-/// Loads the cluster's first region from kvdb. Returns `None` unless a bootstrap is waiting for the cluster
-/// to accept that region.
-pub fn load_prepare_bootstrap(kvdb: &dyn Read) -> Result<Option<Region>> {
-    load(kvdb, &keys::prepare_bootstrap_key(), || {
-        "record of the cluster's first region, which is kept until the bootstrap completes".to_owned()
-    })
 }
 
 /// Loads the database's format version. Returns `None` if no version has been written.

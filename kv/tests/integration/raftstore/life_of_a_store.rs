@@ -11,11 +11,9 @@ use bytes::Bytes;
 use kv::clock::ManualClock;
 use kv::config::ReadMode;
 use kv::engine::{self, Cf, Engine, Engines, FjallEngine, Iter, MemEngine, Read, Snapshot, WriteBatch};
-use kv::raftstore::bootstrap::{
-    bootstrap_store, check_store_ident, clear_prepare_bootstrap, prepare_bootstrap, undo_prepare_bootstrap,
-};
+use kv::raftstore::bootstrap::{bootstrap_region, bootstrap_store, check_store_ident};
 use kv::raftstore::context::{NoPlacement, Observer, PeerStatus, StoreEvent};
-use kv::raftstore::meta::states::{load_prepare_bootstrap, load_raft_state, load_region_state};
+use kv::raftstore::meta::states::load_raft_state;
 use kv::raftstore::restore_guard::RestoreGuard;
 use kv::raftstore::system::{StoreBuilder, ThreadStore};
 use kv::raftstore::{Error, RAFT_INIT_LOG_INDEX};
@@ -29,8 +27,7 @@ use proto::raft_serverpb::StoreIdent;
 
 fn bootstrap(engines: &Engines) -> kv::raftstore::Result<()> {
     bootstrap_store(engines, 7, 1)?;
-    prepare_bootstrap(engines, &first_region(1))?;
-    clear_prepare_bootstrap(engines)
+    bootstrap_region(engines, &first_region(1))
 }
 
 #[test]
@@ -39,7 +36,6 @@ fn bootstrap_persists_the_store_ident_and_first_region() {
     assert_eq!(check_store_ident(&engines).unwrap(), None);
     bootstrap(&engines).unwrap();
     assert_eq!(check_store_ident(&engines).unwrap(), Some(StoreIdent { cluster_id: 7, store_id: 1 }));
-    assert_eq!(load_prepare_bootstrap(&*engines.kv).unwrap(), None);
     let raft = load_raft_state(&*engines.raft, REGION).unwrap().unwrap();
     assert_eq!(raft.last_index, RAFT_INIT_LOG_INDEX);
 }
@@ -75,22 +71,25 @@ fn repeated_bootstrap_leaves_an_active_region_unchanged() {
     cluster.stop(1);
     let engines = cluster.nodes[&1].engines.clone();
     let before = load_raft_state(&*engines.raft, REGION).unwrap();
-    prepare_bootstrap(&engines, &first_region(1)).unwrap();
+    bootstrap_region(&engines, &first_region(1)).unwrap();
     assert_eq!(load_raft_state(&*engines.raft, REGION).unwrap(), before);
     cluster.start(1);
     cluster.settle();
     assert_eq!(cluster.must_get(1, "a").unwrap(), "1");
 }
 
+/// A release before 0.10 wrote this record with the first region, and deleted it afterwards unless it crashed.
 #[test]
-fn prepared_bootstrap_can_be_undone() {
-    let engines = memory();
-    bootstrap_store(&engines, 7, 1).unwrap();
-    prepare_bootstrap(&engines, &first_region(1)).unwrap();
-    undo_prepare_bootstrap(&engines, REGION).unwrap();
-    assert_eq!(load_region_state(&*engines.kv, REGION).unwrap(), None);
-    assert_eq!(load_raft_state(&*engines.raft, REGION).unwrap(), None);
-    assert_eq!(load_prepare_bootstrap(&*engines.kv).unwrap(), None);
+fn store_with_the_bootstrap_marker_of_an_old_release_starts() {
+    let mut cluster = Cluster::new(1, config(ReadMode::Log));
+    cluster.stop(1);
+    let mut batch = WriteBatch::new();
+    batch.put_msg(Cf::Raft, &[1, 2][..], &first_region(1));
+    cluster.nodes[&1].engines.kv.write(batch).unwrap();
+    cluster.start(1);
+    cluster.settle();
+    cluster.must_put(1, "a", "1");
+    assert_eq!(cluster.must_get(1, "a").unwrap(), "1");
 }
 
 /// Checks that a store can install a snapshot of a region whose bootstrap it left incomplete. The store loses
@@ -100,7 +99,7 @@ fn half_bootstrapped_region_is_restored_by_a_snapshot() {
     let engines = memory();
     bootstrap_store(&engines, 1, 4).unwrap();
     let kv = Arc::new(MemEngine::new());
-    prepare_bootstrap(&Engines { raft: engines.raft.clone(), kv }, &first_region(1)).unwrap();
+    bootstrap_region(&Engines { raft: engines.raft.clone(), kv }, &first_region(1)).unwrap();
     let (mut cluster, _) = Cluster::with_data(3, config(ReadMode::Index));
     cluster.add_store_on(4, engines);
     cluster.must_change(REGION, ConfChangeType::AddNode, Peer::voter(40, 4));

@@ -8,8 +8,6 @@ use super::observe::Db;
 pub enum LocalKey {
     /// A store-wide record, such as the identity or format version. Allowed in both databases.
     Store,
-    /// The record that holds the first region while a bootstrap is unfinished.
-    PrepareBootstrap,
     /// A log entry: region and index.
     Log(u64, u64),
     /// Hard state and last index of a region.
@@ -30,7 +28,6 @@ impl LocalKey {
         let number = |bytes: &[u8]| Some(u64::from_be_bytes(bytes.try_into().ok()?));
         match key {
             [1, 1 | 4..=7] => Some(LocalKey::Store),
-            [1, 2] => Some(LocalKey::PrepareBootstrap),
             [1, 2, rest @ ..] if rest.len() == 17 && rest[8] == 1 => {
                 Some(LocalKey::Log(number(&rest[..8])?, number(&rest[9..])?))
             }
@@ -54,10 +51,9 @@ impl LocalKey {
         match self {
             LocalKey::Store => true,
             LocalKey::Log(..) | LocalKey::RaftState(_) | LocalKey::RaftGc(_) => db == Db::Raft,
-            LocalKey::PrepareBootstrap
-            | LocalKey::ApplyState(_)
-            | LocalKey::SnapshotRaftState(_)
-            | LocalKey::RegionState(_) => db == Db::Kv,
+            LocalKey::ApplyState(_) | LocalKey::SnapshotRaftState(_) | LocalKey::RegionState(_) => {
+                db == Db::Kv
+            }
         }
     }
 }
@@ -84,7 +80,6 @@ mod tests {
         }
         assert_eq!(LocalKey::parse(&keys::store_ident_key()), Some(LocalKey::Store));
         assert_eq!(LocalKey::parse(&keys::format_version_key()), Some(LocalKey::Store));
-        assert_eq!(LocalKey::parse(&keys::prepare_bootstrap_key()), Some(LocalKey::PrepareBootstrap));
         for other in [&b""[..], b"\x01", b"\x01\x02\x03", b"key", b"\x01\x03"] {
             assert_eq!(LocalKey::parse(other), None);
         }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kv::clock::{ManualClock, Micros};
 use kv::config::{RaftStoreConfig, ReadMode};
 use kv::engine::{Cf, Engines, MemEngine};
-use kv::raftstore::bootstrap::{bootstrap_store, clear_prepare_bootstrap, prepare_bootstrap};
+use kv::raftstore::bootstrap::{bootstrap_region, bootstrap_store};
 use kv::raftstore::command::Command;
 use kv::raftstore::context::{Commands, NoPlacement, Observer, PeerStatus, Placement, StoreEvent, Transport};
 use kv::raftstore::msg::{Callback, CmdResult, Dropped, RaftCommand};
@@ -210,8 +210,7 @@ impl Cluster {
         for id in 1..=stores {
             let engines = engines(id);
             bootstrap_store(&engines, 1, id).unwrap();
-            prepare_bootstrap(&engines, &first_region(stores)).unwrap();
-            clear_prepare_bootstrap(&engines).unwrap();
+            bootstrap_region(&engines, &first_region(stores)).unwrap();
             let node = Node { engines, files: MemFiles::default(), observer: Arc::default(), store: None };
             cluster.nodes.insert(id, node);
             cluster.start(id);

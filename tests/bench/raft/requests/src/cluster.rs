@@ -10,7 +10,7 @@ use kv::client::Call;
 use kv::clock::ManualClock;
 use kv::config::RaftStoreConfig;
 use kv::engine::{Cf, Engines, FjallEngine};
-use kv::raftstore::bootstrap::{bootstrap_store, clear_prepare_bootstrap, prepare_bootstrap};
+use kv::raftstore::bootstrap::{bootstrap_store, bootstrap_region};
 use kv::raftstore::context::{Mailboxes, NoPlacement, Observer, PeerStatus, StoreEvent, Transport};
 use kv::raftstore::msg::{CasualMsg, PeerMsg};
 use kv::raftstore::peer_message::PeerMessage;
@@ -89,8 +89,7 @@ impl Cluster {
                 |name: &str, cfs| FjallEngine::open(dir.join(format!("{name}{id}")), cfs).map(Arc::new);
             let engines = Engines { raft: open("raft", &[Cf::Raft])?, kv: open("kv", &Cf::ALL)? };
             bootstrap_store(&engines, 1, id)?;
-            regions.iter().try_for_each(|region| prepare_bootstrap(&engines, region))?;
-            clear_prepare_bootstrap(&engines)?;
+            regions.iter().try_for_each(|region| bootstrap_region(&engines, region))?;
             let builder = StoreBuilder {
                 config: RaftStoreConfig { seed: 1, ..RaftStoreConfig::default() },
                 store: Store { id, ..Store::default() },

@@ -124,7 +124,7 @@ mod tests {
     fn cluster_starts_after_a_power_loss_at_any_point_of_bootstrap() {
         let plan = PROFILES[0].draw_plan(1);
         let cuts = cuts();
-        assert_eq!(cuts.len(), 16, "ten calls, five of them syncs of one batch");
+        assert_eq!(cuts.len(), 13, "eight calls, four of them syncs of one batch");
         for cut in cuts {
             if let Err(error) = play(&plan, cut) {
                 panic!("{error}");

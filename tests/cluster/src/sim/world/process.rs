@@ -10,7 +10,7 @@ use kv::clock::ManualClock;
 use kv::config::{RaftStoreConfig, ReadMode};
 use kv::engine::Engines;
 use kv::raftstore::Result;
-use kv::raftstore::bootstrap::{bootstrap_store, clear_prepare_bootstrap, prepare_bootstrap};
+use kv::raftstore::bootstrap::{bootstrap_region, bootstrap_store};
 use kv::raftstore::context::{Commands, NoPlacement, Placement};
 use kv::raftstore::local_reader::LocalReader;
 use kv::raftstore::msg::{RaftCommand, RegionSnapshot};
@@ -88,8 +88,7 @@ impl Disks {
         let [raft, kv] = [self.raft, self.kv].map(|disk| Arc::new(SimEngine::open(disk, gate.clone())));
         let engines = Engines { raft: raft.clone(), kv: kv.clone() };
         bootstrap_store(&engines, CLUSTER, store)?;
-        prepare_bootstrap(&engines, region)?;
-        clear_prepare_bootstrap(&engines)?;
+        bootstrap_region(&engines, region)?;
         Ok(Disks { raft: raft.disk(), kv: kv.disk() })
     }
 }
