@@ -41,14 +41,6 @@ pub struct Capacity {
     pub bytes: u64,
 }
 
-impl Capacity {
-    /// Returns a capacity that limits only the number of messages, for messages that are small and similar in
-    /// size.
-    pub const fn of_messages(messages: usize) -> Capacity {
-        Capacity { messages, bytes: u64::MAX }
-    }
-}
-
 /// The message queue of an FSM, which also holds the FSM while it is idle. Clones share the same mailbox.
 ///
 /// One lock guards both the queue and the FSM. So adding a message and finding the FSM idle is atomic, and so
@@ -203,14 +195,13 @@ impl<F: Fsm> BasicMailbox<F> {
         }
     }
 
-    /// Puts `fsm` back into its mailbox as idle after polling, and returns `None`. `seen_count` is the number
-    /// of queued messages that the FSM has already seen and left for later. If more are queued, returns the
-    /// FSM instead, so that the caller polls it again.
+    /// Puts `fsm` back into its mailbox as idle after polling, and returns `None`. If a message is queued,
+    /// returns the FSM instead, so that the caller polls it again.
     ///
-    /// If the mailbox is closed, nothing could wake an idle FSM, so it is dropped with its queued messages.
-    pub(crate) fn release(&self, fsm: Box<F>, seen_count: usize) -> Option<Box<F>> {
+    /// If the mailbox is closed, nothing could wake an idle FSM, so it is dropped.
+    pub(crate) fn release(&self, fsm: Box<F>) -> Option<Box<F>> {
         let mut contents = lock(&self.contents);
-        if contents.queue.len() > seen_count {
+        if !contents.queue.is_empty() {
             return Some(fsm);
         }
         if contents.open {
@@ -218,9 +209,8 @@ impl<F: Fsm> BasicMailbox<F> {
             return None;
         }
         contents.fsm = FsmState::Dropped;
-        let undelivered = contents.take_all();
         drop(contents);
-        drop((fsm, undelivered));
+        drop(fsm);
         None
     }
 
@@ -249,11 +239,6 @@ impl<F: Fsm> BasicMailbox<F> {
             drop(contents);
             drop((fsm, undelivered));
         }
-    }
-
-    /// Returns whether the mailbox has not been closed.
-    pub(crate) fn is_open(&self) -> bool {
-        lock(&self.contents).open
     }
 
     /// Returns the total payload bytes of the queued messages.

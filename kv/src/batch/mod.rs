@@ -12,7 +12,7 @@
 //!                        │ release: no more messages          ▼
 //!                        └────────────────────────────────  Poller: begin, handle …, end
 //!                                                             │ ▲
-//!                                                             └─┘ next round: messages left, or more to do
+//!                                                             └─┘ next round: messages left
 //! ```
 //!
 //! Each FSM is a single `Box`, so it has exactly one owner at a time. [`fsm`] describes the ownership states

@@ -28,21 +28,15 @@ pub trait PollHandler<N: Fsm, C: Fsm>: Send {
     /// Starts a round, in which each of `batch_size` FSMs handles its messages once.
     fn begin(&mut self, batch_size: usize);
 
-    /// Handles the messages of the control FSM. The arguments and the result are as in
-    /// [`PollHandler::handle_normal`].
-    fn handle_control(&mut self, control: &mut C, messages: &mut Vec<C::Message>) -> Option<usize>;
+    /// Handles the messages of the control FSM, as [`PollHandler::handle_normal`] does.
+    fn handle_control(&mut self, control: &mut C, messages: &mut Vec<C::Message>);
 
     /// Lets the FSM `normal` handle its next `messages`, oldest first. Every FSM except the control FSM is
     /// handled here.
     ///
-    /// Remove each handled message from the vector. The rest go back to the front of the FSM's mailbox, or
-    /// are dropped if the FSM has stopped.
-    ///
-    /// Return when the FSM should be polled again:
-    /// - `Some(0)`: when the next message arrives. This is the result if all messages were handled.
-    /// - `Some(n)`: when the mailbox holds more than `n` messages, counting those that went back.
-    /// - `None`: in the poller's next pass, because the FSM has more work. `messages` may then be empty.
-    fn handle_normal(&mut self, normal: &mut N, messages: &mut Vec<N::Message>) -> Option<usize>;
+    /// Remove each handled message from the vector. The rest go back to the front of the FSM's mailbox, so
+    /// that it is polled again. They are dropped if the FSM has stopped.
+    fn handle_normal(&mut self, normal: &mut N, messages: &mut Vec<N::Message>);
 
     /// Called after each FSM in `normals` has handled its messages, so that the handler can write their
     /// changes together. No other poller can poll these FSMs before this returns.
@@ -72,11 +66,9 @@ struct Slot<N: Fsm> {
 /// The action that the poller takes for an FSM after all FSMs in its batch have handled their messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// Keep the FSM in the poller's batch, so that it is polled again in the next pass.
-    Stay,
-    /// `Release(n)` takes the FSM out of the poller's batch, and leaves it idle until a message wakes it. If
-    /// its mailbox already holds more than `n` messages, the FSM is polled again instead.
-    Release(usize),
+    /// Take the FSM out of the poller's batch, and leave it idle until a message wakes it. If its mailbox
+    /// holds a message, the FSM stays for the next round instead.
+    Release,
     /// Move the FSM to the end of the queue of FSMs that wait for a poller, so that another FSM can take its
     /// place in the batch.
     Reschedule,
@@ -84,7 +76,7 @@ enum Outcome {
     Retire,
 }
 
-/// The poller's decision for each FSM of a round (keep, release, reschedule or drop it). The decisions are
+/// The poller's decision for each FSM of a round (release, reschedule or drop it). The decisions are
 /// made after the messages are handled, and carried out when the round ends.
 pub(crate) struct Polled {
     control: Option<Outcome>,
@@ -220,8 +212,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
             self.config.bytes_per_round,
             &mut self.control_messages,
         );
-        let next_poll = self.handler.handle_control(fsm, &mut self.control_messages);
-        Some(decide_outcome(&**fsm, mailbox, next_poll, &mut self.control_messages))
+        self.handler.handle_control(fsm, &mut self.control_messages);
+        Some(decide_outcome(&**fsm, mailbox, &mut self.control_messages))
     }
 
     /// Lets each FSM except the control FSM handle its messages, and returns what to do with each afterwards.
@@ -241,8 +233,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
                 self.config.bytes_per_round,
                 &mut self.normal_messages,
             );
-            let next_poll = self.handler.handle_normal(fsm, &mut self.normal_messages);
-            let mut outcome = decide_outcome(&**fsm, &slot.mailbox, next_poll, &mut self.normal_messages);
+            self.handler.handle_normal(fsm, &mut self.normal_messages);
+            let mut outcome = decide_outcome(&**fsm, &slot.mailbox, &mut self.normal_messages);
             slot.rounds += 1;
             if slot.rounds > HOT_ROUNDS && outcome != Outcome::Retire {
                 hot_count += 1;
@@ -258,22 +250,18 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     fn apply_control_outcome(&mut self, outcome: Outcome) {
         let Some(Ready { fsm, mailbox }) = self.batch.control.take() else { return };
         let kept = match outcome {
-            Outcome::Stay | Outcome::Reschedule => Some(fsm),
-            Outcome::Release(seen_count) => mailbox.release(fsm, seen_count),
+            Outcome::Reschedule => Some(fsm),
+            Outcome::Release => mailbox.release(fsm),
             Outcome::Retire => mailbox.retire(fsm),
         };
         self.batch.control = kept.map(|fsm| Ready { fsm, mailbox });
     }
 
     fn apply_normal_outcome(&mut self, index: usize, outcome: Outcome) {
-        if outcome == Outcome::Stay {
-            return;
-        }
         let (fsm, slot) = self.batch.remove(index);
         let mailbox = &slot.mailbox;
         let kept = match outcome {
-            Outcome::Stay => Some(fsm),
-            Outcome::Release(seen_count) => mailbox.release(fsm, seen_count),
+            Outcome::Release => mailbox.release(fsm),
             Outcome::Retire => mailbox.retire(fsm),
             Outcome::Reschedule => {
                 self.router.ready().push_normal(Ready { fsm, mailbox: mailbox.clone() });
@@ -290,29 +278,15 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
 
 /// Decides what the poller does next with `fsm`, which has just handled its messages.
 ///
-/// A stopped FSM is dropped. For any other FSM, the handler's return value `next_poll` decides:
-/// - `Some(n)`: the FSM idles until more than `n` messages are queued.
-/// - `None`: the FSM stays in the batch and is polled again, unless its mailbox is closed.
-///
 /// `unhandled` holds the messages that the FSM did not handle. They go back into `mailbox`, or are dropped if
 /// the FSM has stopped.
-fn decide_outcome<F: Fsm>(
-    fsm: &F,
-    mailbox: &BasicMailbox<F>,
-    next_poll: Option<usize>,
-    unhandled: &mut Vec<F::Message>,
-) -> Outcome {
+fn decide_outcome<F: Fsm>(fsm: &F, mailbox: &BasicMailbox<F>, unhandled: &mut Vec<F::Message>) -> Outcome {
     if fsm.is_stopped() {
         unhandled.clear();
         return Outcome::Retire;
     }
     mailbox.put_back(unhandled);
-    match next_poll {
-        Some(seen_count) => Outcome::Release(seen_count),
-        // The mailbox is closed and can receive no more messages, so the FSM need not continue.
-        None if !mailbox.is_open() => Outcome::Release(0),
-        None => Outcome::Stay,
-    }
+    Outcome::Release
 }
 
 impl<N: Fsm, C: Fsm> Batch<N, C> {

@@ -14,12 +14,13 @@ pub(super) enum TestMsg {
     /// A numbered message that does not wake an idle FSM. When the FSM does handle it, the number is
     /// recorded, so that the test can check that it arrived.
     Deferrable(u32),
-    /// `Busy(number, polls)` makes the test FSM report unfinished work, so that it is polled `polls` more
+    /// `Busy(number, polls)` makes the test FSM leave a message in its mailbox, so that it is polled `polls` more
     /// times. `number` identifies the message in the test's event log.
     Busy(u32, usize),
-    /// A test message that makes the FSM stop reading its mailbox. This message and those after it stay
-    /// queued, and the FSM is not polled again until a new message arrives.
-    Wait,
+    /// The message that a busy FSM leaves in its mailbox.
+    Unfinished,
+    /// Ends the FSM's turn. The messages after this one go back to the mailbox.
+    Yield,
     /// A test message that makes the FSM hibernate until its next message. The counter is incremented each
     /// time the batch system calls the FSM's `is_asleep` method.
     Hibernate(Arc<AtomicUsize>),
@@ -46,8 +47,8 @@ impl Drop for DropToken {
 }
 
 /// Returns a mailbox capacity of `messages` messages.
-pub(super) fn capacity_of(messages: usize) -> Capacity {
-    Capacity::of_messages(messages)
+pub(super) const fn capacity_of(messages: usize) -> Capacity {
+    Capacity { messages, bytes: u64::MAX }
 }
 
 pub(super) fn drop_token(dropped: &Arc<AtomicUsize>) -> DropToken {
@@ -130,11 +131,10 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    fn handle(&mut self, fsm: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
+    fn handle(&mut self, fsm: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) {
         let mut numbers = Vec::new();
-        let mut is_waiting = false;
         fsm.busy = fsm.busy.saturating_sub(1);
-        while !messages.is_empty() && !is_waiting {
+        while !messages.is_empty() {
             fsm.hibernation_checks = None;
             match messages.remove(0) {
                 TestMsg::Number(number) | TestMsg::Deferrable(number) | TestMsg::Bulk(number, _) => {
@@ -144,17 +144,16 @@ impl Recorder {
                     numbers.push(number);
                     fsm.busy = rounds;
                 }
-                TestMsg::Wait => {
-                    is_waiting = true;
-                    messages.insert(0, TestMsg::Number(0));
-                }
+                TestMsg::Yield => break,
                 TestMsg::Hibernate(checks) => fsm.hibernation_checks = Some(checks),
                 TestMsg::Stop => fsm.stopped = true,
-                TestMsg::DropToken(_) => {}
+                TestMsg::DropToken(_) | TestMsg::Unfinished => {}
             }
         }
         self.events.push(Event::Polled(fsm.address, numbers));
-        (fsm.busy == 0).then_some(messages.len())
+        if fsm.busy > 0 {
+            messages.push(TestMsg::Unfinished);
+        }
     }
 
     /// Takes the events that were recorded since the last call.
@@ -168,12 +167,12 @@ impl PollHandler<ScriptedFsm, ScriptedFsm> for Recorder {
         self.events.push(Event::Begin(batch_size));
     }
 
-    fn handle_control(&mut self, control: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
-        self.handle(control, messages)
+    fn handle_control(&mut self, control: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) {
+        self.handle(control, messages);
     }
 
-    fn handle_normal(&mut self, normal: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
-        self.handle(normal, messages)
+    fn handle_normal(&mut self, normal: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) {
+        self.handle(normal, messages);
     }
 
     fn end(&mut self, normals: &mut [Box<ScriptedFsm>]) {
@@ -195,7 +194,7 @@ pub(super) fn single_poller(
         batch_size_max,
         messages_per_round,
         bytes_per_round: u64::MAX,
-        control_capacity: Capacity::of_messages(2),
+        control_capacity: capacity_of(2),
     };
     let (router, _) = create(ScriptedFsm::new(Address::Control), &config);
     let poller = Poller::new(router.clone(), Recorder::default(), config);

@@ -32,7 +32,7 @@ fn only_the_first_send_takes_the_fsm_and_messages_keep_their_order() {
     assert!(mailbox.force_send(TestMsg::Number(3)).unwrap().is_none());
     assert_eq!(take_numbers(&mailbox, 2), [1, 2]);
     assert_eq!(take_numbers(&mailbox, 2), [3]);
-    assert!(mailbox.release(fsm, 0).is_none());
+    assert!(mailbox.release(fsm).is_none());
     assert!(mailbox.send(TestMsg::Number(4)).unwrap().is_some());
 }
 
@@ -42,11 +42,8 @@ fn release_fails_if_a_message_arrived_during_the_poll() {
     let fsm = mailbox.send(TestMsg::Number(1)).unwrap().unwrap();
     assert_eq!(take_numbers(&mailbox, 9), [1]);
     assert!(mailbox.send(TestMsg::Number(2)).unwrap().is_none());
-    let fsm = mailbox.release(fsm, 0).expect("a message waits");
-    // The FSM has seen the queued message and left it, so it stays idle until another one arrives.
-    assert!(mailbox.release(fsm, 1).is_none());
-    assert!(mailbox.send(TestMsg::Number(3)).unwrap().is_some());
-    assert_eq!(take_numbers(&mailbox, 9), [2, 3]);
+    assert!(mailbox.release(fsm).is_some(), "a message waits");
+    assert_eq!(take_numbers(&mailbox, 9), [2]);
 }
 
 #[test]
@@ -57,7 +54,7 @@ fn push_without_waking_leaves_the_fsm_idle_and_keeps_message_order() {
     let fsm = mailbox.force_send(TestMsg::Number(3)).unwrap().expect("it still sleeps");
     assert_eq!(take_numbers(&mailbox, 9), [1, 2, 3]);
     mailbox.push_without_waking(TestMsg::Number(4)).unwrap();
-    assert!(mailbox.release(fsm, 0).is_some(), "it is awake, and reads what came before it sleeps");
+    assert!(mailbox.release(fsm).is_some(), "it is awake, and reads what came before it sleeps");
     mailbox.close();
     assert!(mailbox.push_without_waking(TestMsg::Number(5)).is_err());
 }
@@ -74,7 +71,7 @@ fn deferrable_message_leaves_the_fsm_idle_and_keeps_message_order() {
     );
     assert_eq!(take_numbers(&mailbox, 9), [1, 2, 3]);
     mailbox.send(TestMsg::Deferrable(5)).unwrap();
-    assert!(mailbox.release(fsm, 0).is_some(), "it is awake, and reads what came before it sleeps");
+    assert!(mailbox.release(fsm).is_some(), "it is awake, and reads what came before it sleeps");
 }
 
 #[test]
@@ -172,21 +169,11 @@ fn polled_fsm_receives_messages_sent_before_its_mailbox_closed() {
     let mailbox = BasicMailbox::new(Address::Normal(1), ScriptedFsm::counted(1, &dropped), capacity_of(10));
     let fsm = mailbox.send(TestMsg::Number(1)).unwrap().unwrap();
     mailbox.close();
-    let fsm = mailbox.release(fsm, 0).expect("it has not got its message");
+    let fsm = mailbox.release(fsm).expect("it has not got its message");
     assert_eq!(take_numbers(&mailbox, 9), [1]);
-    assert!(mailbox.release(fsm, 0).is_none());
+    assert!(mailbox.release(fsm).is_none());
     assert_eq!(count(&dropped), 1);
     mailbox.close();
-    assert_eq!(count(&dropped), 1);
-}
-
-#[test]
-fn releasing_into_a_closed_mailbox_drops_unhandled_messages() {
-    let dropped = Arc::new(AtomicUsize::new(0));
-    let mailbox = mailbox(10);
-    let fsm = mailbox.send(TestMsg::DropToken(drop_token(&dropped))).unwrap().unwrap();
-    mailbox.close();
-    assert!(mailbox.release(fsm, 1).is_none());
     assert_eq!(count(&dropped), 1);
 }
 
@@ -194,8 +181,7 @@ fn releasing_into_a_closed_mailbox_drops_unhandled_messages() {
 fn closing_an_idle_mailbox_drops_unhandled_messages() {
     let dropped = Arc::new(AtomicUsize::new(0));
     let mailbox = mailbox(10);
-    let fsm = mailbox.send(TestMsg::DropToken(drop_token(&dropped))).unwrap().unwrap();
-    assert!(mailbox.release(fsm, 1).is_none());
+    mailbox.push_without_waking(TestMsg::DropToken(drop_token(&dropped))).unwrap();
     assert_eq!(count(&dropped), 0);
     mailbox.close();
     assert_eq!(count(&dropped), 1);
@@ -239,17 +225,11 @@ impl Drop for SendOnDrop {
 
 #[test]
 fn messages_are_dropped_outside_the_mailbox_lock() {
-    let with_unread_message = || {
-        let mailbox = BasicMailbox::new(Address::Normal(1), Box::new(SendOnDropFsm), capacity_of(10));
-        let fsm = mailbox.send(SendOnDrop(Some(mailbox.clone()))).ok().flatten().unwrap();
-        (mailbox, fsm)
-    };
-    let (mailbox, fsm) = with_unread_message();
+    let new_mailbox = || BasicMailbox::new(Address::Normal(1), Box::new(SendOnDropFsm), capacity_of(10));
+    let mailbox = new_mailbox();
+    let fsm = mailbox.send(SendOnDrop(Some(mailbox.clone()))).ok().flatten().unwrap();
     mailbox.discard(fsm);
-    let (mailbox, fsm) = with_unread_message();
-    assert!(mailbox.release(fsm, 1).is_none());
+    let mailbox = new_mailbox();
+    assert!(mailbox.push_without_waking(SendOnDrop(Some(mailbox.clone()))).is_ok());
     mailbox.close();
-    let (mailbox, fsm) = with_unread_message();
-    mailbox.close();
-    assert!(mailbox.release(fsm, 1).is_none());
 }

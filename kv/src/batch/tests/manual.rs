@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use super::kit::{Event, Recorder, ScriptedFsm, TestMsg, capacity_of, count, drop_token};
-use crate::batch::{Address, BatchConfig, Capacity, ManualPoller, Router, create};
+use crate::batch::{Address, BatchConfig, ManualPoller, Router, create};
 
 type TestDriver = ManualPoller<ScriptedFsm, ScriptedFsm, Recorder>;
 
@@ -12,7 +12,7 @@ const CONFIG: BatchConfig = BatchConfig {
     batch_size_max: 2,
     messages_per_round: 2,
     bytes_per_round: u64::MAX,
-    control_capacity: Capacity::of_messages(8),
+    control_capacity: capacity_of(8),
 };
 
 fn new_driver(count: u64) -> (Router<ScriptedFsm, ScriptedFsm>, TestDriver) {

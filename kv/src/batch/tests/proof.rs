@@ -13,7 +13,7 @@ use shuttle::{Config, Runner, thread};
 
 use super::kit::{ScriptedFsm, TestMsg, capacity_of, count, drop_token};
 use crate::batch::mailbox::BasicMailbox;
-use crate::batch::{Address, BatchConfig, Capacity, Fsm, PollHandler, Router, Threads, create};
+use crate::batch::{Address, BatchConfig, Fsm, PollHandler, Router, Threads, create};
 
 /// Number of random thread interleavings that each test explores.
 const RUNS: usize = 2000;
@@ -24,7 +24,7 @@ const CONFIG: BatchConfig = BatchConfig {
     batch_size_max: 1,
     messages_per_round: 1,
     bytes_per_round: u64::MAX,
-    control_capacity: Capacity::of_messages(9),
+    control_capacity: capacity_of(9),
 };
 
 /// A shared record of the handled test messages, each as the receiver's address and the number in the
@@ -50,11 +50,11 @@ impl MessageLog {
 impl PollHandler<ScriptedFsm, ScriptedFsm> for MessageLog {
     fn begin(&mut self, _: usize) {}
 
-    fn handle_control(&mut self, control: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
-        self.handle_normal(control, messages)
+    fn handle_control(&mut self, control: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) {
+        self.handle_normal(control, messages);
     }
 
-    fn handle_normal(&mut self, fsm: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
+    fn handle_normal(&mut self, fsm: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) {
         for message in messages.drain(..) {
             fsm.hibernation_checks = None;
             match message {
@@ -66,7 +66,6 @@ impl PollHandler<ScriptedFsm, ScriptedFsm> for MessageLog {
                 _ => {}
             }
         }
-        Some(0)
     }
 
     fn end(&mut self, _: &mut [Box<ScriptedFsm>]) {}
@@ -137,7 +136,7 @@ fn fsm_woken_during_a_tick_receives_the_next_tick() {
         hibernating_fsm.hibernation_checks = Some(Arc::default());
         router.register(1, hibernating_fsm, capacity_of(9));
         let clock = router.clone();
-        let clock = thread::spawn(move || clock.tick(|| TestMsg::Wait));
+        let clock = thread::spawn(move || clock.tick(|| TestMsg::Yield));
         router.send(1, TestMsg::Number(1)).unwrap();
         clock.join().unwrap();
         router.tick(|| TestMsg::Number(2));
@@ -163,7 +162,7 @@ fn message_racing_with_a_release_is_not_lost() {
                         let mut messages = Vec::new();
                         mailbox.take_messages(9, u64::MAX, &mut messages);
                         read.fetch_add(messages.len(), Ordering::SeqCst);
-                        fsm = mailbox.release(polled, 0);
+                        fsm = mailbox.release(polled);
                     }
                 })
             })
@@ -310,17 +309,14 @@ struct YieldingHandler(Arc<(Mutex<usize>, Condvar)>);
 impl PollHandler<PollCountingFsm, PollCountingFsm> for YieldingHandler {
     fn begin(&mut self, _: usize) {}
 
-    fn handle_control(&mut self, _: &mut PollCountingFsm, _: &mut Vec<()>) -> Option<usize> {
-        Some(0)
-    }
+    fn handle_control(&mut self, _: &mut PollCountingFsm, _: &mut Vec<()>) {}
 
-    fn handle_normal(&mut self, fsm: &mut PollCountingFsm, messages: &mut Vec<()>) -> Option<usize> {
+    fn handle_normal(&mut self, fsm: &mut PollCountingFsm, messages: &mut Vec<()>) {
         assert_eq!(fsm.0.fetch_add(1, Ordering::SeqCst), 0);
         thread::yield_now();
         *self.0.0.lock().unwrap() += messages.drain(..).count();
         self.0.1.notify_all();
         fsm.0.fetch_sub(1, Ordering::SeqCst);
-        Some(0)
     }
 
     fn end(&mut self, _: &mut [Box<PollCountingFsm>]) {}

@@ -50,27 +50,15 @@ fn an_fsm_gets_a_limited_number_of_messages_in_a_round_and_the_rest_in_the_next(
 }
 
 #[test]
-fn fsm_with_remaining_work_is_polled_without_messages() {
+fn unhandled_messages_are_delivered_first_in_the_next_round() {
     let (router, mut poller) = single_poller(8, 8);
     router.register(1, ScriptedFsm::normal(1), capacity_of(9));
-    router.send(1, TestMsg::Busy(1, 2)).unwrap();
-    assert_eq!(poller.step(), [(A, vec![1])]);
-    assert_eq!(poller.step(), [(A, vec![])]);
-    router.send(1, TestMsg::Number(2)).unwrap();
-    assert_eq!(poller.step(), [(A, vec![2])]);
-    assert_eq!(poller.step(), []);
-}
-
-#[test]
-fn unhandled_messages_stay_queued_until_a_new_message_arrives() {
-    let (router, mut poller) = single_poller(8, 8);
-    router.register(1, ScriptedFsm::normal(1), capacity_of(9));
-    router.send(1, TestMsg::Wait).unwrap();
+    router.send(1, TestMsg::Yield).unwrap();
     router.send(1, TestMsg::Number(4)).unwrap();
     assert_eq!(poller.step(), [(A, vec![])]);
-    assert_eq!(poller.step(), []);
     router.send(1, TestMsg::Number(5)).unwrap();
-    assert_eq!(poller.step(), [(A, vec![0, 4, 5])]);
+    assert_eq!(poller.step(), [(A, vec![4, 5])]);
+    assert_eq!(poller.step(), []);
 }
 
 #[test]
@@ -96,7 +84,7 @@ fn unhandled_messages_of_a_stopped_fsm_are_dropped() {
     let (router, mut poller) = single_poller(8, 8);
     router.register(1, ScriptedFsm::counted(1, &fsms), capacity_of(9));
     router.send(1, TestMsg::Stop).unwrap();
-    router.send(1, TestMsg::Wait).unwrap();
+    router.send(1, TestMsg::Yield).unwrap();
     router.send(1, TestMsg::DropToken(drop_token(&messages))).unwrap();
     assert_eq!(poller.step(), [(A, vec![])]);
     assert_eq!((count(&messages), count(&fsms)), (1, 1));
@@ -107,8 +95,7 @@ fn closed_mailbox_delivers_queued_messages_before_its_fsm_is_dropped() {
     let dropped = Arc::new(AtomicUsize::new(0));
     let (router, mut poller) = single_poller(8, 1);
     router.register(1, ScriptedFsm::counted(1, &dropped), capacity_of(9));
-    // The FSM would stay busy for many rounds, but its mailbox is closed.
-    router.send(1, TestMsg::Busy(1, 1000)).unwrap();
+    router.send(1, TestMsg::Number(1)).unwrap();
     router.send(1, TestMsg::Number(2)).unwrap();
     assert_eq!(poller.step(), [(A, vec![1])]);
     router.close(1);
@@ -131,19 +118,6 @@ fn a_new_fsm_at_an_old_address_is_not_mistaken_for_the_old_one() {
     assert_eq!(count(&dropped), 1, "the old one has stopped");
     router.send(1, TestMsg::Number(3)).unwrap();
     assert_eq!(poller.step(), [(A, vec![3])]);
-}
-
-#[test]
-fn replaced_fsm_is_dropped_even_if_it_has_remaining_work() {
-    let dropped = Arc::new(AtomicUsize::new(0));
-    let (router, mut poller) = single_poller(8, 8);
-    router.register(1, ScriptedFsm::counted(1, &dropped), capacity_of(9));
-    router.send(1, TestMsg::Busy(1, 1000)).unwrap();
-    assert_eq!(poller.step(), [(A, vec![1])]);
-    router.register(1, ScriptedFsm::normal(1), capacity_of(9));
-    poller.step();
-    assert_eq!(count(&dropped), 1);
-    assert_eq!(router.addresses(), [1]);
 }
 
 #[test]
@@ -292,8 +266,7 @@ fn shutdown_drops_all_fsms_and_messages() {
     }
     // FSM 1 is in the batch and has a message, 2 is on the ready list, 3 is idle with a queued message, and 4
     // was never polled.
-    router.send(3, TestMsg::Wait).unwrap();
-    poller.step();
+    router.send(3, TestMsg::Deferrable(1)).unwrap();
     router.send(1, TestMsg::Busy(1, 9)).unwrap();
     poller.step();
     for id in [1, 2] {

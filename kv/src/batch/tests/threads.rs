@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use super::kit::{Recorder, ScriptedFsm, TestMsg, capacity_of, count, drop_token};
-use crate::batch::{Address, BatchConfig, Capacity, Fsm, PollHandler, Router, SendError, create};
+use crate::batch::{Address, BatchConfig, Fsm, PollHandler, Router, SendError, create};
 use crate::engine::tests::TIMEOUT;
 
 const CONFIG: BatchConfig = BatchConfig {
     batch_size_max: 16,
     messages_per_round: 8,
     bytes_per_round: u64::MAX,
-    control_capacity: Capacity::of_messages(8),
+    control_capacity: capacity_of(8),
 };
 
 /// Lets tests wait for a number of events.
@@ -49,14 +49,14 @@ impl PollHandler<ScriptedFsm, ScriptedFsm> for BlockingHandler {
         self.recorder.begin(batch_size);
     }
 
-    fn handle_control(&mut self, control: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
-        self.recorder.handle_control(control, messages)
+    fn handle_control(&mut self, control: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) {
+        self.recorder.handle_control(control, messages);
     }
 
-    fn handle_normal(&mut self, normal: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
+    fn handle_normal(&mut self, normal: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) {
         self.reached.add(1);
         self.opened.wait_for(1);
-        self.recorder.handle_normal(normal, messages)
+        self.recorder.handle_normal(normal, messages);
     }
 
     fn end(&mut self, normals: &mut [Box<ScriptedFsm>]) {
@@ -72,7 +72,7 @@ fn shutdown_finishes_the_current_round_and_drops_queued_messages() {
         batch_size_max: 1,
         messages_per_round: 1,
         bytes_per_round: u64::MAX,
-        control_capacity: Capacity::of_messages(1),
+        control_capacity: capacity_of(1),
     };
     let (router, system) = create(ScriptedFsm::new(Address::Control), &config);
     for id in 1..=3 {
@@ -109,13 +109,10 @@ struct PauseCounter(EventCounter);
 impl PollHandler<ScriptedFsm, ScriptedFsm> for PauseCounter {
     fn begin(&mut self, _: usize) {}
 
-    fn handle_control(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) -> Option<usize> {
-        Some(0)
-    }
+    fn handle_control(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) {}
 
-    fn handle_normal(&mut self, _: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) -> Option<usize> {
+    fn handle_normal(&mut self, _: &mut ScriptedFsm, messages: &mut Vec<TestMsg>) {
         messages.clear();
-        Some(0)
     }
 
     fn end(&mut self, _: &mut [Box<ScriptedFsm>]) {}
@@ -144,11 +141,9 @@ struct PanickingHandler;
 impl PollHandler<ScriptedFsm, ScriptedFsm> for PanickingHandler {
     fn begin(&mut self, _: usize) {}
 
-    fn handle_control(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) -> Option<usize> {
-        Some(0)
-    }
+    fn handle_control(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) {}
 
-    fn handle_normal(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) -> Option<usize> {
+    fn handle_normal(&mut self, _: &mut ScriptedFsm, _: &mut Vec<TestMsg>) {
         panic!("as planned")
     }
 
@@ -223,7 +218,7 @@ struct ForwardingHandler {
 }
 
 impl ForwardingHandler {
-    fn forward(&self, relay: &mut RelayFsm, packets: &mut Vec<Packet>) -> Option<usize> {
+    fn forward(&self, relay: &mut RelayFsm, packets: &mut Vec<Packet>) {
         for mut packet in packets.drain(..) {
             let expected = relay.received.entry(packet.from).or_default();
             assert_eq!(packet.sequence, *expected, "{} to {}: out of order", packet.from, relay.address);
@@ -245,7 +240,6 @@ impl ForwardingHandler {
             let sent = self.router.force_send(target, packet);
             assert!(sent.is_ok());
         }
-        Some(0)
     }
 }
 
@@ -254,12 +248,12 @@ impl PollHandler<RelayFsm, RelayFsm> for ForwardingHandler {
         assert!(batch_size <= CONFIG.batch_size_max + 1);
     }
 
-    fn handle_control(&mut self, control: &mut RelayFsm, packets: &mut Vec<Packet>) -> Option<usize> {
-        self.forward(control, packets)
+    fn handle_control(&mut self, control: &mut RelayFsm, packets: &mut Vec<Packet>) {
+        self.forward(control, packets);
     }
 
-    fn handle_normal(&mut self, relay: &mut RelayFsm, packets: &mut Vec<Packet>) -> Option<usize> {
-        self.forward(relay, packets)
+    fn handle_normal(&mut self, relay: &mut RelayFsm, packets: &mut Vec<Packet>) {
+        self.forward(relay, packets);
     }
 
     fn end(&mut self, _: &mut [Box<RelayFsm>]) {}

@@ -91,17 +91,16 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
         self.budget.begin();
     }
 
-    fn handle_control(&mut self, store: &mut StoreFsm, messages: &mut Vec<StoreMsg>) -> Option<usize> {
+    fn handle_control(&mut self, store: &mut StoreFsm, messages: &mut Vec<StoreMsg>) {
         for message in messages.drain(..) {
             store.on_msg(&self.ctx, message);
         }
-        Some(0)
     }
 
     /// Handles a peer's messages and collects its `Ready`. The peers in a batch share a limit on the bytes
     /// that they handle (`raft_round_bytes_max`). Once it is reached, the remaining messages stay in the
     /// mailbox for the next batch.
-    fn handle_normal(&mut self, fsm: &mut PeerFsm, messages: &mut Vec<PeerMsg>) -> Option<usize> {
+    fn handle_normal(&mut self, fsm: &mut PeerFsm, messages: &mut Vec<PeerMsg>) {
         messages.reverse();
         let mut has_taken_data = false;
         while let Some(message) = messages.pop() {
@@ -120,7 +119,6 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
         if !self.ctx.fatal.is_stopped() {
             fsm.collect_ready(&self.ctx, &mut self.writes);
         }
-        if messages.is_empty() { Some(0) } else { None }
     }
 
     fn end(&mut self, fsms: &mut [Box<PeerFsm>]) {
@@ -154,16 +152,15 @@ impl ApplyPoller {
 impl PollHandler<ApplyFsm, ApplyControl> for ApplyPoller {
     fn begin(&mut self, _batch_size: usize) {}
 
-    fn handle_control(&mut self, _: &mut ApplyControl, messages: &mut Vec<Never>) -> Option<usize> {
+    fn handle_control(&mut self, _: &mut ApplyControl, messages: &mut Vec<Never>) {
         if let Some(message) = messages.pop() {
             match message {}
         }
-        Some(0)
     }
 
     /// Handles an apply FSM's messages. Once the FSM has written `apply_round_bytes_max`, its remaining
     /// messages wait until it is polled again, so that other regions are not starved.
-    fn handle_normal(&mut self, fsm: &mut ApplyFsm, messages: &mut Vec<ApplyMsg>) -> Option<usize> {
+    fn handle_normal(&mut self, fsm: &mut ApplyFsm, messages: &mut Vec<ApplyMsg>) {
         messages.reverse();
         let mut is_over_budget = false;
         while !is_over_budget && let Some(message) = messages.pop() {
@@ -174,7 +171,6 @@ impl PollHandler<ApplyFsm, ApplyControl> for ApplyPoller {
         }
         messages.reverse();
         fsm.apply.finish_round(&mut self.ctx);
-        if messages.is_empty() { Some(0) } else { None }
     }
 
     fn end(&mut self, _: &mut [Box<ApplyFsm>]) {
