@@ -13,7 +13,7 @@ use kv::config::ReadMode;
 use kv::engine::{self, Cf, Engine, Engines, FjallEngine, Iter, MemEngine, Read, Snapshot, WriteBatch};
 use kv::raftstore::bootstrap::{bootstrap_region, bootstrap_store, check_store_ident};
 use kv::raftstore::context::{NoPlacement, Observer, PeerStatus, StoreEvent};
-use kv::raftstore::meta::states::load_raft_state;
+use kv::raftstore::meta::states::{load_raft_state, load_region_state};
 use kv::raftstore::restore_guard::RestoreGuard;
 use kv::raftstore::system::{StoreBuilder, ThreadStore};
 use kv::raftstore::{Error, RAFT_INIT_LOG_INDEX};

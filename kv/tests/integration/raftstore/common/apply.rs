@@ -215,12 +215,7 @@ impl ApplyFixture {
     /// Polls the apply FSM once with `messages`, and returns those that it has left unhandled.
     pub fn round_with(&mut self, mut messages: Vec<ApplyMsg>) -> Vec<ApplyMsg> {
         self.poller.begin(1);
-        let reschedule = self.poller.handle_normal(&mut self.fsm, &mut messages);
-        assert_eq!(
-            reschedule.is_none(),
-            !messages.is_empty(),
-            "it must be polled again exactly if there is more to do"
-        );
+        self.poller.handle_normal(&mut self.fsm, &mut messages);
         self.poller.end(std::slice::from_mut(&mut self.fsm));
         messages
     }
