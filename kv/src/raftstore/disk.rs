@@ -37,14 +37,8 @@ use crate::snap::SnapFiles;
 const CHECKS_PER_RESERVE: u64 = 32;
 
 /// Classifies a disk with `free_bytes` left as `Normal`, `AlmostFull` or `AlreadyFull`. `reserve_bytes` is
-/// the space that the store tries to keep free.
-pub fn usage_at(free_bytes: u64, reserve_bytes: u64) -> DiskUsage {
-    usage_with_merges(free_bytes, reserve_bytes, 0)
-}
-
-/// Classifies a disk with `free_bytes` left as `Normal`, `AlmostFull` or `AlreadyFull`. Unlike [`usage_at`],
-/// it also allows for the `merge_bytes` of free space that the storage engines need for their next
-/// compactions of data files.
+/// the space that the store tries to keep free. `merge_bytes` is the free space that the storage engines need
+/// for their next compactions of data files.
 pub fn usage_with_merges(free_bytes: u64, reserve_bytes: u64, merge_bytes: u64) -> DiskUsage {
     if free_bytes < reserve_bytes / 2 {
         DiskUsage::AlreadyFull
@@ -179,11 +173,6 @@ impl PeerDiskUsages {
         self.0.insert(peer_id, UsageReport { usage, at: now });
     }
 
-    /// Returns whether any of `peers` last reported that its disk is almost full or full.
-    pub fn is_any_almost_full(&self, peers: &[u64]) -> bool {
-        peers.iter().any(|id| self.is_almost_full(*id))
-    }
-
     /// Returns whether `peer_id` last reported that its disk is almost full or full.
     pub fn is_almost_full(&self, peer_id: u64) -> bool {
         self.0.get(&peer_id).is_some_and(|report| report.usage != DiskUsage::Normal)
@@ -281,7 +270,6 @@ mod tests {
         usages.record_usage(3, DiskUsage::AlmostFull, 5);
         assert!(usages.has_room(2, 14, 10) && !usages.has_room(2, 15, 10));
         assert!(!usages.has_room(3, 5, 10) && usages.is_almost_full(3));
-        assert!(usages.is_any_almost_full(&[2, 3]) && !usages.is_any_almost_full(&[2]));
         usages.record_usage(3, DiskUsage::Normal, 20);
         assert!(usages.has_room(3, 20, 10) && !usages.is_almost_full(3));
     }

@@ -160,14 +160,6 @@ impl StoreMeta {
         self.regions.values().map(|entry| &entry.region)
     }
 
-    /// Returns the region that contains `key`, if it is on this store.
-    pub fn region_of_key(&self, key: &[u8]) -> Option<&Arc<Region>> {
-        let (_, region_id) =
-            self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        let region = self.region(*region_id)?;
-        (region.end_key.is_empty() || key < &region.end_key[..]).then_some(region)
-    }
-
     /// Returns another region whose range overlaps that of `region`. It is either on this store, or has
     /// reserved its range for an accepted snapshot.
     pub fn overlapping(&self, region: &Region) -> Option<&Arc<Region>> {
@@ -367,25 +359,6 @@ mod tests {
     }
 
     #[test]
-    fn a_key_belongs_to_the_region_whose_range_holds_it() {
-        let mut meta = StoreMeta::default();
-        meta.set_region(region(1, "", "g"));
-        meta.set_region(region(2, "m", ""));
-        let region_id_of = |key: &str| meta.region_of_key(key.as_bytes()).map(|region| region.id);
-        assert_eq!(
-            [
-                region_id_of("a"),
-                region_id_of("fz"),
-                region_id_of("g"),
-                region_id_of("k"),
-                region_id_of("m"),
-                region_id_of("z")
-            ],
-            [Some(1), Some(1), None, None, Some(2), Some(2)]
-        );
-    }
-
-    #[test]
     fn shrunk_or_removed_region_releases_its_range() {
         let mut meta = StoreMeta::default();
         meta.set_region(region(1, "", ""));
@@ -393,7 +366,7 @@ mod tests {
         meta.set_region(region(1, "", "m"));
         assert_eq!(meta.overlapping(&region(2, "m", "")), None);
         meta.remove_region(1);
-        assert_eq!(meta.region_of_key(b"a"), None);
+        assert_eq!(meta.overlapping(&region(2, "", "m")), None);
     }
 
     #[test]
@@ -459,11 +432,8 @@ mod tests {
             region(3, "g", "m").into(),
             region(1, "m", "").into(),
         ]);
-        let region_id_of = |key: &str| meta.region_of_key(key.as_bytes()).map(|region| region.id);
-        assert_eq!(
-            [region_id_of("a"), region_id_of("g"), region_id_of("m"), region_id_of("z")],
-            [Some(2), Some(3), Some(1), Some(1)]
-        );
+        let region_id_in = |(start, end)| meta.overlapping(&region(9, start, end)).map(|region| region.id);
+        assert_eq!([("a", "b"), ("g", "h"), ("m", "n"), ("z", "")].map(region_id_in), [2, 3, 1, 1].map(Some));
         assert!(meta.gaps().is_empty());
         assert!(meta.writable_region(1, None, 1).unwrap().is_some(), "who led the region leads it still");
         assert!(meta.writable_region(2, None, 1).unwrap().is_none(), "nobody knows yet who leads this one");

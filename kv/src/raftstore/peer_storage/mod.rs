@@ -179,11 +179,6 @@ impl PeerStorage {
         self.applied_bytes_at_start
     }
 
-    /// Returns the index of the last entry that was written to raftdb.
-    pub fn last_written_index(&self) -> u64 {
-        self.raft_state.last_index
-    }
-
     /// Updates the in-memory apply state from a report of the apply FSM, which has already written it to
     /// kvdb.
     pub fn set_applied(&mut self, apply_state: RaftApplyState, applied_term: u64) {

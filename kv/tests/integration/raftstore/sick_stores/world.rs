@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kv::config::{RaftStoreConfig, ReadMode};
 use kv::raftstore::command::{AdminCommand, ChangePeer};
 use kv::raftstore::context::PeerStatus;
-use kv::raftstore::disk::usage_at;
+use kv::raftstore::disk::usage_with_merges;
 use kv::snap::SnapFiles;
 use kv::storage::Storage;
 use proto::metapb::{Region, Store};
@@ -258,7 +258,7 @@ impl World {
             available,
             start_time: has_restarted.into(),
             is_stopping: store.stats().is_stopping(),
-            disk_usage: usage_at(available, RESERVE_BYTES).into(),
+            disk_usage: usage_with_merges(available, RESERVE_BYTES, 0).into(),
             reserve_bytes: RESERVE_BYTES,
             ..StoreStats::default()
         };
