@@ -7,6 +7,7 @@ pub const ALL: &[(&str, &str, &str)] = &[
     ("cycles", "raft/tests/integration/env/safety.rs", "it takes only the `Result` alias from its parent"),
     ("leftovers", "labs/grader/tests/grading/debugging.rs", "it tests how students' debug output is shown"),
     ("leftovers", "labs/grader/tests/grading/ordinary.toml", "it tests that debug output costs no points"),
+    ("paths", "kv/src/engine/tests/mod.rs", "it checks that the memory file system is writable and large"),
 ];
 
 /// Returns whether `path` is exempt from the check named `check`.

@@ -79,8 +79,14 @@ fn no_todo_comment_or_debug_code_is_committed() {
 
 #[test]
 fn no_file_contains_a_machine_specific_path() {
-    let machine_paths =
-        [concat!("/ho", "me/"), concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/Us", "ers/")];
+    // The memory file system may be small or read-only, so temporary files belong in the folder that `TMPDIR` names.
+    let machine_paths = [
+        concat!("/ho", "me/"),
+        concat!("/wo", "rk/"),
+        concat!("/ro", "ot/"),
+        concat!("/Us", "ers/"),
+        concat!("/dev", "/shm"),
+    ];
     let tree = Tree::read();
     assert_no_problems(tree.lines().filter_map(|(file, number, line)| {
         let found = machine_paths.iter().find(|prefix| line.contains(**prefix))?;

@@ -1,5 +1,6 @@
 //! Tests the transfer of an FSM between its mailbox and a poller, step by step.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -93,7 +94,7 @@ fn full_mailbox_rejects_send_but_accepts_force_send() {
     let _fsm = mailbox.send(TestMsg::Number(1)).unwrap();
     mailbox.send(TestMsg::Number(2)).unwrap();
     let error = mailbox.send(TestMsg::Number(3)).unwrap_err();
-    assert!(matches!(error, SendError::Full(_)));
+    assert_matches!(error, SendError::Full(_));
     assert_eq!(number(&error.into_inner()), 3);
     mailbox.force_send(TestMsg::Number(4)).unwrap();
     assert_eq!(take_numbers(&mailbox, 9), [1, 2, 4]);
@@ -109,7 +110,7 @@ fn byte_limit_fills_a_mailbox_below_its_message_limit() {
     let mailbox = mailbox_with_limits(100, 10);
     let _fsm = mailbox.send(TestMsg::Bulk(1, 20)).unwrap();
     assert_eq!(mailbox.bytes(), 20, "one always fits");
-    assert!(matches!(mailbox.send(TestMsg::Bulk(2, 1)), Err(SendError::Full(_))));
+    assert_matches!(mailbox.send(TestMsg::Bulk(2, 1)), Err(SendError::Full(_)));
     assert_eq!(take_numbers(&mailbox, 9), [1]);
     assert_eq!(mailbox.bytes(), 0);
     mailbox.send(TestMsg::Bulk(3, 6)).unwrap();
@@ -158,7 +159,7 @@ fn closing_an_idle_mailbox_drops_the_fsm() {
     assert_eq!(count(&dropped), 1);
     for rejected in [mailbox.send(TestMsg::Number(1)), mailbox.force_send(TestMsg::Number(1))] {
         let rejected = rejected.unwrap_err();
-        assert!(matches!(rejected, SendError::Disconnected(_)));
+        assert_matches!(rejected, SendError::Disconnected(_));
         assert_eq!(number(&rejected.into_inner()), 1);
     }
 }
@@ -195,7 +196,7 @@ fn stopped_fsm_is_retired_only_when_its_mailbox_is_empty() {
     assert!(mailbox.send(TestMsg::Number(2)).unwrap().is_none());
     assert_eq!(take_numbers(&mailbox, 9), [1, 2]);
     assert!(mailbox.retire(fsm).is_none());
-    assert!(matches!(mailbox.send(TestMsg::Number(3)), Err(SendError::Disconnected(_))));
+    assert_matches!(mailbox.send(TestMsg::Number(3)), Err(SendError::Disconnected(_)));
 }
 
 /// A message whose destructor sends another message to the same mailbox.

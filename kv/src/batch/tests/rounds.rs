@@ -1,6 +1,7 @@
 //! Tests a poller's passes over its batch of FSMs: the order of the calls, and which FSMs are kept, released,
 //! rescheduled or dropped.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -74,7 +75,7 @@ fn stopped_fsm_is_dropped_when_its_mailbox_is_empty() {
     assert_eq!(count(&dropped), 0);
     assert_eq!(poller.step(), [(A, vec![3])]);
     assert_eq!(count(&dropped), 1);
-    assert!(matches!(router.send(1, TestMsg::Number(4)), Err(SendError::Disconnected(TestMsg::Number(4)))));
+    assert_matches!(router.send(1, TestMsg::Number(4)), Err(SendError::Disconnected(TestMsg::Number(4))));
     assert!(router.addresses().is_empty());
 }
 
@@ -99,7 +100,7 @@ fn closed_mailbox_delivers_queued_messages_before_its_fsm_is_dropped() {
     router.send(1, TestMsg::Number(2)).unwrap();
     assert_eq!(poller.step(), [(A, vec![1])]);
     router.close(1);
-    assert!(matches!(router.send(1, TestMsg::Number(3)), Err(SendError::Disconnected(TestMsg::Number(3)))));
+    assert_matches!(router.send(1, TestMsg::Number(3)), Err(SendError::Disconnected(TestMsg::Number(3))));
     assert_eq!(poller.step(), [(A, vec![2])]);
     assert_eq!(count(&dropped), 1);
     assert_eq!(poller.step(), []);
@@ -132,18 +133,18 @@ fn register_with_delivers_its_initial_message_first() {
 #[test]
 fn undeliverable_messages_are_returned_to_the_sender() {
     let (router, _poller) = single_poller(8, 8);
-    assert!(matches!(router.send(7, TestMsg::Number(1)), Err(SendError::Disconnected(TestMsg::Number(1)))));
-    assert!(matches!(
+    assert_matches!(router.send(7, TestMsg::Number(1)), Err(SendError::Disconnected(TestMsg::Number(1))));
+    assert_matches!(
         router.force_send(7, TestMsg::Number(1)),
         Err(SendError::Disconnected(TestMsg::Number(1)))
-    ));
+    );
     router.register(7, ScriptedFsm::normal(7), capacity_of(1));
     router.send(7, TestMsg::Number(1)).unwrap();
-    assert!(matches!(router.send(7, TestMsg::Number(2)), Err(SendError::Full(TestMsg::Number(2)))));
+    assert_matches!(router.send(7, TestMsg::Number(2)), Err(SendError::Full(TestMsg::Number(2))));
     router.force_send(7, TestMsg::Number(3)).unwrap();
     router.send_control(TestMsg::Number(1)).unwrap();
     router.send_control(TestMsg::Number(2)).unwrap();
-    assert!(matches!(router.send_control(TestMsg::Number(3)), Err(SendError::Full(TestMsg::Number(3)))));
+    assert_matches!(router.send_control(TestMsg::Number(3)), Err(SendError::Full(TestMsg::Number(3))));
     router.force_send_control(TestMsg::Number(4)).unwrap();
 }
 

@@ -1,5 +1,6 @@
 //! Tests backpressure: writers that are faster than the disk wait, so memory stays bounded.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
@@ -123,6 +124,6 @@ fn a_stalled_writer_gets_the_error_of_a_failed_flush() {
     };
     let error = write_with_flushes_blocked(&engine, break_table_directories).unwrap_err();
     // Either the writer or fjall's background thread is the first to find that the directory is missing.
-    assert!(matches!(error, Error::Corrupt { .. } | Error::Other(_)), "{error:?}");
-    assert!(matches!(engine.sync(), Err(Error::Poisoned)));
+    assert_matches!(error, Error::Corrupt { .. } | Error::Other(_));
+    assert_matches!(engine.sync(), Err(Error::Poisoned));
 }

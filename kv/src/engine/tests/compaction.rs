@@ -43,7 +43,7 @@ fn set(engine: &FjallEngine, model: &mut Model, number: u64, byte: Option<u8>) {
 fn filled(path: &Path) -> (FjallEngine, Model) {
     let (engine, mut model) = (open(path), Model::new());
     (0..KEYS).for_each(|number| set(&engine, &mut model, number, Some(1)));
-    engine.keyspace_of(Cf::Default).rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Default);
     (engine, model)
 }
 
@@ -152,10 +152,10 @@ fn a_tombstone_is_kept_while_it_hides_a_value_in_another_table() {
     let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
     let (keyspace, mut model) = (engine.keyspace_of(Cf::Default), Model::new());
     (0..KEYS).for_each(|number| set(&engine, &mut model, number, Some(1)));
-    keyspace.rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Default);
     // The second table is garbage, except for the tombstone of key 120.
     (100..150).for_each(|number| set(&engine, &mut model, number, (number != 120).then_some(2)));
-    keyspace.rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Default);
     (99..150).filter(|number| *number != 120).for_each(|number| set(&engine, &mut model, number, None));
     let policy = CompactionPolicy { is_forced: true, ..CompactionPolicy::default() };
     let mut compactor = Compactor::new(engine.clone());
@@ -170,7 +170,7 @@ fn write_during_a_compaction_step_is_not_replaced_by_the_old_value() {
     let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
     let (keyspace, mut model) = (engine.keyspace_of(Cf::Default), Model::new());
     (0..KEYS).for_each(|number| set(&engine, &mut model, number, Some(1)));
-    keyspace.rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Default);
     (2..KEYS).for_each(|number| set(&engine, &mut model, number, None));
     let model = RefCell::new(model);
     // The memtable is empty after the compactor has flushed it, and before the compactor reads the tables.
@@ -193,7 +193,7 @@ fn a_write_waits_for_only_a_small_part_of_a_rewritten_range() {
     let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
     let (keyspace, mut model) = (engine.keyspace_of(Cf::Default), Model::new());
     (0..1800).for_each(|number| set(&engine, &mut model, number, Some(1)));
-    keyspace.rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Default);
     (600..1800).for_each(|number| set(&engine, &mut model, number, None));
     // Each time that the compactor has rewritten more, this deletes a key that it has yet to reach.
     let state = RefCell::new((model, 0));
@@ -267,7 +267,7 @@ fn replaced_tables_are_deleted_by_maintenance_and_not_under_the_lock_of_reads() 
     // fjall forgets old versions when it seals a memtable.
     super::wait_until("fjall has forgotten the old tables", || {
         keyspace.remove("absent").unwrap();
-        keyspace.rotate_memtable_and_wait().unwrap();
+        super::flush_in_background(&engine, Cf::Default);
         keyspace.tree.version_free_list_len() <= 1
     });
     assert!(tables.iter().all(|path| path.exists()), "fjall has deleted a table");
@@ -290,7 +290,7 @@ fn a_merge_writes_partitioned_filters_that_admit_every_key() {
         let mut batch = WriteBatch::new();
         (table..12_000).step_by(5).for_each(|number| batch.put(Cf::Default, key(number), ""));
         engine.write(batch).unwrap();
-        keyspace.rotate_memtable_and_wait().unwrap();
+        super::flush_in_background(&engine, Cf::Default);
         super::wait_until("fjall has merged", || engine.database().compactions_completed() as u64 > table);
     }
     let version = keyspace.tree.current_version();

@@ -79,8 +79,7 @@ fn a_kill_keeps_every_acknowledged_batch_and_no_partial_batch() {
         }
         return;
     }
-    // The journals can exceed the size of `/dev/shm`, so this test uses the disk.
-    let root = tempfile::tempdir().unwrap();
+    let root = super::directory();
     let path = root.path().join("kv");
     let mut recovered = 0;
     for batches in [100, 700, 150, 50, 150] {

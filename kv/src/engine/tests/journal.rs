@@ -195,11 +195,11 @@ fn with_two_journals(path: &Path) -> FjallEngine {
     let mut batch = WriteBatch::new();
     (0..61).for_each(|_| batch.put(Cf::Default, "filler", vec![1; 1 << 20]));
     engine.write(batch).unwrap();
-    engine.keyspace_of(Cf::Default).rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Default);
     wait_until("the batch is flushed", || engine.keyspace_of(Cf::Default).table_count() > 0);
     put(&engine, Cf::Default, "filler", vec![1; 1 << 20]);
     put(&engine, Cf::Lock, "old", vec![1]);
-    engine.keyspace_of(Cf::Default).rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Default);
     wait_until("fjall starts a new journal", || journals(path).len() == 2);
     put(&engine, Cf::Lock, "new", vec![2]);
     engine
@@ -256,7 +256,7 @@ fn an_emptied_journal_is_missed_right_after_a_flush() {
     let dir = super::directory();
     let engine = with_two_journals(dir.path());
     // No sync follows this flush, so the requirements of the last one have lapsed.
-    engine.keyspace_of(Cf::Lock).rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Lock);
     wait_until("fjall deletes the older journal", || journals(dir.path()).len() == 1);
     drop(engine);
     fs::write(&journals(dir.path())[0], "").unwrap();

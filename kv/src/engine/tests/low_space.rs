@@ -224,6 +224,30 @@ fn deletions_continue_when_no_merge_fits_on_the_disk() {
     fixture.assert_holds_model();
 }
 
+/// The disk fills up at another point in each round: in the journal, in a flush or in a merge.
+#[test]
+fn no_call_hangs_while_the_disk_fills_up() {
+    let Some(path) = child_directory() else {
+        return run_on_small_disk("low_space::no_call_hangs_while_the_disk_fills_up", 8);
+    };
+    without_hanging(move || {
+        for round in 1..=24 {
+            let Fixture { engine, mut compactor, .. } = Fixture::open(&path, BTreeMap::new());
+            leave_free(&path, round * MEMTABLE_BYTES * 3 / 4);
+            let policy = CompactionPolicy { free_bytes_min: 0, is_forced: true, ..Default::default() };
+            let failed_write = (0..8 * KEYS).find(|number| {
+                let mut batch = WriteBatch::new();
+                batch.put(Cf::Default, format!("{:05}", number * 61 % KEYS), vec![1; VALUE_BYTES]);
+                engine.write(batch).is_err()
+                    || number % 100 == 99 && compactor.run_pass(policy, &|| true).is_err()
+            });
+            assert!(failed_write.is_some(), "round {round} has not filled the disk");
+            drop((engine, compactor));
+            std::fs::remove_dir_all(&path).unwrap();
+        }
+    });
+}
+
 #[test]
 fn a_restart_starts_no_merge_that_fills_the_disk() {
     let Some(path) = child_directory() else {
@@ -256,7 +280,7 @@ fn the_padding_of_a_journal_is_freed_although_writes_continue() {
     };
     (0..9).for_each(|_| put(1 << 20));
     put(1);
-    engine.keyspace_of(Cf::Default).rotate_memtable_and_wait().unwrap();
+    super::flush_in_background(&engine, Cf::Default);
     leave_free(&path, JOURNAL_BYTES + KEPT_BYTES);
     let mut compactor = Compactor::new(engine.clone());
     let policy = CompactionPolicy { free_bytes_min: KEPT_BYTES, is_forced: true, ..Default::default() };

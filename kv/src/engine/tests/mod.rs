@@ -47,11 +47,25 @@ fn flush_and_compact(engine: &FjallEngine, cf: Cf) {
     }
 }
 
-/// Creates a temporary directory for one test, on a memory file system if there is one. These tests fsync
-/// thousands of times, and none of them needs real durability.
+/// Seals the memtable of `cf`, and waits until fjall's thread has flushed it. Panics if that thread fails.
+fn flush_in_background(engine: &FjallEngine, cf: Cf) {
+    let (db, keyspace) = (engine.database(), engine.keyspace_of(cf));
+    keyspace.rotate_memtable().unwrap();
+    wait_until("the memtable is flushed", || {
+        db.persist(fjall::PersistMode::Buffer).expect("fjall's thread has failed");
+        db.outstanding_flushes() + keyspace.sealed_memtable_count() == 0
+    });
+}
+
+/// Creates a temporary directory for one test. These tests fsync thousands of times, and none of them needs real
+/// durability, so it is in memory if that file system is writable and has space for all of them at once.
 fn directory() -> tempfile::TempDir {
-    let memory = Path::new("/dev/shm");
-    if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempfile::tempdir().unwrap() }
+    const FREE_BYTES_MIN: u64 = 2 << 30;
+    let has_space = |directory: &tempfile::TempDir| {
+        rustix::fs::statvfs(directory.path())
+            .is_ok_and(|disk| disk.f_bavail * disk.f_frsize >= FREE_BYTES_MIN)
+    };
+    tempfile::tempdir_in("/dev/shm").ok().filter(has_space).unwrap_or_else(|| tempfile::tempdir().unwrap())
 }
 
 /// Copies the directory `from` in its current state, which is what an open engine leaves when its process is

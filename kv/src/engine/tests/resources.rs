@@ -2,6 +2,7 @@
 //! so it runs the test binary again with the name of that one test. An environment variable tells the child
 //! process which directory to use.
 
+use std::assert_matches;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
@@ -50,10 +51,10 @@ fn write_until_it_fails(engine: &FjallEngine) -> (usize, Error) {
 }
 
 fn check_stopped(engine: &FjallEngine) {
-    assert!(matches!(engine.write(batch("later", 1)), Err(Error::Poisoned)));
-    assert!(matches!(engine.sync(), Err(Error::Poisoned)));
-    assert!(matches!(engine.get(Cf::Default, b"0000"), Err(Error::Poisoned)));
-    assert!(matches!(engine.snapshot().get(Cf::Default, b"0000"), Err(Error::Poisoned)));
+    assert_matches!(engine.write(batch("later", 1)), Err(Error::Poisoned));
+    assert_matches!(engine.sync(), Err(Error::Poisoned));
+    assert_matches!(engine.get(Cf::Default, b"0000"), Err(Error::Poisoned));
+    assert_matches!(engine.snapshot().get(Cf::Default, b"0000"), Err(Error::Poisoned));
 }
 
 fn check_kept(engine: &FjallEngine, batches: usize) {
@@ -92,7 +93,7 @@ fn full_disk_is_reported_and_loses_no_data() {
     if let Some(path) = child_directory() {
         let engine = FjallEngine::open(&path, &Cf::ALL).unwrap();
         let (written, error) = write_until_it_fails(&engine);
-        assert!(matches!(&error, Error::Full(full_path) if *full_path == path), "{error}");
+        assert_matches!(&error, Error::Full(full_path) if *full_path == path);
         assert!(error.to_string().contains("no space left for"), "{error}");
         check_stopped(&engine);
         drop(engine);
@@ -135,7 +136,10 @@ pub(super) fn run_on_small_disk(name: &str, mib: u64) {
     }
     // This does what `launcher::skip` does. A dependency on that crate would add it to the students' builds.
     let requirement = format!("{name} needs `unshare` from util-linux, with user namespaces or as root");
-    assert!(std::env::var_os("CI").is_none(), "this test must not be skipped while CI is set: {requirement}");
+    assert!(
+        std::env::var_os("TINYKV_NO_SKIPS").is_none(),
+        "this test must not be skipped in CI: {requirement}"
+    );
     std::io::Write::write_all(&mut std::io::stderr(), format!("SKIPPED: {requirement}\n").as_bytes())
         .unwrap();
 }
