@@ -17,3 +17,7 @@ pub use client::{Client, Transaction};
 pub use cluster::{Cluster, Route, RpcError, Transport, physical_ms};
 pub use error::{Error, Result};
 pub use rpc::{Request, Response, Rpc};
+
+// For student trees, whose code may use these crates.
+use log as _;
+use sealed_body as _;

@@ -141,7 +141,7 @@ fn use_adapter(manifest: &str) -> Result<String> {
     let mut manifest =
         manifest.replace(raft_dependency, "raft = { path = \"tests/raft-rs\", package = \"raft-rs-adapter\"");
     for package in ["raft", "raft-proto", "raft-rs-adapter"] {
-        manifest += &format!("\n[profile.dev.package.{package}]\nopt-level = 2\n");
+        manifest += &format!("\n[workspace.metadata.simulations.{package}]\nopt-level = 2\n");
     }
     Ok(manifest)
 }

@@ -46,7 +46,7 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
         "there is no suite `{suite}`: the test suites are {}",
         course.suites().join(", ")
     );
-    let worker = match build::build_until(root, suite, Effort::Soak, &|| false)? {
+    let worker = match build::build(root, suite, Effort::Soak)? {
         Build::Done { worker, .. } => worker,
         Build::Broken(_) => bail!("the reference solution does not compile"),
     };

@@ -8,6 +8,12 @@ use syn::visit::Visit;
 
 use crate::workspace::{header, sections};
 
+const CARGO: &str = r#"[workspace.lints.cargo]
+# The dependencies are there for functions that are not written yet.
+unused_dependencies = "allow"
+unused_workspace_dependencies = "allow"
+"#;
+
 const RUST: &str = r#"[workspace.lints.rust]
 unsafe_code = "forbid"
 # The given helpers, fields and imports are there for functions that are not written yet.
@@ -30,7 +36,7 @@ pub fn relax_lints(manifest: &str) -> Result<String> {
     );
     let relaxed = |section: &str| {
         let Some(student_lints) =
-            [RUST, CLIPPY].into_iter().find(|student_lints| header(student_lints) == header(section))
+            [CARGO, RUST, CLIPPY].into_iter().find(|student_lints| header(student_lints) == header(section))
         else {
             return section.to_owned();
         };

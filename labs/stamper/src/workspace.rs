@@ -230,9 +230,10 @@ fn without_unknown_profiles(manifest: &str, lock: &str) -> String {
         name.is_some_and(|name| !lock.contains(&format!("\nname = \"{name}\"\n")))
     };
     let lines = sections(manifest).into_iter().flat_map(|section| {
-        section
-            .split_inclusive('\n')
-            .filter(|line| !(header(section).starts_with("[profile.") && is_unknown(line)))
+        let has_packages = ["[profile.", "[workspace.metadata.simulations]"]
+            .iter()
+            .any(|start| header(section).starts_with(start));
+        section.split_inclusive('\n').filter(move |line| !(has_packages && is_unknown(line)))
     });
     lines.collect()
 }
