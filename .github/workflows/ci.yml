@@ -25,8 +25,7 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
-      # The cache turns incremental builds off, and `make test` must run as it does for users.
-      - run: sudo --preserve-env env -u CARGO_INCREMENTAL "PATH=$PATH" bash .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
       # The cache is saved without root.
       - run: sudo chown -R "$USER" target ~/.cargo
       - uses: actions/upload-artifact@v7

@@ -77,7 +77,9 @@ fn build(checks_phone_layout: bool) -> Result<()> {
         names.retain(|name| out.join(name).exists());
         match phone::check_phone_layout(&out, &names)? {
             Some(layout_problems) => problems.extend(layout_problems),
-            None if std::env::var_os("CI").is_some() => bail!("the phone check needs Chromium: install it"),
+            None if std::env::var_os("TINYKV_NO_SKIPS").is_some() => {
+                bail!("the phone check needs Chromium: install it")
+            }
             None => println!("SKIPPED: the check at phone width, because Chromium is not installed"),
         }
     }

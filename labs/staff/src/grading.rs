@@ -1,14 +1,10 @@
 //! Grades parts with test executables that are already built, and describes the results.
 
-use std::path::Path;
-
 use anyhow::{Result, ensure};
-use course::manifest::{Course, Part};
+use course::manifest::Part;
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
-use labs::grade::{self, Graded, Options, Silent, Status, TestKind, TestResult, run_part, run_parts};
-use labs::report::scorecard::{Scorecard, total};
-use labs::report::text;
+use labs::grade::{Options, Silent, Status, TestKind, TestResult, run_part};
 use stamper::Stamper;
 
 use crate::planted;
@@ -69,23 +65,6 @@ pub fn cause(result: &TestResult) -> String {
 /// Returns the options for a short grading. It leaves out the searches, which cannot be shortened.
 pub(crate) fn options_with_seeds(seeds: u64) -> Options {
     Options { seeds: Some(seeds), kinds: vec![TestKind::Unit, TestKind::Simulation], ..Options::bare() }
-}
-
-/// Grades every part with two seeds and the test executables in the folder `workers`. Returns the exit status.
-pub fn grade_course(root: &Path, workers: &Path) -> Result<u8> {
-    let (course, options) = (Course::load(root)?, options_with_seeds(2));
-    let worker = |suite: &str| grade::program(root.join(workers).join(format!("{suite}-worker")));
-    let programs: Vec<_> = course.parts.iter().map(|part| (part, worker(&part.suite))).collect();
-    let scorecard = Scorecard::new();
-    let results = run_parts(&programs, &course, &options, &scorecard)?;
-    let (mut required, mut optional) = (Graded::new("course"), Graded::new("optional parts"));
-    for (part, results) in course.parts.iter().zip(results) {
-        if part.is_optional() { &mut optional } else { &mut required }.add(results.results);
-    }
-    for graded in [&required, &optional] {
-        text::say(scorecard.failures(graded, &options) + &total(graded));
-    }
-    Ok(required.status().max(optional.status()))
 }
 
 /// Prints one result of a check: `mark` is ✔ or ✘, and `subject` names what was checked.

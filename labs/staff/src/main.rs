@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use staff::scope::Scope;
 use staff::switchable::SwitchableBuild;
-use staff::{check, check_off, check_part, checks, grading, matrix, soak, wait};
+use staff::{check, check_off, check_part, checks, matrix, soak, wait};
 use stamper::Stamper;
 
 /// Generates student trees and tests the course.
@@ -45,11 +45,6 @@ enum Command {
     CheckPart {
         /// The part, such as 2ac.
         part: String,
-    },
-    /// Grade every part with two seeds, and with test executables that are already built.
-    CourseSample {
-        /// The folder with the executables, such as target/quick.
-        workers: PathBuf,
     },
     /// Find out which checks catch each planted bug, and write this kill matrix to labs/bugs/matrix.md.
     Bugs {
@@ -124,7 +119,6 @@ fn run(root: &Path, command: Command) -> Result<u8> {
         Command::TestFull(options) => checks::test_full(root, &options),
         Command::Step { name, scope } => checks::list::run(root, &name, &scope).map(report),
         Command::CheckPart { part } => check_part::check(root, &part).map(report),
-        Command::CourseSample { workers } => grading::grade_course(root, &workers),
         Command::Pages { check } => pages::run(root, check),
         Command::CheckOff { part, seed, out } => check_off::run(root, &part, seed, &out),
         Command::Bugs { missing: true, part, quick, .. } => {

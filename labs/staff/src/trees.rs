@@ -92,8 +92,7 @@ fn type_check(root: &Path, tree: &Path, arguments: &[&str], name: &str) -> Resul
         .args(["check", "--quiet", "--locked", "--profile=quick", "--target-dir"])
         .arg(target)
         .args(arguments);
-    let output =
-        cargo.env_remove("CARGO_INCREMENTAL").current_dir(tree).output().context("cannot run cargo")?;
+    let output = cargo.current_dir(tree).output().context("cannot run cargo")?;
     let is_clean = output.status.success() && output.stderr.is_empty();
     say(if is_clean { '✔' } else { '✘' }, name, &String::from_utf8_lossy(&output.stderr));
     Ok(usize::from(!is_clean))

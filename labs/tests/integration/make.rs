@@ -297,3 +297,15 @@ fn the_run_script_needs_no_executable_bits() {
     let result = sh(&[script.to_str().unwrap(), "p", "b", "hello"], r#"echo '{"executable":"/bin/echo"}'"#);
     assert_eq!(result, (Some(0), "hello\n".to_owned(), String::new()));
 }
+
+#[test]
+fn the_checks_build_as_students_do_and_skip_no_test_in_ci() {
+    let folder = tempfile::tempdir().unwrap();
+    let show = r#"echo "<${CI-unset} ${CARGO_INCREMENTAL-unset} ${TINYKV_NO_SKIPS-unset}>""#;
+    let cargo = cargo_for(&script(folder.path(), "show", show));
+    for target in ["test", "ci", "test-full"] {
+        let arguments = ["-u", "TINYKV_NO_SKIPS", "CI=true", "CARGO_INCREMENTAL=0", "make", "-s", target];
+        let printed = printed_text(&run("env", &arguments, &cargo));
+        assert!(printed.contains("<unset unset 1>"), "make {target}: {printed}");
+    }
+}

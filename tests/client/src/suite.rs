@@ -59,13 +59,19 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_passes_every_unit_test() {
+    #[ignore = "runs every graded test: `make test-full ONLY=suites`"]
+    fn unit_tests_give_no_advice_and_need_their_recordings() {
         proof::of_exact_tests(&SUITES);
     }
 
     #[test]
-    fn the_reference_passes_a_run_of_every_simulation() {
+    #[ignore = "runs every graded test: `make test-full ONLY=suites`"]
+    fn runs_depend_on_their_noise_and_not_on_tracing() {
         proof::of_runs(&SUITES, 0);
+    }
+
+    #[test]
+    fn plans_are_well_formed() {
         for test in SUITES.all() {
             let Body::Simulation(simulation, _) = test.body else { continue };
             (0..50).for_each(|seed| _ = proof::of_a_plan(simulation, seed));
@@ -73,6 +79,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "runs every graded test: `make test-full ONLY=suites`"]
     fn runs_can_be_verified_without_the_client() {
         proof::of_evidence(&SUITES, 1);
     }

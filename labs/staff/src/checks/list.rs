@@ -93,12 +93,22 @@ pub fn run(root: &Path, name: &str, scope: &Scope) -> Result<usize> {
 }
 
 fn all(root: &Path) -> Result<Vec<Check>> {
-    Ok(course_checks(root)?.into_iter().chain(store_checks()).chain(grader_checks()).collect())
+    Ok(course_checks(root)?
+        .into_iter()
+        .chain(store_checks())
+        .chain(grader_checks())
+        .chain(text_checks())
+        .collect())
 }
 
 /// Returns the command that runs the test program `program` as `make ci` builds it.
 fn test(program: &str, arguments: &str) -> String {
     format!("cargo test {TESTED_PACKAGES} --test {program} -- {arguments}")
+}
+
+/// Returns the command that builds the programs. With a test, they have the same features as in `make ci`.
+fn build_programs() -> String {
+    format!("sh labs/cargo build --profile test {TESTED_PACKAGES} --bins --test formats")
 }
 
 fn course_checks(root: &Path) -> Result<Vec<Check>> {
@@ -113,8 +123,13 @@ fn course_checks(root: &Path) -> Result<Vec<Check>> {
         Check::shell("course", "make -s {}").small("project2aa SEEDS=1").full("course"),
         Check::make("check-macos"),
         Check::staff("features", trees::check_features),
-        // The manifest keeps these tests out of `make ci`, which would optimise the whole crate again for them.
-        Check::shell("simulator", "cargo test {} -p cluster-tests --lib").small("--profile quick"),
+        // The manifest keeps these tests out of `make ci`, which would compile the whole crate again for them.
+        Check::shell("simulator", "cargo test --profile {} -p cluster-tests --lib")
+            .small("quick")
+            .full("dev"),
+        Check::shell("suites", "cargo test {} -- --ignored")
+            .small(format!("{TESTED_PACKAGES} --test integration suite::runs_depend"))
+            .full("--profile dev -p raft-tests -p cluster-tests -p client-tests"),
         Check::staff("holes", detection::check_holes).small("2ac"),
         Check::staff("bugs", detection::check_bugs).small("2ac"),
         Check::staff("judges", replay::check).small("2aa --seeds 1"),
@@ -144,8 +159,7 @@ fn course_checks(root: &Path) -> Result<Vec<Check>> {
 }
 
 fn store_checks() -> Vec<Check> {
-    // With a test, the programs have the same features as in `make ci`.
-    let build = format!("sh labs/cargo build --profile test {TESTED_PACKAGES} --bins --test formats");
+    let build = build_programs();
     let clients = "tests/tikv-clients/target";
     let rust_client = format!(
         "{build} && sh labs/cargo build --manifest-path tests/tikv-clients/Cargo.toml --target-dir {clients} && \
@@ -153,10 +167,7 @@ fn store_checks() -> Vec<Check> {
     );
     let cells = test("integration", "--nocapture faults:: --skip client_faults::");
     vec![
-        Check::shell(
-            "sick-stores",
-            format!("env -u CARGO_INCREMENTAL cargo test {CORE_PACKAGES} --test integration sick_stores::"),
-        ),
+        Check::shell("sick-stores", format!("cargo test {CORE_PACKAGES} --test integration sick_stores::")),
         Check::shell("placement", format!("cargo test {OTHER_PACKAGES} --test placement")),
         Check::shell("proof", "cargo test {} -p tinykv-kv --lib --features shuttle proof")
             .small("--profile quick"),
@@ -192,5 +203,16 @@ fn grader_checks() -> Vec<Check> {
         // In shards, one wrong command does not repeat all of the manual.
         Check::make("guide").small("SHARD=4/5 ONLY='my-course GIT=1'").split(&[1, 2, 3, 4, 5], "SHARD={}/5"),
         Check::make("install-check").small("QUICK=1"),
+    ]
+}
+
+fn text_checks() -> Vec<Check> {
+    // With an example, the libraries have the same features as for clippy, and are checked only once. `--bins` would
+    // also select the programs that have `doc = false`.
+    let doc = "env RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps --lib \
+               --example hostile --bin 'tiny*' --bin book --bin limits";
+    vec![
+        Check::shell("doc", doc),
+        Check::shell("phone", format!("{} && {DEBUG_DIR}/book --phone", build_programs())),
     ]
 }

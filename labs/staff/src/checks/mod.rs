@@ -1,9 +1,10 @@
 //! `make test`, `make ci` and `make test-full`.
 //!
 //! A *step* is a named shell command. `steps` has those of the first two targets, and [`list`] those of the third.
-//! `runner` runs them, and `passed` records which steps of `make test-full` have passed, so that an interrupted run
-//! can resume.
+//! `runner` runs them, `causes` explains their failures, and `passed` records which steps of `make test-full` have
+//! passed, so that an interrupted run can resume.
 
+mod causes;
 pub mod list;
 mod passed;
 mod position;
@@ -46,10 +47,12 @@ pub fn test(root: &Path) -> Result<u8> {
         steps::workspace_tests(),
         steps::course_checks(),
     )?;
-    println!(
-        "`make ci` adds the tests of the servers, clients and course tools, a grading with all\n\
-         seeds, the lints and the book. See docs/src/testing.md."
-    );
+    if status == 0 {
+        println!(
+            "`make ci` grades every part, and adds the tests of the servers, clients and course\n\
+             tools, the lints and the book. See docs/src/testing.md."
+        );
+    }
     Ok(status)
 }
 

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -12,15 +11,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use progress::Progress;
 
+use super::causes::Causes;
 use super::position::Position;
 use super::tally::Tally;
 
 /// The interval at which the progress display reads the log of a running step.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of lines at the end of a failed step's log that the summary repeats.
-const LINES_SHOWN: usize = 60;
-/// The number of lines that the summary repeats of each panic message in a failed step's log.
-const PANIC_LINES_SHOWN: usize = 8;
 /// A script that runs the command `$1`, and writes its CPU time to the file `$2`. It ends its process group when
 /// its standard input is closed, so no step outlives the runner, even after Ctrl-C.
 const SUPERVISOR_SCRIPT: &str = r#"exec 3<&0 </dev/null
@@ -69,6 +65,8 @@ pub struct Outcome {
     pub step: Step,
     /// Whether the step passed.
     pub passed: bool,
+    /// The runner's own reason to fail the step: a hang, or a filter that selects no test.
+    pub problem: Option<String>,
 }
 
 /// Runs the steps of one make target.
@@ -94,11 +92,11 @@ impl Runner {
     /// Runs a step to its end, or to a time limit. Returns an error only if the step cannot be started.
     pub fn run(&self, step: &Step) -> Result<Outcome> {
         let path = self.root.join(self.log_path(step));
-        let mut log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
+        let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
         let mut shell = Command::new("sh");
         let times = self.log_path(step).with_extension("times");
         shell.args(["-c", SUPERVISOR_SCRIPT, "sh", &step.command]).arg(&times).current_dir(&self.root);
-        shell.process_group(0).stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log.try_clone()?);
+        shell.process_group(0).stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
         let mut child =
             shell.spawn().with_context(|| format!("cannot start `sh` to run the test step {}", step.name))?;
         println!("  … {}: {}", step.name, step.command);
@@ -106,22 +104,16 @@ impl Runner {
         let hang = self.watch(step, &mut child)?;
         // This closes the script's standard input.
         let status = child.wait()?;
-        if let Some(hang) = &hang {
-            println!("    {hang}");
-            writeln!(log, "\n{hang}")?;
-        }
-        let is_empty = hang.is_none() && self.tally(step).is_empty_selection();
-        if is_empty {
-            println!("    The step {} ran no test: correct its filter.", step.name);
-        }
-        let passed = status.success() && !is_empty;
-        let mark = if passed { '✔' } else { '✘' };
         // A step that was stopped has not written its times.
         let times = fs::read_to_string(self.root.join(times)).ok().filter(|_| hang.is_none());
+        let empty_selection = || format!("The step {} ran no test: correct its filter.", step.name);
+        let problem = hang.or_else(|| self.tally(step).is_empty_selection().then(empty_selection));
+        let passed = status.success() && problem.is_none();
+        let mark = if passed { '✔' } else { '✘' };
         let cpu =
             times.map(|times| format!(", {:.0} s of CPU time", cpu_seconds(&times))).unwrap_or_default();
         println!("  {mark} {}, {}{cpu}", step.name, format_duration(started_at.elapsed()));
-        Ok(Outcome { step: step.clone(), passed })
+        Ok(Outcome { step: step.clone(), passed, problem })
     }
 
     /// Shows the progress of `step` until its process `child` exits. Returns earlier, with a description of
@@ -161,38 +153,32 @@ impl Runner {
         Ok(None)
     }
 
-    /// Prints the summary of `make test` or `make test-full`: the end of each failed command's log and the
-    /// panics in it, then the overall result and the numbers of tests. Returns the exit status, which is 1 if
-    /// any command failed and 0 otherwise.
+    /// Prints the overall result and the numbers of tests, followed by the failed steps and each distinct cause of their
+    /// failures. Returns the exit status, which is 1 if any step failed and 0 otherwise.
     pub fn summarize(&self, outcomes: &[Outcome]) -> u8 {
-        let failed: Vec<&Step> = outcomes.iter().filter(|o| !o.passed).map(|o| &o.step).collect();
-        for step in &failed {
-            println!("\nThe step {} failed. To repeat it, run: {}", step.name, step.command);
-            println!("The end of {}:\n{}", self.log_path(step).display(), self.last_lines(step, LINES_SHOWN));
-            // A failed test is rarely the last to run, and CI systems often keep only this summary.
-            for message in panic_messages(&self.read_log(step)) {
-                println!("\nThe log of the step {} contains this panic:\n{message}", step.name);
-            }
-        }
+        let failed = Vec::from_iter(outcomes.iter().filter(|outcome| !outcome.passed));
         let time = format_duration(self.started_at.elapsed());
         let tally = Tally::of(
             &Vec::from_iter(outcomes.iter().map(|outcome| self.read_log(&outcome.step))).join("\n"),
         );
-        if failed.is_empty() && tally.skipped.is_empty() {
+        if !failed.is_empty() {
+            println!("\nmake {}: FAILED after running for {time}", self.target);
+        } else if tally.skipped.is_empty() {
             println!("make {}: all steps passed in {time}", self.target);
-        } else if failed.is_empty() {
-            println!("make {}: no step failed in {time}, but some tests did not run", self.target);
         } else {
-            let names: Vec<&str> = failed.iter().map(|step| step.name.as_str()).collect();
-            println!(
-                "\nmake {}: FAILED after running for {time}. Failed steps: {}",
-                self.target,
-                names.join(", ")
-            );
+            println!("make {}: no step failed in {time}, but some tests did not run", self.target);
         }
         if tally.has_tests() {
             println!("{tally}");
         }
+        let mut causes = Causes::default();
+        for Outcome { step, problem, .. } in &failed {
+            let log = self.log_path(step);
+            println!("\nThe step {} failed, and its log is {}. To repeat it, run:", step.name, log.display());
+            println!("{}", step.command);
+            causes.add_step(&step.name, &self.read_log(step), problem.as_deref());
+        }
+        print!("{causes}");
         u8::from(!failed.is_empty())
     }
 
@@ -210,25 +196,6 @@ impl Runner {
         String::from_utf8_lossy(&fs::read(self.root.join(self.log_path(step))).unwrap_or_default())
             .into_owned()
     }
-
-    /// Returns the last `count` lines of the log of `step`, without empty lines and those of passed tests.
-    fn last_lines(&self, step: &Step, count: usize) -> String {
-        let text = self.read_log(step);
-        let lines: Vec<&str> =
-            text.lines().filter(|line| !line.trim().is_empty() && !line.ends_with(" ... ok")).collect();
-        lines[lines.len().saturating_sub(count)..].join("\n")
-    }
-}
-
-/// Returns the first lines of each panic message in `log`. The first line names the test and its source line.
-pub(super) fn panic_messages(log: &str) -> Vec<String> {
-    let lines: Vec<&str> = log.lines().collect();
-    let is_start = |line: &str| line.starts_with("thread '") && line.contains(" panicked at ");
-    let message = |start: usize| {
-        let lines = lines[start..].iter().take(PANIC_LINES_SHOWN).take_while(|line| !line.is_empty());
-        lines.copied().collect::<Vec<_>>().join("\n")
-    };
-    (0..lines.len()).filter(|index| is_start(lines[*index])).map(message).collect()
 }
 
 /// Returns the sum of the times that the shell's `times` has printed, each in the form `1m2.5s`.

@@ -10,23 +10,17 @@ pub(super) const DEBUG_DIR: &str = "\"$(sh labs/cargo-dirs target)\"/debug";
 const QUICK_DIR: &str = "\"$(sh labs/cargo-dirs target)\"/quick";
 
 /// Cargo's options for the tests of the core packages. Optimising these tests would take longer than running them.
-/// With `harness` and `testkit`, the libraries have the same features as in the suites, and are built only once.
-pub(super) const CORE_PACKAGES: &str = "--profile quick -p tinykv-raft -p tinykv-kv -p tinykv-scheduler -p tinykv-percolator \
-                    -p harness --features tinykv-kv/testkit";
+pub(super) const CORE_PACKAGES: &str =
+    "--profile quick -p tinykv-raft -p tinykv-kv -p tinykv-scheduler -p tinykv-percolator";
 /// Cargo's options that exclude the core packages, except the scheduler.
 pub(super) const OTHER_PACKAGES: &str =
     "--workspace --exclude tinykv-raft --exclude tinykv-kv --exclude tinykv-percolator";
 /// Cargo's options that select the packages whose tests `make ci` runs.
 pub(super) const TESTED_PACKAGES: &str = "--workspace --exclude tinykv-raft --exclude tinykv-kv --exclude tinykv-percolator --exclude tinykv-scheduler";
 
-/// Returns the first steps of `make test`. They run in order, and the first failure ends the run.
+/// Returns the first step of `make test`, which the others need.
 pub fn builds() -> Vec<Step> {
-    // Cargo enables the features of dev-dependencies only if it also builds a test.
-    let suites = "-p raft-tests -p cluster-tests -p client-tests --bins --test placement";
-    vec![
-        Step::new("build", format!("sh labs/cargo test --no-run {CORE_PACKAGES} --lib --test integration")),
-        Step::new("build-suites", format!("sh labs/cargo build {CORE_PACKAGES} {suites}")),
-    ]
+    vec![Step::new("build", format!("sh labs/cargo test --no-run {CORE_PACKAGES} --lib --test integration"))]
 }
 
 /// Returns the step of `make test` that runs the tests of the core packages.
@@ -38,10 +32,7 @@ pub(crate) fn workspace_tests() -> Vec<Step> {
 
 /// Returns the steps of `make test` that run concurrently with the workspace's tests.
 pub(crate) fn course_checks() -> Vec<Step> {
-    vec![
-        at_low_priority("pages", &format!("{QUICK_DIR}/lab-staff pages --check")),
-        Step::new("course-sample", format!("{QUICK_DIR}/lab-staff course-sample {QUICK_DIR}")),
-    ]
+    vec![at_low_priority("pages", &format!("{QUICK_DIR}/lab-staff pages --check"))]
 }
 
 /// Returns the first step of `make ci`, which the others need.
@@ -66,20 +57,15 @@ pub(super) fn ci_workspace_checks() -> Vec<Step> {
 
 /// Returns the other steps of `make ci`.
 pub(super) fn ci_course_checks() -> Vec<Step> {
-    // This reuses the build of `make test`, which is incremental. `student` replaces its programs, so it is last.
-    let test_core = format!("env -u CARGO_INCREMENTAL cargo test {CORE_PACKAGES}");
-    let clippy = "sh labs/cargo clippy --profile test --workspace --all-targets -- -D warnings";
-    // With an example, the libraries have the same features as for clippy, and are checked only once. `--bins` would
-    // also select the programs that have `doc = false`.
-    let doc = "env RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps --lib \
-               --example hostile --bin 'tiny*' --bin book --bin limits";
+    // Unlike `-D warnings`, this also denies cargo's own warnings, such as that of an unused dependency.
+    let clippy =
+        "env CARGO_BUILD_WARNINGS=deny sh labs/cargo clippy --profile test --workspace --all-targets";
     vec![
-        at_low_priority("doc-tests", &format!("{test_core} --doc")),
-        at_low_priority("book", &format!("{DEBUG_DIR}/book --phone")),
+        at_low_priority("doc-tests", &format!("cargo test {CORE_PACKAGES} --doc")),
+        at_low_priority("book", &format!("{DEBUG_DIR}/book")),
         at_low_priority("guide", &format!("{DEBUG_DIR}/examples/guide --dry-run")),
         at_low_priority("manifests", &format!("{DEBUG_DIR}/lab-staff check")),
         at_low_priority("clippy", clippy),
-        at_low_priority("doc", doc),
         Step::new("student", "sh labs/staff/main-paths student"),
     ]
 }

@@ -80,30 +80,24 @@ fn a_step_is_not_recorded_if_the_tree_changes_while_it_runs() {
 }
 
 #[test]
-fn the_panic_of_a_failed_test_is_found_among_later_output() {
-    let panic = "thread 'opens' (7) panicked at tests/formats.rs:9:5:\nthe port is in use";
-    let log = format!("running 2 tests\n\n{panic}\n\nfailures:\n{}", "test result: ok\n".repeat(100));
-    assert_eq!(super::runner::panic_messages(&log), [panic]);
-}
-
-#[test]
 fn a_hanging_step_is_stopped_with_its_processes_and_names_its_test() {
     let root = tree();
     let (mut runner, long_limit) = (Runner::new(root.path(), "test").unwrap(), Duration::from_hours(1));
     let hanging_command = "(trap '' TERM; exec 4>fifo; echo 'test a::b has been running for over 60 seconds'; sleep 3600) & wait";
-    let log_of = |runner: &Runner, command: &str| {
-        assert!(!runner.run(&Step::new("hangs", command)).unwrap().passed);
-        fs::read_to_string(root.path().join("target/test/hangs.log")).unwrap()
+    let problem_of = |runner: &Runner, command: &str| {
+        let outcome = runner.run(&Step::new("hangs", command)).unwrap();
+        assert!(!outcome.passed);
+        outcome.problem.unwrap()
     };
     assert!(runner.run(&Step::new("prepare", "mkfifo fifo")).unwrap().passed);
     let fifo = root.path().join("fifo");
     // The read ends when the step's last process has exited.
     let reader = std::thread::spawn(move || fs::read(fifo).unwrap());
     runner.limits = TimeLimits { step: long_limit, test: Duration::ZERO };
-    assert!(log_of(&runner, hanging_command).contains("The test a::b hangs"));
+    assert!(problem_of(&runner, hanging_command).contains("The test a::b hangs"));
     reader.join().unwrap();
     runner.limits = TimeLimits { step: Duration::ZERO, test: long_limit };
-    assert!(log_of(&runner, "sleep 3600").contains("The step hangs was stopped"));
+    assert!(problem_of(&runner, "sleep 3600").contains("The step hangs was stopped"));
 }
 
 #[test]

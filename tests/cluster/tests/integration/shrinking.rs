@@ -86,6 +86,7 @@ impl Simulation for FakeFailingSimulation {
 }
 
 #[test]
+#[ignore = "runs every graded test: `make test-full ONLY=suites`"]
 fn the_reference_passes_every_candidate_of_the_shrinker() {
     for test in SUITES.all().filter(|test| test.part != SOAK) {
         let Body::Simulation(simulation, _) = test.body else { continue };

@@ -1,4 +1,4 @@
-//! Tests the list of graded tests, and runs the reference solution through it.
+//! Tests the list of graded tests, and the properties of those tests that grading does not show.
 
 use cluster_tests::suite::SUITES;
 use harness::{proof, suite::Body};
@@ -9,7 +9,8 @@ fn graded_test_list_is_well_formed() {
 }
 
 #[test]
-fn reference_solution_passes_every_unit_test() {
+#[ignore = "runs every graded test: `make test-full ONLY=suites`"]
+fn unit_tests_give_no_advice_and_need_their_recordings() {
     proof::of_exact_tests(&SUITES);
 }
 
@@ -22,11 +23,13 @@ fn simulation_points_of_each_part_have_the_expected_total() {
 }
 
 #[test]
-fn reference_solution_passes_one_run_of_every_simulation() {
+#[ignore = "runs every graded test: `make test-full ONLY=suites`"]
+fn runs_depend_on_their_noise_and_not_on_tracing() {
     proof::of_runs(&SUITES, 0);
 }
 
 #[test]
+#[ignore = "runs every graded test: `make test-full ONLY=suites`"]
 fn runs_are_verified_from_the_recorded_side_effects_of_stores() {
     proof::of_evidence(&SUITES, 1);
 }

@@ -15,7 +15,8 @@ fn assert_passes(mut test: SearchTest) -> Cost {
 }
 
 #[test]
-fn reference_solution_passes_the_search_in_every_scope() {
+#[ignore = "runs every graded test: `make test-full ONLY=suites`"]
+fn the_search_in_every_scope_reaches_many_events() {
     let tests = [
         SearchTest::election("e"),
         SearchTest::replication("r"),

@@ -84,12 +84,14 @@ mod tests {
     }
 
     #[test]
-    fn reference_solution_passes_every_unit_test() {
+    #[ignore = "runs every graded test: `make test-full ONLY=suites`"]
+    fn unit_tests_give_no_advice_and_need_their_recordings() {
         proof::of_exact_tests(&SUITES);
     }
 
     #[test]
-    fn reference_solution_passes_one_run_of_every_simulation() {
+    #[ignore = "runs every graded test: `make test-full ONLY=suites`"]
+    fn runs_depend_on_their_noise_and_not_on_tracing() {
         proof::of_runs(&SUITES, 3);
     }
 }
