@@ -11,6 +11,7 @@ mod timestamps;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use proto::metapb::{Peer, Region, Store};
 use proto::pdpb::*;
 use rpc::controlpb::placement_client::PlacementClient;
@@ -323,6 +324,23 @@ impl Pd {
         let request = GetGcSafePointRequest { header: Some(self.header) };
         let response = self.received(self.client().await.get_gc_safe_point(request).await)?;
         check(response.header).map(|()| response.safe_point)
+    }
+
+    /// Returns whether a backup or another reader keeps the GC safe point from advancing.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn is_safe_point_held(&mut self) -> Result<bool> {
+        // A request with the garbage collector's name holds nothing. Its response names the oldest hold, if any.
+        let service_id = Bytes::from_static(b"gc_worker");
+        let request = UpdateServiceGcSafePointRequest {
+            header: Some(self.header),
+            service_id: service_id.clone(),
+            ttl: i64::MAX,
+            safe_point: u64::MAX,
+        };
+        let response = self.received(self.client().await.update_service_gc_safe_point(request).await)?;
+        check(response.header).map(|()| response.service_id != service_id)
     }
 
     /// Advances the GC safe point to `safe_point`, and returns its resulting value. The safe point never

@@ -77,11 +77,6 @@ impl Control {
         self.pd.clone()
     }
 
-    /// Returns the latest GC safe point that the store has learned.
-    pub(crate) fn safe_point(&self) -> u64 {
-        self.board.safe_point.get()
-    }
-
     /// Sets the router to the store's regions, once the raftstore has started.
     pub fn attach(&self, router: RaftRouter) {
         // The raftstore starts only once, so the router is not set yet.

@@ -63,12 +63,12 @@ impl RestoreGate {
 
     /// Checks whether the store may serve a request of `caller`, other than one for the marker itself.
     pub(crate) async fn admit(&self, caller: Caller) -> Result<(), Rejection> {
-        if caller == Caller::Store || (caller == Caller::Client && !self.is_closed()) {
+        if caller == Caller::Store || (caller != Caller::Restore && !self.is_closed()) {
             return Ok(());
         }
         // The slow path is boxed to keep the future of every request small.
         match (caller, Box::pin(self.read_marker()).await?) {
-            (Caller::Client, true) => Err(Rejection::Invalid(unfinished_restore())),
+            (Caller::Client | Caller::Backup, true) => Err(Rejection::Invalid(unfinished_restore())),
             (Caller::Restore, false) => Err(Rejection::Invalid(NO_RESTORE.to_owned())),
             _ => Ok(()),
         }

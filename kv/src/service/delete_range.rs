@@ -3,104 +3,107 @@
 
 use bytes::Bytes;
 
-use super::lock_batches::lock_batches;
 use super::pieces::{BatchLimits, NextBatch, RangeBatch, in_order};
 use crate::codec::{encode_key, split_version};
 use crate::engine::Cf;
 use crate::storage::{KeyRange, Modify, Result};
-use crate::txn;
-use crate::txn::commands::resolve_lock;
-use crate::txn::mvcc::{Kind, Lock, MvccTxn, Write};
+use crate::txn::mvcc::{Kind, Lock, Write};
 
 /// Returns a function that yields the next batch of deletions for `start..end` on each call. An empty `end`
 /// means the end of the region.
 pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: BatchLimits) -> NextBatch {
     Box::new(move |reader| {
-        let (batch, last) = first_deletions(reader.scan_cf(cf, &start, &end)?, cf, |_, _| None, max)?;
+        let delete = |key, _| vec![Modify::Delete { cf, key }];
+        let (batch, last) = first_changes(reader.scan_cf(cf, &start, &end)?, delete, max)?;
         start = [&last[..], &[0]].concat().into();
         Ok(batch)
     })
 }
 
-/// Returns a function that yields, batch by batch, the deletions of all locks and versions of the
-/// transactional keys in `range`. It takes these steps:
+/// Returns a function that yields, batch by batch, the changes that delete every value of the transactional keys in
+/// `range`.
 ///
-/// 1. It commits the locks of each transaction that has committed a primary key in the range. Without the primary
-///    key's write record, a reader would roll them back. The server does the same in the other regions.
-/// 2. It deletes the write records, each key's oldest first.
-/// 3. It deletes the locks, each of which may be the newest version of its key.
-/// 4. It deletes the values that no record referred to. The others were deleted together with their records.
-pub(super) fn version_deletions(range: KeyRange, max: BatchLimits) -> NextBatch {
+/// The records of transactions stay, and each put among them becomes a delete with the same timestamps. A record may
+/// be the only proof of its transaction's outcome, which locks in other regions and late requests depend on. Garbage
+/// collection has resolved all locks up to `safe_point`, so only the records up to there are removed.
+///
+/// The write records come first, each key's oldest first. The locks follow, because a lock may be the newest version
+/// of its key. The last step deletes the values that no record referred to.
+pub(super) fn version_deletions(range: KeyRange, safe_point: u64, max: BatchLimits) -> NextBatch {
     let encode = |key: &[u8]| if key.is_empty() { Bytes::new() } else { encode_key(key).into() };
-    let (start, end) = (encode(&range.start), encode(&range.end));
-    let commit = move |txn: &mut MvccTxn<'_>, key: Bytes, lock: &Lock| {
-        // A reader finds no write record of a key in another region.
-        if range.contains(&lock.primary)
-            && lock.for_update_ts().is_none()
-            && let Some((commit_ts, outcome)) = txn.reader.current_write(&lock.primary, lock.ts)?
-            && outcome.kind != Kind::Rollback
-        {
-            resolve_lock(txn, &[key], commit_ts)?;
-        }
-        txn::Result::Ok(())
-    };
+    let bounds = (encode(&range.start), encode(&range.end));
     in_order([
-        lock_batches(commit, max),
-        record_deletions(Cf::Write, value_of_write, (start.clone(), end.clone()), max),
-        record_deletions(Cf::Lock, value_of_lock, (start.clone(), end.clone()), max),
-        deletions(Cf::Default, start, end, max),
+        backwards(Cf::Write, move |key, record| erase_write(key, record, safe_point), bounds.clone(), max),
+        backwards(Cf::Lock, erase_lock, bounds.clone(), max),
+        deletions(Cf::Default, bounds.0, bounds.1, max),
     ])
 }
 
-/// A function that takes a stored pair, and returns the key in `default` of the long value that it refers to.
-type ValueOf = fn(&[u8], Bytes) -> Option<Bytes>;
-
-fn value_of_write(key: &[u8], record: Bytes) -> Option<Bytes> {
-    let Write { kind: Kind::Put, start_ts, short_value: None } = Write::decode(record).ok()? else {
-        return None;
+/// Returns the changes that delete the value of the write record under `key`.
+fn erase_write(key: Bytes, record: Bytes, safe_point: u64) -> Vec<Modify> {
+    let (Some((encoded, commit_ts)), Ok(write)) = (split_version(&key), Write::decode(record)) else {
+        return vec![Modify::Delete { cf: Cf::Write, key }];
     };
-    Some([split_version(key)?.0, &(!start_ts).to_be_bytes()].concat().into())
+    let is_long = write.kind == Kind::Put && write.short_value.is_none();
+    let mut changes = Vec::from_iter(is_long.then(|| delete_long_value(encoded, write.start_ts)));
+    if commit_ts <= safe_point {
+        changes.push(Modify::Delete { cf: Cf::Write, key });
+    } else if write.kind == Kind::Put {
+        let value = Write { kind: Kind::Delete, short_value: None, ..write }.encode();
+        changes.push(Modify::Put { cf: Cf::Write, key, value });
+    }
+    changes
 }
 
-fn value_of_lock(key: &[u8], record: Bytes) -> Option<Bytes> {
-    let Lock { kind: Kind::Put, ts, short_value: None, .. } = Lock::decode(record).ok()? else { return None };
-    Some([key, &(!ts).to_be_bytes()].concat().into())
+/// Returns the changes that delete the value of the lock under `key`.
+fn erase_lock(key: Bytes, record: Bytes) -> Vec<Modify> {
+    match Lock::decode(record) {
+        Ok(lock) if lock.kind == Kind::Put => {
+            let long_value = lock.short_value.is_none().then(|| delete_long_value(&key, lock.ts));
+            let value = Lock { kind: Kind::Delete, short_value: None, ..lock }.encode();
+            long_value.into_iter().chain([Modify::Put { cf: Cf::Lock, key, value }]).collect()
+        }
+        Ok(_) => Vec::new(),
+        Err(_) => vec![Modify::Delete { cf: Cf::Lock, key }],
+    }
 }
 
-/// Works like [`deletions`], but also deletes the records' values. It runs backwards, because a key's versions sort
-/// from new to old.
-fn record_deletions(
+fn delete_long_value(encoded_key: &[u8], start_ts: u64) -> Modify {
+    Modify::Delete { cf: Cf::Default, key: [encoded_key, &(!start_ts).to_be_bytes()].concat().into() }
+}
+
+/// Returns a function that yields the changes for the pairs of `cf` in `start..end`. It runs backwards, because a key's
+/// versions sort from new to old.
+fn backwards(
     cf: Cf,
-    value_of: ValueOf,
+    change: impl Fn(Bytes, Bytes) -> Vec<Modify> + Send + 'static,
     (start, mut end): (Bytes, Bytes),
     max: BatchLimits,
 ) -> NextBatch {
     Box::new(move |reader| {
         let batch;
-        (batch, end) = first_deletions(reader.scan_cf(cf, &start, &end)?.rev(), cf, value_of, max)?;
+        (batch, end) = first_changes(reader.scan_cf(cf, &start, &end)?.rev(), &change, max)?;
         Ok(batch)
     })
 }
 
-/// Returns one batch that deletes the first `pairs`, as many as the limits in `max` allow, and the last key that it
-/// deletes.
-fn first_deletions(
+/// Returns one batch with the changes for the first `pairs`, as many as the limits in `max` allow, and the key of the
+/// last of these pairs.
+fn first_changes(
     pairs: impl Iterator<Item = crate::engine::Result<(Bytes, Bytes)>>,
-    cf: Cf,
-    value_of: ValueOf,
+    change: impl Fn(Bytes, Bytes) -> Vec<Modify>,
     max: BatchLimits,
 ) -> Result<(RangeBatch, Bytes)> {
     let (mut modifies, mut bytes, mut last) = (Vec::new(), 0, Bytes::new());
-    for pair in pairs {
+    for (examined, pair) in pairs.enumerate() {
         let (key, value) = pair?;
         bytes += value.len() as u64;
-        let deletion = Modify::Delete { cf, key: key.clone() };
-        let long_value = value_of(&key, value).map(|key| Modify::Delete { cf: Cf::Default, key });
-        bytes += deletion.bytes() + long_value.as_ref().map_or(0, Modify::bytes);
-        if !modifies.is_empty() && (modifies.len() >= max.keys || bytes > max.bytes) {
+        let changes = change(key.clone(), value);
+        bytes += changes.iter().map(Modify::bytes).sum::<u64>();
+        if examined > 0 && (examined.max(modifies.len()) >= max.keys || bytes > max.bytes) {
             return Ok((RangeBatch { modifies, is_last: false }, last));
         }
-        modifies.extend([deletion].into_iter().chain(long_value));
+        modifies.extend(changes);
         last = key;
     }
     Ok((RangeBatch { modifies, is_last: true }, last))

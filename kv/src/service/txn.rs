@@ -172,16 +172,17 @@ impl KvService {
         self.in_batches(context, checked, |max| lock_batches(release, max), respond);
     }
 
-    /// Deletes all locks and versions of the region's keys from `start_key` (inclusive) to `end_key`
-    /// (exclusive). The deletion is not atomic, and also removes versions that running transactions could
-    /// still read. So the caller must ensure that no transaction uses the range any more.
+    /// Deletes the values of all versions of the region's keys from `start_key` (inclusive) to `end_key`
+    /// (exclusive), prewritten ones too. The deletion is not atomic, and running transactions may find a key gone.
+    /// It changes no transaction's outcome.
     pub fn kv_delete_range(&self, request: DeleteRangeRequest, respond: Callback<DeleteRangeResponse>) {
         let (context, start, end) = (request.context(), request.start_key, request.end_key);
         if request.notify_only || (!end.is_empty() && start >= end) {
             return respond(Ok(DeleteRangeResponse::default()));
         }
         let checked = check_txn_scan_key(&start).and(check_txn_scan_key(&end));
-        self.in_batches(context, checked, |max| version_deletions(KeyRange { start, end }, max), respond);
+        let deletions = |max| version_deletions(KeyRange { start, end }, self.safe_point.get(), max);
+        self.in_batches(context, checked, deletions, respond);
     }
 
     /// Rolls back a transaction on several keys. See [`commands::batch_rollback`].

@@ -103,7 +103,7 @@ pub struct ForgetRegionsRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForgetRegionsResponse {
 }
-/// Creates, renews or moves the hold with this name. A TTL of 0 releases it.
+/// Creates, renews or moves the hold with this name. A TTL of 0 releases it. With `must_exist`, it is only renewed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldSafePointRequest {
     #[prost(string, tag = "1")]
@@ -112,6 +112,8 @@ pub struct HoldSafePointRequest {
     pub safe_point: u64,
     #[prost(uint64, tag = "3")]
     pub ttl_ms: u64,
+    #[prost(bool, tag = "4")]
+    pub must_exist: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldSafePointResponse {

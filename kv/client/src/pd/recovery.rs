@@ -76,8 +76,18 @@ impl Pd {
     /// # Errors
     /// See [`Error`](super::Error). It is `Refused` if the safe point has passed `safe_point` already.
     pub async fn hold_safe_point(&mut self, name: &str, safe_point: u64, ttl: Duration) -> Result<()> {
-        let request =
-            HoldSafePointRequest { name: name.to_owned(), safe_point, ttl_ms: ttl.as_millis() as u64 };
+        let (name, ttl_ms) = (name.to_owned(), ttl.as_millis() as u64);
+        let request = HoldSafePointRequest { name, safe_point, ttl_ms, must_exist: false };
+        self.received(self.recovery().await.hold_safe_point(request).await).map(drop)
+    }
+
+    /// Works like [`Pd::hold_safe_point`], but only extends a hold that has not ended.
+    ///
+    /// # Errors
+    /// See [`Error`](super::Error). It is `Refused` if the hold has expired or was released.
+    pub async fn renew_hold(&mut self, name: &str, safe_point: u64, ttl: Duration) -> Result<()> {
+        let (name, ttl_ms) = (name.to_owned(), ttl.as_millis() as u64);
+        let request = HoldSafePointRequest { name, safe_point, ttl_ms, must_exist: true };
         self.received(self.recovery().await.hold_safe_point(request).await).map(drop)
     }
 

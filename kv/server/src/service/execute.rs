@@ -15,6 +15,8 @@ use super::read_pools::{KeyCount, Pool};
 use crate::key_format::Rejection;
 use crate::metrics::TxnCounters;
 
+pub(super) type Reply<T> = Result<Response<T>, Status>;
+
 /// Serves one request, and records the outcome in the metrics of the RPC `name`. Checks that the request is
 /// allowed, passes it to `start`, which is the `KvService` method that executes it, and waits for the result.
 /// `pool` selects the threads on which the request runs.
@@ -115,6 +117,11 @@ pub(super) async fn execute_batch_get<R: HasAccess + KeyCount + Clone, A: Metere
         }
     }
     execute(service, service.pools.scan(&request), name, request, start).await
+}
+
+/// Returns the reply to a request that the store rejects.
+pub(super) fn reject<A: kv::service::Response>(rejection: Rejection) -> Reply<A> {
+    into_response(Err(rejection.into())).map(Response::new).map_err(|error| status(&error))
 }
 
 /// Converts a request's error into a gRPC status. This is for errors that the response message has no field

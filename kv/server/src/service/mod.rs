@@ -13,8 +13,8 @@
 //! | `commands.rs` | the `BatchCommands` stream |
 //! | `lock_waits.rs` | waiting for locks, and deadlock detection |
 //! | `oracle.rs` | the timestamps of one-phase commits |
-//! | `ranges.rs` | range deletions that take several steps |
-//! | `secondary_locks.rs` | resolves the locks that depend on a range before it is deleted |
+//! | `ranges.rs` | deletes ranges of transactional keys |
+//! | `raw_ranges.rs` | keeps raw scans and range deletions away from the values of transactions |
 //! | `raw_writes.rs` | counts the writes that a backup's snapshot does not cover |
 //! | `rollbacks.rs` | checks a rollback of a whole region against the primary key |
 //! | `streams.rs` | Raft messages and snapshots from other stores |
@@ -43,12 +43,12 @@ mod lock_waits;
 mod off_thread;
 mod oracle;
 mod ranges;
+mod raw_ranges;
 mod raw_writes;
 mod read_pools;
 mod request_memory;
 mod response_memory;
 mod rollbacks;
-mod secondary_locks;
 mod streams;
 mod tikv;
 mod views;

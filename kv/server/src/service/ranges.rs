@@ -1,82 +1,88 @@
-//! Serves the requests that delete a key range. One such request may need several calls to `KvService`.
+//! Serves the requests that delete a range of transactional keys.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
+use bytes::Bytes;
 use client::{Client, Options};
-use kv::client::Link;
+use kv::client::{Error, Link, Transaction};
 use kv::codec::{encode_key, first_key_from};
-use kv::engine::Cf;
-use kv::service::{KvService, into_response};
+use kv::service::KvService;
 use proto::kvrpcpb::*;
-use proto::recoverypb::KeyFormat;
 use tonic::{Response, Status};
 
 use super::Service;
-use super::execute::{execute, status};
-use super::views::View;
+use super::execute::{Reply, execute, reject};
+use crate::internal_client;
+use crate::key_format::Rejection;
+
+/// The number of keys that one transaction of [`Service::delete_with_transactions`] deletes.
+const KEYS_PER_TRANSACTION: usize = 1024;
 
 impl Service {
-    /// Deletes a range of raw keys.
+    /// Deletes a range of transactional keys in one region.
     ///
-    /// Raw keys share the column family `default` with the values of transactions. In a cluster that does not
-    /// allow raw data, the deletion protects those values: it skips every key that has the form of a
-    /// transactional key. It does not reject the request. In a cluster that allows raw data, it deletes all
-    /// keys in the range.
-    ///
-    /// If the cluster's key format is still undecided, such keys are skipped at first. If there were any, the
-    /// store tries to reserve the cluster for raw data, and deletes them too if that succeeds.
-    pub(super) async fn delete_raw_range(
-        &self,
-        request: RawDeleteRangeRequest,
-    ) -> Result<Response<RawDeleteRangeResponse>, Status> {
-        const NAME: &str = "RawDeleteRange";
-        let pool = self.pools.delete_range(&request);
-        if let Some(admission) = &self.admission
-            && Cf::of_client(&request.cf) == Some(Cf::Default)
-            && !matches!(admission.formats.cached(), KeyFormat::Raw | KeyFormat::Mixed)
-        {
-            let has_skipped = Arc::new(AtomicBool::new(false));
-            let raw_only = pool.with_raw_view(View::Raw(has_skipped.clone()));
-            let response =
-                execute(self, &raw_only, NAME, request.clone(), KvService::raw_delete_range).await?;
-            if !has_skipped.load(Ordering::Relaxed)
-                || *response.get_ref() != RawDeleteRangeResponse::default()
+    /// The old versions are deleted too, unless a backup or another reader holds the GC safe point. A backup takes its
+    /// snapshot after its hold, so a deletion that finds no hold has started before every snapshot.
+    pub(super) async fn delete_txn_range(&self, request: DeleteRangeRequest) -> Reply<DeleteRangeResponse> {
+        if let Some(control) = self.control.as_ref().filter(|_| !request.notify_only) {
+            let delete_if_held = async {
+                if !control.pd().is_safe_point_held().await? {
+                    return Ok(None);
+                }
+                self.delete_with_transactions(internal_client::new(control.pd()), &request).await.map(Some)
+            };
+            match tokio::time::timeout(self.timeout, delete_if_held)
+                .await
+                .unwrap_or_else(|late| Err(late.into()))
             {
-                return Ok(response);
-            }
-            match admission.formats.claim(KeyFormat::Raw).await {
-                Ok(true) => {}
-                Ok(false) => return Ok(response),
+                Ok(Some(response)) => return Ok(Response::new(response)),
+                Ok(None) => {}
                 Err(error) => {
-                    return into_response(Err(error.into()))
-                        .map(Response::new)
-                        .map_err(|error| status(&error));
+                    return reject(Rejection::Unavailable(format!(
+                        "cannot delete the whole range yet: {error}"
+                    )));
                 }
             }
-        }
-        execute(self, pool, NAME, request, KvService::raw_delete_range).await
-    }
-
-    /// Deletes all versions of a range of transactional keys in one region.
-    pub(super) async fn delete_txn_range(
-        &self,
-        request: DeleteRangeRequest,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
-        if let Err(error) = self.resolve_secondary_locks(&request).await {
-            return into_response(Err(error)).map(Response::new).map_err(|error| status(&error));
         }
         execute(self, self.pools.delete_range(&request), "KvDeleteRange", request, KvService::kv_delete_range)
             .await
     }
 
-    /// Deletes all versions of a range of transactional keys, in all regions. The deletion goes through each
+    /// Deletes the keys of `request` as a client would, which leaves their old versions to garbage collection.
+    async fn delete_with_transactions(
+        &self,
+        mut client: Client,
+        request: &DeleteRangeRequest,
+    ) -> anyhow::Result<DeleteRangeResponse> {
+        let (context, limit) = (request.context, KEYS_PER_TRANSACTION as u32);
+        let (start_key, end_key) = (request.start_key.clone(), request.end_key.clone());
+        let mut scan =
+            ScanRequest { context, start_key, end_key, limit, key_only: true, ..Default::default() };
+        loop {
+            let mut txn = Transaction::begin(&mut client).await?;
+            scan.version = txn.start_ts();
+            let scanned =
+                execute(self, self.pools.scan(&scan), "KvScan", scan.clone(), KvService::kv_scan).await?;
+            let ScanResponse { region_error, error, pairs } = scanned.into_inner();
+            // The locked keys are among these, and the prewrite waits for their transactions.
+            let keys: Vec<Bytes> = pairs.into_iter().map(|pair| pair.key).collect();
+            keys.iter().for_each(|key| txn.delete(key.clone()));
+            match txn.commit().await {
+                Err(Error::Conflict(_)) => continue,
+                committed => committed?.commit_secondaries(&mut client).await,
+            }
+            let Some(last) = keys.get(KEYS_PER_TRANSACTION - 1) else {
+                return Ok(DeleteRangeResponse { region_error, error: error.unwrap_or_default().abort });
+            };
+            scan.start_key = last.clone();
+        }
+    }
+
+    /// Deletes a range of transactional keys, in all regions. The deletion goes through each
     /// region's leader and Raft log, which keeps the replicas equal at every log index. This differs from
     /// TiKV, where each store deletes its own files directly.
     pub(super) async fn destroy_range(
         &self,
         request: UnsafeDestroyRangeRequest,
-    ) -> Result<Response<UnsafeDestroyRangeResponse>, Status> {
+    ) -> Reply<UnsafeDestroyRangeResponse> {
         let UnsafeDestroyRangeRequest { start_key, end_key, .. } = request;
         let request = DeleteRangeRequest { start_key, end_key, ..DeleteRangeRequest::default() };
         let error = if request.start_key.is_empty() || request.end_key.is_empty() {

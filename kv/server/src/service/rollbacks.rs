@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv::client::Link;
 use kv::codec::encode_key;
-use kv::service::{KvService, finished_txns, into_response};
+use kv::service::{KvService, finished_txns};
 use proto::kvrpcpb::*;
 use tonic::{Response, Status};
 
 use super::Service;
 use super::admission::{Access, HasAccess};
-use super::execute::{execute, status};
+use super::execute::{execute, reject};
 use crate::internal_client;
 use crate::key_format::Rejection;
 
@@ -61,11 +61,9 @@ impl Service {
                     match self.settle(&lock).await {
                         Ok(commit_ts) => drop(outcomes.insert(lock.lock_version, commit_ts)),
                         Err(reason) => {
-                            let busy =
-                                Rejection::Unavailable(format!("cannot check the primary key: {reason}"));
-                            return into_response(Err(busy.into()))
-                                .map(Response::new)
-                                .map_err(|error| status(&error));
+                            return reject(Rejection::Unavailable(format!(
+                                "cannot check the primary key: {reason}"
+                            )));
                         }
                     }
                     request.txn_infos =

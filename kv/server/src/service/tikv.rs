@@ -24,11 +24,10 @@ use tonic::{Request, Response, Status, Streaming};
 use super::Service;
 use super::chunks::{AcceptsChunks, ChunkableResponse, ChunkedBody};
 use super::commands::{Commands, Outcome, outcome, rejection};
-use super::execute::{execute, execute_batch_get, status};
+use super::execute::{Reply, execute, execute_batch_get, status};
 use super::request_memory::reserve_decoded;
 use super::streams::RaftStreams;
 
-pub(super) type Reply<T> = Result<Response<T>, Status>;
 pub(super) type Batches = BoxStream<'static, Result<BatchCommandsResponse, Status>>;
 
 /// Passes the table of RPC methods to the macro `$define`. The braces in a row say how the request is served:
@@ -47,7 +46,7 @@ macro_rules! with_methods {
             raw_put(RawPutRequest) -> RawPutResponse { metric: "RawPut", pool: inline } batched RawPut;
             raw_delete(RawDeleteRequest) -> RawDeleteResponse
                 { metric: "RawDelete", pool: inline } batched RawDelete;
-            raw_scan(RawScanRequest) -> RawScanResponse { metric: "RawScan", pool: scan } batched RawScan;
+            raw_scan(RawScanRequest) -> RawScanResponse { handler: scan_raw_range } batched RawScan;
             raw_batch_get(RawBatchGetRequest) -> RawBatchGetResponse
                 { metric: "RawBatchGet", pool: batch_get } batched RawBatchGet;
             raw_batch_put(RawBatchPutRequest) -> RawBatchPutResponse
@@ -55,7 +54,7 @@ macro_rules! with_methods {
             raw_batch_delete(RawBatchDeleteRequest) -> RawBatchDeleteResponse
                 { metric: "RawBatchDelete", pool: inline } batched RawBatchDelete;
             raw_batch_scan(RawBatchScanRequest) -> RawBatchScanResponse
-                { metric: "RawBatchScan", pool: scan } batched RawBatchScan;
+                { handler: scan_raw_ranges } batched RawBatchScan;
             raw_delete_range(RawDeleteRangeRequest) -> RawDeleteRangeResponse
                 { handler: delete_raw_range } batched RawDeleteRange;
             raw_compare_and_swap(RawCasRequest) -> RawCasResponse { metric: "RawCompareAndSwap", pool: inline };

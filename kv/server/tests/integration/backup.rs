@@ -3,6 +3,7 @@
 mod exclusive;
 mod full_disks;
 mod processes;
+mod range_deletion;
 mod raw_writes;
 mod settings;
 
@@ -226,18 +227,17 @@ async fn a_killed_backup_resumes_with_its_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_renews_its_safe_point_hold_and_rejects_a_late_resume() {
-    // Only this test moves the safe point, so a late renewal does no harm.
     let mut source = Cluster::start(1, "version_life_ms = 0").await;
     Bank { accounts: 10, balance: 1 }.create_accounts(&mut source.client).await.unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let backup = source.ctl("backup", dir.path(), &["--rate-limit", "1", "--resume-within", "2"]);
+    let backup = source.ctl("backup", dir.path(), &["--rate-limit", "1", "--resume-within", "8"]);
     let snapshot_ts = wait_for_chunks(dir.path(), 0).await["snapshot_ts"].as_u64().unwrap();
     let (pd, name) = (source.client.pd(), format!("backup-{snapshot_ts}"));
-    for _ in 0..3 {
-        pd.hold_safe_point(&name, 0, Duration::ZERO).await.unwrap();
-        until("the backup renews the released hold", async || {
+    for _ in 0..2 {
+        pd.hold_safe_point(&name, snapshot_ts - 1, Duration::from_secs(3600)).await.unwrap();
+        until("the backup renews the hold with its own TTL", async || {
             let holds = pd.health(0).await.unwrap().gc_holds;
-            holds.iter().any(|hold| hold.name == name && hold.safe_point == snapshot_ts - 1)
+            holds.iter().any(|hold| hold.name == name && hold.expires_in_ms <= 8000)
         })
         .await;
     }
@@ -370,8 +370,12 @@ async fn a_cluster_that_mixes_raw_data_and_transactions_loses_neither() {
     for cf in FAMILIES {
         source.put_raw(cf, &unusual_pairs()).await;
     }
-    let dir = tempfile::tempdir().unwrap();
+    let (dir, later_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     assert_eq!(key_counts(&source.ctl("backup", dir.path(), &[]).succeeds().0), (400, 3 * 4));
+    // The raw scans of clients now skip a key that looks like a transaction's, and those of a backup must not.
+    source.client.pd().claim_key_format(KeyFormat::Transactional, true).await.unwrap();
+    source.reconfigure("reserve_bytes = 0");
+    assert_eq!(key_counts(&source.ctl("backup", later_dir.path(), &[]).succeeds().0), (400, 3 * 4));
     target.ctl("restore", dir.path(), &[]).succeeds();
     let (keys, values): (Vec<_>, Vec<_>) = txn.into_iter().map(|(key, value)| (key, Some(value))).unzip();
     assert!(Transaction::begin(&mut target.client).await.unwrap().get_all(&keys).await.unwrap() == values);

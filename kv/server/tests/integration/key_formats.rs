@@ -89,7 +89,8 @@ async fn a_transaction_rejects_every_raw_write_that_would_damage_it() {
     let cluster = Cluster::start(1).await;
     let mut client = cluster.client().await;
     commit(&mut client, "a", LONG_VALUE).await.unwrap();
-    let value_key = client.scan("", b"", b"", 1).await.unwrap().remove(0).0;
+    let (_, record) = client.scan("write", b"", b"", 1).await.unwrap().remove(0);
+    let value_key = Bytes::from(encode_version(b"a", Write::decode(record).unwrap().start_ts));
     let (mut store, context) = cluster.direct(b"a").await;
     let lock_key = Bytes::from(encode_key(b"a"));
     for (cf, key) in [("", &value_key), ("write", &value_key), ("lock", &lock_key), ("lock", &"k".into())] {
@@ -110,6 +111,39 @@ async fn a_transaction_rejects_every_raw_write_that_would_damage_it() {
     assert_eq!(delete_all(&cluster, "").await, RawDeleteRangeResponse::default());
     assert_eq!(client.get("", b"hello").await.unwrap(), None);
     assert_eq!(read(&mut client, "a").await.unwrap(), LONG_VALUE);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raw_scans_skip_the_values_of_transactions() {
+    let mut cluster = Cluster::start(1).await;
+    let mut client = cluster.client().await;
+    for key in ["a", "c", "e"] {
+        commit(&mut client, key, LONG_VALUE).await.unwrap();
+    }
+    for key in [b"b", b"d"] {
+        client.put("", key, b"raw").await.unwrap();
+    }
+    let keys = |pairs: Vec<KvPair>| Vec::from_iter(pairs.into_iter().map(|pair| pair.key));
+    // The second round has the data of a release that stored no key format.
+    for _ in 0..2 {
+        let (mut store, context) = cluster.direct(b"a").await;
+        for (reverse, expected) in [(false, ["b", "d"]), (true, ["d", "b"])] {
+            let scan = RawScanRequest { context, limit: 2, reverse, ..Default::default() };
+            assert_eq!(keys(store.raw_scan(scan).await.unwrap().into_inner().kvs), expected);
+        }
+        let scan = RawBatchScanRequest {
+            context,
+            ranges: vec![KeyRange::default()],
+            each_limit: 9,
+            ..Default::default()
+        };
+        assert_eq!(keys(store.raw_batch_scan(scan).await.unwrap().into_inner().kvs), ["b", "d"]);
+        assert_eq!(client.scan("write", b"", b"", 9).await.unwrap().len(), 3);
+        client = cluster.upgrade().await;
+    }
+    cluster.set_key_format(KeyFormat::Mixed).await;
+    assert_eq!(client.scan("", b"", b"", 9).await.unwrap().len(), 5);
     cluster.stop().await;
 }
 

@@ -31,11 +31,12 @@ async fn a_committed_transaction_keeps_its_other_keys_when_its_primary_key_is_de
     }
     let commit_version = client.pd().timestamp().await.unwrap();
     let commit = CommitRequest { start_version, keys: vec![primary], commit_version, ..Default::default() };
-    assert_eq!(send(&mut client, "a", commit).await.error, None);
+    assert_eq!(send(&mut client, "a", commit.clone()).await.error, None);
 
     let deletion = DeleteRangeRequest { start_key: "a".into(), end_key: "b".into(), ..Default::default() };
     assert_eq!(send(&mut client, "a", deletion).await.error, "");
     assert_eq!(read(&mut client, "a").await, None);
+    assert_eq!(send(&mut client, "a", commit).await.error, None, "a repeated commit gets the same response");
     assert_eq!(read(&mut client, "z").await.unwrap(), b"new");
     cluster.stop().await;
 }

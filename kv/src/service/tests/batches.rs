@@ -207,7 +207,6 @@ proptest! {
         let mut expected = states[0].clone();
         expected.iter_mut().filter(|((key, _), _)| is_in_range(key)).for_each(|(_, value)| *value = None);
         prop_assert_eq!(states.last().unwrap(), &expected);
-        prop_assert!(records_by_key(&engine).iter().all(|(key, records)| !is_in_range(key) || records.is_empty()));
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod limits;
 mod one_phase;
 mod one_phase_client;
 mod pessimistic;
+mod range_deletion;
 mod txn;
 
 use std::collections::VecDeque;

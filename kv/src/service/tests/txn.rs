@@ -141,7 +141,7 @@ fn scans_accept_zero_and_unbounded_limits() {
 }
 
 #[test]
-fn a_range_deletion_removes_every_record_of_its_keys_and_no_other() {
+fn a_range_deletion_removes_the_records_of_its_keys_up_to_the_safe_point() {
     let (deleted, kept) = (service(), service());
     for ((service, _), keys) in [(&deleted, &["a", "b", "b\0", "bz", "c"][..]), (&kept, &["a", "c"])] {
         let long_puts =
@@ -153,12 +153,7 @@ fn a_range_deletion_removes_every_record_of_its_keys_and_no_other() {
             commit(keys.iter().map(|key| Bytes::from(*key)).collect(), 10, 20),
         )
         .unwrap();
-        call_handler(
-            service,
-            KvService::kv_prewrite,
-            PrewriteRequest { start_version: 30, ..prewrite(long_puts()) },
-        )
-        .unwrap();
+        service.set_safe_point(20);
     }
     let before = all_records(&deleted.1);
     for (notify_only, expected) in [(true, before), (false, all_records(&kept.1))] {

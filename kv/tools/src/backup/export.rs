@@ -34,6 +34,7 @@ use kv::engine::Cf;
 use progress::{Progress, note};
 use proto::kvrpcpb::{BatchGetRequest, KeyError, KvPair};
 use proto::recoverypb::KeyFormat;
+use rpc::Caller;
 use rpc::conditions::RESTORE_MARKER;
 
 use super::chunk::{Kind, Record};
@@ -58,6 +59,7 @@ pub(super) async fn run(
     hold_ttl: Duration,
 ) -> Result<Manifest> {
     cluster.waits_for_space = false;
+    cluster.client = cluster.client.with_caller(Caller::Backup);
     let (directory, unfinished) = Directory::open_for_backup(path)?;
     let manifest = match unfinished {
         Some(manifest) => check_resumable(&mut cluster, &directory, manifest)?,

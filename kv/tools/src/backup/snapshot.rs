@@ -12,8 +12,8 @@ const RENEW_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// The consistent view of the cluster that a backup reads, identified by a timestamp.
 ///
-/// The backup takes a lease at the scheduler, which keeps garbage collection from deleting the versions in
-/// this view. Dropping a `Snapshot` does not release the lease, so an interrupted backup can be resumed.
+/// The backup takes a lease at the scheduler, which keeps garbage collection and range deletions from deleting the
+/// versions in this view. Dropping a `Snapshot` does not release the lease, so an interrupted backup can be resumed.
 #[derive(Clone, Copy)]
 pub(super) struct Snapshot {
     pub ts: u64,
@@ -25,6 +25,13 @@ pub(super) struct Snapshot {
 impl Snapshot {
     /// Allocates a new snapshot timestamp, and holds the GC safe point below it for `ttl`.
     pub async fn take(cluster: &mut Cluster, ttl: Duration) -> Result<Snapshot> {
+        // Only a hold stops a range deletion, so one must exist before the timestamp does.
+        let earlier = Snapshot::take_and_hold(cluster, RENEW_INTERVAL_MAX).await?;
+        let snapshot = Snapshot::take_and_hold(cluster, ttl).await?;
+        earlier.release(cluster).await.map(|()| snapshot)
+    }
+
+    async fn take_and_hold(cluster: &mut Cluster, ttl: Duration) -> Result<Snapshot> {
         // With a very short `version_life_ms`, the safe point can pass a timestamp before it is held.
         loop {
             let snapshot =
@@ -35,47 +42,51 @@ impl Snapshot {
         }
     }
 
-    /// Renews the lease with which the scheduler keeps the GC safe point below the snapshot's timestamp.
-    /// Fails if the safe point has already reached that timestamp.
-    ///
-    /// The safe point never moves back. So if the renewal succeeds, the safe point has been below the
-    /// timestamp all along, and the snapshot is intact even if the lease had expired in between.
+    /// Renews the lease, and fails if it has ended. After a renewal, the snapshot is therefore still intact.
     pub async fn renew(self, cluster: &mut Cluster) -> Result<()> {
-        let is_held = cluster.call_scheduler(async |pd| self.try_hold(pd).await).await?;
+        let is_held = cluster.call_scheduler(async |pd| self.try_renew(pd).await).await?;
         if is_held { Ok(()) } else { Err(self.expired_error()) }
     }
 
-    /// Periodically renews the lease that keeps the GC safe point below the snapshot's timestamp. Returns,
-    /// with an error, only if the safe point has reached that timestamp.
+    /// Periodically renews the lease. Returns, with an error, only if it has ended.
     pub async fn renew_periodically(self, mut pd: Pd) -> anyhow::Error {
         loop {
             tokio::time::sleep(self.renew_interval()).await;
             // If the scheduler is unavailable, the next renewal may still be in time.
-            if let Ok(false) = self.try_hold(&mut pd).await {
+            if let Ok(false) = self.try_renew(&mut pd).await {
                 return self.expired_error();
             }
         }
     }
 
-    /// Chooses the error to report for a failed backup. If the GC safe point has reached the snapshot's
-    /// timestamp, that is the likely cause of `error`, so the result says that the snapshot has expired.
-    /// Otherwise, the result is `error`.
+    /// Chooses the error to report for a failed backup. If the lease has ended, that is the likely cause of `error`.
     pub async fn explain_failure(self, pd: &mut Pd, error: anyhow::Error) -> anyhow::Error {
-        if let Ok(false) = self.try_hold(pd).await { self.expired_error() } else { error }
+        if let Ok(false) = self.try_renew(pd).await { self.expired_error() } else { error }
     }
 
     pub async fn release(self, cluster: &mut Cluster) -> Result<()> {
         cluster.call_scheduler(async |pd| pd.hold_safe_point(&self.name(), 0, Duration::ZERO).await).await
     }
 
-    /// Asks the scheduler to keep the GC safe point below the snapshot's timestamp, or renews that request.
-    /// Returns `false` if the safe point has already reached that timestamp.
+    /// Takes the lease. Returns `false` if the safe point has already reached the snapshot's timestamp.
     async fn try_hold(self, pd: &mut Pd) -> pd::Result<bool> {
-        // Stores reject a read at the safe point itself, so the safe point must stay strictly below.
-        match pd.hold_safe_point(&self.name(), self.ts.saturating_sub(1), self.ttl).await {
+        match pd.hold_safe_point(&self.name(), self.safe_point_max(), self.ttl).await {
             Err(pd::Error::Refused(_)) if pd.gc_safe_point().await? >= self.ts => Ok(false),
             result => result.map(|()| true),
         }
+    }
+
+    /// Renews the lease. Returns `false` if it has ended.
+    async fn try_renew(self, pd: &mut Pd) -> pd::Result<bool> {
+        match pd.renew_hold(&self.name(), self.safe_point_max(), self.ttl).await {
+            Err(pd::Error::Refused(_)) => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    /// Stores reject a read at the safe point itself, so the safe point must stay strictly below the snapshot.
+    fn safe_point_max(self) -> u64 {
+        self.ts.saturating_sub(1)
     }
 
     fn renew_interval(self) -> Duration {
@@ -88,7 +99,7 @@ impl Snapshot {
 
     fn expired_error(self) -> anyhow::Error {
         anyhow!(
-            "the backup cannot be completed, because garbage collection has passed its snapshot timestamp \
+            "the backup cannot be completed, because the cluster no longer keeps its snapshot at the timestamp \
              {}. Delete its directory and start a new backup; a larger --resume-within allows longer \
              interruptions",
             self.ts

@@ -79,12 +79,17 @@ impl SchedulerRecovery for Service {
     }
 
     async fn hold_safe_point(&self, request: Request<HoldSafePointRequest>) -> Reply<HoldSafePointResponse> {
-        let HoldSafePointRequest { name, safe_point, ttl_ms } = request.get_ref();
+        let HoldSafePointRequest { name, safe_point, ttl_ms, must_exist } = request.get_ref();
         let result = self.with_ready_cluster(|cluster, now| {
             let time_ms = self.time_ms(cluster, now);
             let holds = cluster.gc_status(time_ms).holds;
             let is_renewal =
                 *ttl_ms > 0 && holds.iter().any(|hold| hold.name == *name && hold.safe_point == *safe_point);
+            if *must_exist && !is_renewal {
+                return Err(scheduler::Error::Invalid(format!(
+                    "the hold {name:?} on the GC safe point has ended"
+                )));
+            }
             cluster.hold_gc_safe_point(name, *safe_point, *ttl_ms, time_ms).map(|()| is_renewal)
         });
         let is_renewal = result.await?.map_err(rejected)?;

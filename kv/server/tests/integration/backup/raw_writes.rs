@@ -2,8 +2,6 @@
 
 use std::path::Path;
 
-use kv::client::Link;
-use proto::kvrpcpb::DeleteRangeRequest;
 use serde_json::Value;
 
 use super::processes::Cluster;
@@ -45,10 +43,6 @@ async fn raw_writes_during_a_backup_are_reported_there_and_at_its_restore() {
         assert_contains(summary["done"].as_str().unwrap(), &["were written"]);
     }
 
-    let delete_range = async |source: &mut Cluster| {
-        while source.client.send(b"", DeleteRangeRequest::default()).await.is_err() {}
-    };
-    assert_eq!(back_up(&mut source, &path("deleted"), delete_range).await["raw_writes"], "some");
     let restart = async |source: &mut Cluster| source.reconfigure("reserve_bytes = 0");
     assert_eq!(back_up(&mut source, &path("restart"), restart).await["raw_writes"], "unknown");
 }
